@@ -274,19 +274,7 @@ impl Run {
         self.world = Some(world.clone());
         // Load and faults.
         let stop = Arc::new(AtomicBool::new(false));
-        let mut clients = Vec::new();
-        for plan in &self.plan.schedule.clients {
-            let number = plan.id;
-            let client = Client::new(plan.clone(), world.clone(), self.trace.clone(), Arc::clone(&stop));
-            let ended = Slot::default();
-            clients.push(ended.clone());
-            self.names.push(format!("client-{number}"));
-            sim.client(format!("client-{number}"), async move {
-                client.work().await;
-                ended.set(Ok(()));
-                Ok(())
-            });
-        }
+        let clients = self.start_clients(sim, &world, &stop);
         let begin = sim.elapsed();
         let steps = self.plan.schedule.steps();
         let mut steps = steps.into_iter().peekable();
@@ -331,6 +319,27 @@ impl Run {
         .map_err(|error| format!("I32: {error}"))?;
         outcome.take()?;
         self.settle(sim, hosts)
+    }
+
+    /// Has the clients work until they are told to stop; each slot is set when those of one machine have.
+    fn start_clients(&mut self, sim: &mut turmoil::Sim<'_>, world: &World, stop: &Arc<AtomicBool>) -> Vec<Slot> {
+        let mut slots = Vec::new();
+        for (name, plans) in links::machines_of_clients(&self.plan.schedule) {
+            let client = |plan| Client::new(plan, world.clone(), self.trace.clone(), Arc::clone(stop));
+            let clients: Vec<Client> = plans.into_iter().map(client).collect();
+            let ended = Slot::default();
+            slots.push(ended.clone());
+            self.names.push(name.clone());
+            sim.client(name, async move {
+                let tasks = clients
+                    .into_iter()
+                    .map(|client| tokio::task::spawn_local(client.work()));
+                futures_util::future::try_join_all(tasks).await?;
+                ended.set(Ok(()));
+                Ok(())
+            });
+        }
+        slots
     }
 
     /// At rest, seen from outside; in some runs for longer, to see what memory does.

@@ -39,9 +39,11 @@ impl Trace {
         let at = turmoil::sim_elapsed().unwrap_or(inner.now);
         inner.now = at;
         inner.events += 1;
-        let head = format!("{:>10.3} {who} {kind} {what}", at.as_secs_f64());
-        inner.hasher.update(head.as_bytes());
-        inner.hasher.update(bytes);
+        // Not the line: to write a time as text takes longer than all the rest.
+        inner.hasher.update(&at.as_micros().to_le_bytes());
+        for part in [who.as_bytes(), kind.as_bytes(), what.as_bytes(), bytes] {
+            inner.hasher.update(part);
+        }
         if inner.events.is_multiple_of(CHECKPOINT_EVENTS) {
             let hash = inner.hasher.finalize();
             let mut short = [0; 8];
@@ -51,6 +53,7 @@ impl Trace {
         }
         if let Some(lines) = &mut inner.lines {
             let hash = blake3::hash(bytes).to_hex();
+            let head = format!("{:>10.3} {who} {kind} {what}", at.as_secs_f64());
             lines.push(format!("{head} [{}] {}", bytes.len(), &hash[..8]));
         }
     }

@@ -82,7 +82,9 @@ impl Leaks {
         for host in hosts {
             let Some(running) = host.running() else { continue };
             let tasks = running.runtime.metrics().num_alive_tasks();
-            let most = self.tasks.get(&host.number()).copied().unwrap_or(tasks) + TASKS_MORE;
+            // A machine that joined later is held to the busiest of the first ones.
+            let founded = self.tasks.get(&host.number()).or_else(|| self.tasks.values().max());
+            let most = founded.copied().unwrap_or(0) + TASKS_MORE;
             found.extend(too_many_tasks(&host.name(), tasks, most));
             found.extend(open_in_vain(&host.name(), &host.disk().open_files()));
         }

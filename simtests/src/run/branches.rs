@@ -3,6 +3,7 @@
 use std::fmt;
 
 use tracing::field::{Field, Visit};
+use tracing::level_filters::LevelFilter;
 use tracing::span;
 use tracing::subscriber::DefaultGuard;
 use tracing::{Event, Level, Metadata, Subscriber};
@@ -79,6 +80,8 @@ const BRANCHES: &[(&str, &str, &str)] = &[
         "branch.served_through",
     ),
     ("raft::survivor", "takes the place of the one", "branch.stood_in"),
+    ("raft::survivor", "lost again in the middle", "branch.alone_again"),
+    ("raft::survivor", "is merged once more", "branch.merged_again"),
     ("raft::survivor", "is merged from a copy", "branch.merged_from_copy"),
     ("transport::peer", "another way to a node is used", "branch.way_changed"),
     ("queue::attempt", "attempt finished", ATTEMPT),
@@ -240,6 +243,10 @@ struct Counting(Book);
 impl Subscriber for Counting {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && *metadata.level() <= Level::INFO
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        Some(LevelFilter::INFO)
     }
 
     fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {

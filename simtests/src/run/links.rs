@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use oracle::schedule::Fault;
+use oracle::schedule::{ClientPlan, Fault, Schedule};
 
 use crate::outside::OUTSIDE;
 
@@ -86,6 +86,22 @@ impl Links {
             }
         }
     }
+}
+
+/// The machines of the clients, each with the name of its first one. Clients that every cut hits alike share one: in each step turmoil goes
+/// through all pairs of machines, once for each machine.
+pub(super) fn machines_of_clients(schedule: &Schedule) -> Vec<(String, Vec<ClientPlan>)> {
+    let mut machines: BTreeMap<Vec<bool>, (String, Vec<ClientPlan>)> = BTreeMap::new();
+    for plan in &schedule.clients {
+        let cuts = schedule.events.iter().filter_map(|event| match &event.fault {
+            Fault::ClientCut { clients, .. } => Some(clients.contains(&plan.id.into())),
+            _ => None,
+        });
+        let machine = machines.entry(cuts.collect());
+        let (_, plans) = machine.or_insert_with(|| (format!("client-{}", plan.id), Vec::new()));
+        plans.push(plan.clone());
+    }
+    machines.into_values().collect()
 }
 
 fn pair(one: String, other: String) -> (String, String) {
