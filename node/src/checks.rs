@@ -78,6 +78,14 @@ fn of_groups(parts: &Parts, groups: &[GroupStatus], checks: &mut Vec<Check>) {
             ));
         }
     }
+    for (group, reason) in parts.survivors.unread() {
+        checks.push(check(
+            "JOURNAL_UNREADABLE",
+            Health::Error,
+            format!("what this node did without the others in group {group} cannot be read: {reason}."),
+            "It is tried again by itself. Look at this node's disk, and keep a copy of its data directory before you remove anything.",
+        ));
+    }
     for (group, survivor) in groups.iter().filter_map(|group| Some((group.group, group.through?))) {
         checks.push(check(
             "GROUP_ALONE",

@@ -142,6 +142,16 @@ fn render(status: &Status) -> String {
         "messages that got new UIDs in that merge",
         &per_group(|group| group.merged.as_ref().map_or(0, |merged| merged.renumbered)),
     );
+    gauge(
+        "everpost_group_merge_messages",
+        "messages that came with that merge",
+        &per_group(|group| group.merged.as_ref().map_or(0, |merged| merged.messages)),
+    );
+    gauge(
+        "everpost_group_merge_rehomed_messages",
+        "those of them whose mailbox was gone, and that went to one of its name or to INBOX",
+        &per_group(|group| group.merged.as_ref().map_or(0, |merged| merged.rehomed)),
+    );
     gauge("everpost_blobs", "blobs on this node", &one(status.blobs.count));
     gauge("everpost_blob_bytes", "their octets on disk", &one(status.blobs.bytes));
     gauge(

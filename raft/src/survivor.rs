@@ -29,7 +29,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{AccountId, Clock, Entropy, GroupId, NodeId, OpId, UnixMillis};
+use core_types::{AccountId, Clock, DiskError, Entropy, GroupId, NodeId, OpId, UnixMillis};
 use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -65,8 +65,8 @@ struct Inner {
     /// Of what other nodes did without their majorities.
     copies: Copies,
     doubts: Doubts,
-    /// Since when the journal of what this node did without the others cannot be read.
-    unread: Mutex<BTreeMap<GroupId, Instant>>,
+    /// Since when the journal of what this node did without the others cannot be read, and why.
+    unread: Mutex<BTreeMap<GroupId, (Instant, String)>>,
     /// The last merge of each group that was seen to here.
     merges: Mutex<BTreeMap<GroupId, (Instant, Merge)>>,
     /// Held by who decides how a group goes on here.
@@ -184,6 +184,13 @@ impl Survivors {
         groups.iter().filter(|group| !is_seen_to(group)).count() as u64
     }
 
+    /// The groups whose journal cannot be read here, and why. This node does not go on alone with them.
+    #[must_use]
+    pub fn unread(&self) -> Vec<(GroupId, String)> {
+        let unread = self.inner.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        unread.iter().map(|(group, (_, why))| (*group, why.clone())).collect()
+    }
+
     /// The groups that are served here through another node, which goes on alone and is reached.
     #[must_use]
     pub fn served_through(&self) -> Vec<(GroupId, NodeId)> {
@@ -238,19 +245,16 @@ impl Inner {
     }
 
     /// Notes whether the journal of a group can be read here.
-    fn note_read(&self, group: GroupId, is_read: bool) {
+    fn note_read(&self, group: GroupId, error: Option<&DiskError>) {
         let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
-        if is_read {
-            unread.remove(&group);
-        } else {
-            unread.entry(group).or_insert_with(Instant::now);
-        }
+        let since = unread.remove(&group).map_or_else(Instant::now, |(since, _)| since);
+        unread.extend(error.map(|error| (group, (since, error.to_string()))));
     }
 
     /// For how long that has not been so.
     fn unread_for(&self, group: GroupId) -> Duration {
         let unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
-        unread.get(&group).map_or(Duration::ZERO, Instant::elapsed)
+        unread.get(&group).map_or(Duration::ZERO, |(since, _)| since.elapsed())
     }
 
     fn turn(&self, group: GroupId) -> Arc<tokio::sync::Mutex<()>> {

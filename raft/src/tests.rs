@@ -7,6 +7,7 @@ mod copies;
 mod faults;
 mod followers;
 mod full_disk;
+mod interrupted;
 mod looks;
 pub(crate) mod queues;
 mod recovery;

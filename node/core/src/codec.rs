@@ -39,7 +39,9 @@ pub fn encode<T: Serialize + ?Sized>(version: u8, value: &T, limit: u64) -> Resu
         .map_err(|error| from_bincode(&error, limit))?;
     let mut bytes = Vec::with_capacity(usize::try_from(size).unwrap_or(0).saturating_add(1));
     bytes.push(version);
+    // With a limit bincode would measure it once more.
     options(limit)
+        .with_no_limit()
         .serialize_into(&mut bytes, value)
         .map_err(|error| from_bincode(&error, limit))?;
     Ok(bytes)

@@ -1,6 +1,6 @@
 """What only one node has, damaged while it was down: mail in its spool that no group could take, and what it did as the survivor.
 
-Nobody else can repair it. What the damage has not reached is delivered, once; of the rest nothing wrong is shown, a number that a client has
+Nobody else can repair it. A survivor's journal is mended from its twin. Otherwise what the damage has not reached is delivered, once; of the rest nothing wrong is shown, a number that a client has
 seen never means another message, and the node says what is wrong.
 """
 
@@ -144,8 +144,9 @@ class Story:
         _, left = after = self.shown(1)
         assert all(self.shown(number) == after for number in (ALONE, *OTHERS))
         print(f"        {len(left) - len(before)} of 7 messages are left")
-        if way == "bit flipped" and len(left) > len(before):
-            assert "the end of an island's journal is not whole" in self.site.log_since(ALONE, offset)
+        if way != "removed":
+            assert "is mended from its twin" in self.site.log_since(ALONE, offset)
+            assert set(left.values()) == set(alone[1].values()), (left, alone)
         assert set(before.values()) <= set(left.values()), "something from before is gone"
         self.deliver(1, 7)
         validity, now = self.shown(2)

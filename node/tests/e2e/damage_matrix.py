@@ -9,7 +9,6 @@ Best with a binary that has the feature `failpoints`: with it the node has small
 """
 
 import collections
-import contextlib
 import hashlib
 import imaplib
 import os
@@ -86,9 +85,9 @@ class Book:
             self.site.deliver(number, [user], what)
             self.sent[ident] = (user, len(what), hashlib.sha256(what).digest())
 
-    def read(self, number, timeout=60):
-        """Reads everything through one node: what is wrong with it."""
-        known, problems = dict(self.sent), []
+    def read(self, number, timeout=60, problems=None):
+        """Reads everything through one node: what is wrong with it, added to `problems` as it is found."""
+        known, problems = dict(self.sent), [] if problems is None else problems
         for user in USERS:
             with self.site.imap(number, user, timeout=timeout, select="INBOX") as client:
                 rows = fetch_ids(client)
@@ -99,7 +98,9 @@ class Book:
                         problems.append(f"{ident} is there {counts[ident]} times")
                 uids = sorted(idents)
                 for begin in range(0, len(uids), 40):
-                    for uid, stored in fetch_bodies(client, uids[begin : begin + 40]):
+                    bodies = dict(fetch_bodies(client, uids[begin : begin + 40]))
+                    problems += [f"{idents[uid]} has no bytes" for uid in uids[begin : begin + 40] if uid not in bodies]
+                    for uid, stored in bodies.items():
                         entry = self.sent.get(idents[uid])
                         if entry and hashlib.sha256(stored[-entry[1] :]).digest() != entry[2]:
                             problems.append(f"{idents[uid]} has other bytes")
@@ -118,8 +119,12 @@ class Reader:
 
     def _read(self):
         while not self.ended.is_set():
-            with contextlib.suppress(OSError, EOFError, imaplib.IMAP4.error, AssertionError):
-                self.problems += self.book.read(self.number, timeout=20)
+            try:
+                self.book.read(self.number, 20, self.problems)
+            except (OSError, EOFError, imaplib.IMAP4.error, AssertionError):
+                pass
+            except Exception as error:
+                self.problems.append(f"an answer that cannot be read: {error!r}")
             self.ended.wait(0.3)
 
     def end(self):

@@ -16,6 +16,8 @@ from survivor import message, view
 from testsite import PASSWORD, Run, ok, wait_for
 
 THEIRS = "theirs@example.test"
+# Given on both sides.
+TWICE = "twice@example.test"
 
 
 class LostSite(GrowingSite):
@@ -59,9 +61,10 @@ class Story:
         os.kill(third, signal.SIGSTOP)
         for node in (1, 2, 1):
             self.deliver(node)
-        self.site.ask(1, "account", "add", THEIRS, "--password", PASSWORD)
+        for address in (THEIRS, TWICE):
+            self.site.ask(1, "account", "add", address, "--password", PASSWORD)
         with contextlib.closing(self.site.smtp(2)) as client:
-            assert not client.sendmail("sender@outside.test", [THEIRS], message(99))
+            assert not client.sendmail("sender@outside.test", [THEIRS, TWICE], message(99))
         self.site.kill(1, 2)
         os.kill(third, signal.SIGCONT)
         # Bytes that nobody has any more keep no new node from voting.
@@ -88,7 +91,7 @@ class Story:
         with self.site.imap(3, 1, select="INBOX") as client:
             uids = ok(client.uid("SEARCH", "ALL"))[0].split()
             assert 4 <= len(uids) <= 7, uids
-        self.site.ask(3, "account", "add", "late@example.test", "--password", "x")
+        self.site.ask(3, "account", "add", TWICE, "--password", "x")
         assert THEIRS not in self.site.ask(3, "account", "list")
         assert "nothing to recover" in self.site.ask(3, "group", "recover", "--all", "--yes")
         self.sent.append("7")
@@ -123,10 +126,18 @@ class Story:
 
         wait_for("all mail on all nodes", all_there, 90, 0.5)
         print(f"        all of it is there {time.monotonic() - begin:.1f} s after the lost ones came back")
-        for node in (1, 3, 4):
+        beside = re.findall(r"recovered-twice-\w+@example.test", self.site.ask(3, "account", "list"))
+        assert len(beside) == 1, beside
+
+        def has_its_mail(node, address):
             with contextlib.closing(imaplib.IMAP4(*self.site.address(node, "imap"), timeout=60)) as client:
-                client.login(THEIRS, PASSWORD)
-                assert ok(client.select("INBOX")) == [b"1"], "an account that the survivor had never heard of"
+                client.login(address, PASSWORD)
+                return client.select("INBOX") == ("OK", [b"1"])
+
+        for node in (1, 3, 4):
+            for address in (THEIRS, *beside):
+                # Groups are handed in one after the other.
+                wait_for(f"the mail of {address}, of which the survivor had never heard", lambda: has_its_mail(node, address), 30, 0.5)
         codes = lambda: [check["code"] for node in (1, 2, 3, 4) for check in self.site.status(node)["checks"]]
         wait_for("nothing left to hand in", lambda: "NOT_HANDED_IN" not in codes(), 60, 0.5)
         self.site.wait_equal(timeout=120)

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use core_types::{Batch, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
+use core_types::{AccountId, Address, Batch, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
 use state::island::{self, IslandAccount, IslandId};
 use state::recovery::Held;
 use state::rows::{QueueEntry, RecoveryRow};
@@ -27,6 +27,9 @@ use crate::lives::kind_of;
 use crate::log::GroupKey;
 use crate::recovery::{Left, Logged, apply_all};
 use crate::replica::Ties;
+
+/// So much of an address is in the one that takes its place. Reason: with the rest it stays within 64 octets.
+const NAME_CHARS: usize = 40;
 
 impl Survivors {
     /// Hands in what the replica of an ended life had; gives the entries of its queue that the new life does not have. Afterwards, and
@@ -210,6 +213,12 @@ impl Survivors {
                     quota_bytes: row.quota_bytes,
                 };
                 self.carry_out(id, self.inner.own(Op::Mailbox(create))).await?;
+            } else {
+                tracing::warn!(
+                    group = id.0,
+                    %account,
+                    "the directory has no such account in this group: unless it has moved, its mail is retained as if it were expunged"
+                );
             }
         }
         Ok(())
@@ -320,7 +329,13 @@ impl Survivors {
         if is_known.map_err(|error| error.to_string())? || is_of_nodes(&op) {
             return Ok(None);
         }
-        if let DirectoryOp::AddAccount { account, group, .. } = &mut op {
+        if let DirectoryOp::AddAccount {
+            account,
+            address,
+            group,
+            ..
+        } = &mut op
+        {
             // Its mail is in the group that it was given then.
             let mut row = Ok(None);
             let read = &mut |view: &dyn KvRead| row = state::directory::Reader::new(view).account(*account);
@@ -330,6 +345,7 @@ impl Survivors {
                 // It was removed again.
                 return Ok(None);
             }
+            *address = self.address_for(*account, address).await?;
         }
         let op_id = OpId {
             node: NodeId(0),
@@ -342,6 +358,28 @@ impl Survivors {
             time: self.inner.clock.now(),
             op: Op::Directory(op),
         }))
+    }
+
+    /// The address of an account that only the old life had. Somebody may have missed it, and given the address anew; that need not be
+    /// the same person, so the old account and its mail stand beside it.
+    async fn address_for(&self, account: AccountId, address: &Address) -> Result<Address, String> {
+        let mut is_lost = Ok(false);
+        let read = &mut |view: &dyn KvRead| {
+            let reader = state::directory::Reader::new(view);
+            is_lost = reader
+                .account(account)
+                .and_then(|row| Ok(row.is_none() && reader.is_taken(address)?));
+        };
+        let shown = self.inner.groups.read(GroupId::DIRECTORY, read).await;
+        shown.map_err(|error| error.to_string())?;
+        if !is_lost.map_err(|error| error.to_string())? {
+            return Ok(address.clone());
+        }
+        let name = address.local_part.as_str().chars().filter(char::is_ascii_alphanumeric);
+        let name: String = name.take(NAME_CHARS).collect();
+        let other = format!("recovered-{name}-{:.8}@{}", account.to_string(), address.domain);
+        tracing::error!(%address, other, "an address was given again after the recovery: the account that had it comes back under another one");
+        Address::parse(&other).map_err(|error| error.to_string())
     }
 
     async fn carry_out(&self, group: GroupId, command: Command) -> Result<Outcome, String> {

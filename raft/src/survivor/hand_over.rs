@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use core_types::limits::ISLAND_PIECE_BYTES;
-use core_types::{GroupId, codec};
+use core_types::{Batch, GroupId, codec};
 use state::island::IslandAccount;
 use state::{Command, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::time::Instant;
@@ -12,6 +12,7 @@ use super::Survivors;
 use super::doubt::MERGE_AWAITED;
 use super::island::Island;
 use super::lonely::hears_majority;
+use crate::consensus::Consensus;
 
 /// How long the group may take for one piece of what is merged.
 pub(super) const MERGE_PATIENCE: Duration = Duration::from_secs(5);
@@ -44,18 +45,29 @@ impl Survivors {
     ) -> Result<(usize, MergeCounts), String> {
         let accounts = island.accounts().await.map_err(|error| error.to_string())?;
         let mut counts = MergeCounts::default();
-        for (merged, account) in accounts.iter().enumerate() {
-            island.note_merged(merged, accounts.len());
-            if self
-                .is_merged(group, &island.id(), *account, island.last_of_accounts())
-                .await?
-            {
+        // The replica here may have come back a moment ago, and not know yet what the others have done and merged.
+        let known = self.inner.groups.read_barrier(group, MERGE_PATIENCE).await;
+        known.map_err(|error| error.to_string())?;
+        // The island as it was when it was merged before; mostly the same for all accounts.
+        let mut before = (0, Batch::default());
+        for (done, account) in accounts.iter().enumerate() {
+            island.note_merged(done, accounts.len());
+            let merged = self.merged_up_to(group, &island.id(), *account).await?;
+            if merged >= Some(island.last_of_accounts()) {
                 island.note_handed_in(*account);
                 continue;
             }
             let part = island.hand_in(*account).await.map_err(|error| error.to_string())?;
             let mut part = part.ok_or("the island does not answer")?;
             self.settle_shared(group, island, &mut part).await?;
+            if let Some(ops) = merged {
+                if before.0 != ops {
+                    before = (ops, island.changes_after(ops).await.map_err(|error| error.to_string())?);
+                }
+                let rebased = island.rebase(&mut part, &before.1).await;
+                rebased.map_err(|error| error.to_string())?;
+                tracing::info!(group = group.0, %account, ops, "an account that was merged before is merged once more");
+            }
             let begin = || island.note_handed_in(*account);
             let found = self.hand_over_account(group, &part, &begin).await?;
             island.count(&found);

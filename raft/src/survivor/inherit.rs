@@ -23,7 +23,6 @@ use tokio::time::Instant;
 use transport::Class;
 
 use super::copies::{CopiedBlobs, Copy};
-use super::hand_over::MERGE_PATIENCE;
 use super::island::Island;
 use super::journal::{self, Header};
 use super::lonely::LOOK;
@@ -196,9 +195,6 @@ impl Survivors {
         if shared.is_empty() {
             return Ok(());
         }
-        // The replica here may have come back a moment ago, and not know yet what the others did with these ops and after them.
-        let known = self.inner.groups.read_barrier(group, MERGE_PATIENCE).await;
-        known.map_err(|error| error.to_string())?;
         let mut settled = Ok(());
         let read = &mut |trunk: &dyn KvRead| settled = shared.settle(trunk, part);
         let shown = self.inner.groups.read(group, read).await;
@@ -273,20 +269,18 @@ impl Survivors {
         Ok(row.map_err(|error| error.to_string())?.lost_episode)
     }
 
-    /// Whether the group has merged what an island made of this account, up to this op.
-    pub(super) async fn is_merged(
+    /// Up to which op the group has merged what an island made of this account.
+    pub(super) async fn merged_up_to(
         &self,
         group: GroupId,
         id: &IslandId,
         account: core_types::AccountId,
-        ops: u64,
-    ) -> Result<bool, String> {
+    ) -> Result<Option<u64>, String> {
         let mut merged = Ok(None);
         let read = &mut |view: &dyn KvRead| merged = island::merged(view, id, account);
         let shown = self.inner.groups.read(group, read).await;
         shown.map_err(|error| error.to_string())?;
-        let merged = merged.map_err(|error| error.to_string())?;
-        Ok(merged.is_some_and(|merged| merged >= ops))
+        merged.map_err(|error| error.to_string())
     }
 
     /// What this node has of an island.

@@ -14,7 +14,6 @@ use core_types::{
     AccountId, Batch, BlockingPool, Disk, DiskError, DiskErrorKind, KvError, KvRead, MailboxGuid, NodeId, QueueId,
     UnixMillis,
 };
-use serde_bytes::ByteBuf;
 use state::island::{self, IslandAccount, IslandId, Part, QueuePart, Shared};
 use state::overlay::Changed;
 use state::{
@@ -149,7 +148,7 @@ impl Island {
         records: &[Record],
         (own, node): (OwnOp, Failed),
     ) -> Result<Self, DiskError> {
-        let journal = Journal::create_with(disk, Arc::clone(&pool), &header, records)?;
+        let journal = Journal::create(disk, Arc::clone(&pool), &header, records)?;
         let mut state = State {
             begun: Some(now),
             ..State::default()
@@ -231,6 +230,16 @@ impl Island {
     /// Takes no more changes, or does again.
     pub(crate) fn seal(&self, is_sealed: bool) {
         self.locked().is_sealed = is_sealed;
+    }
+
+    /// Takes changes again, after a merge that did not come to its end.
+    pub(super) fn go_on(&self) {
+        let mut state = self.locked();
+        if !std::mem::take(&mut state.handed_in).is_empty() {
+            // Whoever looks now may have seen the merged trunk: the next merge has to know.
+            state.shown.clear();
+        }
+        (state.is_sealed, state.returning, state.merged) = (false, None, None);
     }
 
     /// The others are there, or have gone again.
@@ -438,18 +447,7 @@ impl Island {
             By::ThisAlone | By::LastWord => apply_on_island(&view, self.header.slot, &command)?,
             By::OthersToo => apply_on_island_too(&view, self.header.slot, &command)?,
         };
-        let mut record = Record::default();
-        for (key, after) in batch.iter() {
-            let before = match state.changes.get(key) {
-                Some(_) => None,
-                None => Some(fork.get(key).map_err(ApplyError::from)?.map(ByteBuf::from)),
-            };
-            record.rows.push(Row {
-                key: ByteBuf::from(key),
-                before,
-                after: after.map(ByteBuf::from),
-            });
-        }
+        let record = Record::of(fork, &state.changes, &batch).map_err(ApplyError::from)?;
         // Also a repetition waits for what it repeats.
         let count = self.journal.hand_over(&record)?;
         for (key, after) in batch.iter() {
@@ -548,6 +546,24 @@ impl Island {
         };
         self.with_now(&mut look).await;
         part
+    }
+
+    /// What was different from the fork point after so many ops.
+    pub(super) async fn changes_after(&self, ops: u64) -> Result<Batch, DiskError> {
+        self.journal.rows_after(ops).await
+    }
+
+    /// Has a part compared with the island as it was with these changes, which the trunk has merged.
+    pub(super) async fn rebase(&self, part: &mut IslandAccount, merged: &Batch) -> Result<(), ReadError> {
+        let mut done = Ok(());
+        self.with_fork(&mut |base| {
+            self.pool.run_here(&mut || {
+                let then = Changed { base, batch: merged };
+                done = island::hand_in(self.id(), 0, base, &then, part.account).map(|merged| part.rebase(&merged));
+            });
+        })
+        .await;
+        done
     }
 
     /// What it noted of ops that the others may have carried out, too, of what is in a part.

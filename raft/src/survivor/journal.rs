@@ -8,11 +8,16 @@
 //!
 //! Not here: what is in the rows.
 
+mod twin;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
-use core_types::{BlockingPool, Disk, DiskError, DiskErrorKind, File, GroupId, Incarnation, OpenMode, Slot, codec};
+use core_types::{
+    Batch, BlockingPool, Disk, DiskError, DiskErrorKind, File, GroupId, Incarnation, KvError, KvRead, OpenMode, Slot,
+    codec,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -20,6 +25,7 @@ use state::island::IslandId;
 use tokio::sync::{Mutex, watch};
 
 use crate::blocking;
+use twin::Twin;
 
 /// Where journals are.
 pub(crate) const DIRECTORY: &str = "islands";
@@ -27,6 +33,8 @@ const VERSION: u8 = 1;
 /// Octets of one record. Reason: an op is at most an entry of the log, and touches each of its messages in a few rows.
 const RECORD_BYTES_MAX: u64 = 64 * 1024 * 1024;
 const HEADER_BYTES: usize = 36;
+/// Records that share a sync where a journal begins with many. Reason: they may have a MiB each.
+const RECORDS_AT_ONCE: usize = 32;
 
 /// Of a record and all before it.
 type Hash = [u8; 32];
@@ -44,6 +52,35 @@ pub(crate) struct Header {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) rows: Vec<Row>,
+}
+
+impl Record {
+    /// Of an op that makes `batch` of an island which has `changes` on top of `fork`.
+    pub(crate) fn of(fork: &dyn KvRead, changes: &Batch, batch: &Batch) -> Result<Self, KvError> {
+        let mut rows = Vec::new();
+        for (key, after) in batch.iter() {
+            let before = match changes.get(key) {
+                Some(_) => None,
+                None => Some(fork.get(key)?.map(ByteBuf::from)),
+            };
+            rows.push(Row {
+                key: ByteBuf::from(key),
+                before,
+                after: after.map(ByteBuf::from),
+            });
+        }
+        Ok(Self { rows })
+    }
+
+    /// Puts what it leaves above earlier changes.
+    pub(crate) fn add_to(&self, changes: &mut Batch) {
+        for row in &self.rows {
+            match &row.after {
+                Some(after) => changes.put(row.key.as_slice(), after.as_slice()),
+                None => changes.delete(row.key.as_slice()),
+            }
+        }
+    }
 }
 
 /// One key.
@@ -89,6 +126,7 @@ pub(super) struct Writer {
     pub(super) last: Hash,
     /// A write or a sync failed: what was handed over since may be anywhere, so nothing is written any more.
     pub(super) failed: Option<DiskError>,
+    twin: Option<Twin>,
 }
 
 /// The name of a journal: they sort by group, then by age.
@@ -173,6 +211,7 @@ pub(crate) fn groups(disk: &dyn Disk) -> Result<BTreeSet<GroupId>, DiskError> {
 pub(crate) fn remove_all(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
     let found = list(disk, group, incarnation)?;
     for name in &found {
+        twin::remove(disk, &name.path)?;
         disk.remove(&name.path)?;
     }
     if found.is_empty() {
@@ -211,6 +250,7 @@ pub(crate) fn is_open(disk: &dyn Disk, header: &Header) -> Result<bool, DiskErro
 /// Keeps a merged journal until the next one of its group is merged. Makes disk calls.
 pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     let merged = format!("{}{MERGED}", path.strip_suffix(OPEN).unwrap_or(path));
+    twin::remove(disk, path)?;
     disk.rename(path, &merged)?;
     disk.sync_dir(DIRECTORY)?;
     let (prefix, _) = merged.split_at(merged.len().min(path_prefix_length(&merged)));
@@ -226,6 +266,7 @@ pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
 /// Sets a journal aside of which not even the header can be read, so that somebody may look at it; what a crash left of one that had
 /// just begun is removed. Makes disk calls.
 pub(crate) fn put_away(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
+    twin::remove(disk, path)?;
     if disk.open(path, OpenMode::Read)?.len()? > BEGUN_BYTES_MAX {
         let aside = format!("{}{DAMAGED}", path.strip_suffix(OPEN).unwrap_or(path));
         disk.rename(path, &aside)?;
@@ -281,15 +322,12 @@ fn list(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<Vec
 impl Journal {
     /// Begins a journal with these records: on return its file, its name and they are durable, and a crash leaves all of them or none. Makes
     /// disk calls.
-    pub(crate) fn create_with(
+    pub(crate) fn create(
         disk: &dyn Disk,
         pool: Arc<dyn BlockingPool>,
         header: &Header,
         records: &[Record],
     ) -> Result<Self, DiskError> {
-        if records.is_empty() {
-            return Self::create(disk, pool, header);
-        }
         disk.create_dir_all(DIRECTORY)?;
         remove_begun(disk, header.group, header.incarnation)?;
         let path = path(header);
@@ -298,9 +336,10 @@ impl Journal {
         let written = encoded(&path, header)
             .and_then(|bytes| writer.write(&[bytes]))
             .and_then(|()| {
-                records
-                    .iter()
-                    .try_for_each(|record| writer.write(&[encoded(&path, record)?]))
+                records.chunks(RECORDS_AT_ONCE).try_for_each(|records| {
+                    let payloads: Result<Vec<_>, _> = records.iter().map(|record| encoded(&path, record)).collect();
+                    writer.write(&payloads?)
+                })
             });
         if let Err(error) = written.and_then(|()| disk.rename(&begun, &path)) {
             // What is left of it is removed when the next one begins.
@@ -308,22 +347,7 @@ impl Journal {
             return Err(error);
         }
         disk.sync_dir(DIRECTORY)?;
-        Ok(Self::new(path, pool, writer))
-    }
-
-    /// Begins a journal without any: on return its file, its name and its header are durable. Makes disk calls.
-    pub(crate) fn create(disk: &dyn Disk, pool: Arc<dyn BlockingPool>, header: &Header) -> Result<Self, DiskError> {
-        disk.create_dir_all(DIRECTORY)?;
-        let path = path(header);
-        let file = disk.open(&path, OpenMode::CreateNew)?;
-        let bytes = encoded(&path, header)?;
-        let mut writer = Writer::new(file);
-        if let Err(error) = writer.write(&[bytes]) {
-            // What is left of it is removed when it is looked for.
-            let _ = disk.remove(&path);
-            return Err(error);
-        }
-        disk.sync_dir(DIRECTORY)?;
+        writer.twin = Twin::make(disk, &path, &writer)?;
         Ok(Self::new(path, pool, writer))
     }
 
@@ -358,8 +382,29 @@ impl Journal {
         read.await
     }
 
-    /// Reads a journal: its header, and each record in order. What stands behind the last whole record was never acknowledged, or is
-    /// damaged; it is cut off. `None` when not even the header is whole. Makes disk calls.
+    /// Its first records, as far as they are durable, as the rows that they leave.
+    pub(crate) async fn rows_after(&self, records: u64) -> Result<Batch, DiskError> {
+        let (mut reader, path) = (Writer::new(Arc::clone(&self.file)), self.path.clone());
+        let end = self.durable.borrow().end;
+        let read = blocking::run(&*self.pool, move || {
+            let mut next = || {
+                reader
+                    .next(end)?
+                    .ok_or_else(|| invalid(&path, &"a record is not there any more"))
+            };
+            let _header = next()?;
+            let mut rows = Batch::default();
+            for _ in 0..records {
+                decoded::<Record>(&path, &next()?)?.add_to(&mut rows);
+            }
+            Ok(rows)
+        });
+        read.await
+    }
+
+    /// Reads a journal: its header, and each record in order; all of them are durable on return. What is damaged is mended from its twin, and an
+    /// error where that cannot be done. What stands behind the last whole record was never acknowledged, and is cut off. `None` when not even
+    /// the header is whole. Makes disk calls.
     pub(crate) fn open(
         disk: &dyn Disk,
         pool: Arc<dyn BlockingPool>,
@@ -370,7 +415,12 @@ impl Journal {
         let length = file.len()?;
         let mut writer = Writer::new(file);
         let mut header: Option<Header> = None;
-        while let Some(payload) = writer.next(length)? {
+        let twin = Twin::open(disk, path)?;
+        let next = |writer: &mut Writer| match &twin {
+            Some(twin) => twin.next_of(writer, length),
+            None => writer.next(length),
+        };
+        while let Some(payload) = next(&mut writer)? {
             if header.is_none() {
                 header = Some(decoded(path, &payload)?);
             } else {
@@ -385,8 +435,11 @@ impl Journal {
                 "the end of an island's journal is not whole, and is cut off"
             );
             writer.file.set_len(writer.end)?;
-            writer.file.sync_data()?;
         }
+        // The last process may have died between a write and its sync.
+        writer.file.sync_data()?;
+        disk.sync_dir(DIRECTORY)?;
+        writer.twin = Twin::make(disk, path, &writer)?;
         Ok(Some((Self::new(path.to_owned(), pool, writer), header)))
     }
 
@@ -458,21 +511,17 @@ impl Writer {
             end: 0,
             last: [0; 32],
             failed: None,
+            twin: None,
         }
     }
 
     fn write(&mut self, payloads: &[Vec<u8>]) -> Result<(), DiskError> {
-        let mut last = self.last;
-        let mut bytes = Vec::with_capacity(payloads.iter().map(|payload| payload.len() + HEADER_BYTES).sum());
-        for payload in payloads {
-            last = chained(&last, payload);
-            // A record is far below 4 GiB.
-            bytes.extend_from_slice(&u32::try_from(payload.len()).unwrap_or(u32::MAX).to_le_bytes());
-            bytes.extend_from_slice(&last);
-            bytes.extend_from_slice(payload);
-        }
+        let (bytes, last) = framed(self.last, payloads);
         self.file.write_at(self.end, &bytes)?;
         self.file.sync_data()?;
+        if let Some(twin) = &self.twin {
+            twin.write(self.end, &bytes);
+        }
         self.end += bytes.len() as u64;
         self.last = last;
         Ok(())
@@ -505,6 +554,19 @@ impl Writer {
     }
 }
 
+/// Records as they stand behind the one with this hash, and the hash of the last.
+fn framed(mut last: Hash, payloads: &[Vec<u8>]) -> (Vec<u8>, Hash) {
+    let mut bytes = Vec::with_capacity(payloads.iter().map(|payload| payload.len() + HEADER_BYTES).sum());
+    for payload in payloads {
+        last = chained(&last, payload);
+        // A record is far below 4 GiB.
+        bytes.extend_from_slice(&u32::try_from(payload.len()).unwrap_or(u32::MAX).to_le_bytes());
+        bytes.extend_from_slice(&last);
+        bytes.extend_from_slice(payload);
+    }
+    (bytes, last)
+}
+
 fn chained(last: &Hash, payload: &[u8]) -> Hash {
     let mut hasher = blake3::Hasher::new();
     hasher.update(last);
@@ -526,178 +588,4 @@ pub(super) fn invalid(path: &str, error: &dyn std::fmt::Display) -> DiskError {
 }
 
 #[cfg(test)]
-mod tests {
-    use platform::{CallClass, Effect, FaultRule, FaultyDisk, InlinePool};
-
-    use super::*;
-
-    fn header() -> Header {
-        let island = IslandId {
-            replica: core_types::NodeId(3),
-            fork: 17,
-            number: 1,
-        };
-        Header {
-            group: GroupId(2),
-            incarnation: Incarnation(1),
-            island,
-            slot: Slot(3),
-        }
-    }
-
-    fn record(number: u8) -> Record {
-        let row = Row {
-            key: ByteBuf::from(vec![number; 40]),
-            before: Some(None),
-            after: Some(ByteBuf::from(vec![number; 700])),
-        };
-        Record { rows: vec![row] }
-    }
-
-    fn read(disk: &FaultyDisk) -> (Arc<Journal>, Vec<Record>) {
-        let mut records = Vec::new();
-        let opened = Journal::open(disk, Arc::new(InlinePool), &path(&header()), &mut |record| {
-            records.push(record)
-        });
-        let (journal, found) = opened.unwrap().unwrap();
-        assert_eq!(found, header());
-        (Arc::new(journal), records)
-    }
-
-    #[test]
-    fn what_a_crash_left_of_one_that_had_just_begun_goes_with_the_next_start() {
-        let disk = FaultyDisk::new();
-        disk.create_dir_all(DIRECTORY).unwrap();
-        let whole = path(&header());
-        for name in [&whole, &format!("{whole}{BEGUN}")] {
-            disk.open(name, OpenMode::CreateNew).unwrap();
-        }
-        remove_begun(&disk, GroupId(3), Incarnation(1)).unwrap();
-        assert_eq!(disk.list(DIRECTORY).unwrap().len(), 2, "another group's");
-        remove_begun(&disk, GroupId(2), Incarnation(1)).unwrap();
-        assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
-        assert_eq!(oldest(&disk, GroupId(2), Incarnation(1)).unwrap().unwrap().0, whole);
-    }
-
-    #[tokio::test]
-    async fn what_was_waited_for_is_there_after_any_crash_and_the_rest_is_a_prefix() {
-        for seed in 0..60 {
-            let disk = FaultyDisk::new();
-            let mut journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header()).unwrap());
-            let (mut written, mut sure) = (0_u8, 0);
-            for life in 0..4 {
-                for _ in 0..(seed + life) % 5 {
-                    written += 1;
-                    let count = journal.hand_over(&record(written)).unwrap();
-                    if (seed + u64::from(written)) % 3 > 0 {
-                        journal.wait(count).await.unwrap();
-                        sure = written;
-                    }
-                }
-                drop(journal);
-                disk.crash(seed * 10 + life);
-                let (opened, records) = read(&disk);
-                assert!(records.len() >= usize::from(sure), "seed {seed}");
-                assert!(
-                    (1..).zip(&records).all(|(number, found)| *found == record(number)),
-                    "seed {seed}"
-                );
-                (journal, written) = (opened, u8::try_from(records.len()).unwrap());
-                sure = written;
-            }
-        }
-    }
-
-    #[tokio::test]
-    async fn a_full_disk_ends_nothing_and_a_failed_sync_everything() {
-        let disk = FaultyDisk::new();
-        let journal = Journal::create(&disk, Arc::new(InlinePool), &header()).unwrap();
-        let fail_once = |effect, class| {
-            disk.add_rule(FaultRule {
-                path_prefix: DIRECTORY.to_owned(),
-                classes: vec![class],
-                times: Some(1),
-                ..FaultRule::always(effect)
-            });
-        };
-        fail_once(Effect::Full, CallClass::Write);
-        let first = journal.hand_over(&record(1)).unwrap();
-        assert_eq!(journal.wait(first).await.unwrap_err().kind, DiskErrorKind::Full);
-        let second = journal.hand_over(&record(2)).unwrap();
-        journal.wait(second).await.unwrap();
-        journal.wait(first).await.unwrap();
-        fail_once(Effect::Eio, CallClass::Sync);
-        for number in 3..5 {
-            let count = journal.hand_over(&record(number)).unwrap();
-            assert_eq!(journal.wait(count).await.unwrap_err().kind, DiskErrorKind::SyncFailed);
-        }
-        drop(journal);
-        assert_eq!(read(&disk).1[..2], [record(1), record(2)]);
-    }
-
-    #[tokio::test]
-    async fn those_that_wait_share_a_sync() {
-        let disk = FaultyDisk::new();
-        let journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header()).unwrap());
-        let mut last = 0;
-        for number in 1..=50 {
-            last = journal.hand_over(&record(number)).unwrap();
-        }
-        let writer = journal.writer.lock().await;
-        let waiters: Vec<_> = (1..=last).map(|count| journal.wait(count)).collect();
-        drop(writer);
-        futures_util::future::try_join_all(waiters).await.unwrap();
-        assert!(journal.waiting.lock().unwrap().payloads.is_empty());
-        drop(journal);
-        assert_eq!(read(&disk).1.len(), 50);
-    }
-
-    #[tokio::test]
-    async fn a_journal_that_is_damaged_from_its_beginning_is_kept_and_its_number_is_not_used_again() {
-        let disk = FaultyDisk::new();
-        let journal = Journal::create(&disk, Arc::new(InlinePool), &header()).unwrap();
-        let count = journal.hand_over(&record(1)).unwrap();
-        journal.wait(count).await.unwrap();
-        drop(journal);
-        let path = path(&header());
-        disk.open(&path, OpenMode::Write)
-            .unwrap()
-            .write_at(40, &[0xff])
-            .unwrap();
-        assert!(
-            Journal::open(&disk, Arc::new(InlinePool), &path, &mut drop)
-                .unwrap()
-                .is_none()
-        );
-        put_away(&disk, &path).unwrap();
-        assert_eq!(oldest(&disk, GroupId(2), Incarnation(1)).unwrap(), None);
-        assert_eq!(next_number(&disk, GroupId(2), Incarnation(1), 17).unwrap(), 2);
-        let begun = disk.open(&path, OpenMode::CreateNew).unwrap();
-        begun.write_at(0, &[0; 20]).unwrap();
-        put_away(&disk, &path).unwrap();
-        assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
-    }
-
-    #[tokio::test]
-    async fn a_changed_record_ends_the_journal_and_nothing_behind_it_is_believed() {
-        let disk = FaultyDisk::new();
-        let journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header()).unwrap());
-        for number in 1..=5 {
-            let count = journal.hand_over(&record(number)).unwrap();
-            journal.wait(count).await.unwrap();
-        }
-        let (path, end) = (journal.path.clone(), journal.writer.lock().await.end);
-        drop(journal);
-        let file = disk.open(&path, OpenMode::Write).unwrap();
-        let at = end - 2 * (end / 6) - 100;
-        let mut byte = [0];
-        file.read_exact_at(at, &mut byte).unwrap();
-        file.write_at(at, &[byte[0] ^ 1]).unwrap();
-        let (journal, records) = read(&disk);
-        assert!(records.len() < 5 && records.iter().zip(1..).all(|(found, number)| *found == record(number)));
-        let count = journal.hand_over(&record(9)).unwrap();
-        journal.wait(count).await.unwrap();
-        drop(journal);
-        assert_eq!(read(&disk).1.last(), Some(&record(9)));
-    }
-}
+mod tests;

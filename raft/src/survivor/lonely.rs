@@ -10,12 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::SURVIVOR_PATIENCE_MAX;
-use core_types::{DiskErrorKind, GroupId, NodeId, Slot};
+use core_types::{Batch, DiskError, DiskErrorKind, GroupId, KvRead, NodeId, Slot};
 use futures_util::future::join_all;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use state::island::IslandId;
-use state::{GroupOp, MailboxOp, Op};
+use state::overlay::Changed;
+use state::{ApplyError, GroupOp, Op, apply_on_island_too};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
@@ -27,7 +28,7 @@ use super::follower::Follower;
 use super::hand_over::MERGE_PATIENCE;
 use super::inherit::Awaited;
 use super::island::Island;
-use super::journal::{self, Header};
+use super::journal::{self, Header, Record};
 use super::{Merge, Standing, Survivors, own_ops};
 use crate::blocking;
 use crate::consensus::Consensus;
@@ -264,7 +265,8 @@ impl Survivors {
             Standing::Together => {
                 let is_alone =
                     after.is_some_and(|after| known.heard.elapsed() >= known.patience(after, settings.after_if_behind));
-                if is_alone && !settings.is_stranger && self.begin(group, None).await {
+                // A journal that cannot be read may have given the numbers that another island would give.
+                if is_alone && known.is_resumed && !settings.is_stranger && self.begin(group, None).await {
                     known.parted.push(Instant::now());
                 }
             }
@@ -280,6 +282,9 @@ impl Survivors {
             }
             // A replica that was opened a moment ago did not know yet who follows.
             Standing::Alone(island) => self.feed(group, &island),
+            Standing::Returning(island) if is_left_again(group, &island, known, settings) => {
+                self.go_on(group, &island).await;
+            }
             // The others are not there: the wait for a merge begins when they are.
             Standing::Returning(island) if known.heard.elapsed() >= TURN_AWAITED => island.note_others(false),
             Standing::Returning(_) | Standing::Through(_) => {}
@@ -318,7 +323,7 @@ impl Survivors {
                 known.lost.remove(&voter);
             } else if !known.lost.contains(&voter) {
                 let mut episode = 0;
-                let mut read = |view: &dyn core_types::KvRead| {
+                let mut read = |view: &dyn KvRead| {
                     let row = state::group::Reader::new(view).replica(voter);
                     episode = row.map_or(0, |row| row.lost_episode) + 1;
                 };
@@ -371,6 +376,19 @@ impl Survivors {
         }
     }
 
+    /// Goes on alone with an island whose merge did not come to its end.
+    async fn go_on(&self, group: &Group, island: &Arc<Island>) {
+        tracing::warn!(
+            group = group.group().0,
+            "the others are lost again in the middle of a merge"
+        );
+        self.feed(group, island);
+        island.feeds.gather().await;
+        island.go_on();
+        self.inner
+            .set_standing(group.group(), Standing::Alone(Arc::clone(island)));
+    }
+
     /// Has others copy what is done here.
     fn feed(&self, group: &Group, island: &Arc<Island>) {
         let rpc = &self.inner.groups.inner.dependencies.rpc;
@@ -416,10 +434,16 @@ impl Survivors {
         let (Some(slot), 1..) = own.map_err(|error| error.to_string())? else {
             return Ok(None);
         };
-        let records = match survivor {
+        let mut records = match survivor {
             Some(survivor) => self.adopted(group, survivor, (&pin, applied), slot).await?,
             None => Vec::new(),
         };
+        // The journal begins with it: a crash leaves no island that lacks what was acknowledged last.
+        let tail = self.inner.groups.inner.entries(replica, applied + 1).await?;
+        let mut replayed = Ok(());
+        pin.read(&mut |fork| replayed = replay(fork, slot, &tail, &mut records))
+            .await;
+        replayed.map_err(|error| error.to_string())?;
         let (disk, pool) = (Arc::clone(&replica.disk), Arc::clone(&replica.pool));
         let (id, incarnation, for_island) = (replica.group, replica.incarnation, Arc::clone(&pool));
         let ties = (own_ops(&self.inner), replica.ties.failed.clone());
@@ -439,31 +463,8 @@ impl Survivors {
             };
             Island::begin(&*disk, for_island, header, (pin, now), &records, ties)
         });
-        let island = begun.await.map_err(|error| {
-            if error.kind == DiskErrorKind::SyncFailed {
-                replica.ties.failed.tell(&format!("the journal of an island: {error}"));
-            }
-            error.to_string()
-        })?;
-        if let Err(error) = self.replay_tail(group, &island).await {
-            // Nobody was told of anything on it, and the next look begins another one.
-            let (disk, path) = (Arc::clone(&replica.disk), island.path().to_owned());
-            let removed = blocking::run(&*replica.pool, move || disk.remove(&path)).await;
-            return Err(removed.err().map_or(error, |left| left.to_string()));
-        }
-        Ok(Some(island))
-    }
-
-    /// What stands in the log and is not known to be committed was acknowledged, or may happen yet: both are sound.
-    async fn replay_tail(&self, group: &Group, island: &Island) -> Result<(), String> {
-        let inner = &self.inner.groups.inner;
-        for Logged { command, .. } in inner.entries(&group.inner.replica, island.id().fork + 1).await? {
-            let is_known_alone = |op: &MailboxOp| op.is_for_islands() || op.brings_account();
-            if matches!(&command.op, Op::Mailbox(op) if is_known_alone(op)) {
-                island.apply(&command, false).await.map_err(|error| error.to_string())?;
-            }
-        }
-        Ok(())
+        let island = begun.await.inspect_err(|error| stop_unless_synced(group, error));
+        island.map(Some).map_err(|error| error.to_string())
     }
 
     /// Looks for an island that an earlier process left; whether there is nothing more to look for.
@@ -482,9 +483,12 @@ impl Survivors {
         let looked = looked.await;
         let (path, fork) = match looked {
             Ok(Some(found)) => found,
-            Ok(None) => return true,
+            Ok(None) => {
+                self.inner.note_read(id, None);
+                return true;
+            }
             Err(error) => {
-                self.inner.note_read(id, false);
+                self.inner.note_read(id, Some(&error));
                 tracing::error!(group = id.0, %error, "whether this node went on without the others is not known");
                 return false;
             }
@@ -505,8 +509,8 @@ impl Survivors {
             }
             Ok(resumed)
         });
-        let resumed = resumed.await;
-        self.inner.note_read(id, resumed.is_ok());
+        let resumed = resumed.await.inspect_err(|error| stop_unless_synced(group, error));
+        self.inner.note_read(id, resumed.as_ref().err());
         match resumed {
             Ok(Some(island)) => {
                 tracing::warn!(
@@ -604,24 +608,53 @@ impl Survivors {
                     reason,
                     "what this node did without the others is not merged yet"
                 );
-                // Once an account may be merged, people change it there: what came later here would be merged over that. And where a
-                // majority answers that only has no room, this node does not part from it again.
+                // Where a majority answers that only has no room, this node does not part from it again.
                 let is_alone = hears_majority(group, true).await.is_none();
                 if is_alone {
                     island.note_others(false);
                     // Whoever waits for the merge looks again.
                     self.inner.set_standing(id, Standing::Returning(Arc::clone(island)));
                 }
-                if island.is_whole() && !island.is_handed_in() && is_alone {
-                    self.feed(group, island);
-                    island.feeds.gather().await;
-                    island.seal(false);
-                    self.inner.set_standing(id, Standing::Alone(Arc::clone(island)));
+                if island.is_whole() && is_alone {
+                    self.go_on(group, island).await;
                 }
                 false
             }
         }
     }
+}
+
+/// A failed sync stops the node.
+fn stop_unless_synced(group: &Group, error: &DiskError) {
+    if error.kind == DiskErrorKind::SyncFailed {
+        let failed = &group.inner.replica.ties.failed;
+        failed.tell(&format!("the journal of an island: {error}"));
+    }
+}
+
+/// Whether an island that was being merged has waited long enough for the others, and can go on.
+fn is_left_again(group: &Group, island: &Island, known: &Known, settings: Settings) -> bool {
+    let is_alone = settings.after.is_some_and(|after| known.heard.elapsed() >= after);
+    is_alone && !settings.is_stranger && island.is_whole() && island.stands_on(&group.inner.replica.rows)
+}
+
+/// Adds to the first records of an island what stands at the end of the log, and is not known to be committed. It was acknowledged, or may
+/// happen yet: both are sound.
+fn replay(fork: &dyn KvRead, slot: Slot, tail: &[Logged], records: &mut Vec<Record>) -> Result<(), ApplyError> {
+    let mut changes = Batch::default();
+    records.iter().for_each(|record| record.add_to(&mut changes));
+    for Logged { command, .. } in tail {
+        if matches!(&command.op, Op::Mailbox(op) if op.is_for_islands() || op.brings_account()) {
+            let view = Changed {
+                base: fork,
+                batch: &changes,
+            };
+            let batch = apply_on_island_too(&view, slot, command)?.batch;
+            records.push(Record::of(fork, &changes, &batch)?);
+            changes.append(batch);
+        }
+    }
+    Ok(())
 }
 
 /// When a majority of the group's voters answered for it last, this replica among them where it votes; `None` when none answers now.

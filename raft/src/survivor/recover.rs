@@ -39,7 +39,7 @@ pub struct Remains {
     pub applied: u64,
     /// Entries behind it, of which it is not known whether they were acknowledged. They are kept.
     pub uncertain: u64,
-    /// Changes that were made here without the others. They are kept.
+    /// Changes that were made without the others, here or by a node of whose journal there is a copy here. They are kept.
     pub alone: u64,
     /// When the last change was made that is applied here.
     pub last_change: Option<UnixMillis>,
@@ -90,10 +90,14 @@ impl Survivors {
             .applied
             .ok_or_else(|| unusable("the replica here has nothing yet".to_owned()))?;
         let voters: Vec<NodeId> = status.membership.voters.into_iter().collect();
-        let alone = match self.standing(id) {
+        let mut alone = match self.standing(id) {
             Standing::Together | Standing::Through(_) => 0,
             Standing::Alone(island) | Standing::Returning(island) => island.ops(),
         };
+        let copies = self.inner.copies.list(Some(id)).await;
+        for (_, copy) in copies.map_err(|error| unusable(error.to_string()))? {
+            alone += copy.lock().await.records;
+        }
         Ok(Remains {
             group: id,
             incarnation: group.incarnation(),

@@ -98,7 +98,7 @@ impl Survivors {
     /// Has the group note that the islands from which a merged one went on are merged as well, up to there.
     pub(super) async fn note_taken_over(&self, id: GroupId, island: &Island) -> Result<(), String> {
         for (taken, account, revision) in island.taken_over().map_err(|error| error.to_string())? {
-            if !self.is_merged(id, &taken, account, revision).await? {
+            if self.merged_up_to(id, &taken, account).await? < Some(revision) {
                 let nothing_more = IslandAccount {
                     island: taken,
                     revision,

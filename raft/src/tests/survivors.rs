@@ -24,7 +24,7 @@ pub(super) struct Site {
     pub(super) cluster: Cluster,
     pub(super) faces: BTreeMap<u64, Survivors>,
     tasks: BTreeMap<u64, JoinHandle<()>>,
-    settings: watch::Sender<Settings>,
+    pub(super) settings: watch::Sender<Settings>,
     seq: u64,
 }
 

@@ -93,6 +93,39 @@ impl IslandAccount {
         Ok(bytes)
     }
 
+    /// Has it compared with `merged`, which is what the same island had made of the account earlier, and what the trunk has merged. Compared
+    /// with the fork point it would undo what people did with that on the trunk since, and what the island itself took back would stay.
+    ///
+    /// Numbers still go by the fork point: whoever looked at the island has not seen what came to the trunk since then.
+    pub fn rebase(&mut self, merged: &Self) {
+        let messages: BTreeMap<_, _> = merged.messages.iter().map(|then| (then.guid, then)).collect();
+        for message in &mut self.messages {
+            if let Some(then) = messages.get(&message.guid) {
+                message.fork = then.place;
+                message.fork_flags = then.row.flags.clone();
+            }
+        }
+        let names: BTreeMap<_, _> = merged.mailboxes.iter().map(|then| (then.guid, &then.name)).collect();
+        for mailbox in &mut self.mailboxes {
+            if let Some(name) = names.get(&mailbox.guid) {
+                let fork = mailbox.fork.as_ref();
+                mailbox.fork = Some(ForkMailbox {
+                    name: (*name).clone(),
+                    uid_next: fork.map_or(Uid(1), |fork| fork.uid_next),
+                    highest_modseq: fork.map_or(ModSeq(0), |fork| fork.highest_modseq),
+                });
+            }
+        }
+        let mut subscriptions: BTreeMap<_, _> = self.subscriptions.drain(..).collect();
+        for (name, then) in &merged.subscriptions {
+            // What is not named any more is as at the fork point again.
+            if subscriptions.remove(name) != Some(*then) {
+                subscriptions.insert(name.clone(), !then);
+            }
+        }
+        self.subscriptions.extend(subscriptions);
+    }
+
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, CodecError> {
         let (encoded, sum) = bytes.split_last_chunk::<32>().ok_or(CodecError::Empty)?;
         if blake3::hash(encoded).as_bytes() != sum {

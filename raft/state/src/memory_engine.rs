@@ -25,6 +25,14 @@ impl MemoryEngine {
     }
 }
 
+impl Clone for MemoryEngine {
+    fn clone(&self) -> Self {
+        Self {
+            entries: RwLock::new(self.entries()),
+        }
+    }
+}
+
 impl KvRead for MemoryEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         Ok(self.read().get(key).cloned())

@@ -122,6 +122,11 @@ impl Held<'_> {
             let Some(before) = &note.fork else { continue };
             put(&mut fork, keys::mailbox(*mailbox), row)?;
             for (uid, message) in self.changed(*mailbox, before)? {
+                // A merge here may have brought back what was gone then.
+                if let Some(gone) = self.gone_then(account, message)? {
+                    put(&mut fork, keys::guid(account, message), &gone)?;
+                    continue;
+                }
                 // It had this number already: there it was. But an island that was merged later gave numbers below the trunk's, too: what the
                 // new life never had came with it.
                 if uid >= before.uid_next || island::place(self.trunk, account, message)? == island::Place::Never {
@@ -183,6 +188,16 @@ impl Held<'_> {
             }
         }
         Ok(None)
+    }
+
+    /// What is remembered of a message that had been expunged at the fork already, and is gone still in the new life.
+    fn gone_then(&self, account: AccountId, message: MessageGuid) -> Result<Option<GuidRow>, ReadError> {
+        let row = store::load(self.trunk, &keys::guid(account, message))?;
+        let Some(GuidRow::Gone { mailbox, modseq, .. }) = row else {
+            return Ok(None);
+        };
+        let fork = self.fork_of(mailbox)?;
+        Ok(row.filter(|_| fork.is_some_and(|fork| modseq <= fork.highest_modseq)))
     }
 
     /// What a mailbox was at the fork; `None`: it was not there.

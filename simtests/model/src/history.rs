@@ -55,6 +55,8 @@ struct Island {
     handed_in: Option<(Side, u32)>,
     /// The revision up to which the trunk has it.
     merged: u32,
+    /// As it was then.
+    merged_state: Option<State>,
     /// The others are back: the node takes no changes.
     is_held: bool,
 }
@@ -67,6 +69,7 @@ impl Island {
             revision: 1,
             handed_in: None,
             merged: 0,
+            merged_state: None,
             is_held: false,
         }
     }
@@ -411,22 +414,34 @@ impl World {
         let (side, revision) = island.handed_in.take().expect("whoever asks has looked");
         self.counts.again += u32::from(island.merged > 0);
         island.merged = revision;
+        let merged = island.merged_state.replace(side.state.clone());
         let is_shown = island.is_trunk_shown;
         self.counts.merges += 1;
         self.steps.push(Step::Merge(node, is_shown));
         if self.numbering.has(Rule::KeepJournal) {
             let (whole, clients) = (self.numbering.has(Rule::WholeMerge), &mut self.clients);
             let mut half = Ok(());
-            merge(&self.numbering, &mut self.trunk, &side, is_shown, &mut |trunk| {
-                if !whole {
-                    let seen: Result<Vec<()>, String> = clients
-                        .iter_mut()
-                        .map(|(client, _)| client.sync(&trunk.state))
-                        .collect();
-                    half = seen.map(drop);
-                }
-            });
+            let before = self.trunk.state.clone();
+            merge(
+                &self.numbering,
+                &mut self.trunk,
+                &side,
+                merged.as_ref(),
+                is_shown,
+                &mut |trunk| {
+                    if !whole {
+                        let seen: Result<Vec<()>, String> = clients
+                            .iter_mut()
+                            .map(|(client, _)| client.sync(&trunk.state))
+                            .collect();
+                        half = seen.map(drop);
+                    }
+                },
+            );
             half?;
+            if let Some(merged) = &merged {
+                nothing_is_undone((merged, &side.state), (&before, &self.trunk.state))?;
+            }
             if !side.shown.is_empty() {
                 self.count_as_shown(Some(node));
             }
@@ -515,6 +530,24 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// A message with which an island did nothing between two merges is left as the trunk has it, but for its number. Each side is given as it
+/// was before and is afterwards.
+fn nothing_is_undone(island: (&State, &State), trunk: (&State, &State)) -> Result<(), String> {
+    let seen = |state: &State, guid| match state.place(guid) {
+        Place::In(mailbox, _) => Some((mailbox, state.flags(guid))),
+        Place::Gone(_) | Place::Never => None,
+    };
+    for guid in island.0.guids() {
+        let is_left = island.0.place(guid) == island.1.place(guid) && island.0.flags(guid) == island.1.flags(guid);
+        if is_left && seen(trunk.0, guid) != seen(trunk.1, guid) {
+            return Err(format!(
+                "what was done with message {guid} after a merge is undone by the next"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// What is where, in one line.

@@ -46,10 +46,12 @@ pub enum Rule {
     NotedLooks,
     /// Whoever looks at the trunk counts until the island is merged, not only until the others are back.
     LooksUntilMerge,
+    /// An island that is merged once more brings only what it did since.
+    SinceLastMerge,
 }
 
 /// Every rule.
-pub const RULES: [Rule; 11] = [
+pub const RULES: [Rule; 12] = [
     Rule::Lanes,
     Rule::AbsoluteLanes,
     Rule::FreshUids,
@@ -61,6 +63,7 @@ pub const RULES: [Rule; 11] = [
     Rule::KeepJournal,
     Rule::NotedLooks,
     Rule::LooksUntilMerge,
+    Rule::SinceLastMerge,
 ];
 
 /// How numbers are given.

@@ -38,7 +38,7 @@ fn want(fork: Place, ours: Place, theirs: Place) -> Want {
 }
 
 /// Merges an island into the trunk. `is_shown`: whether the trunk may have been shown to anybody since the island left it.
-/// `meanwhile` is called when a half is done: nobody may see that.
+/// `merged`: the island as it was when this trunk merged it last. `meanwhile` is called when a half is done: nobody may see that.
 ///
 /// # Panics
 /// If the island has no fork point.
@@ -46,10 +46,12 @@ pub fn merge(
     numbering: &Numbering,
     trunk: &mut Side,
     island: &Side,
+    merged: Option<&State>,
     is_shown: bool,
     meanwhile: &mut dyn FnMut(&mut Side),
 ) {
     let fork = island.fork.as_ref().expect("an island has a fork point");
+    let base = merged.filter(|_| numbering.has(Rule::SinceLastMerge)).unwrap_or(fork);
     let theirs = &island.state;
     let ours = trunk.state.clone();
     trunk.state.uid_validity = ours.uid_validity.max(theirs.uid_validity);
@@ -57,7 +59,7 @@ pub fn merge(
     let guids: BTreeSet<Guid> = ours.guids().into_iter().chain(theirs.guids()).collect();
     let mut wants: BTreeMap<Guid, Want> = BTreeMap::new();
     for guid in guids {
-        let mut wanted = want(fork.place(guid), ours.place(guid), theirs.place(guid));
+        let mut wanted = want(base.place(guid), ours.place(guid), theirs.place(guid));
         if !numbering.has(Rule::GoneForEver) && wanted == Want::Gone && ours.flags(guid) != fork.flags(guid) {
             wanted = Want::Ours;
         }
@@ -81,14 +83,14 @@ pub fn merge(
             trunk.state.expunged.insert(*guid, left);
         }
     }
-    mailboxes(numbering, trunk, fork, theirs, &wants);
+    mailboxes(numbering, trunk, (fork, base), theirs, &wants);
     let homes = homes(numbering, trunk, fork, theirs, &wants);
     // Then what comes with its number, and after it what needs another one: above everything that anybody was told.
     let mut fresh: Vec<(MailboxId, bool, u32, Guid, u8)> = Vec::new();
     for (guid, wanted) in &wants {
         match *wanted {
             Want::Theirs(mailbox, uid) => {
-                let flags = merged_flags(*guid, fork, &ours, theirs);
+                let flags = merged_flags(*guid, base, &ours, theirs);
                 let told = ours.mailboxes.get(&mailbox).map_or(1, |row| row.uid_next);
                 let home = homes.get(&mailbox).copied().unwrap_or(mailbox);
                 let stays = home == mailbox && uid >= told && !is_shown || !numbering.has(Rule::FreshUids);
@@ -103,7 +105,7 @@ pub fn merge(
                     continue;
                 };
                 let known = fork.mailboxes.get(&mailbox).map_or(1, |row| row.uid_next);
-                let flags = merged_flags(*guid, fork, &ours, theirs);
+                let flags = merged_flags(*guid, base, &ours, theirs);
                 if uid >= known && island.shown.contains(&mailbox) && numbering.has(Rule::FreshUids) {
                     trunk.leave(numbering, mailbox, *guid);
                     fresh.push((mailbox, false, uid, *guid, flags));
@@ -143,7 +145,13 @@ fn is_new_here(fork: &State, ours: &State, theirs: &State, guid: Guid) -> bool {
 }
 
 /// Deletes, renames and makes mailboxes as the island did.
-fn mailboxes(numbering: &Numbering, trunk: &mut Side, fork: &State, theirs: &State, wants: &BTreeMap<Guid, Want>) {
+fn mailboxes(
+    numbering: &Numbering,
+    trunk: &mut Side,
+    (fork, base): (&State, &State),
+    theirs: &State,
+    wants: &BTreeMap<Guid, Want>,
+) {
     for (mailbox, row) in theirs
         .deleted
         .iter()
@@ -173,7 +181,7 @@ fn mailboxes(numbering: &Numbering, trunk: &mut Side, fork: &State, theirs: &Sta
     // Old names go first, so that a name may pass from one mailbox to another.
     let is_renamed = |mailbox: &MailboxId| {
         let name = theirs.mailboxes.get(mailbox).map(|row| &row.name);
-        name.is_some() && fork.mailboxes.get(mailbox).is_some_and(|row| Some(&row.name) != name)
+        name.is_some() && base.mailboxes.get(mailbox).is_some_and(|row| Some(&row.name) != name)
     };
     let renamed: Vec<MailboxId> = trunk.state.mailboxes.keys().copied().filter(is_renamed).collect();
     let mut names = BTreeMap::new();

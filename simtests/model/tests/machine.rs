@@ -16,7 +16,7 @@ use model::{Guid, INBOX, MailboxId, Numbering, Op, Side, State};
 use state::island::{self, IslandAccount, IslandId};
 use state::{MailboxOp, MemoryEngine, Outcome};
 
-use product::{Product, copy};
+use product::Product;
 
 const ANN: AccountId = AccountId([1; 16]);
 const NUMBERING: Numbering = Numbering::PRODUCT;
@@ -83,7 +83,12 @@ impl Pair {
             pieces += 1;
         }
         let model = model.clone();
-        Staged { model, part, pieces }
+        Staged {
+            model,
+            merged: None,
+            part,
+            pieces,
+        }
     }
 
     /// Whether somebody may have been shown the trunk since an island left it. The product may have reason to think so where the history
@@ -93,9 +98,21 @@ impl Pair {
     }
 
     fn merge(&mut self, seq: &mut u64, staged: &Staged, what: &str) {
-        let Staged { model, part, pieces } = staged;
+        let Staged {
+            model,
+            merged,
+            part,
+            pieces,
+        } = staged;
         let is_shown = self.is_shown(part);
-        merge(&NUMBERING, &mut self.model, model, is_shown, &mut |_| {});
+        merge(
+            &NUMBERING,
+            &mut self.model,
+            model,
+            merged.as_ref(),
+            is_shown,
+            &mut |_| {},
+        );
         let op = state::Op::Mailbox(MailboxOp::MergeIsland {
             island: part.island,
             account: part.account,
@@ -114,6 +131,8 @@ impl Pair {
 /// What waits to be merged.
 struct Staged {
     model: Side,
+    /// The island as it was when it was merged last.
+    merged: Option<State>,
     part: IslandAccount,
     pieces: u32,
 }
@@ -125,6 +144,7 @@ struct Island {
     /// Which of the trunk's states it left.
     fork: usize,
     staged: Option<Staged>,
+    merged: Option<Staged>,
 }
 
 impl Island {
@@ -170,7 +190,7 @@ impl Site {
         }
         Self {
             seq,
-            past: vec![(trunk.model.state.clone(), copy(&trunk.product.engine))],
+            past: vec![(trunk.model.state.clone(), trunk.product.engine.clone())],
             trunk,
             islands: (0..nodes).map(|_| None).collect(),
             told: vec![Told::default(); nodes],
@@ -181,7 +201,8 @@ impl Site {
     /// Remembers the trunk's new state.
     fn note(&mut self) {
         let trunk = &self.trunk;
-        self.past.push((trunk.model.state.clone(), copy(&trunk.product.engine)));
+        self.past
+            .push((trunk.model.state.clone(), trunk.product.engine.clone()));
     }
 
     /// Before somebody is shown the trunk, its log says who does not hear it.
@@ -189,7 +210,7 @@ impl Site {
         for node in (0..self.islands.len()).filter(|node| self.islands[*node].is_some()) {
             self.trunk.product.lose(seq, replica(node));
         }
-        self.past.last_mut().unwrap().1 = copy(&self.trunk.product.engine);
+        self.past.last_mut().unwrap().1 = self.trunk.product.engine.clone();
     }
 
     fn pair(&mut self, node: usize) -> &mut Pair {
@@ -221,13 +242,22 @@ impl Site {
             Step::HandIn(node, revision) => {
                 let island = self.islands[*node].as_mut().unwrap();
                 let part = island.part(u64::from(*revision));
-                island.staged = part.map(|part| self.trunk.stage(&mut seq, &island.pair.model, part));
+                island.staged = part.map(|mut part| {
+                    if let Some(merged) = &island.merged {
+                        part.rebase(&merged.part);
+                    }
+                    Staged {
+                        merged: island.merged.as_ref().map(|merged| merged.model.state.clone()),
+                        ..self.trunk.stage(&mut seq, &island.pair.model, part)
+                    }
+                });
             }
             Step::Merge(node, is_shown) => {
                 if let Some(staged) = self.islands[*node].as_mut().unwrap().staged.take() {
                     assert!(!is_shown || self.trunk.is_shown(&staged.part), "{what}");
                     self.trunk.merge(&mut seq, &staged, what);
                     self.trunk.compare(what);
+                    self.islands[*node].as_mut().unwrap().merged = Some(staged);
                 }
                 self.note();
             }
@@ -255,6 +285,7 @@ impl Site {
             },
             fork,
             staged: None,
+            merged: None,
         }
     }
 

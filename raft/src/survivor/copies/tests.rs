@@ -39,7 +39,7 @@ fn record(number: u8, size: usize) -> Record {
 }
 
 async fn journal(disk: &FaultyDisk, numbers: std::ops::Range<u8>) -> (Journal, u64) {
-    let journal = Journal::create(disk, Arc::new(InlinePool), &header()).unwrap();
+    let journal = Journal::create(disk, Arc::new(InlinePool), &header(), &[]).unwrap();
     for number in numbers {
         let count = journal.hand_over(&record(number, usize::from(number) * 37)).unwrap();
         journal.wait(count).await.unwrap();

@@ -53,6 +53,8 @@ pub(crate) fn show(tx: &mut Tx<'_>, mailboxes: &[MailboxGuid]) -> Result<Outcome
             && tx.exists(&keys::account(account))?
         {
             tx.note(account, *mailbox, true)?;
+            // News also where it was noted before: the island may have been merged since, and has to be once more.
+            tx.note_account(account)?;
         }
     }
     Ok(Outcome::Done)

@@ -20,7 +20,7 @@ pub(crate) fn add(
     quota_bytes: Option<u64>,
 ) -> Result<Outcome, Halt> {
     let domain = domain_of(tx, address)?;
-    if is_taken(tx, address)? || tx.exists(&keys::directory_account(account))? {
+    if reader(tx).is_taken(address)? || tx.exists(&keys::directory_account(account))? {
         return refuse(Refusal::AlreadyExists);
     }
     let home = home_group(tx, group)?;
@@ -117,7 +117,7 @@ pub(crate) fn set_alias(tx: &mut Tx<'_>, address: &Address, targets: &[Address])
     }
     let key = keys::by_address(Space::Alias, address);
     if !tx.exists(&key)? {
-        if is_taken(tx, address)? {
+        if reader(tx).is_taken(address)? {
             return refuse(Refusal::AlreadyExists);
         }
         count_address(tx, domain, true)?;
@@ -141,16 +141,6 @@ pub(crate) fn remove_alias(tx: &mut Tx<'_>, address: &Address) -> Result<Outcome
     let domain = domain_of(tx, address)?;
     count_address(tx, domain, false)?;
     Ok(Outcome::Done)
-}
-
-/// Whether an account, an alias or a list has the address.
-pub(crate) fn is_taken(tx: &Tx<'_>, address: &Address) -> Result<bool, Halt> {
-    for space in [Space::Address, Space::Alias, Space::List] {
-        if tx.exists(&keys::by_address(space, address))? {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }
 
 pub(crate) fn existing(tx: &Tx<'_>, account: AccountId) -> Result<DirectoryAccountRow, Halt> {

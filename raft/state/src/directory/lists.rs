@@ -7,15 +7,15 @@ use core_types::limits::ALIAS_RECIPIENTS_MAX;
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::command::ListChange;
-use crate::directory::accounts::{count_address, is_taken};
-use crate::directory::apply::{domain_of, no_such};
+use crate::directory::accounts::count_address;
+use crate::directory::apply::{domain_of, no_such, reader};
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
 use crate::rows::ListRow;
 
 pub(crate) fn add(tx: &mut Tx<'_>, list: &ListRow) -> Result<Outcome, Halt> {
     let domain = domain_of(tx, &list.address)?;
-    if is_taken(tx, &list.address)? {
+    if reader(tx).is_taken(&list.address)? {
         return refuse(Refusal::AlreadyExists);
     }
     count_address(tx, domain, true)?;

@@ -126,6 +126,16 @@ impl<'a> Reader<'a> {
             .ok_or_else(|| store::corrupt(&key, "an address of an account that is not there"))
     }
 
+    /// Whether an account, an alias or a list has the address.
+    pub fn is_taken(&self, address: &Address) -> Result<bool, ReadError> {
+        for space in [Space::Address, Space::Alias, Space::List] {
+            if self.view.get(&keys::by_address(space, address))?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Accounts above `after`, at most `limit`, in the order of their ids.
     pub fn accounts(&self, after: Option<AccountId>, limit: usize) -> Result<Vec<DirectoryAccountRow>, ReadError> {
         let (mut from, to) = Space::DirectoryAccount.range(&[]);

@@ -25,17 +25,11 @@ pub struct Product {
     pub lost: BTreeMap<MailboxGuid, (u64, u64)>,
 }
 
-pub fn copy(engine: &MemoryEngine) -> MemoryEngine {
-    let mut batch = Batch::default();
-    engine
-        .scan(&[], &[0xFF], &mut |key, value| {
-            batch.put(key, value);
-            true
-        })
-        .unwrap();
-    let copy = MemoryEngine::default();
-    copy.write(&batch).unwrap();
-    copy
+impl Drop for Product {
+    /// The digest is a running sum: what went wrong with it at any step shows in the end.
+    fn drop(&mut self) {
+        assert!(std::thread::panicking() || self.has_its_digest());
+    }
 }
 
 fn mailbox_guid(mailbox: MailboxId) -> MailboxGuid {
@@ -68,11 +62,9 @@ impl Product {
 
     /// An island that leaves the trunk at this state.
     pub fn island(fork: &MemoryEngine, slot: u32) -> Self {
-        Self {
-            slot: Slot(u8::try_from(slot).unwrap()),
-            fork: Some(copy(fork)),
-            ..Self::trunk(copy(fork))
-        }
+        let mut island = Self::trunk(fork.clone());
+        (island.slot, island.fork) = (Slot(u8::try_from(slot).unwrap()), Some(fork.clone()));
+        island
     }
 
     /// A group of so many nodes with one account.
@@ -140,11 +132,12 @@ impl Product {
         if self.fork.is_some() {
             self.written.extend(applied.batch.iter().map(|(key, _)| key.to_vec()));
         }
-        assert_eq!(
-            state::digest::stored(&self.engine).unwrap(),
-            state::digest::recomputed(&self.engine).unwrap()
-        );
+        debug_assert!(self.has_its_digest());
         applied.outcome
+    }
+
+    fn has_its_digest(&self) -> bool {
+        state::digest::stored(&self.engine).unwrap() == state::digest::recomputed(&self.engine).unwrap()
     }
 
     /// The rows that an island wrote, as they were before and as they are: what is known of it after a restart, or from a copy.

@@ -13,7 +13,7 @@ use state::island::IslandId;
 use state::recovery::Held;
 use state::rows::RecoveryRow;
 
-use crate::product::{Product, copy};
+use crate::product::Product;
 use crate::{ANN, Island, NUMBERING, Pair, Site, each_seed, replica, seen};
 
 const ENDED: Incarnation = Incarnation(1);
@@ -71,7 +71,7 @@ impl Parted {
             // Clocks say nothing here.
             time: UnixMillis(u64::MAX),
         };
-        let engine = copy(&left.pair.product.engine);
+        let engine = left.pair.product.engine.clone();
         let life = ENDED.next(row.by).unwrap();
         let changes = state::recover(&engine, MachineKind::Mailbox, life, &row).unwrap();
         engine.write(&changes).unwrap();
@@ -140,7 +140,7 @@ impl Parted {
         };
         let Site { trunk, seq, .. } = &mut self.site;
         let held = Held {
-            trunk: &copy(&trunk.product.engine),
+            trunk: &trunk.product.engine.clone(),
             held: &held.engine,
             ended: ENDED,
         };
@@ -154,12 +154,12 @@ impl Parted {
     /// A node hears of the recovery: first comes what its replica had, then what it did alone.
     fn come_back(&mut self, node: usize, what: &str) {
         let Some(island) = self.site.islands[node].take() else {
-            let old = Product::trunk(copy(&self.old.product.engine));
+            let old = Product::trunk(self.old.product.engine.clone());
             return self.hand_in(node, &self.old.model.state.clone(), &old, what);
         };
         if island.fork > self.common {
             let (state, engine) = &self.site.past[island.fork];
-            let (state, held) = (state.clone(), Product::trunk(copy(engine)));
+            let (state, held) = (state.clone(), Product::trunk(engine.clone()));
             self.hand_in(node, &state, &held, what);
         }
         if let Some(part) = island.part(u64::MAX) {
@@ -289,4 +289,24 @@ fn a_mailbox_that_only_the_lost_ones_knew_gives_no_number_twice() {
     parted.take(&Step::Look(1, 2), what);
     parted.come_back(1, what);
     parted.site.judge(what);
+}
+
+#[test]
+fn what_a_merge_brought_back_for_the_lost_ones_is_not_expunged_again() {
+    let what = "a message that came back";
+    let mut site = Site::new(3, 0);
+    let steps = [
+        Step::Change(0, Op::Deliver(1, INBOX, 0)),
+        Step::Leave(1, 1, vec![]),
+        Step::Change(0, Op::Expunge(1)),
+        Step::Leave(2, 2, vec![]),
+        Step::Change(1, Op::Create(1, "one".to_owned())),
+        Step::Change(1, Op::Move(1, 1)),
+        Step::HandIn(1, 1),
+        Step::Merge(1, false),
+        Step::Together(1),
+        Step::Change(0, Op::Move(1, INBOX)),
+    ];
+    steps.iter().for_each(|step| site.take(step, what));
+    Parted::new(site, 2, what).come_together(what);
 }

@@ -1,0 +1,244 @@
+//! Journals through crashes, full disks and damage.
+
+use platform::{CallClass, Effect, FaultRule, FaultyDisk, InlinePool};
+
+use super::*;
+
+fn header() -> Header {
+    let island = IslandId {
+        replica: core_types::NodeId(3),
+        fork: 17,
+        number: 1,
+    };
+    Header {
+        group: GroupId(2),
+        incarnation: Incarnation(1),
+        island,
+        slot: Slot(3),
+    }
+}
+
+fn record(number: u8) -> Record {
+    let row = Row {
+        key: ByteBuf::from(vec![number; 40]),
+        before: Some(None),
+        after: Some(ByteBuf::from(vec![number; 700])),
+    };
+    Record { rows: vec![row] }
+}
+
+fn read(disk: &FaultyDisk) -> (Arc<Journal>, Vec<Record>) {
+    let mut records = Vec::new();
+    let opened = Journal::open(disk, Arc::new(InlinePool), &path(&header()), &mut |record| {
+        records.push(record)
+    });
+    let (journal, found) = opened.unwrap().unwrap();
+    assert_eq!(found, header());
+    (Arc::new(journal), records)
+}
+
+#[test]
+fn what_a_crash_left_of_one_that_had_just_begun_goes_with_the_next_start() {
+    let disk = FaultyDisk::new();
+    disk.create_dir_all(DIRECTORY).unwrap();
+    let whole = path(&header());
+    for name in [&whole, &format!("{whole}{BEGUN}")] {
+        disk.open(name, OpenMode::CreateNew).unwrap();
+    }
+    remove_begun(&disk, GroupId(3), Incarnation(1)).unwrap();
+    assert_eq!(disk.list(DIRECTORY).unwrap().len(), 2, "another group's");
+    remove_begun(&disk, GroupId(2), Incarnation(1)).unwrap();
+    assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
+    assert_eq!(oldest(&disk, GroupId(2), Incarnation(1)).unwrap().unwrap().0, whole);
+}
+
+#[tokio::test]
+async fn what_was_waited_for_is_there_after_any_crash_and_the_rest_is_a_prefix() {
+    for seed in 0..60 {
+        let disk = FaultyDisk::new();
+        let mut journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap());
+        let (mut written, mut sure) = (0_u8, 0);
+        for life in 0..4 {
+            for _ in 0..(seed + life) % 5 {
+                written += 1;
+                let count = journal.hand_over(&record(written)).unwrap();
+                if (seed + u64::from(written)) % 3 > 0 {
+                    journal.wait(count).await.unwrap();
+                    sure = written;
+                }
+            }
+            drop(journal);
+            disk.crash(seed * 10 + life);
+            let (opened, records) = read(&disk);
+            assert!(records.len() >= usize::from(sure), "seed {seed}");
+            assert!(
+                (1..).zip(&records).all(|(number, found)| *found == record(number)),
+                "seed {seed}"
+            );
+            (journal, written) = (opened, u8::try_from(records.len()).unwrap());
+            sure = written;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_full_disk_ends_nothing_and_a_failed_sync_everything() {
+    let disk = FaultyDisk::new();
+    let journal = Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap();
+    let fail_once = |effect, class| {
+        disk.add_rule(FaultRule {
+            path_prefix: DIRECTORY.to_owned(),
+            classes: vec![class],
+            times: Some(1),
+            ..FaultRule::always(effect)
+        });
+    };
+    fail_once(Effect::Full, CallClass::Write);
+    let first = journal.hand_over(&record(1)).unwrap();
+    assert_eq!(journal.wait(first).await.unwrap_err().kind, DiskErrorKind::Full);
+    let second = journal.hand_over(&record(2)).unwrap();
+    journal.wait(second).await.unwrap();
+    journal.wait(first).await.unwrap();
+    fail_once(Effect::Eio, CallClass::Sync);
+    for number in 3..5 {
+        let count = journal.hand_over(&record(number)).unwrap();
+        assert_eq!(journal.wait(count).await.unwrap_err().kind, DiskErrorKind::SyncFailed);
+    }
+    drop(journal);
+    assert_eq!(read(&disk).1[..2], [record(1), record(2)]);
+}
+
+#[tokio::test]
+async fn those_that_wait_share_a_sync() {
+    let disk = FaultyDisk::new();
+    let journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap());
+    let mut last = 0;
+    for number in 1..=50 {
+        last = journal.hand_over(&record(number)).unwrap();
+    }
+    let writer = journal.writer.lock().await;
+    let waiters: Vec<_> = (1..=last).map(|count| journal.wait(count)).collect();
+    drop(writer);
+    futures_util::future::try_join_all(waiters).await.unwrap();
+    assert!(journal.waiting.lock().unwrap().payloads.is_empty());
+    drop(journal);
+    assert_eq!(read(&disk).1.len(), 50);
+}
+
+#[tokio::test]
+async fn a_journal_that_is_damaged_from_its_beginning_is_kept_and_its_number_is_not_used_again() {
+    let disk = FaultyDisk::new();
+    let journal = Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap();
+    let count = journal.hand_over(&record(1)).unwrap();
+    journal.wait(count).await.unwrap();
+    drop(journal);
+    let path = path(&header());
+    twin::remove(&disk, &path).unwrap();
+    disk.open(&path, OpenMode::Write)
+        .unwrap()
+        .write_at(40, &[0xff])
+        .unwrap();
+    assert!(
+        Journal::open(&disk, Arc::new(InlinePool), &path, &mut drop)
+            .unwrap()
+            .is_none()
+    );
+    put_away(&disk, &path).unwrap();
+    assert_eq!(oldest(&disk, GroupId(2), Incarnation(1)).unwrap(), None);
+    assert_eq!(next_number(&disk, GroupId(2), Incarnation(1), 17).unwrap(), 2);
+    let begun = disk.open(&path, OpenMode::CreateNew).unwrap();
+    begun.write_at(0, &[0; 20]).unwrap();
+    put_away(&disk, &path).unwrap();
+    assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn without_a_twin_a_changed_record_ends_the_journal_and_nothing_behind_it_is_believed() {
+    let disk = FaultyDisk::new();
+    let journal = Arc::new(Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap());
+    for number in 1..=5 {
+        let count = journal.hand_over(&record(number)).unwrap();
+        journal.wait(count).await.unwrap();
+    }
+    let (path, end) = (journal.path.clone(), journal.writer.lock().await.end);
+    drop(journal);
+    twin::remove(&disk, &path).unwrap();
+    let file = disk.open(&path, OpenMode::Write).unwrap();
+    let at = end - 2 * (end / 6) - 100;
+    let mut byte = [0];
+    file.read_exact_at(at, &mut byte).unwrap();
+    file.write_at(at, &[byte[0] ^ 1]).unwrap();
+    let (journal, records) = read(&disk);
+    assert!(records.len() < 5 && records.iter().zip(1..).all(|(found, number)| *found == record(number)));
+    let count = journal.hand_over(&record(9)).unwrap();
+    journal.wait(count).await.unwrap();
+    drop(journal);
+    assert_eq!(read(&disk).1.last(), Some(&record(9)));
+}
+
+/// A journal of five records, two of which it began with; and its length.
+async fn five(disk: &FaultyDisk) -> u64 {
+    let journal = Journal::create(disk, Arc::new(InlinePool), &header(), &[record(1), record(2)]).unwrap();
+    for number in 3..=5 {
+        let count = journal.hand_over(&record(number)).unwrap();
+        journal.wait(count).await.unwrap();
+    }
+    journal.durable.borrow().end
+}
+
+fn flip(disk: &FaultyDisk, path: &str, at: u64) {
+    let file = disk.open(path, OpenMode::Write).unwrap();
+    let mut byte = [0];
+    file.read_exact_at(at, &mut byte).unwrap();
+    file.write_at(at, &[byte[0] ^ 1]).unwrap();
+}
+
+#[tokio::test]
+async fn damage_anywhere_in_a_journal_or_in_its_twin_is_mended_from_the_other() {
+    let (disk, path) = (FaultyDisk::new(), path(&header()));
+    let all: Vec<Record> = (1..=5).map(record).collect();
+    for at in (0..five(&disk).await).step_by(17) {
+        for name in [&path, &twin::path_of(&path).unwrap()] {
+            flip(&disk, name, at);
+            assert_eq!(read(&disk).1, all, "a bit at {at} of {name}");
+            disk.open(name, OpenMode::Write).unwrap().set_len(at).unwrap();
+            assert_eq!(read(&disk).1, all, "{name} cut at {at}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn what_is_damaged_in_both_is_refused_and_left_as_it_is() {
+    let (disk, path) = (FaultyDisk::new(), path(&header()));
+    let length = five(&disk).await;
+    let twin = twin::path_of(&path).unwrap();
+    flip(&disk, &path, length / 2);
+    flip(&disk, &twin, length / 2);
+    let refused = Journal::open(&disk, Arc::new(InlinePool), &path, &mut drop)
+        .err()
+        .unwrap();
+    assert!(refused.to_string().contains(&twin), "{refused}");
+    assert_eq!(disk.open(&path, OpenMode::Read).unwrap().len().unwrap(), length);
+}
+
+#[tokio::test]
+async fn what_a_killed_process_had_not_synced_is_durable_once_it_was_read() {
+    for seed in 0..20 {
+        let disk = FaultyDisk::new();
+        let journal = Journal::create(&disk, Arc::new(InlinePool), &header(), &[]).unwrap();
+        let writer = journal.writer.lock().await;
+        let (bytes, _) = framed(writer.last, &[encoded("", &record(1)).unwrap()]);
+        writer.file.write_at(writer.end, &bytes).unwrap();
+        assert_eq!(read(&disk).1, [record(1)]);
+        disk.crash(seed);
+        assert_eq!(read(&disk).1, [record(1)], "seed {seed}");
+    }
+}
+
+#[tokio::test]
+async fn a_merged_journal_has_no_twin() {
+    let disk = FaultyDisk::new();
+    five(&disk).await;
+    retire(&disk, &path(&header())).unwrap();
+    assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
+}

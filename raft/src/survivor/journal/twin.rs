@@ -1,0 +1,115 @@
+//! A journal once more, beside it. The last node of a site has nobody who could repair its journal, and one bad sector would take all that
+//! stands behind it: acknowledged mail, and the knowledge of which UIDs were given.
+//!
+//! The twin gets only what is durable in the journal, and nobody waits for its sync. So it may lack anything, but where it reaches, the
+//! journal was whole once: that tells damage from an end that a crash has torn.
+
+use std::sync::Arc;
+
+use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
+
+use super::{DIRECTORY, OPEN, Writer, framed, invalid};
+
+pub(super) struct Twin {
+    path: String,
+    file: Arc<dyn File>,
+}
+
+impl Twin {
+    /// That of a journal, if there is one. Makes a disk call.
+    pub(super) fn open(disk: &dyn Disk, journal: &str) -> Result<Option<Self>, DiskError> {
+        let Some(path) = path_of(journal) else { return Ok(None) };
+        match disk.open(&path, OpenMode::Read) {
+            Ok(file) => Ok(Some(Self { path, file })),
+            Err(error) if error.kind == DiskErrorKind::NotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Makes it the same as a journal that is durable up to its end. A journal does without one that cannot be written: only a failed sync is an
+    /// error. Makes disk calls.
+    pub(super) fn make(disk: &dyn Disk, journal: &str, writer: &Writer) -> Result<Option<Self>, DiskError> {
+        let Some(path) = path_of(journal) else { return Ok(None) };
+        match copy(disk, writer, &path) {
+            Ok(file) => Ok(Some(Self { path, file })),
+            Err(error) if error.kind == DiskErrorKind::SyncFailed => Err(error),
+            Err(error) => {
+                tracing::warn!(path, %error, "an island's journal goes on without its twin");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Takes what has just become durable in the journal.
+    pub(super) fn write(&self, offset: u64, bytes: &[u8]) {
+        // A gap is filled when the journal is opened next.
+        let _ = self.file.write_at(offset, bytes);
+    }
+
+    /// [`Writer::next`] of a journal of this length; a record that is not whole there is written again, without a sync.
+    pub(super) fn next_of(&self, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
+        let found = journal.next(length);
+        if matches!(found, Ok(Some(_))) {
+            return found;
+        }
+        let (at, reach) = (journal.end, self.file.len()?);
+        if reach <= at {
+            return found;
+        }
+        let mut own = Writer::new(Arc::clone(&self.file));
+        (own.end, own.last) = (at, journal.last);
+        let Some(payload) = own.next(reach)? else {
+            found?;
+            let text = format!(
+                "it and its journal are both damaged at octet {at}; without this file the node goes on with what stands before, \
+                 and gives up the rest"
+            );
+            return Err(invalid(&self.path, &text));
+        };
+        let (bytes, _) = framed(journal.last, std::slice::from_ref(&payload));
+        journal.file.write_at(at, &bytes)?;
+        (journal.end, journal.last) = (own.end, own.last);
+        // Once for all that is missing at the end.
+        if at <= length {
+            tracing::warn!(
+                twin = self.path,
+                at,
+                "an island's journal is damaged, and is mended from its twin"
+            );
+        }
+        Ok(Some(payload))
+    }
+}
+
+/// Removes that of a journal, if there is one. Makes a disk call.
+pub(super) fn remove(disk: &dyn Disk, journal: &str) -> Result<(), DiskError> {
+    match path_of(journal).map(|path| disk.remove(&path)) {
+        Some(Err(error)) if error.kind != DiskErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// `None` for what is merged, or a copy from another node.
+pub(super) fn path_of(journal: &str) -> Option<String> {
+    Some(format!("{}.twin", journal.strip_suffix(OPEN)?))
+}
+
+fn copy(disk: &dyn Disk, journal: &Writer, path: &str) -> Result<Arc<dyn File>, DiskError> {
+    let file = match disk.open(path, OpenMode::CreateNew) {
+        Err(error) if error.kind == DiskErrorKind::AlreadyExists => disk.open(path, OpenMode::Write),
+        made => made,
+    }?;
+    for offset in (0..journal.end).step_by(PIECE_BYTES) {
+        let left = usize::try_from(journal.end - offset).unwrap_or(PIECE_BYTES);
+        let mut piece = vec![0; left.min(PIECE_BYTES)];
+        journal.file.read_exact_at(offset, &mut piece)?;
+        file.write_at(offset, &piece)?;
+    }
+    file.set_len(journal.end)?;
+    file.sync_data()?;
+    disk.sync_dir(DIRECTORY)?;
+    Ok(file)
+}
+
+/// Octets that are copied at once.
+const PIECE_BYTES: usize = 1024 * 1024;

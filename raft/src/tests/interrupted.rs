@@ -1,0 +1,155 @@
+//! Islands whose beginning or whose merge is interrupted, and journals that cannot be read.
+
+use core_types::{Flags, MailboxName, MessageGuid, OpenMode};
+use state::MailboxOp;
+use state::command::FlagChange;
+use state::mailbox::Reader;
+
+use super::survivors::{AFTER, ANN, INBOX, MAIL, Site};
+use super::*;
+use crate::consensus::Consensus;
+use crate::frame::{self, Frame, Request};
+
+/// A site of which node 3 is left, and has taken message 2 alone.
+async fn alone() -> Site {
+    let mut site = Site::start().await;
+    site.deliver(1, 1).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    site.crash(1).await;
+    site.crash(2).await;
+    site.deliver(3, 2).await.unwrap();
+    site
+}
+
+fn store(message: u8, flags: u8) -> Op {
+    Op::Mailbox(MailboxOp::StoreFlags {
+        account: ANN,
+        mailbox: INBOX,
+        messages: vec![MessageGuid([message; 16])],
+        change: FlagChange::Replace,
+        flags: Flags::system(flags),
+        unchanged_since: None,
+    })
+}
+
+fn subscribe(name: &str, subscribed: bool) -> Op {
+    Op::Mailbox(MailboxOp::Subscribe {
+        account: ANN,
+        name: MailboxName::parse(name).unwrap(),
+        subscribed,
+    })
+}
+
+/// The others come back and merge the account; node 3 is cut off before it hears that they have.
+async fn merge_unheard(site: &mut Site) {
+    let group = site.cluster.running[&3].group(MAIL).unwrap();
+    group.inner.raft.runtime_config().elect(false);
+    *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+        let Request::Propose { command, .. } = frame::decode::<Frame>(request).unwrap().request else {
+            return false;
+        };
+        matches!(command.decode().unwrap().op, Op::Mailbox(MailboxOp::MergeIsland { .. }))
+    });
+    site.boot(1).await;
+    site.boot(2).await;
+    while site.seen(1).await.len() < 2 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    site.cluster.net.cut_off(3);
+    *site.cluster.net.loses_answer.lock().unwrap() = None;
+    assert!(site.faces[&3].lonely()[0].is_returning);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_goes_on_when_the_others_are_lost_in_the_merge_and_the_next_merge_undoes_nothing() {
+    let mut site = alone().await;
+    for op in [
+        store(1, Flags::FLAGGED),
+        store(2, Flags::FLAGGED),
+        subscribe("a", true),
+        subscribe("b", true),
+    ] {
+        site.ask(3, op).await.unwrap();
+    }
+    merge_unheard(&mut site).await;
+    // Each side takes back a half of what was merged.
+    for (node, op) in [
+        (1, store(1, 0)),
+        (1, subscribe("a", false)),
+        (3, store(2, 0)),
+        (3, subscribe("b", false)),
+    ] {
+        site.ask(node, op).await.unwrap();
+    }
+    site.deliver(3, 3).await.unwrap();
+    site.cluster.net.heal();
+    site.until_together().await;
+    site.check(1..4).await;
+    let face: Arc<dyn Consensus> = Arc::new(site.faces[&1].clone());
+    let rows = face.query(MAIL, |view| {
+        Reader::new(view).messages(INBOX, core_types::Uid(0), usize::MAX)
+    });
+    assert!(rows.await.unwrap().iter().all(|row| row.flags.system == 0));
+    let names = face
+        .query(MAIL, |view| Reader::new(view).subscriptions(ANN))
+        .await
+        .unwrap();
+    assert!(names.iter().all(|name| *name == MailboxName::inbox()), "{names:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_somebody_saw_vanish_between_two_merges_comes_back_under_another_uid() {
+    let mut site = alone().await;
+    site.seen(3).await;
+    merge_unheard(&mut site).await;
+    let uid = site.deliver(1, 3).await.unwrap();
+    tokio::time::sleep(AFTER * 3 / 2).await;
+    assert_eq!(site.seen(3).await.len(), 2);
+    site.cluster.net.heal();
+    site.until_together().await;
+    site.check(1..4).await;
+    assert_eq!(site.seen(1).await.get(&uid), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_island_begins_beside_a_journal_that_cannot_be_read() {
+    let mut site = alone().await;
+    // After a start the twin is durable, too.
+    site.crash(3).await;
+    site.boot(3).await;
+    site.crash(3).await;
+    let disk = site.cluster.machines[&3].disk.clone();
+    for name in disk.list("islands").unwrap() {
+        let file = disk.open(&format!("islands/{name}"), OpenMode::Write).unwrap();
+        file.write_at(200, &[0xff; 8]).unwrap();
+    }
+    site.boot(3).await;
+    site.settings.send_modify(|settings| settings.after_if_behind = AFTER);
+    tokio::time::sleep(AFTER * 3 / 2).await;
+    assert_eq!(site.faces[&3].lonely(), []);
+    assert_eq!(site.faces[&3].unread().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crash_while_an_island_begins_does_not_hide_what_was_acknowledged_last() {
+    for calls in (0..).step_by(2) {
+        let mut site = Site::start().await;
+        // Node 3 has the entry, and was not told yet that it is committed.
+        site.deliver(1, 1).await.unwrap();
+        site.crash(1).await;
+        site.crash(2).await;
+        site.settings.send_modify(|settings| settings.after = Some(AFTER / 5));
+        let disk = site.cluster.machines[&3].disk.clone();
+        disk.power_off_after(calls);
+        tokio::time::sleep(AFTER / 2).await;
+        let has_begun = !site.faces[&3].lonely().is_empty();
+        site.crash(3).await;
+        site.boot(3).await;
+        if !site.faces[&3].lonely().is_empty() {
+            assert_eq!(site.seen(3).await.len(), 1, "after {calls} calls");
+        }
+        if has_begun {
+            break;
+        }
+    }
+}
