@@ -135,7 +135,9 @@ impl Watch {
             applied: status.applied.map_or(0, |index| index + 1),
         };
         let mut found = self.replicas.observe(now, life, node.0, replica);
-        let Some(committed) = status.committed else {
+        // While a snapshot is installed, what it replaces still stands in the log, and may be of a leader that lost.
+        let is_in_log = |index: &u64| log.last.is_some_and(|last| last.index >= *index);
+        let Some(committed) = status.committed.filter(is_in_log) else {
             return found;
         };
         let purged = log.purged.map_or(0, |mark| mark.index + 1);
