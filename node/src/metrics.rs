@@ -100,6 +100,40 @@ fn render(status: &Status) -> String {
         "1 when the node is reached from here",
         &reached.collect::<Vec<_>>(),
     );
+    group_gauges(status, &mut gauge);
+    gauge("everpost_blobs", "blobs on this node", &one(status.blobs.count));
+    gauge("everpost_blob_bytes", "their octets on disk", &one(status.blobs.bytes));
+    gauge(
+        "everpost_blobs_under_replicated",
+        "blobs with fewer copies than wanted",
+        &one(status.blobs.under_replicated),
+    );
+    gauge(
+        "everpost_blobs_damaged",
+        "copies found damaged since the start",
+        &one(status.blobs.corrupt),
+    );
+    queue_gauges(&status.queue_status, &mut gauge);
+    gauge(
+        "everpost_spool_messages",
+        "messages spooled here until their groups are back",
+        &one(status.spool),
+    );
+    gauge(
+        "everpost_disk_free_bytes",
+        "octets that can still be written",
+        &one(status.disk.free_bytes),
+    );
+    gauge(
+        "everpost_index_bytes",
+        "octets of the index",
+        &one(status.disk.index_bytes),
+    );
+    text.push_str(&queue_counters(&status.queue_status.done));
+    text
+}
+
+fn group_gauges(status: &Status, gauge: &mut impl FnMut(&str, &str, &[(String, u64)])) {
     let per_group = |value: fn(&admin::api::GroupStatus) -> u64| -> Vec<(String, u64)> {
         status
             .groups
@@ -152,36 +186,6 @@ fn render(status: &Status) -> String {
         "those of them whose mailbox was gone, and that went to one of its name or to INBOX",
         &per_group(|group| group.merged.as_ref().map_or(0, |merged| merged.rehomed)),
     );
-    gauge("everpost_blobs", "blobs on this node", &one(status.blobs.count));
-    gauge("everpost_blob_bytes", "their octets on disk", &one(status.blobs.bytes));
-    gauge(
-        "everpost_blobs_under_replicated",
-        "blobs with fewer copies than wanted",
-        &one(status.blobs.under_replicated),
-    );
-    gauge(
-        "everpost_blobs_damaged",
-        "copies found damaged since the start",
-        &one(status.blobs.corrupt),
-    );
-    queue_gauges(&status.queue_status, &mut gauge);
-    gauge(
-        "everpost_spool_messages",
-        "messages spooled here until their groups are back",
-        &one(status.spool),
-    );
-    gauge(
-        "everpost_disk_free_bytes",
-        "octets that can still be written",
-        &one(status.disk.free_bytes),
-    );
-    gauge(
-        "everpost_index_bytes",
-        "octets of the index",
-        &one(status.disk.index_bytes),
-    );
-    text.push_str(&queue_counters(&status.queue_status.done));
-    text
 }
 
 /// Every node tells of the entries of all groups: the greatest value of all nodes counts, not their sum.

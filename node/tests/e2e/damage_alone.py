@@ -144,9 +144,8 @@ class Story:
         _, left = after = self.shown(1)
         assert all(self.shown(number) == after for number in (ALONE, *OTHERS))
         print(f"        {len(left) - len(before)} of 7 messages are left")
-        if way != "removed":
-            assert "is mended from its twin" in self.site.log_since(ALONE, offset)
-            assert set(left.values()) == set(alone[1].values()), (left, alone)
+        assert "is mended from its twin" in self.site.log_since(ALONE, offset)
+        assert set(left.values()) == set(alone[1].values()), (left, alone)
         assert set(before.values()) <= set(left.values()), "something from before is gone"
         self.deliver(1, 7)
         validity, now = self.shown(2)

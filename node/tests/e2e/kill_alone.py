@@ -21,14 +21,14 @@ WRITTEN = ("create.before", "create.after", "write.before", "write.torn", "write
 RENAMED = ("rename.before", "rename.after")
 REMOVED = ("remove.before", "remove.after")
 DIRECTORY = ("sync_dir.before", "sync_dir.after")
-# What a lone node writes, and at which points it may die. What was spooled is removed, and an island's journal renamed, once the others
-# are back. Journals are removed when a later island is merged: too rare for a round.
+# What a lone node writes, and at which points it may die. What was spooled is removed, and an island's journal renamed and its twin removed,
+# once the others are back.
 POINTS = {
     "spool": [("spool/", point) for point in WRITTEN + RENAMED + REMOVED] + [("spool", point) for point in DIRECTORY],
-    "islands": [("islands/", point) for point in WRITTEN + RENAMED] + [("islands", point) for point in DIRECTORY],
+    "islands": [("islands/", point) for point in WRITTEN + RENAMED + REMOVED] + [("islands", point) for point in DIRECTORY],
 }
-# Points that an island passes once.
-ONCE = ("create", "rename", "sync_dir")
+# Points that an island passes once or twice.
+ONCE = ("create", "rename", "remove", "sync_dir")
 SURVIVOR_AFTER = 10
 # A message is spooled when its group and then all others had their time: docs/limits.md, QUEUE_GROUP_PATIENCE.
 ALONE_SECONDS = 45
@@ -41,7 +41,7 @@ def one_round(site, load, rng, area, point):
     others = [number for number in range(1, site.count + 1) if number != victim]
     path, name = point
     is_rare = area == "islands" and name.startswith(ONCE)
-    spec = f"{name}@{path}:{1 if is_rare else rng.randint(1, OPERATIONS // 2)}"
+    spec = f"{name}@{path}:{rng.randint(1, 2 if is_rare else OPERATIONS // 2)}"
     site.end(victim, signal.SIGTERM)
     site.start(victim, spec)
     site.wait_serving(victim)

@@ -59,15 +59,16 @@ impl Survivors {
             }
             let part = island.hand_in(*account).await.map_err(|error| error.to_string())?;
             let mut part = part.ok_or("the island does not answer")?;
-            self.settle_shared(group, island, &mut part).await?;
+            let mut shared = island.shared(&part).await.map_err(|error| error.to_string())?;
             if let Some(ops) = merged {
                 if before.0 != ops {
                     before = (ops, island.changes_after(ops).await.map_err(|error| error.to_string())?);
                 }
-                let rebased = island.rebase(&mut part, &before.1).await;
+                let rebased = island.rebase(&mut part, &mut shared, &before.1).await;
                 rebased.map_err(|error| error.to_string())?;
                 tracing::info!(group = group.0, %account, ops, "an account that was merged before is merged once more");
             }
+            self.settle_shared(group, &shared, &mut part).await?;
             let begin = || island.note_handed_in(*account);
             let found = self.hand_over_account(group, &part, &begin).await?;
             island.count(&found);

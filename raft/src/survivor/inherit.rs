@@ -16,7 +16,7 @@ use std::sync::Arc;
 use core_types::limits::{ISLAND_HAND_IN_AFTER, QUEUE_TAKEOVER};
 use core_types::{GroupId, KvRead, NodeId};
 use futures_util::future::join_all;
-use state::island::{self, IslandAccount, IslandId};
+use state::island::{self, IslandAccount, IslandId, Shared};
 use state::rows::ReplicaRow;
 use state::{GroupOp, Op, Outcome};
 use tokio::time::Instant;
@@ -188,10 +188,9 @@ impl Survivors {
     pub(super) async fn settle_shared(
         &self,
         group: GroupId,
-        island: &Island,
+        shared: &Shared,
         part: &mut IslandAccount,
     ) -> Result<(), String> {
-        let shared = island.shared(part).await.map_err(|error| error.to_string())?;
         if shared.is_empty() {
             return Ok(());
         }

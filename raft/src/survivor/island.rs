@@ -233,13 +233,18 @@ impl Island {
     }
 
     /// Takes changes again, after a merge that did not come to its end.
-    pub(super) fn go_on(&self) {
-        let mut state = self.locked();
-        if !std::mem::take(&mut state.handed_in).is_empty() {
-            // Whoever looks now may have seen the merged trunk: the next merge has to know.
-            state.shown.clear();
-        }
-        (state.is_sealed, state.returning, state.merged) = (false, None, None);
+    pub(super) async fn go_on(&self) {
+        let shown = {
+            let mut state = self.locked();
+            (state.is_sealed, state.returning, state.merged) = (false, None, None);
+            if std::mem::take(&mut state.handed_in).is_empty() || state.shown.is_empty() {
+                return;
+            }
+            std::mem::take(&mut state.shown)
+        };
+        // Whoever looks from now on, here or at a node that follows, may have seen the merged trunk: there has to be another merge. Where that
+        // cannot be noted now, it is with the next look here.
+        let _ = self.show(shown.into_iter().collect()).await;
     }
 
     /// The others are there, or have gone again.
@@ -483,14 +488,10 @@ impl Island {
         if seen.is_empty() {
             return Ok(());
         }
-        match self.show(seen.iter().copied().collect()).await {
-            Ok(()) => {
-                self.locked().shown.extend(seen);
-                Ok(())
-            }
+        match self.show(seen.into_iter().collect()).await {
             // What was not changed here has the numbers of before. Of the rest the merge would not know that somebody was told.
             Err(IslandError::Sealed) if !is_changed => Ok(()),
-            Err(error) => Err(error),
+            shown => shown,
         }
     }
 
@@ -502,7 +503,10 @@ impl Island {
             })
         };
         match self.apply_made(By::ThisAlone, &show).await? {
-            (Outcome::Done, _) => Ok(()),
+            (Outcome::Done, _) => {
+                self.locked().shown.extend(&mailboxes);
+                Ok(())
+            }
             (outcome, _) => Err(IslandError::NotShown(format!("{outcome:?}"))),
         }
     }
@@ -553,13 +557,21 @@ impl Island {
         self.journal.rows_after(ops).await
     }
 
-    /// Has a part compared with the island as it was with these changes, which the trunk has merged.
-    pub(super) async fn rebase(&self, part: &mut IslandAccount, merged: &Batch) -> Result<(), ReadError> {
+    /// Has a part compared with the island as it was with these changes, which the trunk has merged; and leaves of `shared` what came since.
+    pub(super) async fn rebase(
+        &self,
+        part: &mut IslandAccount,
+        shared: &mut Shared,
+        merged: &Batch,
+    ) -> Result<(), ReadError> {
         let mut done = Ok(());
         self.with_fork(&mut |base| {
             self.pool.run_here(&mut || {
                 let then = Changed { base, batch: merged };
-                done = island::hand_in(self.id(), 0, base, &then, part.account).map(|merged| part.rebase(&merged));
+                done = island::hand_in(self.id(), 0, base, &then, part.account).and_then(|merged| {
+                    part.rebase(&merged);
+                    Shared::of(&then, &merged).map(|settled| shared.since(&settled))
+                });
             });
         })
         .await;

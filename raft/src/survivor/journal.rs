@@ -26,6 +26,7 @@ use tokio::sync::{Mutex, watch};
 
 use crate::blocking;
 use twin::Twin;
+pub(crate) use twin::bring_back;
 
 /// Where journals are.
 pub(crate) const DIRECTORY: &str = "islands";
@@ -98,6 +99,7 @@ pub(crate) struct Journal {
     pub(crate) path: String,
     pool: Arc<dyn BlockingPool>,
     file: Arc<dyn File>,
+    twin: Option<Twin>,
     waiting: Arc<std::sync::Mutex<Waiting>>,
     writer: Arc<Mutex<Writer>>,
     durable: Arc<watch::Sender<Durable>>,
@@ -360,6 +362,7 @@ impl Journal {
             path,
             pool,
             file: Arc::clone(&writer.file),
+            twin: writer.twin.clone(),
             waiting: Arc::default(),
             writer: Arc::new(Mutex::new(writer)),
             durable: Arc::new(watch::Sender::new(durable)),
@@ -385,11 +388,10 @@ impl Journal {
     /// Its first records, as far as they are durable, as the rows that they leave.
     pub(crate) async fn rows_after(&self, records: u64) -> Result<Batch, DiskError> {
         let (mut reader, path) = (Writer::new(Arc::clone(&self.file)), self.path.clone());
-        let end = self.durable.borrow().end;
+        let (end, twin) = (self.durable.borrow().end, self.twin.clone());
         let read = blocking::run(&*self.pool, move || {
             let mut next = || {
-                reader
-                    .next(end)?
+                twin::next(twin.as_ref(), &mut reader, end)?
                     .ok_or_else(|| invalid(&path, &"a record is not there any more"))
             };
             let _header = next()?;
@@ -416,11 +418,7 @@ impl Journal {
         let mut writer = Writer::new(file);
         let mut header: Option<Header> = None;
         let twin = Twin::open(disk, path)?;
-        let next = |writer: &mut Writer| match &twin {
-            Some(twin) => twin.next_of(writer, length),
-            None => writer.next(length),
-        };
-        while let Some(payload) = next(&mut writer)? {
+        while let Some(payload) = twin::next(twin.as_ref(), &mut writer, length)? {
             if header.is_none() {
                 header = Some(decoded(path, &payload)?);
             } else {

@@ -74,8 +74,8 @@ pub(super) struct Known {
     pub(super) parted: Vec<Instant>,
     /// Replicas that the log counts as lost.
     lost: BTreeSet<NodeId>,
-    /// Islands of an earlier process were looked for.
-    is_resumed: bool,
+    /// Islands of an earlier process were looked for. Before that none begins: a journal that cannot be read may have given the same numbers.
+    pub(super) is_resumed: bool,
     /// At how many looks in a row at which a majority was heard this replica lacked what that had decided.
     behind: u32,
 }
@@ -265,7 +265,6 @@ impl Survivors {
             Standing::Together => {
                 let is_alone =
                     after.is_some_and(|after| known.heard.elapsed() >= known.patience(after, settings.after_if_behind));
-                // A journal that cannot be read may have given the numbers that another island would give.
                 if is_alone && known.is_resumed && !settings.is_stranger && self.begin(group, None).await {
                     known.parted.push(Instant::now());
                 }
@@ -384,7 +383,7 @@ impl Survivors {
         );
         self.feed(group, island);
         island.feeds.gather().await;
-        island.go_on();
+        island.go_on().await;
         self.inner
             .set_standing(group.group(), Standing::Alone(Arc::clone(island)));
     }
@@ -478,6 +477,7 @@ impl Survivors {
         let looked = blocking::run(&*pool, move || {
             // What cannot be removed now hides nothing.
             let _ = journal::remove_begun(&*disk, id, incarnation);
+            journal::bring_back(&*disk, id, incarnation)?;
             journal::oldest(&*disk, id, incarnation)
         });
         let looked = looked.await;

@@ -35,7 +35,7 @@ impl Survivors {
         let Standing::Through(survivor) = self.standing(group.group()) else {
             return;
         };
-        if silent < patience {
+        if silent < patience || !known.is_resumed {
             return;
         }
         if let Some(heard) = hears_majority(group, true).await {

@@ -153,3 +153,25 @@ async fn a_crash_while_an_island_begins_does_not_hide_what_was_acknowledged_last
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_both_sides_did_by_one_op_stays_through_two_merges() {
+    let mut site = Site::start().await;
+    site.deliver(1, 1).await.unwrap();
+    // Node 3 has the entry, and was not told yet that it is committed.
+    site.done(1, subscribe("a", true)).await;
+    site.crash(1).await;
+    site.crash(2).await;
+    site.deliver(3, 2).await.unwrap();
+    merge_unheard(&mut site).await;
+    site.deliver(3, 3).await.unwrap();
+    site.cluster.net.heal();
+    site.until_together().await;
+    site.check(1..4).await;
+    let face: Arc<dyn Consensus> = Arc::new(site.faces[&1].clone());
+    let names = face
+        .query(MAIL, |view| Reader::new(view).subscriptions(ANN))
+        .await
+        .unwrap();
+    assert!(names.contains(&MailboxName::parse("a").unwrap()), "{names:?}");
+}

@@ -242,3 +242,15 @@ async fn a_merged_journal_has_no_twin() {
     retire(&disk, &path(&header())).unwrap();
     assert_eq!(disk.list(DIRECTORY).unwrap().len(), 1);
 }
+
+#[tokio::test]
+async fn a_journal_that_is_gone_comes_back_and_one_that_rots_while_it_is_open_is_read() {
+    let (disk, path) = (FaultyDisk::new(), path(&header()));
+    let length = five(&disk).await;
+    disk.remove(&path).unwrap();
+    bring_back(&disk, GroupId(2), Incarnation(1)).unwrap();
+    let (journal, records) = read(&disk);
+    assert_eq!(records.len(), 5);
+    flip(&disk, &path, length / 2);
+    assert_eq!(journal.rows_after(4).await.unwrap().len(), 4);
+}

@@ -6,10 +6,11 @@
 
 use std::sync::Arc;
 
-use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
+use core_types::{Disk, DiskError, DiskErrorKind, File, GroupId, Incarnation, OpenMode};
 
-use super::{DIRECTORY, OPEN, Writer, framed, invalid};
+use super::{DAMAGED, DIRECTORY, MERGED, OPEN, Writer, framed, invalid, names, prefix};
 
+#[derive(Clone)]
 pub(super) struct Twin {
     path: String,
     file: Arc<dyn File>,
@@ -46,8 +47,7 @@ impl Twin {
         let _ = self.file.write_at(offset, bytes);
     }
 
-    /// [`Writer::next`] of a journal of this length; a record that is not whole there is written again, without a sync.
-    pub(super) fn next_of(&self, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
+    fn next_of(&self, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
         let found = journal.next(length);
         if matches!(found, Ok(Some(_))) {
             return found;
@@ -61,8 +61,8 @@ impl Twin {
         let Some(payload) = own.next(reach)? else {
             found?;
             let text = format!(
-                "it and its journal are both damaged at octet {at}; without this file the node goes on with what stands before, \
-                 and gives up the rest"
+                "it and its journal are both damaged at octet {at}; when the other nodes are back, and not before, remove this file: \
+                 what stands before the damage is merged then, and the rest given up"
             );
             return Err(invalid(&self.path, &text));
         };
@@ -81,6 +81,32 @@ impl Twin {
     }
 }
 
+/// [`Writer::next`] of a journal of this length; a record that is not whole there is written again from its twin, without a sync.
+pub(super) fn next(twin: Option<&Twin>, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
+    match twin {
+        Some(twin) => twin.next_of(journal, length),
+        None => journal.next(length),
+    }
+}
+
+/// Puts an empty journal, which is mended when it is opened, in the place of each that is gone and has a twin. Removes twins that a crash has
+/// left of merged ones. Makes disk calls.
+pub(crate) fn bring_back(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
+    let (names, prefix) = (names(disk)?, prefix(group, incarnation));
+    let of_group = names.iter().filter(|name| name.starts_with(&prefix));
+    for stem in of_group.filter_map(|name| name.strip_suffix(TWIN)) {
+        let (journal, has) = (format!("{DIRECTORY}/{stem}{OPEN}"), |ending| {
+            names.contains(&format!("{stem}{ending}"))
+        });
+        match (has(OPEN), has(MERGED) || has(DAMAGED)) {
+            (true, _) => {}
+            (false, true) => remove(disk, &journal)?,
+            (false, false) => drop(disk.open(&journal, OpenMode::CreateNew)?),
+        }
+    }
+    Ok(())
+}
+
 /// Removes that of a journal, if there is one. Makes a disk call.
 pub(super) fn remove(disk: &dyn Disk, journal: &str) -> Result<(), DiskError> {
     match path_of(journal).map(|path| disk.remove(&path)) {
@@ -91,7 +117,7 @@ pub(super) fn remove(disk: &dyn Disk, journal: &str) -> Result<(), DiskError> {
 
 /// `None` for what is merged, or a copy from another node.
 pub(super) fn path_of(journal: &str) -> Option<String> {
-    Some(format!("{}.twin", journal.strip_suffix(OPEN)?))
+    Some(format!("{}{TWIN}", journal.strip_suffix(OPEN)?))
 }
 
 fn copy(disk: &dyn Disk, journal: &Writer, path: &str) -> Result<Arc<dyn File>, DiskError> {
@@ -111,5 +137,6 @@ fn copy(disk: &dyn Disk, journal: &Writer, path: &str) -> Result<Arc<dyn File>, 
     Ok(file)
 }
 
+const TWIN: &str = ".twin";
 /// Octets that are copied at once.
 const PIECE_BYTES: usize = 1024 * 1024;

@@ -110,6 +110,14 @@ impl Shared {
         Ok(shared)
     }
 
+    /// Leaves out what was noted in the same way when the island was merged before: that merge has settled it.
+    pub fn since(&mut self, merged: &Self) {
+        self.flags.retain(|message, row| merged.flags.get(message) != Some(row));
+        self.names.retain(|mailbox, row| merged.names.get(mailbox) != Some(row));
+        let is_settled = |row: &SharedSubscriptionRow| merged.subscriptions.iter().any(|(_, then, _)| then == row);
+        self.subscriptions.retain(|(_, row, _)| !is_settled(row));
+    }
+
     /// Whether there is nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
