@@ -13,7 +13,7 @@ pub use self::queue::{
     QueueSearch, QueueState, QueueStatus,
 };
 pub use self::relocations::{NewRelocation, Relocation};
-pub use self::routes::{Route, RouteTest, RouteTested};
+pub use self::routes::{Route, RouteTest, RouteTested, UplinkTested};
 
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use axum::Router;
 use axum::routing::{delete, get, post, put};
 use axum::serve::Listener;
-use core_types::{GroupId, SiteId};
+use core_types::{Domain, GroupId, SiteId};
 use mailstore::MailStore;
 use relay::Relay;
 
@@ -66,6 +66,12 @@ pub trait Node: Send + Sync + 'static {
     /// # Errors
     /// [`AdminError`].
     async fn ping(&self, site: SiteId) -> Result<Vec<api::Pong>, AdminError>;
+
+    /// Tests each uplink that has a host name: its names in DNS, and a connection to a mail server of this domain.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn test_uplinks(&self, domain: Domain) -> Result<Vec<api::UplinkTested>, AdminError>;
 
     /// Has an uplink of a node rest for so long, or puts it back.
     ///
@@ -143,6 +149,8 @@ pub(crate) fn router(context: Context) -> Router {
         .route("/v1/sites/{site}/ping", get(sites::ping))
         .route("/v1/uplinks", get(sites::uplinks))
         .route("/v1/uplinks/rest", post(sites::rest_uplink))
+        .route("/v1/uplinks/test/{domain}", get(sites::test_uplinks))
+        .route("/v1/seal-keys", post(sites::rotate_key))
         .route("/v1/nodes", post(handlers::add_node))
         .route("/v1/nodes/{node}/departure", get(nodes::departure))
         .route("/v1/nodes/{node}/drain", post(nodes::drain))

@@ -5,9 +5,9 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
-use core_types::{GroupId, SiteId};
+use core_types::{Domain, GroupId, SiteId};
 use state::DirectoryOp;
-use state::rows::SiteRow;
+use state::rows::{Secret, SiteRow};
 
 use crate::handlers::{Answer, change, parse};
 use crate::server::Context;
@@ -46,6 +46,19 @@ pub(crate) async fn ping(State(context): State<Context>, Path(name): Path<String
 
 pub(crate) async fn uplinks(State(context): State<Context>) -> Answer<Vec<api::NodeUplinks>> {
     context.node.uplinks().await.map(Json)
+}
+
+pub(crate) async fn test_uplinks(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+) -> Answer<Vec<api::UplinkTested>> {
+    let domain = Domain::parse(&name).map_err(|error| AdminError::new(Kind::Usage, format!("{name}: {error}")))?;
+    context.node.test_uplinks(domain).await.map(Json)
+}
+
+pub(crate) async fn rotate_key(State(context): State<Context>) -> Answer<()> {
+    let secret = Secret(context.store.entropy().bytes());
+    change(&context, DirectoryOp::RotateSealKey { secret }).await
 }
 
 pub(crate) async fn rest_uplink(State(context): State<Context>, body: Bytes) -> Answer<()> {

@@ -199,7 +199,7 @@ pub(crate) fn work_queues(parts: &Arc<Parts>) -> impl Future<Output = ()> + Send
         node: parts.identity.node(),
         hostname: parts.config.hostname.as_str().into(),
         leads: Arc::new(move |group| leads(&groups, group)),
-        relay: Arc::clone(&parts.relay),
+        relay: Arc::new(crate::exits::Router(Arc::clone(parts))),
         counters: Arc::clone(&parts.queue_counters),
         relay_time: parts.rhythm.relay_attempt,
     };

@@ -15,8 +15,10 @@ use state::Refusal;
 use transport::{Authority, JoinError, JoinToken, Joiner, NodeIdentity, NodeKey, Socket};
 
 use crate::config::{Config, ConfigError};
-use crate::face::{IS_MEMBER, JOIN_MESSAGE_BYTES_MAX, JOIN_VERSION, JoinAnswer, JoinRequest, RETURN_VERSION, validity};
-use crate::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEED, Seed};
+use crate::face::{
+    IS_MEMBER, JOIN_MESSAGE_BYTES_MAX, JOIN_VERSION, JOINED_VERSION, JoinAnswer, JoinRequest, RETURN_VERSION, validity,
+};
+use crate::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};
 use crate::machine::{Network, SystemNetwork};
 use crate::start::{Node, StartError, advertised};
 
@@ -157,7 +159,7 @@ impl Newborn<'_> {
         let answer = transport::join(joiner, request.into(), JOIN_PATIENCE)
             .await
             .map_err(|error| self.not_joined(&error))?;
-        let answer: JoinAnswer = codec::decode(JOIN_VERSION, &answer, JOIN_MESSAGE_BYTES_MAX).map_err(failed)?;
+        let answer: JoinAnswer = codec::decode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES_MAX).map_err(failed)?;
         let identity = NodeIdentity::new(key, &answer.certificate, &answer.authority).map_err(failed)?;
         if let Some(former) = &former {
             if former.node() != identity.node() {
@@ -171,6 +173,9 @@ impl Newborn<'_> {
         }
         files::write_value(self.disk, SEED, &Seed { nodes: answer.nodes }).map_err(failed)?;
         files::write_value(self.disk, PLACES, &answer.places).map_err(failed)?;
+        if !answer.seal_keys.is_empty() {
+            files::write_value(self.disk, SEAL_KEYS, &answer.seal_keys).map_err(failed)?;
+        }
         let bytes = identity.to_bytes().map_err(failed)?;
         files::write_sealed(self.disk, IDENTITY, &bytes).map_err(failed)?;
         if former.is_none() {

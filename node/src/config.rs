@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use core_types::Domain;
 use core_types::limits::UPLINKS_MAX;
 use directory::PasswordCost;
 use serde::{Deserialize, Serialize};
@@ -67,6 +68,9 @@ pub struct Uplink {
     /// Whether what crosses it is paid for: it is used only where no other one works.
     #[serde(default)]
     pub metered: bool,
+    /// The name of its public address in DNS. With it, mail to other domains leaves by this link, under this name.
+    #[serde(default)]
+    pub hostname: Option<String>,
 }
 
 /// How mail leaves for other domains. Which servers relay for us is in the directory.
@@ -338,6 +342,7 @@ fn wrong_uplink(config: &Config) -> Option<String> {
         name,
         listen,
         advertised,
+        hostname,
         ..
     } in uplinks
     {
@@ -357,11 +362,20 @@ fn wrong_uplink(config: &Config) -> Option<String> {
             || advertised.as_deref().is_some_and(|text| !is_word(text))
         {
             return Some("uplink.advertised: `host:port` or `:port` is allowed".to_owned());
+        } else if let Some(text) = hostname.as_deref().filter(|text| !is_hostname(text)) {
+            return Some(format!(
+                "uplink.hostname: {text:?}: a whole name is allowed, as mx1.example.org"
+            ));
         }
         sockets.push(*listen);
         names.push(name);
     }
     None
+}
+
+fn is_hostname(text: &str) -> bool {
+    let is_as_written = |name: Domain| !name.is_literal() && name.as_str().eq_ignore_ascii_case(text);
+    text.contains('.') && Domain::parse(text).is_ok_and(is_as_written)
 }
 
 /// Sets one value of the table from `EVERPOST_LISTEN__IMAP=...`: two underscores between section and key.

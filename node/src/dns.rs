@@ -190,6 +190,15 @@ impl Dns for Resolver {
         });
         Ok(Addresses { known, missing })
     }
+
+    async fn names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        let records = self.records(&Name::from(address).to_ascii(), RecordType::PTR).await?;
+        let names = records.into_iter().filter_map(|record| match record {
+            RData::PTR(name) => Some(name.0.to_lowercase().to_ascii().trim_end_matches('.').to_owned()),
+            _ => None,
+        });
+        Ok(names.collect())
+    }
 }
 
 fn addresses(config: &ResolverConfig) -> Vec<SocketAddr> {

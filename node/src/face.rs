@@ -11,20 +11,19 @@ use admin::{AdminError, Kind};
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::codec;
-use core_types::{GroupId, NodeId, SiteId, UnixMillis};
+use core_types::{Domain, GroupId, NodeId, SiteId, UnixMillis};
 use queue::{Counts, Routes, Standing, Survey};
 use raft::Role;
 use raft::survivor::{Lonely, Merge};
 use relay::Relay;
 use serde::{Deserialize, Serialize};
-use state::rows::{JoinTokenRow, NodeDuty, NodeRow, UplinksRow};
+use state::rows::{JoinTokenRow, NodeDuty, NodeRow, SealKeyRow, UplinksRow};
 use state::{DirectoryOp, Outcome, Refusal};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use transport::{Authority, JoinService, JoinToken, Refused, Validity};
 use wire::{BoxStream, Listener as _};
 
-use crate::checks;
 use crate::files::Places;
 use crate::listen::ListenError;
 use crate::lives;
@@ -32,6 +31,7 @@ use crate::machine::AnyListener;
 use crate::report;
 use crate::start::{Parts, advertised};
 use crate::uplinks;
+use crate::{checks, exits};
 
 /// What a node that joins says.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -53,11 +53,15 @@ pub(crate) struct JoinAnswer {
     pub(crate) authority: Vec<u8>,
     pub(crate) nodes: Vec<(NodeId, String, [u8; 32])>,
     pub(crate) places: Places,
+    /// Where there are several sites: the directory may have to come from another one.
+    pub(crate) seal_keys: Vec<SealKeyRow>,
 }
 
 pub(crate) const JOIN_VERSION: u8 = 2;
 /// Of a request by a machine that was a node of the cluster, and has its data still.
 pub(crate) const RETURN_VERSION: u8 = 3;
+/// Of the answer to either.
+pub(crate) const JOINED_VERSION: u8 = 4;
 /// Octets of a request or answer.
 pub(crate) const JOIN_MESSAGE_BYTES_MAX: u64 = 60 * 1024;
 
@@ -128,9 +132,13 @@ impl JoinService for Joining {
         };
         let read = directory.query(|reader| {
             let (cluster, row) = (reader.cluster()?, reader.node(node)?);
-            Ok((cluster, row, reader.nodes()?, reader.uplinks()?))
+            let seal_keys = match reader.sites()?.len() {
+                0 | 1 => Vec::new(),
+                _ => reader.seal_keys()?,
+            };
+            Ok((cluster, row, reader.nodes()?, reader.uplinks()?, seal_keys))
         });
-        let (cluster, row, nodes, uplinks) = read.await.map_err(|error| refused(&error))?;
+        let (cluster, row, nodes, uplinks, seal_keys) = read.await.map_err(|error| refused(&error))?;
         let (Some(cluster), Some(row)) = (cluster, row) else {
             return Err(Refused("the directory here is not up to date, try again".to_owned()));
         };
@@ -156,8 +164,9 @@ impl JoinService for Joining {
             authority: cluster.ca_certificate,
             nodes: nodes.into_iter().map(|row| (row.node, row.address, row.key)).collect(),
             places,
+            seal_keys,
         };
-        let bytes = codec::encode(JOIN_VERSION, &answer, JOIN_MESSAGE_BYTES_MAX).map_err(|error| refused(&error))?;
+        let bytes = codec::encode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES_MAX).map_err(|error| refused(&error))?;
         Ok(bytes.into())
     }
 }
@@ -299,6 +308,7 @@ impl admin::Node for Face {
         checks.extend(checks::queue::all(&queue, &routes, &parts.config.hostname));
         checks.extend(checks::addresses::all(parts).await);
         checks.extend(uplinks::checks(parts));
+        checks.extend(exits::checks(parts).await);
         checks.extend(parts.certificate.checks(now));
         Ok(Status {
             health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),
@@ -340,6 +350,10 @@ impl admin::Node for Face {
         uplinks::ping(&self.0, site).await
     }
 
+    async fn test_uplinks(&self, domain: Domain) -> Result<Vec<api::UplinkTested>, AdminError> {
+        Ok(exits::test(&self.0, &domain).await?)
+    }
+
     async fn rest_uplink(&self, node: u64, uplink: String, time: Duration) -> Result<(), AdminError> {
         match report::rest(&self.0, NodeId(node), uplink.clone(), time).await {
             Ok(true) => Ok(()),
@@ -360,7 +374,7 @@ impl admin::Node for Face {
     }
 
     fn relay(&self) -> Arc<dyn Relay> {
-        Arc::clone(&self.0.relay)
+        Arc::new(exits::Router(Arc::clone(&self.0)))
     }
 
     async fn new_join_token(&self, site: SiteId) -> Result<([u8; 32], String), AdminError> {

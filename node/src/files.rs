@@ -58,6 +58,8 @@ pub(crate) const IDENTITY: &str = "identity";
 pub(crate) const SEED: &str = "seed";
 /// [`Places`]
 pub(crate) const PLACES: &str = "places";
+/// The keys for what crosses sites, where there are several: a list of [`state::rows::SealKeyRow`].
+pub(crate) const SEAL_KEYS: &str = "seal.keys";
 /// [`Founding`]
 pub(crate) const FOUNDING: &str = "founding";
 /// Empty. It is there from when a node that was removed joins again until its directory is known to be the present one: what that says of

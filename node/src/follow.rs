@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use core_types::{GroupId, Incarnation};
 use raft::log::GroupKey;
-use state::rows::{JoinTokenRow, NodeRow};
+use state::rows::{JoinTokenRow, NodeRow, UplinksRow};
 use state::{DirectoryOp, Effect, MachineKind, Outcome};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::files::{self, PLACES, Places, RETURNED, SEED};
+use crate::seal_keys;
 use crate::start::Parts;
 
 /// Between two looks at what the others say.
@@ -102,6 +103,7 @@ pub(crate) async fn come_back(parts: &Arc<Parts>) -> Result<(), String> {
     if mark.is_none() {
         return Ok(());
     }
+    seal_keys::renew(parts).await;
     tracing::info!("the node was removed and has joined again; it waits until a majority confirms its directory");
     let confirmed = async {
         loop {
@@ -154,23 +156,27 @@ pub(crate) async fn renew_members(parts: &Arc<Parts>) -> bool {
         // Whom it knows, it goes on knowing: it may have to hand in what it accepted while it was cut off.
         return false;
     }
-    let Some((nodes, tokens)) = read_members(parts).await else {
+    seal_keys::renew(parts).await;
+    let Some(mut read) = read_members(parts).await else {
         return true;
     };
-    let uplinks = parts.store.directory().query(|reader| reader.uplinks()).await;
-    let places = uplinks.ok().filter(|_| !nodes.is_empty()).map(|uplinks| Places {
-        sites: nodes.iter().map(|row| (row.node, row.site)).collect(),
-        uplinks,
-    });
-    let now = parts.clock.now();
-    let (is_open, changed) = if nodes.is_empty() || !parts.members.differ(&nodes) {
-        (false, parts.members.renew(&nodes, &tokens, now))
-    } else if let Some((nodes, tokens)) = confirmed_members(parts).await {
-        (false, parts.members.renew(&nodes, &tokens, now))
-    } else {
-        (true, parts.members.add(&nodes, &tokens, now))
-    };
+    let mut is_open = false;
+    if !read.0.is_empty() && parts.members.differ(&read.0) {
+        match confirmed_members(parts).await {
+            Some(confirmed) => read = confirmed,
+            None => is_open = true,
+        }
+    }
+    let ((nodes, tokens, uplinks), now) = (read, parts.clock.now());
+    // First: what goes to a member at another site is sealed from the moment in which it is one.
+    let sites = nodes.iter().map(|row| (row.node, row.site)).collect();
+    let places = (!nodes.is_empty()).then_some(Places { sites, uplinks });
     let moved = places.and_then(|places| parts.members.place(places, !is_open));
+    let changed = if is_open {
+        parts.members.add(&nodes, &tokens, now)
+    } else {
+        parts.members.renew(&nodes, &tokens, now)
+    };
     if changed || moved.is_some() {
         parts.transport.peers_changed();
     }
@@ -185,18 +191,20 @@ pub(crate) async fn renew_members(parts: &Arc<Parts>) -> bool {
     is_open
 }
 
-async fn read_members(parts: &Arc<Parts>) -> Option<(Vec<NodeRow>, Vec<JoinTokenRow>)> {
+type MemberRows = (Vec<NodeRow>, Vec<JoinTokenRow>, Vec<UplinksRow>);
+
+async fn read_members(parts: &Arc<Parts>) -> Option<MemberRows> {
     let read = parts
         .store
         .directory()
-        .query(|reader| Ok((reader.nodes()?, reader.join_tokens()?)))
+        .query(|reader| Ok((reader.nodes()?, reader.join_tokens()?, reader.uplinks()?)))
         .await;
     read.inspect_err(|error| tracing::warn!(%error, "the members could not be read"))
         .ok()
 }
 
 /// The members as of now, confirmed by the directory's majority.
-async fn confirmed_members(parts: &Arc<Parts>) -> Option<(Vec<NodeRow>, Vec<JoinTokenRow>)> {
+async fn confirmed_members(parts: &Arc<Parts>) -> Option<MemberRows> {
     let directory = parts.groups.group(GroupId::DIRECTORY)?;
     directory.read_barrier(CONFIRM_PATIENCE).await.ok()?;
     read_members(parts).await

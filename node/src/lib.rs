@@ -10,6 +10,7 @@ pub mod commands;
 pub mod config;
 mod departure;
 mod dns;
+mod exits;
 mod face;
 #[cfg(feature = "failpoints")]
 mod failpoints;
@@ -28,6 +29,7 @@ pub mod recover;
 pub mod relaying;
 mod repair;
 mod report;
+mod seal_keys;
 mod start;
 mod survival;
 mod tls;

@@ -4,7 +4,7 @@
 //! makes of them.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +50,9 @@ pub trait Network: Send + Sync + 'static {
 
     /// Connections to other domains' mail servers.
     fn outbound(&self) -> Arc<dyn Outbound>;
+
+    /// The same by an uplink: from its address, and by its device where one is named. They fail where that cannot be.
+    fn uplink_outbound(&self, source: IpAddr, device: Option<&str>) -> Arc<dyn Outbound>;
 
     /// DNS for mail to other domains, by these servers; by the system's where none is named.
     ///
@@ -98,6 +101,11 @@ impl Network for SystemNetwork {
         Arc::new(Self)
     }
 
+    fn uplink_outbound(&self, source: IpAddr, device: Option<&str>) -> Arc<dyn Outbound> {
+        let device = device.map(str::to_owned);
+        Arc::new(Bound { source, device })
+    }
+
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
         Ok(Arc::new(crate::dns::Resolver::new(servers)?))
     }
@@ -123,6 +131,28 @@ impl Outbound for SystemNetwork {
         // Commands are small and each waits for its reply.
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))
+    }
+}
+
+/// Connections that leave by one uplink.
+struct Bound {
+    source: IpAddr,
+    device: Option<String>,
+}
+
+#[async_trait]
+impl Outbound for Bound {
+    async fn connect(&self, address: SocketAddr) -> io::Result<wire::BoxStream> {
+        let socket = match self.source {
+            IpAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
+            IpAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
+        };
+        if let Some(device) = &self.device {
+            bind_to_device(&socket2::SockRef::from(&socket), device)?;
+        }
+        socket.bind(SocketAddr::new(self.source, 0))?;
+        socket.set_nodelay(true)?;
+        Ok(Box::new(socket.connect(address).await?))
     }
 }
 

@@ -4,17 +4,18 @@
 //! they are reached, is taken as the directory here has it: a site that is cut off has to find the others by what it knows.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use core_types::{NodeId, SiteId, UnixMillis};
 use state::rows::{JoinTokenRow, NodeRow};
-use transport::{Peers, RemoteUplink, Whereabouts};
+use transport::{Peers, RemoteUplink, SealKey, Whereabouts};
 
 use crate::files::{self, Seed};
+use crate::seal_keys::Keyring;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Members(RwLock<Snapshot>);
+pub(crate) struct Members(RwLock<Snapshot>, Keyring);
 
 /// Addresses and public keys.
 type Nodes = BTreeMap<NodeId, (String, [u8; 32])>;
@@ -112,12 +113,20 @@ impl Members {
             .iter()
             .map(|(node, address, key)| (*node, (address.clone(), *key)))
             .collect();
-        Self(RwLock::new(Snapshot {
-            nodes,
-            places: Places::new(this, places),
-            told: places.clone(),
-            ..Snapshot::default()
-        }))
+        Self(
+            RwLock::new(Snapshot {
+                nodes,
+                places: Places::new(this, places),
+                told: places.clone(),
+                ..Snapshot::default()
+            }),
+            Keyring::default(),
+        )
+    }
+
+    /// The keys for what crosses sites.
+    pub(crate) const fn keyring(&self) -> &Keyring {
+        &self.1
     }
 
     /// Takes over where the nodes stand, and by which uplinks they are reached. What an old directory says, as while its log is read from
@@ -143,11 +152,6 @@ impl Members {
         snapshot.places = Places::new(snapshot.places.this, &places);
         snapshot.told = places.clone();
         Some(places)
-    }
-
-    /// Whether a node stands at another site.
-    pub(crate) fn is_far(&self, node: NodeId) -> bool {
-        self.read().places.far(node).is_some()
     }
 
     /// Whether other sites get in by an uplink of any node of this site.
@@ -244,6 +248,14 @@ impl Peers for Members {
         let snapshot = self.read();
         let (address, _) = snapshot.nodes.get(&node)?;
         Some(snapshot.places.whereabouts(node, address))
+    }
+
+    fn is_far(&self, node: NodeId) -> bool {
+        self.read().places.far(node).is_some()
+    }
+
+    fn seal_keys(&self) -> Arc<[SealKey]> {
+        self.keyring().keys()
     }
 
     fn own_uplinks(&self) -> Vec<RemoteUplink> {

@@ -17,7 +17,6 @@ use raft::consensus::Consensus;
 use raft::log::{LogConfig, SharedLog};
 use raft::survivor::Survivors;
 use raft::{Ailing, Group, Groups, OpenError};
-use relay::Relay;
 use state::{DirectoryOp, MachineKind, Outcome, Refusal};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -30,11 +29,10 @@ use crate::files::{self, FOUNDING, Founding, IDENTITY, PLACES, Places, SEED, See
 use crate::machine::{Machine, Network, Rhythm};
 use crate::manifests::Manifests;
 use crate::members::Members;
-use crate::relaying::relay_client;
 use crate::survival::{SURVIVOR_AFTER_AT_FIRST, SURVIVOR_AFTER_SETTING};
 use crate::{
-    care, certificate, face, fence, follow, listen, lives, manifests, metrics, placement, repair, report, survival,
-    tls, uplinks,
+    care, certificate, exits, face, fence, follow, listen, lives, manifests, metrics, placement, repair, report,
+    survival, tls, uplinks,
 };
 
 /// A running node.
@@ -86,8 +84,8 @@ pub(crate) struct Parts {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) network: Arc<dyn Network>,
-    /// Hands messages over to other domains.
-    pub(crate) relay: Arc<dyn Relay>,
+    /// The ways to other domains.
+    pub(crate) exits: exits::Exits,
     pub(crate) queue_counters: Arc<queue::Counters>,
     pub(crate) rhythm: Rhythm,
     pub(crate) health: care::Health,
@@ -281,7 +279,7 @@ impl Parts {
             &entropy,
             network.as_ref(),
         )?);
-        let relay = Arc::new(relay_client(&config, network.as_ref(), Arc::clone(&entropy))?);
+        let exits = exits::Exits::new(&config, network.as_ref(), Arc::clone(&entropy))?;
         let rpc: Arc<dyn Rpc> = Arc::clone(&transport) as Arc<dyn Rpc>;
         let (stopper, shutdown) = Stopper::new();
         let ending = Ending {
@@ -347,7 +345,7 @@ impl Parts {
             clock,
             entropy,
             network,
-            relay,
+            exits,
             queue_counters: Arc::default(),
             rhythm: scale.care,
             health: care::Health::default(),
@@ -403,6 +401,7 @@ impl Parts {
         tasks.spawn(lives::run(Arc::clone(&self)));
         follow::heed_duty(&self).await;
         let mut queue = JoinSet::new();
+        exits::offer(&self, &mut tasks, &mut queue);
         queue.spawn(care::work_queues(&self));
         if self.config.has_role(Role::Front) {
             let tls = tls::server_tls(&self.config, self.disk.as_ref()).map_err(listen::ListenError::from)?;
@@ -619,7 +618,9 @@ fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
 /// is as good as nothing.
 fn load_members(node: NodeId, disk: &dyn Disk) -> Result<Members, StartError> {
     let places: Places = files::read_value(disk, PLACES).ok().flatten().unwrap_or_default();
-    Ok(Members::of_seed(node, &load_seed(disk)?, &places))
+    let members = Members::of_seed(node, &load_seed(disk)?, &places);
+    members.keyring().load(disk, !members.doors().is_empty());
+    Ok(members)
 }
 
 fn start_transport(

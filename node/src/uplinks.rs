@@ -18,13 +18,13 @@ use serde::{Deserialize, Serialize};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};
 use tokio::time::Instant;
-use transport::{PathStatus, PeerStatus, Rpc};
+use transport::{PathStatus, PeerStatus, Peers, Rpc};
 
 use crate::checks::check;
 use crate::config::Config;
 use crate::machine::Network;
-use crate::report;
 use crate::start::{Parts, advertised};
+use crate::{report, seal_keys};
 
 /// The sockets of the uplinks that are not open yet. One that cannot be opened now (a device that is not there, an address that is still
 /// to come) keeps nothing else from working, and is tried again.
@@ -340,6 +340,9 @@ pub(crate) async fn run(parts: Arc<Parts>) {
         keep_open(&parts);
         if let Err(error) = publish(&parts, &mut sightings).await {
             tracing::debug!(error, "how this node is reached was not written down yet");
+        }
+        if let Err(error) = seal_keys::rotate_if_due(&parts).await {
+            tracing::debug!(error, "what crosses sites has no new key yet");
         }
         tokio::time::sleep(LOOK).await;
     }

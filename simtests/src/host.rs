@@ -639,6 +639,7 @@ impl Host {
                 _ => SocketAddr::new(self.0.address, port).to_string(),
             }),
             metered: false,
+            hostname: None,
         };
         self.0.lines.iter().zip(port::UPLINK..).map(uplink).collect()
     }

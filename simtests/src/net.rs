@@ -170,6 +170,10 @@ impl Network for SimNetwork {
         Arc::new(Way(self.outside.clone()))
     }
 
+    fn uplink_outbound(&self, _: IpAddr, _: Option<&str>) -> Arc<dyn Outbound> {
+        self.outbound()
+    }
+
     fn dns(&self, _: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
         Ok(Arc::new(Way(self.outside.clone())))
     }

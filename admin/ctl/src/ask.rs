@@ -130,6 +130,7 @@ impl Ask {
             Command::Status { wan: false } => self.status().await,
             Command::Status { wan: true } => self.ways().await,
             Command::Uplink(Uplink::List) => self.uplinks().await,
+            Command::Uplink(Uplink::Test { domain }) => self.test_uplinks(&domain).await,
             Command::Uplink(Uplink::Drain {
                 uplink,
                 node,

@@ -196,6 +196,8 @@ pub enum Site {
         #[arg(long)]
         force: bool,
     },
+    /// Seal what crosses sites with a new key. That happens by itself every 30 days, and when a node was removed.
+    RotateKey,
     /// Remove a site. Refused while it has nodes or accounts.
     Remove {
         /// Its name.
@@ -214,6 +216,11 @@ pub enum Site {
 pub enum Uplink {
     /// List the uplinks of all nodes, and whether each works.
     List,
+    /// Test the uplinks that have a host name: their names in DNS, and whether port 25 is open. No mail is sent.
+    Test {
+        /// A domain of somebody else, whose mail server is connected to.
+        domain: String,
+    },
     /// Take an uplink out of use for a while: everything goes by the others. It comes back by itself.
     Drain {
         /// The uplink's name.

@@ -40,3 +40,18 @@ pub struct RouteTested {
     /// The server that said it.
     pub remote: Option<String>,
 }
+
+/// `GET /v1/uplinks/test/{domain}`: one for each uplink that has a host name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UplinkTested {
+    /// Whose it is.
+    pub node: u64,
+    /// Its name.
+    pub uplink: String,
+    /// The name that is said in EHLO.
+    pub hostname: String,
+    /// The domain's mail server that took its connection, as `name [address]:port`.
+    pub reached: Option<String>,
+    /// What is wrong with its names in DNS, and why there was no connection; nothing where it is good.
+    pub troubles: Vec<String>,
+}

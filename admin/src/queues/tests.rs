@@ -26,6 +26,9 @@ impl Node for OnlyRelay {
     async fn new_join_token(&self, _: SiteId) -> Result<([u8; 32], String), AdminError> {
         unreachable!()
     }
+    async fn test_uplinks(&self, _: Domain) -> Result<Vec<api::UplinkTested>, AdminError> {
+        unreachable!()
+    }
     async fn groups(&self) -> Result<Vec<api::Group>, AdminError> {
         unreachable!()
     }

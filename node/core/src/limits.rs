@@ -169,6 +169,16 @@ pub const HANDSHAKES_MAX: usize = 1024;
 pub const SITES_MAX: usize = 16;
 /// Uplinks of one node. Reason: it is designed for so many, and each is a connection to each node of another site.
 pub const UPLINKS_MAX: usize = 16;
+/// Keys for what crosses sites that are kept: the first, and the newest. Reason: five years of them, and a node that joins is told all.
+pub const SEAL_KEYS_MAX: usize = 64;
+/// After so long such a key is followed by another. Reason: one that gets out is soon of no use to who has not listened ever since.
+pub const SEAL_KEY_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+/// Uplinks by which one attempt tries to connect to another domain. Reason: a domain that is down costs its time for each.
+pub const EXITS_PER_ATTEMPT_MAX: usize = 3;
+/// Attempts of a node at a time that leave by other nodes; more wait. Reason: each takes two of the streams that nodes have between them.
+pub const EXIT_ATTEMPTS_MAX: usize = 32;
+/// Connections that a node holds for others; a further one is refused. Cost: a socket and up to 128 KiB each.
+pub const EXIT_TUNNELS_MAX: usize = 1024;
 /// Replicas of one group; a slot is given to each. A site takes so many nodes; a further one is refused.
 pub const SLOTS_MAX: u8 = 31;
 /// How long a voter may leave a put unanswered before it is skipped.

@@ -131,8 +131,8 @@ class Program:
 class NameServer(Program):
     """BIND with the zone `test`. `broken.test` gives SERVFAIL, `silent.test` never gets an answer."""
 
-    def __init__(self, site, records):
-        """`records` are lines of the zone, with names relative to `test`."""
+    def __init__(self, site, records, names=None):
+        """`records` are lines of the zone, with names relative to `test`; `names` are those of addresses in 192.0.2.0/24 (PTR)."""
         named = need("named")
         here = site.outside / "dns"
         here.mkdir()
@@ -140,6 +140,8 @@ class NameServer(Program):
         # The policy below comes into force a moment after the first answers, by which `silent.test` must not be a name that does not exist:
         # its mail would bounce. Nobody listens where it points to.
         (here / "test.zone").write_text(f"{head}ns A 127.0.0.1\n*.silent A 127.0.0.1\n" + "".join(f"{record}\n" for record in records))
+        pointers = [f"{address.split('.')[-1]} PTR {name}.\n" for address, name in (names or {}).items()]
+        (here / "names.zone").write_text(head + "".join(pointers))
         (here / "drop.zone").write_text(f"{head}silent.test CNAME rpz-drop.\n*.silent.test CNAME rpz-drop.\n")
         (here / "named.conf").write_text(
             f'options {{ directory "{here}"; pid-file none; session-keyfile "session.key"; recursion no; dnssec-validation no;\n'
@@ -147,6 +149,7 @@ class NameServer(Program):
             '  response-policy { zone "drop.rpz"; } recursive-only no qname-wait-recurse no; };\n'
             "controls { };\n"
             'zone "test" { type primary; file "test.zone"; };\n'
+            'zone "2.0.192.in-addr.arpa" { type primary; file "names.zone"; };\n'
             # Without its file a zone does not load, and every question for it fails.
             'zone "broken.test" { type primary; file "missing.zone"; };\n'
             'zone "drop.rpz" { type primary; file "drop.zone"; allow-query { none; }; };\n'

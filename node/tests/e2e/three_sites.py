@@ -6,6 +6,7 @@ Users live at the sites in turn: user 1 at the first one (nodes 1 and 2), user 2
 import imaplib
 import json
 import time
+from pathlib import Path
 
 from testsite import PASSWORD, Run, message, ok, wait_for
 
@@ -44,6 +45,9 @@ class Story:
             client.mail("sender@outside.test")
             code, text = client.rcpt("nobody@example.test")
             assert code == 550, (code, text)
+        # The lost site has to come back without it.
+        self.site.ask(first, "site", "rotate-key")
+        self.left = first
 
     def make(self, node):
         code, _, _ = self.site.ask(node, "account", "add", self.made, "--password", PASSWORD, check=False)
@@ -70,6 +74,8 @@ class Story:
         for user in (1, 2, 3):
             wait_for(f"the mail of user {user}", lambda: self.count(user) == 3, 60, 0.5)
         self.site.wait_equal()
+        keys = lambda node: (Path(self.site.node(node)["dir"]) / "seal.keys").read_bytes()
+        wait_for("the new key there", lambda: keys(self.lost[0]) == keys(self.left), 10, 0.2)
 
     def count(self, user):
         with self.site.imap(2 * user - 1, user) as client:

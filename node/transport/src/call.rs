@@ -13,6 +13,7 @@ use crate::frame::{Request, Route, Status};
 use crate::link::{AskError, Link, Stage};
 use crate::peer::Peer;
 use crate::rpc::{CallError, Class, ServiceId};
+use crate::seal::{Answer, Exchange};
 use crate::transport::Inner;
 
 /// One request on its way.
@@ -35,6 +36,43 @@ enum Way {
 
 impl Call<'_> {
     pub(crate) async fn run(&self) -> Result<Bytes, CallError> {
+        if self.inner.peers_source.is_far(self.peer.node) {
+            self.send_sealed().await
+        } else {
+            self.send(self.service, &self.request).await
+        }
+    }
+
+    async fn send_sealed(&self) -> Result<Bytes, CallError> {
+        let (from, to) = (self.inner.node, self.peer.node);
+        let keys = self.inner.peers_source.seal_keys();
+        // Once more, where the other one says that it has other keys.
+        for _ in 0..2 {
+            let Some(key) = self.peer.keys.best_of(&keys) else {
+                break;
+            };
+            let exchange = Exchange::begin(key, (from, to), self.inner.entropy.as_ref());
+            let sealed = exchange.seal_request(self.service, &self.request);
+            let sealed = sealed.ok_or(CallError::TooLarge(self.request.len() as u64))?;
+            match exchange.open_answer(self.send(ServiceId::SEALED, &sealed).await?) {
+                Some(Answer::Opened(status, body)) => return answered(to, status, body),
+                Some(Answer::OtherKeys(ids)) => {
+                    self.peer.keys.hear(ids);
+                    self.stage.reset();
+                }
+                // It was changed on the way.
+                None => return Err(CallError::NoAnswer(to)),
+            }
+        }
+        tracing::debug!(node = %to, "no key for what crosses sites is known to both");
+        Err(if self.stage.is_uncertain() {
+            CallError::NoAnswer(to)
+        } else {
+            CallError::Unreachable(to)
+        })
+    }
+
+    async fn send(&self, service: ServiceId, request: &Bytes) -> Result<Bytes, CallError> {
         let to = self.peer.node;
         let mut changes = self.inner.changes.subscribe();
         let attempts = self.peer.dial().attempts;
@@ -55,7 +93,7 @@ impl Call<'_> {
                 }
                 Way::Over(link) => {
                     let relayed = link.node != to;
-                    let asked = link.ask(self.header(&link), self.request.clone(), self.stage);
+                    let asked = link.ask(self.header(&link, service), request.clone(), self.stage);
                     let answer = tokio::select! {
                         biased;
                         answer = asked => answer,
@@ -115,11 +153,11 @@ impl Call<'_> {
         }
     }
 
-    fn header(&self, link: &Link) -> Request {
+    fn header(&self, link: &Link, service: ServiceId) -> Request {
         let to = self.peer.node;
         Request {
             class: self.class,
-            service: self.service,
+            service,
             route: if link.node == to {
                 Route::Direct
             } else {

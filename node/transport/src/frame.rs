@@ -211,7 +211,11 @@ impl Status {
     /// # Errors
     /// None for what this program makes.
     pub fn encode(self) -> Result<Vec<u8>, FrameError> {
-        let status = match self {
+        encode(&AnswerHeader { status: self.number() })
+    }
+
+    pub(crate) const fn number(self) -> u16 {
+        match self {
             Self::Done => 0,
             Self::Refused => 1,
             Self::Unsupported => 2,
@@ -219,8 +223,7 @@ impl Status {
             Self::TooLarge => 4,
             Self::Unreachable => 5,
             Self::NoAnswer => 6,
-        };
-        encode(&AnswerHeader { status })
+        }
     }
 
     /// Reads a header.
@@ -229,7 +232,11 @@ impl Status {
     /// Any [`FrameError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
         let header: AnswerHeader = decode(bytes)?;
-        Ok(match header.status {
+        Self::of_number(header.status)
+    }
+
+    pub(crate) fn of_number(number: u16) -> Result<Self, FrameError> {
+        Ok(match number {
             0 => Self::Done,
             1 => Self::Refused,
             2 => Self::Unsupported,

@@ -23,6 +23,7 @@ mod peers;
 mod port;
 mod refusals;
 pub mod rpc;
+mod seal;
 mod serve;
 mod status;
 #[cfg(test)]
@@ -37,6 +38,7 @@ pub use join::{JoinError, Joiner, join};
 pub use peers::{JoinService, Peers, RemoteUplink, Resolver, SystemResolver, Whereabouts};
 pub use port::Uplink;
 pub use rpc::{CallError, Class, Refused, Rpc, Service, ServiceId};
+pub use seal::SealKey;
 pub use status::{PathStatus, PeerStatus};
 pub use token::{JoinToken, TokenError};
 pub use transport::{Config, StartError, Transport};

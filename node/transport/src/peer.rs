@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::choice::{self, Candidate, Trust};
 use crate::link::{CloseCode, Link, PerClass};
 use crate::paths::Path;
+use crate::seal::TheirKeys;
 
 /// One other node.
 pub(crate) struct Peer {
@@ -29,6 +30,7 @@ pub(crate) struct Peer {
     ways: Mutex<Ways>,
     /// This node's requests to the peer that are under way.
     pub(crate) calls: PerClass<AtomicU32>,
+    pub(crate) keys: TheirKeys,
 }
 
 /// The paths to a node at another site.
@@ -88,6 +90,7 @@ impl Peer {
             wake: Notify::new(),
             look: Notify::new(),
             ways: Mutex::default(),
+            keys: TheirKeys::default(),
             calls: PerClass::default(),
         }
     }

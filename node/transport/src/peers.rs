@@ -2,12 +2,14 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::NodeId;
 
 use crate::rpc::Refused;
+use crate::seal::SealKey;
 
 /// How a node is reached from here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,6 +54,12 @@ impl Whereabouts {
 pub trait Peers: Send + Sync + 'static {
     /// How the node is reached from here; `None` when it is no member or nobody knows.
     fn whereabouts(&self, node: NodeId) -> Option<Whereabouts>;
+
+    /// Whether the node is known to stand at another site.
+    fn is_far(&self, node: NodeId) -> bool;
+
+    /// The keys for what crosses sites, the oldest first. Without any nothing does.
+    fn seal_keys(&self) -> Arc<[SealKey]>;
 
     /// The uplinks of this node as the others know them, the preferred one first; none before they were told.
     fn own_uplinks(&self) -> Vec<RemoteUplink>;

@@ -42,13 +42,17 @@ impl ServiceId {
     pub const SPOOL: Self = Self(7);
     /// The crate `raft`: what groups do without their majorities.
     pub const ISLAND: Self = Self(8);
+    /// The transport itself: a request from another site, of which the service is sealed with the rest.
+    pub(crate) const SEALED: Self = Self(9);
+    /// The crate `node`: connections to other domains, for nodes that have no way there.
+    pub const EXIT: Self = Self(10);
 }
 
 impl ServiceId {
     /// Whether a request that was carried out may be asked again, with the same result.
     #[must_use]
     pub fn may_repeat(self) -> bool {
-        matches!(self, Self::STORE | Self::BLOB | Self::REPORT)
+        matches!(self, Self::STORE | Self::BLOB | Self::REPORT | Self::EXIT)
     }
 }
 

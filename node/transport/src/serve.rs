@@ -17,6 +17,7 @@ use crate::far;
 use crate::frame::{self, Frame, FrameError, Reach, ReadError, Request, Route, Sight, Status};
 use crate::link::{AskError, CloseCode, GARBAGE, Link, SILENCE_TICK, Stage, enter, hold, write_frame};
 use crate::rpc::{Class, ServiceId};
+use crate::seal::{self, Exchange, Unopened};
 use crate::transport::Inner;
 
 /// Works a link until it is closed.
@@ -183,7 +184,30 @@ async fn carry_out(inner: &Arc<Inner>, link: &Link, request: Request, body: Byte
         Route::Relayed(from) if inner.peers_source.member_key(from).is_some() && from != inner.node => from,
         Route::Relayed(from) => return (Status::Refused, format!("node {from} is not a member").into()),
     };
+    if request.service == ServiceId::SEALED {
+        return serve_sealed(inner, from, request.timeout, body).await;
+    }
+    if inner.peers_source.is_far(from) {
+        return (Status::Refused, "what comes from another site has to be sealed".into());
+    }
     serve_here(inner, from, request.service, request.timeout, body).await
+}
+
+async fn serve_sealed(inner: &Inner, from: NodeId, patience: Duration, sealed: Bytes) -> (Status, Bytes) {
+    let keys = inner.peers_source.seal_keys();
+    let (exchange, service, body) = match Exchange::open_request(&keys, (from, inner.node), sealed) {
+        Ok(opened) => opened,
+        Err(Unopened::OtherKey) => return (Status::Done, seal::other_keys(&keys)),
+        Err(Unopened::Broken) => return (Status::Refused, "the seal is broken".into()),
+    };
+    let (status, answer) = serve_here(inner, from, service, patience, body).await;
+    match exchange.seal_answer(status, &answer, inner.entropy.as_ref()) {
+        Some(sealed) => (Status::Done, sealed),
+        None => (
+            Status::TooLarge,
+            Bytes::copy_from_slice(&(answer.len() as u64).to_le_bytes()),
+        ),
+    }
 }
 
 /// Asks a service of this node.

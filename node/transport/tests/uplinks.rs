@@ -304,3 +304,36 @@ async fn an_uplink_that_comes_later_is_used() {
     ask(&sites.one, 2).await.unwrap();
     assert_eq!(used(&sites.one, 2).unwrap().0, "late");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_site_that_lacks_the_newest_key_is_asked_with_an_older_one() {
+    let sites = sites(FREE);
+    sites.net.directory.set_seal_keys(1, &[0, 1, 2]);
+    sites.net.directory.set_seal_keys(2, &[0, 1, 7]);
+    assert_eq!(ask(&sites.one, 2).await.unwrap(), "hello");
+    assert_eq!(ask(&sites.two, 1).await.unwrap(), "hello");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_keys_of_tls_alone_open_nothing_from_another_site() {
+    let sites = sites(FREE);
+    ask(&sites.one, 2).await.unwrap();
+    sites.net.directory.set_seal_keys(2, &[9]);
+    assert_eq!(ask(&sites.one, 2).await, Err(CallError::Unreachable(NodeId(2))));
+    assert_eq!(ask(&sites.two, 1).await, Err(CallError::Unreachable(NodeId(1))));
+    sites.net.directory.set_seal_keys(2, &[0]);
+    ask(&sites.one, 2).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_comes_from_another_site_without_a_seal_is_refused() {
+    let net = Net::new();
+    let ((one, _), (two, _)) = (net.start(1), net.start(2));
+    two.register(ASKED, echo());
+    net.directory.set_far(2, 1, Vec::new(), &[]);
+    let refused = ask(&one, 2).await;
+    assert!(
+        matches!(&refused, Err(CallError::Refused(why)) if why.contains("sealed")),
+        "{refused:?}"
+    );
+}

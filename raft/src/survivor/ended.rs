@@ -431,6 +431,8 @@ const fn is_of_nodes(op: &DirectoryOp) -> bool {
             | DirectoryOp::RemoveSite { .. }
             | DirectoryOp::GroupFounded { .. }
             | DirectoryOp::SetUplinks { .. }
+            | DirectoryOp::RotateSealKey { .. }
+            | DirectoryOp::SetExits { .. }
     )
 }
 

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use crate::island::{IslandId, QueuePart};
 use crate::relocation::Step;
 use crate::rows::{
-    Credential, Forwarding, ListRow, NodeDuty, NodeUplink, Posting, QueueEntry, QueueEntryV1, RecipientState,
-    SpecialUse,
+    Credential, Exit, Forwarding, ListRow, NodeDuty, NodeUplink, Posting, QueueEntry, QueueEntryV1, RecipientState,
+    Secret, SpecialUse,
 };
 
 /// One entry of a group's log.
@@ -743,6 +743,18 @@ pub enum DirectoryOp {
         account: AccountId,
         /// Of which move.
         number: u64,
+    },
+    /// Has what crosses sites sealed with another key from now on.
+    RotateSealKey {
+        /// The key.
+        secret: Secret,
+    },
+    /// Says by which uplinks of a node mail may leave for other domains, in place of what was said before.
+    SetExits {
+        /// The node.
+        node: NodeId,
+        /// The preferred one first.
+        exits: Vec<Exit>,
     },
 }
 

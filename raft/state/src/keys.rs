@@ -63,6 +63,8 @@
 //! | 52 | site (2) | [`crate::rows::RemovedSiteRow`] |
 //! | 53 | node (8) | [`crate::rows::UplinksRow`] |
 //! | 54 | account (16) | [`crate::rows::RelocationRow`] |
+//! | 55 | version (4) | [`crate::rows::SealKeyRow`] |
+//! | 56 | node (8) | [`crate::rows::ExitsRow`] |
 //!
 //! Not here: what is in the rows ([`crate::rows`]).
 
@@ -135,6 +137,8 @@ pub(crate) enum Space {
     RemovedSite = 0x52,
     Uplinks = 0x53,
     Relocation = 0x54,
+    SealKey = 0x55,
+    Exits = 0x56,
 }
 
 impl Space {
@@ -377,6 +381,14 @@ pub(crate) fn removed_site(site: SiteId) -> Vec<u8> {
 
 pub(crate) fn uplinks(node: NodeId) -> Vec<u8> {
     Space::Uplinks.key(&[&node.0.to_be_bytes()])
+}
+
+pub(crate) fn seal_key(version: u32) -> Vec<u8> {
+    Space::SealKey.key(&[&version.to_be_bytes()])
+}
+
+pub(crate) fn exits(node: NodeId) -> Vec<u8> {
+    Space::Exits.key(&[&node.0.to_be_bytes()])
 }
 
 pub(crate) fn relocation(account: AccountId) -> Vec<u8> {

@@ -5,12 +5,14 @@ mod queue_v1;
 mod recipients;
 mod recovery;
 mod relocation;
+mod wan;
 
 pub use queue::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 pub use queue_v1::QueueEntryV1;
 pub use recipients::{Forwarding, ListRow, Posting, SentRow, SubmissionRow};
 pub use recovery::{RecoveredGroupRow, RecoveredRow, RecoveryRow};
 pub use relocation::{ArrivingRow, LeavingRow, RelocationRow};
+pub use wan::{Exit, ExitsRow, SealKeyRow, Secret};
 
 use core_types::{
     AccountId, Address, BlobId, Domain, EmailId, Flags, GroupId, Incarnation, Keyword, MailboxGuid, MailboxName,

@@ -20,7 +20,7 @@ pub(crate) use self::progress::Progress;
 use self::progress::Speaker;
 use crate::client::RelayClient;
 use crate::idle::Key;
-use crate::servers::{Finder, Server};
+use crate::servers::Server;
 use crate::session::{Session, Times, Withheld};
 use crate::{Envelope, Outcome, Recipient, Status, Task};
 
@@ -44,11 +44,7 @@ struct Target<'a> {
 
 impl Attempt<'_> {
     pub(crate) async fn run(&self, progress: &mut Progress) {
-        let finder = Finder {
-            settings: &self.client.settings,
-            dns: self.client.dns.as_ref(),
-            entropy: self.client.entropy.as_ref(),
-        };
+        let finder = self.client.finder();
         let domain = self.task.destination;
         let servers = finder.servers(domain, self.task.route, self.task.envelope.demands_tls());
         let servers = match servers.await {
@@ -134,8 +130,10 @@ impl Attempt<'_> {
                 Some(closed) => return Err(self.closed(server, closed)),
             }
         }
-        if let Some(session) = kept {
-            self.client.idle.keep(key, session);
+        match kept {
+            Some(session) if self.client.keeps_connections => self.client.idle.keep(key, session),
+            Some(session) => drop(tokio::spawn(session.quit())),
+            None => {}
         }
         Ok(())
     }

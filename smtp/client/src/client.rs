@@ -4,12 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::Entropy;
+use core_types::limits::{RELAY_ADDRESSES_MAX, RELAY_CONNECT_TIMEOUT};
+use core_types::{Domain, Entropy};
 use tokio::time::Instant;
 
 use crate::attempt::{Attempt, Progress};
 use crate::idle::Idle;
-use crate::{ClientTls, Dns, Outbound, Outcome, Relay, Status, Task};
+use crate::servers::Finder;
+use crate::{ClientTls, Dns, Outbound, Outcome, Relay, Route, Status, Task};
 
 /// What the relay client is set to.
 #[derive(Clone, Debug)]
@@ -26,6 +28,20 @@ pub struct Settings {
     pub ipv6: bool,
 }
 
+/// One way out, of several.
+pub struct Way {
+    /// The name of the address from which its connections come: said in EHLO.
+    pub hostname: String,
+    /// Whether it leads to addresses of IPv6; otherwise to those of IPv4.
+    pub is_ipv6: bool,
+    /// DNS, as it is reached that way.
+    pub dns: Arc<dyn Dns>,
+    /// Its connections.
+    pub outbound: Arc<dyn Outbound>,
+    /// Whether they are kept for the next message.
+    pub keeps_connections: bool,
+}
+
 /// Hands messages over by SMTP, and keeps connections a few seconds for the next message.
 pub struct RelayClient {
     pub(crate) settings: Settings,
@@ -34,6 +50,9 @@ pub struct RelayClient {
     pub(crate) outbound: Arc<dyn Outbound>,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) idle: Idle,
+    /// The name in EHLO.
+    pub(crate) hello: String,
+    pub(crate) keeps_connections: bool,
 }
 
 impl RelayClient {
@@ -47,12 +66,73 @@ impl RelayClient {
         entropy: Arc<dyn Entropy>,
     ) -> Self {
         Self {
+            hello: settings.hostname.clone(),
+            keeps_connections: true,
             settings,
             tls,
             dns,
             outbound,
             entropy,
             idle: Idle::default(),
+        }
+    }
+
+    /// A client like this one that goes another way.
+    #[must_use]
+    pub fn by(&self, way: Way) -> Self {
+        let settings = Settings {
+            ipv4: !way.is_ipv6,
+            ipv6: way.is_ipv6,
+            ..self.settings.clone()
+        };
+        Self {
+            hello: way.hostname,
+            keeps_connections: way.keeps_connections,
+            ..Self::new(
+                settings,
+                self.tls.clone(),
+                way.dns,
+                way.outbound,
+                Arc::clone(&self.entropy),
+            )
+        }
+    }
+
+    /// Whom it asks.
+    #[must_use]
+    pub fn dns(&self) -> &Arc<dyn Dns> {
+        &self.dns
+    }
+
+    /// Whether one of the first mail servers of a domain takes a connection, and which; nothing is said to it.
+    ///
+    /// # Errors
+    /// What went wrong last.
+    pub async fn knock(&self, domain: &Domain) -> Result<String, String> {
+        let finder = self.finder();
+        let servers = finder.servers(domain, &Route::Mx, false).await;
+        let (mut failure, mut left) = (format!("{domain} has no mail server"), RELAY_ADDRESSES_MAX);
+        for server in servers.map_err(|outcome| outcome.reply)?.iter().take(left) {
+            let addresses = finder.addresses(domain, server).await;
+            let addresses = addresses.map_err(|outcome| failure = outcome.reply).unwrap_or_default();
+            for address in addresses.into_iter().take(left) {
+                let remote = format!("{} [{}]:{}", server.host, address.ip(), address.port());
+                failure = match tokio::time::timeout(RELAY_CONNECT_TIMEOUT, self.outbound.connect(address)).await {
+                    Ok(Ok(_)) => return Ok(remote),
+                    Ok(Err(error)) => format!("{remote}: {error}"),
+                    Err(_) => format!("{remote}: no answer within {RELAY_CONNECT_TIMEOUT:?}"),
+                };
+                left -= 1;
+            }
+        }
+        Err(failure)
+    }
+
+    pub(crate) fn finder(&self) -> Finder<'_> {
+        Finder {
+            settings: &self.settings,
+            dns: self.dns.as_ref(),
+            entropy: self.entropy.as_ref(),
         }
     }
 }

@@ -15,8 +15,9 @@ mod session;
 mod task;
 mod tls;
 
-pub use client::{RelayClient, Settings};
+pub use client::{RelayClient, Settings, Way};
 pub use network::{Addresses, Dns, DnsError, MailExchanger, Outbound};
+pub use reach::is_public;
 pub use task::{Body, Envelope, Fate, Login, Outcome, Permission, Recipient, Route, RouteTls, SmartHost, Status, Task};
 pub use tls::ClientTls;
 

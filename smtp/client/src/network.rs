@@ -31,6 +31,16 @@ pub trait Dns: Send + Sync {
     /// # Errors
     /// [`DnsError`].
     async fn addresses(&self, host: &str) -> Result<Addresses, DnsError>;
+
+    /// The names of an address (PTR), in lower case and without the dot at their end.
+    ///
+    /// # Errors
+    /// [`DnsError`]; always, of who does not ask for them.
+    async fn names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
+        Err(DnsError::Unavailable(format!(
+            "nobody is asked for the name of {address}"
+        )))
+    }
 }
 
 /// Where a host is.

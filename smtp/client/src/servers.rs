@@ -105,14 +105,15 @@ impl Finder<'_> {
             IpAddr::V4(_) => self.settings.ipv4,
             IpAddr::V6(_) => self.settings.ipv6,
         };
-        let used: Vec<IpAddr> = known.into_iter().filter(is_used).collect();
-        if used.is_empty() {
+        let may_go = |address: &IpAddr| server.is_chosen || self.settings.allow_private || reach::is_public(*address);
+        let used: Vec<IpAddr> = known.iter().copied().filter(is_used).collect();
+        // Another way out may lead to the other kind.
+        if used.is_empty() || (!used.iter().any(may_go) && known.iter().any(may_go)) {
             let text = format!(
                 "the server {host} has only addresses of a kind that this server does not use (`ipv4`, `ipv6` in [relay])"
             );
             return Err(Outcome::unreached(Status(4, 4, 4), text));
         }
-        let may_go = |address: &IpAddr| server.is_chosen || self.settings.allow_private || reach::is_public(*address);
         let allowed: Vec<IpAddr> = used.iter().copied().filter(may_go).collect();
         if allowed.is_empty() {
             if let Some(why) = missing {

@@ -8,6 +8,7 @@ use core_types::{Address, Domain};
 use tokio::time::Instant;
 
 /// One message for one destination.
+#[derive(Clone, Copy)]
 pub struct Task<'a> {
     /// The domain of all its recipients.
     pub destination: &'a Domain,

@@ -41,6 +41,10 @@ impl Ask {
             Site::Ping { site, count } => self.ping(&site, count).await,
             Site::Drill { fail, time, force } => self.drill(&fail, time, force).await,
             Site::Remove { name, dry_run, yes } => self.remove::<api::Site>(&name, dry_run, yes).await,
+            Site::RotateKey => {
+                let done = "what crosses sites is sealed with a new key";
+                self.change(Method::POST, "/v1/seal-keys", None::<&()>, done).await
+            }
             Site::List => {
                 let sites: Vec<api::Site> = self.client.get("/v1/sites").await?;
                 if self.json {
@@ -132,6 +136,35 @@ impl Ask {
         );
         unanswered(&nodes);
         Ok(())
+    }
+
+    pub(super) async fn test_uplinks(&self, domain: &str) -> Result<(), Failure> {
+        output::note(&format!(
+            "connecting to {domain} by each uplink; one that is blocked takes up to 40 s"
+        ));
+        let path = format!("/v1/uplinks/test/{}", escape(domain));
+        let tested: Vec<api::UplinkTested> = self.client.get(&path).await?;
+        let row = |one: &api::UplinkTested| {
+            let verdict = match (&one.reached, one.troubles.as_slice()) {
+                (Some(server), []) => format!("good: reaches {server}"),
+                (_, troubles) => troubles.join("; "),
+            };
+            vec![one.node.to_string(), one.uplink.clone(), one.hostname.clone(), verdict]
+        };
+        if self.json {
+            output::json(&tested)?;
+        } else {
+            let rows: Vec<_> = tested.iter().map(row).collect();
+            let none = "no uplink has a host name: mail leaves as each node's system routes it";
+            output::table(&["NODE", "UPLINK", "HOST NAME", "FOUND"], &rows, none);
+        }
+        match tested.iter().filter(|one| !one.troubles.is_empty()).count() {
+            0 => Ok(()),
+            bad => Err(Failure::new(
+                Exit::Failed,
+                format!("{bad} of {} uplinks fail their tests", tested.len()),
+            )),
+        }
     }
 
     pub(super) async fn ways(&self) -> Result<(), Failure> {

@@ -20,8 +20,8 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::{DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use transport::{
-    Authority, Config, NodeIdentity, NodeKey, Peers, Refused, RemoteUplink, Service, Socket, SystemResolver, Transport,
-    Tuning, Uplink, Validity, Whereabouts,
+    Authority, Config, NodeIdentity, NodeKey, Peers, Refused, RemoteUplink, SealKey, Service, Socket, SystemResolver,
+    Transport, Tuning, Uplink, Validity, Whereabouts,
 };
 
 pub const CLUSTER: u128 = 0xfeed;
@@ -64,6 +64,8 @@ pub struct Directory {
     /// Who stands at another site than whom, and how it is reached from there.
     far: RwLock<BTreeMap<(NodeId, NodeId), Whereabouts>>,
     tokens: RwLock<BTreeSet<[u8; 32]>>,
+    /// Who has other seal keys than the first alone.
+    seal_keys: RwLock<BTreeMap<NodeId, Vec<u8>>>,
 }
 
 impl Directory {
@@ -85,6 +87,10 @@ impl Directory {
             neighbours,
         };
         self.far.write().unwrap().insert((NodeId(from), NodeId(to)), there);
+    }
+
+    pub fn set_seal_keys(&self, node: u64, versions: &[u8]) {
+        self.seal_keys.write().unwrap().insert(NodeId(node), versions.to_vec());
     }
 
     pub fn remove_member(&self, node: u64) {
@@ -113,6 +119,16 @@ impl Peers for SeenBy {
         let address = self.1.members.read().unwrap().get(&node)?.0.clone();
         let far = self.1.far.read().unwrap().get(&(self.0, node)).cloned();
         Some(far.unwrap_or_else(|| Whereabouts::near(address)))
+    }
+
+    fn is_far(&self, node: NodeId) -> bool {
+        self.1.far.read().unwrap().contains_key(&(self.0, node))
+    }
+
+    fn seal_keys(&self) -> Arc<[SealKey]> {
+        let all = self.1.seal_keys.read().unwrap();
+        let versions = all.get(&self.0).map_or(&[0][..], Vec::as_slice);
+        versions.iter().map(|version| SealKey::new([*version; 32])).collect()
     }
 
     fn own_uplinks(&self) -> Vec<RemoteUplink> {

@@ -39,17 +39,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &DirectoryOp) -> Result<Outcome, Halt> 
             let node = add_node(tx, *site, name, node_key, address)?;
             Ok(Outcome::NodeAdded { node })
         }
-        DirectoryOp::SetNodeAddress { node, address } => {
-            let row = reader(tx).node(*node)?.ok_or_else(|| no_such("node", node))?;
-            tx.put(
-                keys::node(*node),
-                &NodeRow {
-                    address: address.clone(),
-                    ..row
-                },
-            )?;
-            Ok(Outcome::Done)
-        }
+        DirectoryOp::SetNodeAddress { node, address } => nodes::set_address(tx, *node, address),
         DirectoryOp::SetPlacement {
             group,
             voters,
@@ -109,6 +99,8 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &DirectoryOp) -> Result<Outcome, Halt> 
         DirectoryOp::StopRelocation { account } => relocations::stop(tx, *account),
         DirectoryOp::AccountRelocated { account, number } => relocations::arrived(tx, *account, *number),
         DirectoryOp::RelocationEnded { account, number } => relocations::ended(tx, *account, *number),
+        DirectoryOp::RotateSealKey { secret } => sites::rotate_seal_key(tx, *secret),
+        DirectoryOp::SetExits { node, exits } => uplinks::set_exits(tx, *node, exits),
     }?;
     tx.effect(Effect::Directory);
     Ok(outcome)

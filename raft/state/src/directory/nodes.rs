@@ -23,6 +23,12 @@ use crate::rows::{GroupRow, NodeDuty, NodeRow, RemovedNodeRow};
 /// frees them, which may be ahead.
 const RETURN_WITHIN: Duration = DELIVERY_MEMORY.saturating_sub(OP_TIME_STEP_MAX);
 
+pub(crate) fn set_address(tx: &mut Tx<'_>, node: NodeId, address: &str) -> Result<Outcome, Halt> {
+    let (row, address) = (member(tx, node)?, address.to_owned());
+    tx.put(keys::node(node), &NodeRow { address, ..row })?;
+    Ok(Outcome::Done)
+}
+
 pub(crate) fn set_duty(tx: &mut Tx<'_>, node: NodeId, duty: NodeDuty) -> Result<Outcome, Halt> {
     let row = member(tx, node)?;
     match duty {
@@ -123,6 +129,7 @@ pub(crate) fn remove(tx: &mut Tx<'_>, node: NodeId, forced: bool) -> Result<Outc
     tx.delete(keys::node(node));
     tx.delete(keys::node_duty(node));
     tx.delete(keys::uplinks(node));
+    tx.delete(keys::exits(node));
     // The group's time may lag behind after a long silence, and others go by their clocks.
     let removed = tx.time.max(tx.claimed_time);
     tx.put(

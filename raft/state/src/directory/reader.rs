@@ -1,14 +1,15 @@
 //! Reading the directory.
 
 use core_types::limits::SUBMISSION_RECIPIENTS;
-use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId};
+use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId, UnixMillis};
 
 use crate::directory::resolve::{self, Resolution};
 use crate::directory::settings::{SUBMISSION_LIMIT_SETTING, submission_limit_of};
 use crate::keys::{self, Space};
 use crate::rows::{
-    AliasRow, ClusterRow, DirectoryAccountRow, DomainRow, Forwarding, FoundingRow, GroupRow, JoinTokenRow, ListRow,
-    NodeDuty, NodeRow, RecoveredGroupRow, RelocationRow, RemovedNodeRow, RemovedSiteRow, SiteRow, UplinksRow,
+    AliasRow, ClusterRow, DirectoryAccountRow, DomainRow, ExitsRow, Forwarding, FoundingRow, GroupRow, JoinTokenRow,
+    ListRow, NodeDuty, NodeRow, RecoveredGroupRow, RelocationRow, RemovedNodeRow, RemovedSiteRow, SealKeyRow, Secret,
+    SiteRow, UplinksRow,
 };
 use crate::store::{self, ReadError};
 
@@ -59,6 +60,22 @@ impl<'a> Reader<'a> {
     /// The uplinks of all nodes that have any, by node.
     pub fn uplinks(&self) -> Result<Vec<UplinksRow>, ReadError> {
         store::list(self.view, &Space::Uplinks.range(&[]), usize::MAX)
+    }
+
+    /// The exits of all nodes that have any, by node.
+    pub fn exits(&self) -> Result<Vec<ExitsRow>, ReadError> {
+        store::list(self.view, &Space::Exits.range(&[]), usize::MAX)
+    }
+
+    /// The keys for what crosses sites, the oldest first; none before the cluster was founded.
+    pub fn seal_keys(&self) -> Result<Vec<SealKeyRow>, ReadError> {
+        let first = self.cluster()?.map(|cluster| SealKeyRow {
+            version: 0,
+            made: UnixMillis(0),
+            secret: Secret(blake3::derive_key("everpost first seal key 1", &cluster.ca_key)),
+        });
+        let later: Vec<SealKeyRow> = store::list(self.view, &Space::SealKey.range(&[]), usize::MAX)?;
+        Ok(first.into_iter().chain(later).collect())
     }
 
     /// What a node's replicas are for.

@@ -5,14 +5,14 @@
 //!
 //! Not here: who votes in a group once it has begun (`nodes`).
 
-use core_types::limits::SITES_MAX;
+use core_types::limits::{SEAL_KEYS_MAX, SITES_MAX};
 use core_types::{GroupId, Incarnation, NodeId, SiteId};
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::directory::apply::{MAILBOX_GROUPS_MAX, no_such, reader};
 use crate::keys;
 use crate::outcome::{Outcome, Refusal};
-use crate::rows::{FoundingRow, GroupRow, NodeDuty, NodeRow, RemovedSiteRow, SiteRow};
+use crate::rows::{FoundingRow, GroupRow, NodeDuty, NodeRow, RemovedSiteRow, SealKeyRow, Secret, SiteRow};
 
 pub(crate) fn add(tx: &mut Tx<'_>, name: &str, mailbox_groups: u32) -> Result<Outcome, Halt> {
     if reader(tx).cluster()?.is_none() {
@@ -109,6 +109,21 @@ pub(crate) fn remove(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
         tx.delete(keys::founding(row.group));
         tx.delete(keys::pinned(row.group));
     }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn rotate_seal_key(tx: &mut Tx<'_>, secret: Secret) -> Result<Outcome, Halt> {
+    let known = reader(tx).seal_keys()?;
+    let Some(newest) = known.last() else {
+        return refuse(Refusal::NoSuchObject("cluster".to_owned()));
+    };
+    // The first one stays: however long a site was away, it has that.
+    if let Some(oldest) = known.get(1).filter(|_| known.len() >= SEAL_KEYS_MAX) {
+        tx.delete(keys::seal_key(oldest.version));
+    }
+    let version = newest.version.saturating_add(1);
+    let made = tx.time.max(tx.claimed_time).max(newest.made.saturating_add(1));
+    tx.put(keys::seal_key(version), &SealKeyRow { version, made, secret })?;
     Ok(Outcome::Done)
 }
 

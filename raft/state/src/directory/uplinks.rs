@@ -1,4 +1,4 @@
-//! By which uplinks nodes are reached from other sites.
+//! By which uplinks nodes are reached from other sites, and by which mail leaves for other domains.
 //!
 //! Not here: which of them carries what (`transport`).
 
@@ -11,7 +11,7 @@ use crate::apply::tx::{Halt, Tx, refuse};
 use crate::directory::apply::{no_such, reader};
 use crate::keys;
 use crate::outcome::{Outcome, Refusal};
-use crate::rows::{NodeUplink, UplinksRow};
+use crate::rows::{Exit, ExitsRow, NodeUplink, UplinksRow};
 
 /// Octets of an uplink's name.
 const NAME_OCTETS_MAX: usize = 32;
@@ -43,6 +43,27 @@ pub(crate) fn set(tx: &mut Tx<'_>, node: NodeId, uplinks: &[NodeUplink]) -> Resu
     } else {
         let uplinks = uplinks.to_vec();
         tx.put(keys::uplinks(node), &UplinksRow { node, uplinks })?;
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn set_exits(tx: &mut Tx<'_>, node: NodeId, exits: &[Exit]) -> Result<Outcome, Halt> {
+    if reader(tx).node(node)?.is_none() {
+        return refuse(no_such("node", &node));
+    }
+    if exits.len() > UPLINKS_MAX {
+        return refuse(Refusal::Limit("UPLINKS_MAX".to_owned()));
+    }
+    // Other nodes say the name in EHLO.
+    let is_named = |exit: &Exit| is_word(&exit.uplink, NAME_OCTETS_MAX) && is_word(&exit.hostname, ADDRESS_OCTETS_MAX);
+    if !exits.iter().all(is_named) {
+        return refuse(Refusal::BadName("the name or host name of an uplink".to_owned()));
+    }
+    if exits.is_empty() {
+        tx.delete(keys::exits(node));
+    } else {
+        let exits = exits.to_vec();
+        tx.put(keys::exits(node), &ExitsRow { node, exits })?;
     }
     Ok(Outcome::Done)
 }

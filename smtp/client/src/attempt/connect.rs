@@ -55,7 +55,7 @@ impl Attempt<'_> {
             stream = secured.map_err(|error| Closed::Broken(Broken::Handshake(error)))?;
         }
         let config = Config {
-            hostname: self.client.settings.hostname.clone(),
+            hostname: self.client.hello.clone(),
             tls,
             login: server.login.as_ref().map(|login| client::Login {
                 user: login.user.clone(),

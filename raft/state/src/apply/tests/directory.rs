@@ -371,3 +371,18 @@ fn an_account_moves_once_and_what_is_said_of_another_move_does_not_count() {
     assert_eq!(ask(&mut group, DirectoryOp::RemoveAccount { account }), Outcome::Done);
     assert_eq!(Reader::new(&group.engine).relocations().unwrap(), []);
 }
+
+#[test]
+fn of_the_seal_keys_the_first_and_the_newest_are_kept() {
+    let mut group = founded();
+    let versions = |group: &Group| -> Vec<u32> {
+        let keys = Reader::new(&group.engine).seal_keys().unwrap();
+        keys.iter().map(|row| row.version).collect()
+    };
+    assert_eq!(versions(&group), [0]);
+    for number in 1..=70 {
+        let secret = crate::rows::Secret([number; 32]);
+        assert_eq!(ask(&mut group, DirectoryOp::RotateSealKey { secret }), Outcome::Done);
+    }
+    assert_eq!(versions(&group), [0].into_iter().chain(8..=70).collect::<Vec<_>>());
+}

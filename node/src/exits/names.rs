@@ -1,0 +1,50 @@
+//! Whether an exit's host name and its address lead to each other in DNS (RFC 8601 3, "iprev"). Large providers refuse mail for good where
+//! they do not.
+
+use std::net::IpAddr;
+
+use relay::{Addresses, Dns, DnsError};
+use state::rows::Exit;
+
+/// Addresses of a host name that are looked at, where it is not known which of them is the exit's.
+const ADDRESSES_MAX: usize = 4;
+
+/// What is wrong, if anything. `public`: where the world sees the exit, if that is known.
+///
+/// # Errors
+/// DNS does not say.
+pub(super) async fn trouble(dns: &dyn Dns, exit: &Exit, public: Option<IpAddr>) -> Result<Option<String>, String> {
+    let name = &exit.hostname;
+    let Addresses { mut known, missing } = answer(dns.addresses(name).await)?;
+    let is_its_kind = |address: &IpAddr| address.is_ipv6() == exit.is_ipv6;
+    // Other sites may see it through a VPN.
+    let public = public.filter(|address| is_its_kind(address) && relay::is_public(*address));
+    known.retain(|address| is_its_kind(address) && public.is_none_or(|public| *address == public));
+    known.sort();
+    if known.is_empty() {
+        return match (missing, public) {
+            (Some(why), _) => answer(Err(DnsError::Unavailable(why))),
+            (None, Some(public)) => Ok(Some(format!("{name} does not have the address {public}"))),
+            (None, None) => Ok(Some(format!(
+                "{name} has no address of the kind on which the uplink listens"
+            ))),
+        };
+    }
+    for address in known.into_iter().take(ADDRESSES_MAX) {
+        let names = answer(dns.names(address).await)?;
+        if !names.contains(name) {
+            return Ok(Some(match names.iter().min() {
+                Some(other) => format!("the PTR record of {address} names {other}, not {name}"),
+                None => format!("{address} has no PTR record"),
+            }));
+        }
+    }
+    Ok(None)
+}
+
+fn answer<T: Default>(found: Result<T, DnsError>) -> Result<T, String> {
+    found.or_else(|error| match error {
+        DnsError::NoSuchName => Ok(T::default()),
+        DnsError::Unavailable(why) => Err(format!("DNS does not answer: {why}")),
+    })
+}
