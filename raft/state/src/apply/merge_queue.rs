@@ -113,11 +113,13 @@ fn settle(
         held: if there.is_control { &theirs.held } else { &ours.held }.clone(),
         ..ours.clone()
     };
+    // Of another node's attempt an island knows only the beginning: where the trunk has counted it, the trunk knows better.
+    let is_hearsay = theirs.attempt.is_some_and(|(node, _)| node != island.replica) && theirs.attempts <= ours.attempts;
     if ours.attempt.is_some_and(|(node, _)| node == island.replica) {
         // It was under way when that node left: nobody knows better what became of it.
         new.attempt = attempt(tx, theirs);
         new.next_attempt = queue::in_group_time(tx, time, theirs.next_attempt, queue::pause_max(&ours.destination));
-    } else if ours.attempt.is_none_or(|(_, until)| until <= tx.time) {
+    } else if !is_hearsay && ours.attempt.is_none_or(|(_, until)| until <= tx.time) {
         new.attempt = attempt(tx, theirs);
     }
     for (recipient, theirs) in new.recipients.iter_mut().zip(&theirs.recipients) {

@@ -244,6 +244,24 @@ fn an_entry_goes_on_where_it_was_by_the_groups_time() {
 }
 
 #[test]
+fn an_attempt_that_is_over_does_not_come_back_with_an_island_that_saw_it_begin() {
+    let mut trunk = Group::with_ann();
+    trunk.done(MailboxOp::EnqueueAll(vec![entry(1), entry(2)]));
+    let mut alone = Alone::from(&trunk);
+    // Both stood at the end of its log.
+    alone.ask_as(started(1, 2, START), false);
+    alone.ask_as(started(2, 2, START), false);
+    trunk.done(started(1, 2, START));
+    trunk.done(finished(1, &[], START));
+    alone.merge_into(&mut trunk);
+    assert_eq!(stored(&trunk, 1).unwrap().attempt, None);
+    assert!(
+        stored(&trunk, 2).unwrap().attempt.is_some(),
+        "nobody said what came of it"
+    );
+}
+
+#[test]
 fn what_a_node_was_trying_when_it_was_cut_off_does_not_wait_for_it() {
     let mut trunk = Group::with_ann();
     trunk.done(MailboxOp::EnqueueAll(vec![entry(1)]));
