@@ -6,12 +6,14 @@
 use std::sync::{Arc, Weak};
 
 use core_types::{GroupId, Incarnation, KvEngine, KvError, KvRead, NodeId};
+use openraft::EntryPayload;
 use state::digest::Digest;
+use state::{Applied, MachineKind};
 
 use crate::generation::GroupRows;
 use crate::group::Inner;
-use crate::log::SharedLog;
-use crate::log_store::decode_vote;
+use crate::log::{LogEntry, SharedLog};
+use crate::log_store::{decode, decode_vote};
 use crate::machine::MachineRow;
 use crate::{Group, Groups};
 
@@ -98,4 +100,26 @@ pub fn kept(index: Arc<dyn KvEngine>, group: GroupId, incarnation: Incarnation) 
         digest: row.digest,
         members: row.membership.membership().voter_ids().map(NodeId).collect(),
     })
+}
+
+/// What would come of the op of `entry` if it came once more, as when its answer is lost; nothing is written. `None` unless the entry
+/// has an op, and is the last one whose effects are in the index.
+#[must_use]
+pub fn repeated(
+    index: Arc<dyn KvEngine>,
+    group: GroupId,
+    incarnation: Incarnation,
+    entry: LogEntry,
+) -> Option<Applied> {
+    let rows = GroupRows::open(index, group, incarnation).ok()?;
+    let last = MachineRow::decode(&rows.machine_row().ok()??).ok()?.applied?;
+    let entry = decode(vec![entry]).ok()?.pop().filter(|entry| entry.log_id == last)?;
+    let EntryPayload::Normal(data) = entry.payload else {
+        return None;
+    };
+    let kind = match group {
+        GroupId::DIRECTORY => MachineKind::Directory,
+        _ => MachineKind::Mailbox,
+    };
+    state::apply(&*rows, kind, &data.decode().ok()?).ok()
 }

@@ -28,6 +28,7 @@ use tokio::sync::mpsc;
 
 use self::images::Image;
 use crate::inspect::leaks::Remains;
+use crate::net::connections::Connections;
 use crate::net::{SimNetwork, Weather};
 use crate::os::EPOCH_SECONDS;
 use crate::outside::Outside;
@@ -77,6 +78,7 @@ struct Inner {
     disk: FaultyDisk,
     weather: Weather,
     outside: Outside,
+    connections: Connections,
     clock: Arc<Skew>,
     lives: AtomicU64,
     token: Mutex<Option<String>>,
@@ -198,6 +200,7 @@ impl Host {
             disk,
             weather,
             outside,
+            connections: Connections::default(),
             clock: Arc::default(),
             lives: AtomicU64::new(0),
             token: Mutex::new(None),
@@ -406,6 +409,7 @@ impl Host {
     /// Its process is gone: call before its tasks are dropped. With `power_loss` its disk loses what was not synced.
     pub fn died(&self, power_loss: bool, entropy: &dyn Entropy) {
         self.tell_outside();
+        self.0.connections.process_died();
         let mut state = self.lock();
         state.running = None;
         state.control = None;
@@ -621,6 +625,7 @@ impl Host {
                 address: inner.address,
                 weather: inner.weather.clone(),
                 outside: inner.outside.clone(),
+                connections: inner.connections.clone(),
                 trace: inner.trace.clone(),
                 seed: seed ^ 0x6e65_7477,
             }) as Arc<dyn Network>,

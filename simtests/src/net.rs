@@ -3,6 +3,8 @@
 //! Cuts, loss, duplication, delay and reordering are made here, datagram by datagram, from the seed: turmoil's own fail rate
 //! clears everything in flight on a link. Mail programs are not cut off: what they find is the other nodes' trouble.
 
+pub mod connections;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
@@ -27,6 +29,7 @@ use wire::BoxStream;
 
 use crate::outside::{Outside, Way};
 use crate::trace::Trace;
+use connections::Connections;
 
 /// Octets of a datagram. Larger ones make a run faster, and are as good a test.
 const MTU: u16 = 4000;
@@ -127,6 +130,8 @@ pub struct SimNetwork {
     pub weather: Weather,
     /// Where mail for other domains goes.
     pub outside: Outside,
+    /// Its ends of TCP connections.
+    pub connections: Connections,
     /// Where datagrams are noted.
     pub trace: Trace,
     /// Decides which datagrams are hit.
@@ -159,7 +164,8 @@ impl Network for SimNetwork {
 
     async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener> {
         let local = SocketAddr::from(([0, 0, 0, 0], address.port()));
-        Ok(Box::new(SimListener(turmoil::net::TcpListener::bind(local).await?)))
+        let listener = turmoil::net::TcpListener::bind(local).await?;
+        Ok(Box::new(SimListener(listener, self.connections.clone())))
     }
 
     fn resolver(&self) -> Arc<dyn Resolver> {
@@ -167,7 +173,7 @@ impl Network for SimNetwork {
     }
 
     fn outbound(&self) -> Arc<dyn Outbound> {
-        Arc::new(Way(self.outside.clone()))
+        Arc::new(Way(self.outside.clone(), self.connections.clone()))
     }
 
     fn uplink_outbound(&self, _: IpAddr, _: Option<&str>) -> Arc<dyn Outbound> {
@@ -175,7 +181,7 @@ impl Network for SimNetwork {
     }
 
     fn dns(&self, _: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
-        Ok(Arc::new(Way(self.outside.clone())))
+        Ok(Arc::new(Way(self.outside.clone(), self.connections.clone())))
     }
 
     fn tuning(&self) -> Tuning {
@@ -198,13 +204,13 @@ impl Resolver for Literal {
     }
 }
 
-struct SimListener(turmoil::net::TcpListener);
+struct SimListener(turmoil::net::TcpListener, Connections);
 
 #[async_trait]
 impl wire::Listener for SimListener {
     async fn accept(&mut self) -> io::Result<(BoxStream, SocketAddr)> {
         let (stream, peer) = self.0.accept().await?;
-        Ok((Box::new(stream), peer))
+        Ok((Box::new(self.1.keep(stream)), peer))
     }
 }
 

@@ -10,7 +10,7 @@ const SECONDS: u64 = 12;
 fn history(seed: u64) -> Report {
     run(Plan {
         schedule: Family::Faults.schedule(seed, SECONDS),
-        keep_trace: false,
+        keep_trace: true,
     })
 }
 
@@ -31,7 +31,11 @@ fn elsewhere(job: &Job, surroundings: u64) -> Report {
 #[test]
 fn one_seed_is_one_history() {
     for seed in [3, 5] {
-        let (one, other) = (history(seed), history(seed));
+        // At the same time: whatever libraries count for the whole process goes another way in each.
+        let other = std::thread::spawn(move || history(seed));
+        let (one, other) = (history(seed), other.join().expect("a run does not panic"));
+        let parted = one.lines.iter().zip(&other.lines).filter(|(one, other)| one != other);
+        assert_eq!(parted.take(10).collect::<Vec<_>>(), [], "seed {seed}");
         assert_eq!((&one.hash, one.events), (&other.hash, other.events), "seed {seed}");
         assert!(one.events > 5000, "seed {seed}: only {} events", one.events);
         assert_eq!(one.violations, Vec::<String>::new(), "seed {seed}");

@@ -1,4 +1,4 @@
-//! I23 and I24: replicas keep Raft's rules, and one prefix of the log is one state.
+//! I23, I24 and I40: replicas keep Raft's rules, one prefix of the log is one state, and an op that comes again changes nothing.
 //!
 //! Of each replica of each running node: term and vote as they stand in its log, whether it leads, how far it is committed and
 //! applied, and each entry that it knows as committed, once. Of each index, also that of a node that is down: the digest at
@@ -68,7 +68,7 @@ impl Watch {
                             self.seen.remove(&(node, group.group()));
                         }
                     }
-                    found.extend(self.replica(now, node, &running.groups, &group));
+                    found.extend(self.replica(now, host, &running.groups, &group));
                 }
             }
             let index: Arc<dyn KvEngine> = host.index();
@@ -94,8 +94,8 @@ impl Watch {
         self.replicas.digest(now, (group.0, LIFE.0), host, applied, bytes)
     }
 
-    fn replica(&mut self, now: Time, node: NodeId, groups: &Groups, group: &Group) -> Vec<Violation> {
-        let status = group.status();
+    fn replica(&mut self, now: Time, host: &Host, groups: &Groups, group: &Group) -> Vec<Violation> {
+        let (node, status) = (groups.log().node(), group.status());
         // A vote that is not durable yet was told to nobody, and may be lost with the power.
         if status.closed.is_some() || !groups.log().is_settled() {
             return Vec::new();
@@ -152,6 +152,14 @@ impl Watch {
             let (index, term) = (entry.mark.index, entry.mark.term);
             found.extend(self.replicas.committed(now, life, node.0, index, term, hash));
             *next = index + 1;
+            // Few answers are lost at the right moment, and few of these ops show it to a client when they are done twice.
+            if group.is_leader()
+                && status.applied == Some(index)
+                && outside::repeated(host.index(), id, LIFE, entry).is_some_and(|again| !again.effects.is_empty())
+            {
+                let what = format!("group {id}: the op of entry {index} would be done again if it came again");
+                found.push(Violation::at("I40", now, what));
+            }
         }
         found
     }

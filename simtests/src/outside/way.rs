@@ -15,15 +15,17 @@ use wire::BoxStream;
 
 use super::session::Step;
 use super::{DOMAINS, OUTSIDE, Outside};
+use crate::net::connections::{Connections, Descriptor};
 
 /// The way of one node.
-pub(crate) struct Way(pub(crate) Outside);
+pub(crate) struct Way(pub(crate) Outside, pub(crate) Connections);
 
 #[async_trait]
 impl Outbound for Way {
     async fn connect(&self, address: SocketAddr) -> io::Result<BoxStream> {
         let stream = turmoil::net::TcpStream::connect(address).await?;
         let connection = self.0.connected(stream.local_addr()?);
+        let stream = self.1.keep(stream);
         Ok(Box::new(Counted { stream, connection }))
     }
 }
@@ -103,7 +105,7 @@ impl Connection {
 
 /// The node's end.
 struct Counted {
-    stream: turmoil::net::TcpStream,
+    stream: Descriptor,
     connection: Connection,
 }
 
