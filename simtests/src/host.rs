@@ -1,6 +1,7 @@
 //! A simulated computer with one node: what stays when the node dies, and how it comes up again.
 
 mod images;
+mod mount;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -27,6 +28,7 @@ use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::sync::mpsc;
 
 use self::images::Image;
+use self::mount::Mount;
 use crate::inspect::leaks::Remains;
 use crate::net::connections::Connections;
 use crate::net::{SimNetwork, Weather};
@@ -89,6 +91,8 @@ struct Inner {
 struct State {
     engine: Arc<KeptEngine>,
     running: Option<Running>,
+    /// Of the process that runs, or is the next to.
+    is_dead: Arc<AtomicBool>,
     control: Option<mpsc::UnboundedSender<Control>>,
     /// Why the node stopped by itself, each time, and which faults its disk had while that life lasted.
     ended: Vec<(String, Vec<String>)>,
@@ -208,6 +212,7 @@ impl Host {
             state: Mutex::new(State {
                 engine: Arc::default(),
                 running: None,
+                is_dead: Arc::default(),
                 control: None,
                 ended: Vec::new(),
                 node_id: None,
@@ -411,6 +416,7 @@ impl Host {
         self.tell_outside();
         self.0.connections.process_died();
         let mut state = self.lock();
+        std::mem::take(&mut state.is_dead).store(true, Ordering::Relaxed);
         state.running = None;
         state.control = None;
         if power_loss {
@@ -610,8 +616,12 @@ impl Host {
             .seed
             .wrapping_mul(1_000_003)
             .wrapping_add(inner.number * 1009 + life);
+        let is_dead = Arc::clone(&self.lock().is_dead);
         Machine {
-            disk: Arc::new(inner.disk.clone()) as Arc<dyn Disk>,
+            disk: Arc::new(Mount {
+                disk: inner.disk.clone(),
+                is_dead,
+            }) as Arc<dyn Disk>,
             pool: Arc::new(SimPool {
                 disk: inner.disk.clone(),
                 entropy: SeededEntropy::new(seed ^ 0x706f_6f6c),

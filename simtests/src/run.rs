@@ -215,7 +215,7 @@ impl Run {
             violations.extend(index_differences(&hosts, self.groups));
         }
         let simulated = sim.elapsed().as_secs_f64();
-        drop(sim);
+        // Before the nodes are dropped, which is in no order.
         let (hash, events) = self.trace.hash();
         Report {
             seed,
