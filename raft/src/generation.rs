@@ -6,6 +6,7 @@
 //! | --- | --- | --- |
 //! | 00 | 00 | which base is live |
 //! | 00 | 01 | what the state machine adapter keeps about itself, written with the rows it describes |
+//! | 00 | 02 | the pin that is kept: its base (1), its number (8), and what the adapter said about itself there |
 //! | 1b | logical key | a row of base `b` |
 //! | 2b | pin (8) logical key | what a row of base `b` was, saved for a pin: 01 and the value, or 00 where there was none |
 //!
@@ -16,8 +17,10 @@
 //! **Bases.** A snapshot from another replica is written beside the live rows, as another base, and one small batch then
 //! makes that base the live one. A crash before it leaves the old state whole; the pins of the old base stay readable.
 //!
-//! Pins do not survive the process: saves and bases that are not live are collected after open.
+//! Pins do not survive the process, but for one that is [`kept`]: other saves and bases that are not live are collected after open.
 //! Not here: what is in the rows; files of snapshots.
+
+mod kept;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -36,6 +39,7 @@ const SPACE_ROWS: u8 = 0x10;
 const SPACE_SAVES: u8 = 0x20;
 const META_BASE: u8 = 0x00;
 const META_MACHINE: u8 = 0x01;
+const META_KEPT: u8 = 0x02;
 /// Bases are numbered 0 to 15, so that they fit the space's byte.
 const BASES: u8 = 16;
 /// Keys that one batch removes, so that clearing a large state never makes one large batch.
@@ -61,6 +65,9 @@ struct Pins {
     last: u64,
     /// The open pins and their bases.
     open: BTreeMap<u64, u8>,
+    /// Open pins that are held more than once, an entry for each further time.
+    shared: Vec<u64>,
+    kept: Option<kept::Kept>,
     /// The pins of the live base under which there may be saves: the open ones and those above an open one.
     saved: BTreeSet<u64>,
     /// Prefixes of keys that nobody reads any more.
@@ -98,9 +105,10 @@ impl GroupRows {
             Some(other) => return Err(KvError::Damaged(format!("live base of group {group}: {other:02x?}"))),
         };
         rows.base.store(live, Ordering::Release);
+        let kept = rows.find_kept()?;
         {
             let mut pins = rows.pins();
-            for base in 0..BASES {
+            for base in (0..BASES).filter(|base| Some(*base) != kept) {
                 pins.garbage.push(rows.key(SPACE_SAVES | base, &[]));
                 if base != live {
                     pins.garbage.push(rows.key(SPACE_ROWS | base, &[]));
@@ -122,6 +130,7 @@ impl GroupRows {
         incarnation: Incarnation,
     ) -> Result<(), KvError> {
         let rows = Self::open(engine, group, incarnation)?;
+        rows.release_kept()?;
         // An empty base is needed first.
         rows.collect(pool).await?;
         rows.install()?.switch(None).await?;
@@ -295,6 +304,10 @@ impl GroupRows {
     fn close(&self, id: u64, base: u8) {
         let live = self.live();
         let mut pins = self.pins();
+        if let Some(place) = pins.shared.iter().position(|pin| *pin == id) {
+            pins.shared.swap_remove(place);
+            return;
+        }
         pins.open.remove(&id);
         let oldest = pins.open.iter().find(|(_, other)| **other == base).map(|(pin, _)| *pin);
         if base == live {

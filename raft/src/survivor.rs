@@ -13,6 +13,7 @@ mod doubt;
 mod ended;
 mod feeds;
 mod follower;
+mod fork;
 mod hand_over;
 mod inherit;
 mod island;
@@ -20,6 +21,7 @@ mod journal;
 mod lonely;
 mod recover;
 mod service;
+mod shown;
 mod stand_in;
 mod wire;
 
@@ -434,7 +436,8 @@ impl Consensus for Survivors {
             Standing::Through(follower) => self.read_through(group, &follower, read).await,
             Standing::Alone(island) | Standing::Returning(island) if island.is_whole() => {
                 let shown = island.read(read).await;
-                shown.map_err(|error| Unavailable(group, error.to_string()))
+                let unnoted = shown.map_err(|error| Unavailable(group, error.to_string()))?;
+                self.hides_nothing(group, unnoted).await
             }
             Standing::Alone(_) | Standing::Returning(_) => {
                 let reason = "what was done here without the others is not merged yet";

@@ -74,6 +74,9 @@ enum Step {
     Close(usize),
     Read(usize),
     Collect,
+    Keep(usize),
+    Release,
+    Crash,
     Install(Vec<(u8, u8)>),
 }
 
@@ -84,6 +87,8 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (0_usize..4).prop_map(Step::Close),
         2 => (0_usize..4).prop_map(Step::Read),
         1 => Just(Step::Collect),
+        2 => (0_usize..4).prop_map(Step::Keep),
+        1 => prop_oneof![1 => Just(Step::Release), 3 => Just(Step::Crash)],
         1 => prop::collection::vec((0_u8..8, any::<u8>()), 0..5).prop_map(Step::Install),
     ]
 }
@@ -94,8 +99,8 @@ proptest! {
     #[test]
     fn a_pin_shows_what_a_clone_would_show(steps in prop::collection::vec(step(), 0..60), limit in 1_usize..5) {
         let engine = Arc::new(MemoryEngine::default());
-        let rows = open(&engine);
-        let mut model = Model::new();
+        let mut rows = open(&engine);
+        let (mut model, mut kept) = (Model::new(), None);
         let mut pins: Vec<(Pin, Model)> = Vec::new();
         for step in steps {
             match step {
@@ -103,7 +108,16 @@ proptest! {
                 Step::Pin => pins.push((rows.pin(), model.clone())),
                 Step::Close(index) if index < pins.len() => drop(pins.remove(index)),
                 Step::Read(index) if index < pins.len() => prop_assert_eq!(&pinned(&pins[index].0, limit), &pins[index].1),
-                Step::Close(_) | Step::Read(_) => {}
+                Step::Keep(index) if index < pins.len() => {
+                    pins[index].0.keep(b"then".to_vec()).unwrap();
+                    kept = Some((pins[index].1.clone(), b"then".to_vec()));
+                }
+                Step::Close(_) | Step::Read(_) | Step::Keep(_) => {}
+                Step::Release => {
+                    rows.release_kept().unwrap();
+                    kept = None;
+                }
+                Step::Crash => (rows, pins) = (open(&engine), Vec::new()),
                 Step::Collect => collect(&rows),
                 Step::Install(entries) => {
                     let Ok(install) = rows.install() else { continue };
@@ -113,11 +127,13 @@ proptest! {
                 }
             }
             prop_assert_eq!(&live(&rows), &model);
+            prop_assert_eq!(&rows.kept().map(|(pin, row)| (pinned(&pin, limit), row)), &kept);
         }
         for (pin, expected) in &pins {
             prop_assert_eq!(&pinned(pin, limit), expected);
         }
         pins.clear();
+        rows.release_kept().unwrap();
         collect(&rows);
         // Nothing but the live rows and the two rows about them is left.
         let meta = engine.entries().keys().filter(|key| key[9] == SPACE_META).count();

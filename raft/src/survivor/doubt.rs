@@ -14,7 +14,7 @@ use std::time::Duration;
 use core_types::{AccountId, GroupId, Incarnation, NodeId};
 use futures_util::future::join_all;
 use state::{GroupOp, Op, Outcome};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use transport::CallError;
 
 use super::follower::RETRY_PAUSE;
@@ -115,14 +115,14 @@ impl Survivors {
                 }
                 Standing::Returning(island) => {
                     // Most merges are over soon. The account's turn may come while it is waited for.
-                    let held = island.held_until(account, TURN_AWAITED, MERGE_AWAITED);
-                    if held <= Instant::now() {
+                    let held = island.held_for(account, TURN_AWAITED);
+                    if held.is_zero() {
                         return Ok(());
                     }
                     if left().is_zero() {
                         return Err(unmerged(group));
                     }
-                    let _ = timeout_at(held.min(deadline), standing.changed()).await;
+                    let _ = timeout(held.min(left()).min(LOOK), standing.changed()).await;
                 }
                 Standing::Alone(_) | Standing::Through(_) => return self.read_barrier(group, left()).await,
             }

@@ -259,7 +259,10 @@ impl Survivors {
         let (disk, pool) = (&inner.dependencies.disk, &inner.dependencies.pool);
         let found = {
             let disk = Arc::clone(disk);
-            blocking::run(&**pool, move || journal::open_ones(&*disk, group, incarnation))
+            blocking::run(&**pool, move || {
+                journal::bring_back(&*disk, group, incarnation)?;
+                journal::open_ones(&*disk, group, incarnation)
+            })
         };
         for path in found.await.map_err(|error| error.to_string())? {
             let (files, for_island, name) = (Arc::clone(disk), Arc::clone(pool), path.clone());

@@ -86,6 +86,11 @@ impl Feeds {
         .await;
     }
 
+    /// Whether there is nobody who could have a copy.
+    pub(super) fn is_empty(&self) -> bool {
+        self.locked().feeds.is_empty()
+    }
+
     /// The nodes that have all that was acknowledged.
     pub(crate) fn in_step(&self) -> Vec<NodeId> {
         self.locked().in_step().map(|(node, _)| *node).collect()

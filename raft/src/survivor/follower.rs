@@ -7,11 +7,10 @@
 //! Not here: the survivor's answers ([`super::service`]); who goes on when the survivor is lost ([`super::stand_in`]); what becomes of the copy when
 //! the majority is back ([`super::inherit`]).
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use core_types::{Batch, BlockingPool, DiskError, GroupId, KvRead, MailboxGuid, NodeId};
+use core_types::{Batch, BlockingPool, DiskError, GroupId, KvRead, NodeId};
 use futures_util::future::join_all;
 use state::overlay::Changed;
 use state::{Command, Effect, MachineKind, Outcome, Overlay, island};
@@ -20,16 +19,16 @@ use tokio::time::{Instant, timeout_at};
 use transport::{CallError, Class};
 
 use super::copies::{Copy, Place};
-use super::island::Noting;
+use super::fork::Present;
 use super::journal::{Header, Record};
 use super::lonely::LOOK;
+use super::shown::{Look, Shown};
 use super::wire::{self, Alone, Answer, Request, Through};
 use super::{Standing, Survivors};
 use crate::blocking;
 use crate::consensus::{ProposeError, ReadFn, Unavailable};
 use crate::generation::{GroupRows, Pin};
 use crate::group::Group;
-use crate::machine::MachineRow;
 use crate::types::EncodedCommand;
 
 /// Between two attempts to reach a survivor that does not answer, or takes no changes now.
@@ -64,7 +63,7 @@ struct State {
     ops: u64,
     last_of_accounts: u64,
     /// Of which mailboxes the survivor knows that somebody was told.
-    shown: BTreeSet<MailboxGuid>,
+    shown: Shown,
     /// Who is to have the bytes of new messages.
     holders: Vec<NodeId>,
 }
@@ -230,17 +229,7 @@ impl Survivors {
             .await
             .map_err(|error| error.to_string())?;
         let copy = copy.ok_or("what is done there is not copied here yet")?;
-        let (fork, applied) = {
-            // Not in the middle of a write.
-            let _busy = replica.lock_open().await.map_err(|error| error.to_string())?;
-            let row = replica.rows.machine_row().map_err(|error| error.to_string())?;
-            let row = row.map(|bytes| MachineRow::decode(&bytes)).transpose();
-            let row = row.map_err(|error| error.to_string())?;
-            (
-                replica.rows.pin(),
-                row.and_then(|row| row.applied).map_or(0, |id| id.index),
-            )
-        };
+        let Present { pin: fork, applied, .. } = Present::of(replica).await?;
         let missing = self.missing(&header, applied).await?;
         let mut begun = Err("the state was not read".to_owned());
         fork.read(&mut |view| begun = apply_all(view, &missing, header.island.replica))
@@ -395,7 +384,7 @@ impl Survivors {
         follower: &Follower,
         read: &mut ReadFn<'_>,
     ) -> Result<(), Unavailable> {
-        let (mut seen, mut is_changed) = (BTreeSet::new(), false);
+        let mut look = Look::default();
         follower
             .fork
             .read(&mut |fork| {
@@ -404,30 +393,27 @@ impl Survivors {
                     base: fork,
                     batch: &state.changes,
                 };
-                let view = Noting::new(&now);
-                read(&view);
-                seen = view.into_mailboxes();
-                seen.retain(|mailbox| !state.shown.contains(mailbox));
-                // What cannot be read counts as changed.
-                is_changed = seen
-                    .iter()
-                    .any(|mailbox| island::is_changed(&now, *mailbox).unwrap_or(true));
+                look = state.shown.look(&now, true, read);
             })
             .await;
-        if seen.is_empty() {
+        if look.to_note.is_empty() {
             return Ok(());
         }
         let request = Request::Show {
             header: follower.header,
-            mailboxes: seen.iter().copied().collect(),
+            mailboxes: look.to_note.clone(),
         };
-        let reason = match self.ask_island(follower.survivor(), &request, PATIENCE).await {
-            Ok(Answer::Shown(true)) => {
-                follower.locked().shown.extend(seen);
-                return Ok(());
-            }
-            // It is merged now. What was not changed there has the numbers of before.
-            Ok(Answer::Shown(false)) if !is_changed => return Ok(()),
+        // A survivor that is silent, or merged just now, confirms no look anyway: what goes on without one is not held up for it.
+        let is_renewal = look.unnoted.is_empty();
+        let patience = if is_renewal { LOOK } else { PATIENCE };
+        let answer = self.ask_island(follower.survivor(), &request, patience).await;
+        if is_renewal || matches!(answer, Ok(Answer::Shown(true))) {
+            follower.locked().shown.note(&look.to_note);
+            return Ok(());
+        }
+        let reason = match answer {
+            // It is merged now.
+            Ok(Answer::Shown(false)) if !look.is_changed => return self.hides_nothing(group, look.unnoted).await,
             Ok(_) => "what was done alone is merged with what others did".to_owned(),
             Err(error) => error.to_string(),
         };

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use core_types::limits::ISLAND_PIECE_BYTES;
-use core_types::{Batch, GroupId, codec};
-use state::island::IslandAccount;
+use core_types::{Batch, GroupId, KvRead, codec};
+use state::island::{IslandAccount, merged_queue};
 use state::{Command, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::time::Instant;
 
@@ -45,9 +45,7 @@ impl Survivors {
     ) -> Result<(usize, MergeCounts), String> {
         let accounts = island.accounts().await.map_err(|error| error.to_string())?;
         let mut counts = MergeCounts::default();
-        // The replica here may have come back a moment ago, and not know yet what the others have done and merged.
-        let known = self.inner.groups.read_barrier(group, MERGE_PATIENCE).await;
-        known.map_err(|error| error.to_string())?;
+        self.catch_up(group).await?;
         // The island as it was when it was merged before; mostly the same for all accounts.
         let mut before = (0, Batch::default());
         for (done, account) in accounts.iter().enumerate() {
@@ -79,8 +77,10 @@ impl Survivors {
 
     pub(super) async fn hand_over_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, String> {
         let (mut after, mut counts) = (None, QueueCounts::default());
+        let merged = self.as_its_queue_was_merged(group, island).await?;
         loop {
-            let part = island.hand_in_queue(after).await.map_err(|error| error.to_string())?;
+            let part = island.hand_in_queue(&merged, after).await;
+            let part = part.map_err(|error| error.to_string())?;
             let part = part.ok_or("the island does not answer")?;
             counts.entries += part.entries.len();
             counts.settled += part.entries.iter().filter(|there| there.entry.is_none()).count();
@@ -93,6 +93,31 @@ impl Survivors {
                 return Ok(counts);
             }
         }
+    }
+
+    /// The replica here may have come back a moment ago, and not know yet what the others have done and merged.
+    async fn catch_up(&self, group: GroupId) -> Result<(), String> {
+        let known = self.inner.groups.read_barrier(group, MERGE_PATIENCE).await;
+        known.map_err(|error| error.to_string())
+    }
+
+    /// The island's changes of the time when the group last merged its queue: what was held or released until then is no news.
+    async fn as_its_queue_was_merged(&self, group: GroupId, island: &Island) -> Result<Batch, String> {
+        self.catch_up(group).await?;
+        match self.queue_merged_up_to(group, island).await? {
+            Some(ops) if ops < island.ops() => island.changes_after(ops).await.map_err(|error| error.to_string()),
+            // Never; or so far that the group takes nothing of this journal any more.
+            _ => Ok(Batch::default()),
+        }
+    }
+
+    /// Up to which op the group has merged an island's queue.
+    pub(super) async fn queue_merged_up_to(&self, group: GroupId, island: &Island) -> Result<Option<u64>, String> {
+        let mut merged = Ok(None);
+        let read = &mut |trunk: &dyn KvRead| merged = merged_queue(trunk, &island.id());
+        let shown = self.inner.groups.read(group, read).await;
+        shown.map_err(|error| error.to_string())?;
+        merged.map_err(|error| error.to_string())
     }
 
     /// Has the group merge an account; calls `begin` just before it may do so.

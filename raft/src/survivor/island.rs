@@ -25,6 +25,7 @@ use tokio::time::Instant;
 
 use super::feeds::Feeds;
 use super::journal::{Durable, Header, Journal, Record, Row};
+use super::shown::{Look, Shown, Unnoted};
 use crate::consensus::ReadFn;
 use crate::generation::{GroupRows, Pin};
 use crate::replica::Failed;
@@ -56,7 +57,7 @@ pub(crate) enum IslandError {
 enum Fork {
     /// Its whole state.
     Pinned(Pin),
-    /// After a restart at which the trunk here was somewhere else: only what the island changed. Enough to hand it in.
+    /// Where the index has it no more, or never had: only what the island changed. Enough to hand it in.
     Touched(MemoryEngine),
 }
 
@@ -90,7 +91,7 @@ struct State {
     /// Whoever looks at all of them has them as they are then, and does not hold up anybody.
     changes: Arc<Batch>,
     /// Of which mailboxes it is noted that somebody was told.
-    shown: BTreeSet<MailboxGuid>,
+    shown: Shown,
     bytes: usize,
     ops: u64,
     last: Last,
@@ -99,6 +100,8 @@ struct State {
     returning: Option<Instant>,
     /// Accounts that the group may have merged.
     handed_in: BTreeSet<AccountId>,
+    /// An earlier process may have handed in any of them.
+    is_found_in_merge: bool,
 }
 
 /// The last ops that changed what is handed in: as long as they are the same, it is merged once.
@@ -116,13 +119,14 @@ impl Default for State {
             merged: None,
             counts: MergeCounts::default(),
             changes: Arc::default(),
-            shown: BTreeSet::new(),
+            shown: Shown::default(),
             bytes: 0,
             ops: 0,
             last: Last::default(),
             is_sealed: false,
             returning: None,
             handed_in: BTreeSet::new(),
+            is_found_in_merge: false,
         }
     }
 }
@@ -172,8 +176,8 @@ impl Island {
         })
     }
 
-    /// An island that an earlier process began; `None` when nothing was ever acknowledged on it. With a pin it goes on: the trunk here
-    /// is where the island left it. Makes disk calls.
+    /// An island that an earlier process began; `None` when nothing was ever acknowledged on it. With a pin of its
+    /// fork point it can go on. Makes disk calls.
     pub(crate) fn resume(
         disk: &dyn Disk,
         pool: Arc<dyn BlockingPool>,
@@ -237,14 +241,24 @@ impl Island {
         let shown = {
             let mut state = self.locked();
             (state.is_sealed, state.returning, state.merged) = (false, None, None);
-            if std::mem::take(&mut state.handed_in).is_empty() || state.shown.is_empty() {
+            state.is_found_in_merge = false;
+            if std::mem::take(&mut state.handed_in).is_empty() {
                 return;
             }
-            std::mem::take(&mut state.shown)
+            state.shown.take()
         };
         // Whoever looks from now on, here or at a node that follows, may have seen the merged trunk: there has to be another merge. Where that
         // cannot be noted now, it is with the next look here.
-        let _ = self.show(shown.into_iter().collect()).await;
+        if !shown.is_empty() {
+            let _ = self.show(shown).await;
+        }
+    }
+
+    /// The others were back before this process began: it waits for its merge, or until it is alone again.
+    pub(super) fn note_found_in_merge(&self) {
+        let mut state = self.locked();
+        (state.is_found_in_merge, state.is_sealed) = (true, true);
+        state.returning = Some(Instant::now());
     }
 
     /// The others are there, or have gone again.
@@ -263,19 +277,24 @@ impl Island {
         self.locked().handed_in.insert(account);
     }
 
-    /// Until when nobody is shown an account while the island is merged: for `longest` where others may be shown it as it is merged, and else for
-    /// `least`. Nobody waits while there are no others.
-    pub(super) fn held_until(&self, account: AccountId, least: Duration, longest: Duration) -> Instant {
+    /// For how much longer nobody is shown an account while the island is merged. One that others may be shown as it is merged is held until the
+    /// merge is over or the island goes on; any other until `awaited` is over, and only while there are others.
+    pub(super) fn held_for(&self, account: AccountId, awaited: Duration) -> Duration {
         let state = self.locked();
-        let is_handed_in = state.handed_in.contains(&account);
-        let held = if is_handed_in { longest } else { least };
-        state.returning.map_or_else(Instant::now, |since| since + held)
+        let may_be_merged = state.is_found_in_merge || state.handed_in.contains(&account);
+        match state.returning {
+            // Without its fork point it does not go on: there is nothing to wait for.
+            None if !may_be_merged || !self.is_whole() => Duration::ZERO,
+            Some(since) if !may_be_merged => awaited.saturating_sub(since.elapsed()),
+            _ => Duration::MAX,
+        }
     }
 
     /// Whether others may be shown some of it as it is merged, and that is waited for.
     pub(super) fn is_outdated(&self, longest: Duration) -> bool {
         let state = self.locked();
-        !state.handed_in.is_empty() && state.returning.is_some_and(|since| since.elapsed() < longest)
+        let may_be_merged = state.is_found_in_merge || !state.handed_in.is_empty();
+        may_be_merged && state.returning.is_some_and(|since| since.elapsed() < longest)
     }
 
     /// Takes no more changes for good; on return those that it took are in its journal, as far as they ever will be.
@@ -463,9 +482,9 @@ impl Island {
     }
 
     /// Calls `read` with the island's state. On return all of that state is durable: what was shown would be gone after a crash, and its
-    /// numbers given again. It is also noted, durably, of which mailboxes somebody is told now.
-    pub(crate) async fn read(&self, read: &mut ReadFn<'_>) -> Result<(), IslandError> {
-        let (mut seen, mut is_changed, mut count) = (BTreeSet::new(), false, 0);
+    /// numbers given again. It is also noted, durably, of which mailboxes somebody is told now, but for those that are given back.
+    pub(super) async fn read(&self, read: &mut ReadFn<'_>) -> Result<Unnoted, IslandError> {
+        let (mut look, mut count, has_copies) = (Look::default(), 0, !self.feeds.is_empty());
         self.with_fork(&mut |fork| {
             let state = self.locked();
             // Records are handed over under the same lock.
@@ -474,24 +493,17 @@ impl Island {
                 base: fork,
                 batch: &state.changes,
             };
-            let view = Noting::new(&now);
-            read(&view);
-            seen = view.into_mailboxes();
-            seen.retain(|mailbox| !state.shown.contains(mailbox));
-            // What cannot be read counts as changed.
-            is_changed = seen
-                .iter()
-                .any(|mailbox| island::is_changed(&now, *mailbox).unwrap_or(true));
+            look = state.shown.look(&now, has_copies, read);
         })
         .await;
         self.wait(count).await?;
-        if seen.is_empty() {
-            return Ok(());
+        if look.to_note.is_empty() {
+            return Ok(Unnoted::new());
         }
-        match self.show(seen.into_iter().collect()).await {
+        match self.show(look.to_note).await {
             // What was not changed here has the numbers of before. Of the rest the merge would not know that somebody was told.
-            Err(IslandError::Sealed) if !is_changed => Ok(()),
-            shown => shown,
+            Err(IslandError::Sealed) if !look.is_changed => Ok(look.unnoted),
+            shown => shown.map(|()| Unnoted::new()),
         }
     }
 
@@ -504,7 +516,7 @@ impl Island {
         };
         match self.apply_made(By::ThisAlone, &show).await? {
             (Outcome::Done, _) => {
-                self.locked().shown.extend(&mailboxes);
+                self.locked().shown.note(&mailboxes);
                 Ok(())
             }
             (outcome, _) => Err(IslandError::NotShown(format!("{outcome:?}"))),
@@ -529,15 +541,22 @@ impl Island {
 
     /// Whether it did anything with its queue; also where so much was noted that what there is to hand in may come later.
     pub(super) async fn has_queue(&self) -> Result<bool, ReadError> {
-        let part = self.hand_in_queue(None).await?;
+        let part = self.hand_in_queue(&Batch::default(), None).await?;
         Ok(part.is_some_and(|part| !part.entries.is_empty() || part.last.is_some()))
     }
 
-    /// What it made of its queue, above an entry.
-    pub(crate) async fn hand_in_queue(&self, after: Option<QueueId>) -> Result<Option<QueuePart>, ReadError> {
+    /// What it made of its queue, above an entry. `merged`: the changes that it had when the trunk merged its queue before.
+    pub(crate) async fn hand_in_queue(
+        &self,
+        merged: &Batch,
+        after: Option<QueueId>,
+    ) -> Result<Option<QueuePart>, ReadError> {
         let (mut part, last) = (Ok(None), self.locked().last.queue);
-        self.with_now(&mut |fork, now| part = island::hand_in_queue(last, fork, now, after).map(Some))
-            .await;
+        self.with_now(&mut |base, now| {
+            let then = Changed { base, batch: merged };
+            part = island::hand_in_queue(last, &then, now, after).map(Some);
+        })
+        .await;
         part
     }
 
@@ -649,49 +668,6 @@ fn time_of(changes: &Batch) -> Option<UnixMillis> {
 
 fn failed(path: &str, error: &KvError) -> DiskError {
     DiskError::new(DiskErrorKind::Other, path, error.to_string())
-}
-
-/// A view that notes of which mailboxes it shows something.
-pub(super) struct Noting<'a> {
-    view: &'a dyn KvRead,
-    mailboxes: Mutex<BTreeSet<MailboxGuid>>,
-}
-
-impl<'a> Noting<'a> {
-    pub(super) fn new(view: &'a dyn KvRead) -> Self {
-        Self {
-            view,
-            mailboxes: Mutex::default(),
-        }
-    }
-
-    pub(super) fn into_mailboxes(self) -> BTreeSet<MailboxGuid> {
-        self.mailboxes.into_inner().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn note(&self, key: &[u8]) {
-        if let Some(mailbox) = island::mailbox_of(key) {
-            let mut mailboxes = self.mailboxes.lock().unwrap_or_else(PoisonError::into_inner);
-            mailboxes.insert(mailbox);
-        }
-    }
-}
-
-impl KvRead for Noting<'_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
-        self.note(key);
-        self.view.get(key)
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
-        self.note(from);
-        self.view.scan(from, to, visit)
-    }
-
-    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
-        self.note(from);
-        self.view.scan_back(from, to, visit)
-    }
 }
 
 #[cfg(test)]

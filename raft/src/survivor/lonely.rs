@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::limits::SURVIVOR_PATIENCE_MAX;
+use core_types::limits::{ISLAND_HAND_IN_AFTER, SURVIVOR_PATIENCE_MAX};
 use core_types::{Batch, DiskError, DiskErrorKind, GroupId, KvRead, NodeId, Slot};
 use futures_util::future::join_all;
 use openraft::Instant as _;
@@ -25,6 +25,7 @@ use transport::Class;
 use super::doubt::TURN_AWAITED;
 use super::feeds::Feeds;
 use super::follower::Follower;
+use super::fork::{self, Present};
 use super::hand_over::MERGE_PATIENCE;
 use super::inherit::Awaited;
 use super::island::Island;
@@ -35,7 +36,6 @@ use crate::consensus::Consensus;
 use crate::frame::Request;
 use crate::group::Group;
 use crate::log::{GroupKey, LogError};
-use crate::machine::MachineRow;
 use crate::recovery::Logged;
 
 /// How it is decided who is alone.
@@ -410,17 +410,8 @@ impl Survivors {
         }
         // What is known to be decided is known without a sync of its own. A survivor that dies and comes back has to begin with as much.
         self.keep_decisions(group).await.map_err(|error| error.to_string())?;
-        let (pin, applied) = {
-            // Not in the middle of a write.
-            let _busy = replica.lock_open().await.map_err(|error| error.to_string())?;
-            let row = replica.rows.machine_row().map_err(|error| error.to_string())?;
-            let row = row.map(|bytes| MachineRow::decode(&bytes)).transpose();
-            let row = row.map_err(|error| error.to_string())?;
-            (
-                replica.rows.pin(),
-                row.and_then(|row| row.applied).map_or(0, |id| id.index),
-            )
-        };
+        let present = Present::of(replica).await?;
+        let (pin, applied) = (&present.pin, present.applied);
         let mut own: Result<(Option<Slot>, u64), _> = Ok((None, 0));
         pin.read(&mut |view| {
             let reader = state::group::Reader::new(view);
@@ -434,7 +425,7 @@ impl Survivors {
             return Ok(None);
         };
         let mut records = match survivor {
-            Some(survivor) => self.adopted(group, survivor, (&pin, applied), slot).await?,
+            Some(survivor) => self.adopted(group, survivor, (pin, applied), slot).await?,
             None => Vec::new(),
         };
         // The journal begins with it: a crash leaves no island that lacks what was acknowledged last.
@@ -446,7 +437,7 @@ impl Survivors {
         let (disk, pool) = (Arc::clone(&replica.disk), Arc::clone(&replica.pool));
         let (id, incarnation, for_island) = (replica.group, replica.incarnation, Arc::clone(&pool));
         let ties = (own_ops(&self.inner), replica.ties.failed.clone());
-        let now = self.inner.clock.now();
+        let (pin, now) = (present.keep(replica).await, self.inner.clock.now());
         let begun = blocking::run(&*pool, move || {
             let number = journal::next_number(&*disk, id, incarnation, applied)?;
             let island = IslandId {
@@ -463,6 +454,9 @@ impl Survivors {
             Island::begin(&*disk, for_island, header, (pin, now), &records, ties)
         });
         let island = begun.await.inspect_err(|error| stop_unless_synced(group, error));
+        if island.is_err() {
+            fork::release(replica).await;
+        }
         island.map(Some).map_err(|error| error.to_string())
     }
 
@@ -485,6 +479,7 @@ impl Survivors {
             Ok(Some(found)) => found,
             Ok(None) => {
                 self.inner.note_read(id, None);
+                fork::release(replica).await;
                 return true;
             }
             Err(error) => {
@@ -493,12 +488,18 @@ impl Survivors {
                 return false;
             }
         };
-        let pin = {
-            let Ok(_busy) = replica.lock_open().await else {
-                return false;
-            };
-            // Elsewhere, the trunk here is not what the island began with.
-            (replica.applied().unwrap_or(0) == fork).then(|| replica.rows.pin())
+        let Ok(present) = Present::of(replica).await else {
+            return false;
+        };
+        let has_met_others = present.applied != fork;
+        let pin = if !has_met_others {
+            Some(present.keep(replica).await)
+        } else if self.inner.unread_for(id) < ISLAND_HAND_IN_AFTER {
+            fork::kept(replica, fork).await
+        } else {
+            // It grows with all that the trunk does.
+            fork::release(replica).await;
+            None
         };
         let (disk, for_island) = (Arc::clone(&replica.disk), Arc::clone(&pool));
         let ties = (own_ops(&self.inner), replica.ties.failed.clone());
@@ -513,20 +514,26 @@ impl Survivors {
         self.inner.note_read(id, resumed.as_ref().err());
         match resumed {
             Ok(Some(island)) => {
+                if let Some((fork, _)) = island.whole().filter(|_| has_met_others)
+                    && self.may_go_on(id, &island, fork).await != Ok(true)
+                {
+                    // It is found once more, only to be merged.
+                    fork::release(replica).await;
+                    return false;
+                }
                 tracing::warn!(
                     group = id.0,
                     ops = island.ops(),
                     "what this node did without the others waits to be merged"
                 );
                 let island = Arc::new(island);
-                let standing = if island.is_whole() {
+                let standing = if has_met_others {
+                    island.note_found_in_merge();
+                    Standing::Returning(island)
+                } else {
                     self.feed(group, &island);
                     island.feeds.gather().await;
                     Standing::Alone(island)
-                } else {
-                    // It cannot be shown: who looks waits for its merge.
-                    island.note_others(true);
-                    Standing::Returning(island)
                 };
                 self.inner.set_standing(id, standing);
                 true

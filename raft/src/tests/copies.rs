@@ -247,3 +247,18 @@ async fn a_removed_survivor_is_not_waited_for() {
     assert!(begun.elapsed() < AFTER, "{:?}", begun.elapsed());
     site.check(1..8).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_has_less_than_was_merged_is_let_go() {
+    let mut site = Site::alone(4, 2..3).await;
+    site.enqueue(3, 1).await.unwrap();
+    site.crash(4).await;
+    site.deliver_again(3, 3).await;
+    site.enqueue(3, 2).await.unwrap();
+    site.boot(1).await;
+    site.boot(2).await;
+    site.until_together().await;
+    site.boot(4).await;
+    site.until_no_copies().await;
+    site.check(1..4).await;
+}

@@ -1,8 +1,8 @@
 //! Islands whose beginning or whose merge is interrupted, and journals that cannot be read.
 
-use core_types::{Flags, MailboxName, MessageGuid, OpenMode};
+use core_types::{Flags, MailboxName, MessageGuid, OpenMode, QueueId};
 use state::MailboxOp;
-use state::command::FlagChange;
+use state::command::{FlagChange, QueueAction};
 use state::mailbox::Reader;
 
 use super::survivors::{AFTER, ANN, INBOX, MAIL, Site};
@@ -174,4 +174,53 @@ async fn what_both_sides_did_by_one_op_stays_through_two_merges() {
         .await
         .unwrap();
     assert!(names.contains(&MailboxName::parse("a").unwrap()), "{names:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_that_dies_in_the_merge_and_comes_back_alone_goes_on() {
+    let mut site = alone().await;
+    // From now on its index outlives a process.
+    site.cluster.machines.get_mut(&3).unwrap().left = Some(Arc::default());
+    site.crash(3).await;
+    site.boot(3).await;
+    let before = site.seen(3).await;
+    merge_unheard(&mut site).await;
+    for node in [1, 2, 3] {
+        site.crash(node).await;
+    }
+    site.cluster.net.heal();
+    site.boot(3).await;
+    tokio::time::sleep(AFTER * 3 / 2).await;
+    assert_eq!(site.seen(3).await, before);
+    site.deliver(3, 3).await.unwrap();
+    site.boot(1).await;
+    site.boot(2).await;
+    site.until_together().await;
+    site.check(1..4).await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let group = site.cluster.running[&3].group(MAIL).unwrap();
+    assert!(group.inner.replica.rows.kept().is_none(), "the fork point is let go");
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_is_held_or_released_between_two_merges_stays_so() {
+    let control = |number, action| {
+        let entry = QueueId([number; 16]);
+        Op::Mailbox(MailboxOp::QueueControl { entry, action })
+    };
+    let mut site = alone().await;
+    for number in [1, 2] {
+        site.enqueue(3, number).await.unwrap();
+        site.done(3, control(number, QueueAction::Hold)).await;
+    }
+    merge_unheard(&mut site).await;
+    site.done(1, control(1, QueueAction::Release)).await;
+    site.done(3, control(2, QueueAction::Release)).await;
+    site.cluster.net.heal();
+    site.until_together().await;
+    let face: Arc<dyn Consensus> = Arc::new(site.faces[&3].clone());
+    for number in [1, 2] {
+        let entry = face.query(MAIL, |view| Reader::new(view).queue_entry(QueueId([number; 16])));
+        assert_eq!(entry.await.unwrap().unwrap().held, None, "{number}");
+    }
 }

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use core_types::Uid;
+use state::MailboxOp;
 use tokio::time::Instant;
 
 use super::survivors::{AFTER, ANN, INBOX, MAIL, Site};
 use super::*;
 use crate::consensus::{Consensus, Unavailable};
+use crate::frame::{self, Frame, Request};
 
 /// Fetches what lies above all that it has seen, and forgets what is gone.
 #[derive(Default)]
@@ -114,5 +116,67 @@ async fn a_survivor_shows_nothing_older_than_others_do_while_it_is_merged() {
         site.cluster.net.set_far(3, Duration::from_millis(100));
         program.roam(&site, &[1, 3]).await;
         assert_eq!(program.has, [1, 2, 3].into(), "{is_shown_there}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn who_only_looks_at_a_survivor_whose_copy_was_merged_misses_nothing() {
+    let mut site = Site::alone(4, 2..3).await;
+    let mut program = Program::default();
+    program.look(&site, 3).await.unwrap();
+    site.cluster.net.cut_off(3);
+    site.boot(1).await;
+    site.boot(2).await;
+    site.cluster.net.cut_off(3);
+    site.until_seen(1, 2).await;
+    site.deliver_again(1, 3).await;
+    program.look(&site, 1).await.unwrap();
+    program.look(&site, 3).await.unwrap();
+    site.cluster.net.heal();
+    program.roam(&site, &[1]).await;
+    assert_eq!(program.has, [1, 2, 3].into());
+}
+
+#[tokio::test(start_paused = true)]
+async fn nobody_misses_anything_while_a_merge_does_not_end() {
+    for is_changed_there in [false, true] {
+        let mut site = Site::start().await;
+        site.deliver(1, 1).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        site.cluster.net.cut_off(3);
+        tokio::time::sleep(AFTER + Duration::from_secs(3)).await;
+        let mut program = Program::default();
+        if is_changed_there {
+            site.deliver(3, 3).await.unwrap();
+            program.look(&site, 3).await.unwrap();
+        } else {
+            site.enqueue(3, 1).await.unwrap();
+        }
+        *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+            let Request::Propose { command, .. } = frame::decode::<Frame>(request).unwrap().request else {
+                return false;
+            };
+            let op = command.decode().unwrap().op;
+            matches!(
+                op,
+                Op::Mailbox(MailboxOp::MergeIsland { .. } | MailboxOp::MergeQueue { .. })
+            )
+        });
+        site.cluster.net.heal();
+        site.deliver_again(1, 2).await;
+        let begun = Instant::now();
+        while begun.elapsed() < 4 * AFTER {
+            for node in [1, 3] {
+                let _ = program.look(&site, node).await;
+            }
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        *site.cluster.net.loses_answer.lock().unwrap() = None;
+        program.roam(&site, &[1]).await;
+        assert_eq!(
+            program.has,
+            site.seen(1).await.into_values().collect(),
+            "{is_changed_there}"
+        );
     }
 }

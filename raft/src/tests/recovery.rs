@@ -299,3 +299,23 @@ async fn a_crash_in_the_middle_leaves_the_old_life_or_the_new_one() {
         assert_eq!(lives.len(), 2);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_island_of_a_life_that_has_ended_is_handed_in_from_its_twin() {
+    let mut site = Site::start().await;
+    site.deliver(1, 1).await.unwrap();
+    site.crash(2).await;
+    site.cluster.net.cut_off(3);
+    tokio::time::sleep(AFTER + Duration::from_secs(3)).await;
+    site.deliver_again(1, 2).await;
+    site.recover().await;
+    site.cluster.net.heal();
+    site.add(&[1]).await;
+    site.until_following(&[1]).await;
+    let disk = site.cluster.machines[&1].disk.clone();
+    let names = disk.list("islands").unwrap();
+    let journal = names.iter().find(|name| name.ends_with(".journal")).unwrap();
+    disk.remove(&format!("islands/{journal}")).unwrap();
+    site.hand_in(1).await;
+    assert_eq!(site.numbers(3).await, [1, 2].into());
+}

@@ -635,3 +635,29 @@ async fn a_survivor_does_not_part_again_from_a_majority_that_has_no_room() {
     site.until_together().await;
     site.check(1..3).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_survivor_keeps_to_the_quota_and_the_merge_refuses_nothing_for_it() {
+    let mut site = Site::start().await;
+    let quota = MailboxOp::SetQuota {
+        account: ANN,
+        quota_bytes: Some(15),
+    };
+    site.done(1, Op::Mailbox(quota)).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    site.cluster.net.cut_off(3);
+    site.deliver_again(1, 1).await;
+    site.deliver_again(3, 2).await;
+    let copy = MailboxOp::Copy {
+        account: ANN,
+        from: INBOX,
+        to: INBOX,
+        messages: vec![MessageGuid([2; 16])],
+        seed: Default::default(),
+    };
+    let refused = Outcome::Refused(state::Refusal::OverQuota);
+    assert_eq!(site.ask(3, Op::Mailbox(copy)).await, Ok(refused));
+    site.cluster.net.heal();
+    site.until_together().await;
+    site.check(1..3).await;
+}

@@ -303,6 +303,14 @@ pub fn merged(trunk: &dyn KvRead, island: &IslandId, account: AccountId) -> Resu
     store::load(trunk, &keys::merged(island, account))
 }
 
+/// The same for its queue.
+///
+/// # Errors
+/// [`ReadError`].
+pub fn merged_queue(trunk: &dyn KvRead, island: &IslandId) -> Result<Option<u64>, ReadError> {
+    store::load(trunk, &keys::merged_queue(island))
+}
+
 /// What an island went on from ([`crate::MailboxOp::TakeOver`]), for each account up to which op; `changes` shows only what it changed.
 ///
 /// # Errors

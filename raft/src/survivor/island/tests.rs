@@ -181,7 +181,12 @@ async fn an_island_that_only_worked_its_queue_since_does_not_count_as_changed() 
     let disk = FaultyDisk::new();
     let island = island(&disk).await;
     let revisions = async |island: &Island| {
-        let queue = island.hand_in_queue(None).await.unwrap().unwrap().revision;
+        let queue = island
+            .hand_in_queue(&Batch::default(), None)
+            .await
+            .unwrap()
+            .unwrap()
+            .revision;
         (island.last_of_accounts(), queue)
     };
     island.apply(&command(2, delivery(1)), true).await.unwrap();
@@ -230,30 +235,30 @@ async fn what_the_others_are_about_to_get_is_not_the_islands_alone_after_a_resta
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_looks_waits_for_a_merge_only_while_there_are_others() {
-    let (short, long) = (Duration::from_secs(5), Duration::from_secs(30));
+async fn who_looks_waits_for_a_merge_to_its_end_only_where_others_may_show_more() {
+    let (short, other) = (Duration::from_secs(5), AccountId([9; 16]));
     let island = island(&FaultyDisk::new()).await;
-    let held = |account: AccountId| {
-        let until = island.held_until(account, short, long);
-        until.saturating_duration_since(Instant::now())
+    let held = || {
+        (
+            island.held_for(ANN, short),
+            island.held_for(other, short),
+            island.is_outdated(short),
+        )
     };
-    assert_eq!(held(ANN), Duration::ZERO, "it is alone");
+    assert_eq!(held(), (Duration::ZERO, Duration::ZERO, false), "it is alone");
     island.note_others(true);
     island.note_handed_in(ANN);
-    assert_eq!((held(ANN), held(AccountId([9; 16]))), (long, short));
-    assert!(island.is_outdated(long));
+    assert_eq!(held(), (Duration::MAX, short, true));
     // The others are lost in the middle of the merge.
     island.note_others(false);
-    assert_eq!((held(ANN), island.is_outdated(long)), (Duration::ZERO, false));
-    tokio::time::advance(long).await;
+    assert_eq!(held(), (Duration::MAX, Duration::ZERO, false));
+    tokio::time::advance(short).await;
     // And come back: that is another merge.
     island.note_others(true);
-    assert_eq!((held(ANN), island.is_outdated(long)), (long, true));
-    tokio::time::advance(long).await;
+    assert_eq!(held(), (Duration::MAX, short, true));
+    tokio::time::advance(short).await;
     island.note_others(true);
-    assert_eq!(
-        (held(ANN), island.is_outdated(long)),
-        (Duration::ZERO, false),
-        "it takes too long"
-    );
+    assert_eq!(held(), (Duration::MAX, Duration::ZERO, false), "it takes long");
+    island.go_on().await;
+    assert_eq!(held(), (Duration::ZERO, Duration::ZERO, false));
 }

@@ -34,7 +34,7 @@ pub struct QueuePart {
 }
 
 /// What an island made of the entries of its queue above `after`: as many of them as one op can bring. `fork` shows the trunk where
-/// the island left it; `revision` is [`QueuePart::revision`].
+/// the island left it, or the island as it was when its queue was merged before; `revision` is [`QueuePart::revision`].
 ///
 /// # Errors
 /// [`ReadError`].

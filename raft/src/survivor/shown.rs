@@ -1,0 +1,138 @@
+//! Of which mailboxes somebody is told on an island. The merge goes by that: who was shown the island may have seen the trunk's mail vanish.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use core_types::{GroupId, KvError, KvRead, MailboxGuid, Uid};
+use state::island;
+use state::mailbox::Reader;
+use tokio::time::Instant;
+
+use super::Survivors;
+use super::lonely::LOOK;
+use crate::consensus::{Consensus, ReadFn, Unavailable};
+
+/// After so long a look is noted once more where there are copies of the journal: one may have been merged meanwhile, and only an island that
+/// has more is merged again. Reason: nobody takes a survivor's place so soon.
+const NOTE_LASTS: Duration = Duration::from_secs(2);
+
+/// What the island's journal is known to say of it.
+#[derive(Default)]
+pub(super) struct Shown {
+    mailboxes: BTreeSet<MailboxGuid>,
+    noted: Option<Instant>,
+}
+
+/// What a read has to have noted before anybody is told.
+#[derive(Default)]
+pub(super) struct Look {
+    pub(super) to_note: Vec<MailboxGuid>,
+    /// Those of them that never were noted.
+    pub(super) unnoted: Unnoted,
+    /// The island has changed one of these.
+    pub(super) is_changed: bool,
+}
+
+/// Mailboxes, each with its UIDNEXT on the island.
+pub(super) type Unnoted = Vec<(MailboxGuid, Option<Uid>)>;
+
+impl Shown {
+    /// Calls `read` with the island's state.
+    pub(super) fn look(&self, now: &dyn KvRead, has_copies: bool, read: &mut ReadFn<'_>) -> Look {
+        let view = Noting::new(now);
+        read(&view);
+        let is_due = has_copies && self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_LASTS);
+        let mut look = Look::default();
+        for mailbox in view.into_mailboxes() {
+            let is_new = !self.mailboxes.contains(&mailbox);
+            if is_new {
+                look.unnoted.push((mailbox, uid_next(now, mailbox)));
+                // What cannot be read counts as changed.
+                look.is_changed |= island::is_changed(now, mailbox).unwrap_or(true);
+            }
+            if is_new || is_due {
+                look.to_note.push(mailbox);
+            }
+        }
+        look
+    }
+
+    pub(super) fn note(&mut self, mailboxes: &[MailboxGuid]) {
+        self.mailboxes.extend(mailboxes);
+        self.noted = Some(Instant::now());
+    }
+
+    /// Forgets them all, and says which they were.
+    pub(super) fn take(&mut self) -> Vec<MailboxGuid> {
+        std::mem::take(self).mailboxes.into_iter().collect()
+    }
+}
+
+impl Survivors {
+    /// While an island is merged nothing is noted any more. A mailbox that it has not changed can be shown all the same, unless the trunk has
+    /// mail in it that would vanish, and come back under the same number.
+    pub(super) async fn hides_nothing(&self, group: GroupId, unnoted: Unnoted) -> Result<(), Unavailable> {
+        if unnoted.is_empty() {
+            return Ok(());
+        }
+        self.inner.groups.read_barrier(group, LOOK).await?;
+        let mut hides = true;
+        let read = &mut |trunk: &dyn KvRead| {
+            hides = unnoted.iter().any(|(mailbox, here)| uid_next(trunk, *mailbox) > *here);
+        };
+        self.inner.groups.read(group, read).await?;
+        if hides {
+            let reason = "what was done alone is merged with what others did";
+            return Err(Unavailable(group, reason.to_owned()));
+        }
+        Ok(())
+    }
+}
+
+fn uid_next(view: &dyn KvRead, mailbox: MailboxGuid) -> Option<Uid> {
+    Some(Reader::new(view).mailbox(mailbox).ok()??.uid_next)
+}
+
+/// A view that notes of which mailboxes it shows something.
+struct Noting<'a> {
+    view: &'a dyn KvRead,
+    mailboxes: Mutex<BTreeSet<MailboxGuid>>,
+}
+
+impl<'a> Noting<'a> {
+    fn new(view: &'a dyn KvRead) -> Self {
+        Self {
+            view,
+            mailboxes: Mutex::default(),
+        }
+    }
+
+    fn into_mailboxes(self) -> BTreeSet<MailboxGuid> {
+        self.mailboxes.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note(&self, key: &[u8]) {
+        if let Some(mailbox) = island::mailbox_of(key) {
+            let mut mailboxes = self.mailboxes.lock().unwrap_or_else(PoisonError::into_inner);
+            mailboxes.insert(mailbox);
+        }
+    }
+}
+
+impl KvRead for Noting<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        self.note(key);
+        self.view.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
+        self.note(from);
+        self.view.scan(from, to, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
+        self.note(from);
+        self.view.scan_back(from, to, visit)
+    }
+}
