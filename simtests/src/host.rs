@@ -187,6 +187,7 @@ impl Host {
         let disk = FaultyDisk::new();
         disk.reseed(seed.wrapping_mul(7919).wrapping_add(number));
         let (noted, name) = (trace.clone(), format!("node-{number}"));
+        let connections = Connections::new(&name, trace.clone());
         let watch = Arc::new(Watch::default());
         let watching = Arc::clone(&watch);
         disk.set_hook(Some(Arc::new(move |call: &CallEvent<'_>| {
@@ -204,7 +205,7 @@ impl Host {
             disk,
             weather,
             outside,
-            connections: Connections::default(),
+            connections,
             clock: Arc::default(),
             lives: AtomicU64::new(0),
             token: Mutex::new(None),

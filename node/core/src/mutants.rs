@@ -15,7 +15,7 @@ pub enum Mutant {
     ReceiptsNotChecked,
     /// A read does not ask the leader how far it has to wait.
     SkipReadIndex,
-    /// What came of an op is not remembered: one that is repeated after a change of leader is done twice.
+    /// What came of one op in a hundred is not remembered: repeated after a change of leader, it is done twice.
     ForgetIdempotency,
     /// A replica that starts makes UIDNEXT from the messages that are there.
     ReuseUid,

@@ -7,14 +7,20 @@ use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::TcpStream;
 
+use crate::trace::Trace;
+
 /// See the module. Clones are the same.
-#[derive(Clone, Default)]
-pub struct Connections(Arc<Mutex<Table>>);
+#[derive(Clone)]
+pub struct Connections {
+    table: Arc<Mutex<Table>>,
+    machine: Arc<str>,
+    trace: Trace,
+}
 
 #[derive(Default)]
 struct Table {
@@ -25,8 +31,17 @@ struct Table {
 }
 
 impl Connections {
+    /// What the machine of this name writes goes into the trace.
+    pub(crate) fn new(machine: &str, trace: Trace) -> Self {
+        Self {
+            table: Arc::default(),
+            machine: machine.into(),
+            trace,
+        }
+    }
+
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn keep(&self, stream: TcpStream) -> Descriptor {
@@ -77,7 +92,10 @@ impl AsyncRead for Descriptor {
 
 impl AsyncWrite for Descriptor {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, octets: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll(|stream| stream.poll_write(cx, octets))
+        let written = ready!(self.poll(|stream| stream.poll_write(cx, octets)))?;
+        let Connections { machine, trace, .. } = &self.connections;
+        trace.note(machine, "sent", "by TCP", without_http_head(&octets[..written]));
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -87,4 +105,13 @@ impl AsyncWrite for Descriptor {
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.poll(|stream| stream.poll_shutdown(cx))
     }
+}
+
+/// hyper dates the answers of the admin API by the operating system's clock. Nobody goes by that.
+fn without_http_head(octets: &[u8]) -> &[u8] {
+    if !octets.starts_with(b"HTTP/") {
+        return octets;
+    }
+    let end = octets.windows(4).position(|four| four == b"\r\n\r\n");
+    &octets[end.unwrap_or(0)..]
 }

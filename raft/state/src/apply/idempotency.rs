@@ -81,7 +81,7 @@ pub(crate) fn remember(
     window.remembered = window.remembered.saturating_add(1);
     window.greatest = window.greatest.max(id.seq);
     state.put(keys::op_window(id), tx::encoded(&window)?);
-    if mutants::is_planted(Mutant::ForgetIdempotency) {
+    if mutants::is_planted(Mutant::ForgetIdempotency) && id.seq % 100 == 37 {
         return Ok(());
     }
     state.put(
