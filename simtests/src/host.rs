@@ -577,6 +577,8 @@ impl Host {
         let (sender, mut controls) = mpsc::unbounded_channel();
         {
             let mut state = self.lock();
+            // It may have lost its power between getting its identity and saying so.
+            state.node_id = Some(running.groups.log().node().0);
             state.running = Some(running);
             state.control = Some(sender);
         }
