@@ -142,9 +142,7 @@ impl Files {
     /// Opens a blob's file and verifies every frame; its length on disk.
     pub(crate) fn verify(&self, id: BlobId) -> Result<u64, BlobError> {
         let stored = self.open_stored(id)?;
-        for index in 0..stored.table.frames.len() {
-            stored.frame(index)?;
-        }
+        stored.verify()?;
         Ok(stored.table.frames_len())
     }
 
@@ -189,8 +187,12 @@ impl Files {
 
     /// A temporary file that holds the encoded blob already, synced here; or its plain form.
     pub(crate) fn prepare_temp(&self, stored: &Stored, temp: &Arc<TempFile>) -> Result<Prepared, BlobError> {
-        // One that has its name already, and is put again, is not at that name any more: it was wrong there.
-        if !self.compress || temp.placed.load(Ordering::Acquire) {
+        if !self.compress {
+            return self.prepare(stored);
+        }
+        // One that has its name already, and is put again, is not at that name any more. Where it was set aside, its bytes are wrong here too.
+        if temp.placed.load(Ordering::Acquire) {
+            stored.verify()?;
             return self.prepare(stored);
         }
         temp.file.sync_data()?;
@@ -385,6 +387,10 @@ impl Stored {
                 .map(Bytes::from)
                 .map_err(|_| BlobError::Corrupt(self.id)),
         }
+    }
+
+    fn verify(&self) -> Result<(), BlobError> {
+        (0..self.table.frames.len()).try_for_each(|index| self.frame(index).map(drop))
     }
 
     /// A frame compressed, after it was verified: for a peer.

@@ -149,7 +149,8 @@ impl BlobStore {
     /// Makes a blob durable here and pins it.
     ///
     /// # Errors
-    /// [`BlobError::Full`], which may pass; [`BlobError::SyncFailed`], after which the node has to stop.
+    /// [`BlobError::Full`], which may pass; [`BlobError::SyncFailed`], after which the node has to stop; [`BlobError::Corrupt`] where a
+    /// large message was put before, and the one file that held it has been spoilt since.
     pub async fn put(&self, sealed: &Sealed) -> Result<(), BlobError> {
         let id = sealed.id();
         self.0.journal.check()?;

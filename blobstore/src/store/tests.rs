@@ -359,6 +359,17 @@ async fn a_large_blob_that_went_bad_is_replaced_by_the_next_put_of_the_same_byte
     assert!(get(&store, sealed.id()).await.unwrap() == raw);
 }
 
+#[tokio::test]
+async fn a_large_blob_is_not_made_anew_from_its_own_spoilt_file() {
+    let disk = FaultyDisk::new();
+    let store = open(&disk).await;
+    let sealed = seal(&store, &message(MIB + 50, 1)).await.unwrap();
+    store.put(&sealed).await.unwrap();
+    disk.flip_bit(&compressed_path(sealed.id()), 1000, 1);
+    assert!(matches!(store.put(&sealed).await, Err(BlobError::Corrupt(_))));
+    assert!(!store.has(sealed.id()).await.unwrap());
+}
+
 /// smtp-disk-full-data: the store's side of it.
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_puts_and_takes_them_again_when_there_is_space() {

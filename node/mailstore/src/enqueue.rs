@@ -9,7 +9,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use blobstore::BlobError;
 use core_types::limits::{
     ENTRY_BYTES_MAX, OP_TIME_STEP_MAX, QUEUE_EXPIRY, QUEUE_FIRST_RETRY, QUEUE_GROUP_PATIENCE, RELAY_RECIPIENTS_MAX,
     SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
@@ -370,14 +369,7 @@ impl MailStore {
     /// Makes a message durable on this node, and then has others make copies.
     async fn spool_record(&self, message: &Ingested, record: &Record) -> Result<(), StoreError> {
         self.check_room(0).await?;
-        let blobs = &self.inner.blobs;
-        blobs.put(&message.sealed).await?;
-        // A large message has lain in its file while groups were waited for, and no other node has proved it. A small one has no file yet.
-        match blobs.verify(record.blob).await {
-            Ok(_) => {}
-            Err(BlobError::NotFound(_)) if blobs.has(record.blob).await? => {}
-            Err(error) => return Err(StoreError::Unavailable(error.to_string())),
-        }
+        self.inner.blobs.put(&message.sealed).await?;
         self.inner.spool.keep(record).await?;
         self.copy_spooled(message, record).await;
         Ok(())
