@@ -2,12 +2,14 @@
 
 mod addresses;
 mod groups;
+mod mirrors;
 mod queue;
 mod relocations;
 mod routes;
 
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting};
 pub use self::groups::{Alone, GroupStatus, Merged};
+pub use self::mirrors::{CloseSite, Closure, DomainHome, Mirror, MirrorChange, MirrorState};
 pub use self::queue::{
     QueueAction, QueueControl, QueueControlled, QueueCounts, QueueEntry, QueueFilter, QueuePage, QueueRecipient,
     QueueSearch, QueueState, QueueStatus,
@@ -129,6 +131,9 @@ pub struct Domain {
     /// Who gets its mail that nobody else gets.
     #[serde(default)]
     pub catch_all: Option<String>,
+    /// Where its new accounts live, if that was said.
+    #[serde(default)]
+    pub site: Option<String>,
 }
 
 /// `GET /v1/accounts`

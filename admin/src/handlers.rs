@@ -26,16 +26,22 @@ pub(crate) async fn status(State(context): State<Context>) -> Answer<api::Status
 
 pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<api::Domain>> {
     let read = context.store.directory().query(|reader| {
-        let rows = reader.domains()?.into_iter();
-        rows.map(|row| Ok((reader.catch_all(&row.domain)?, row)))
-            .collect::<Result<Vec<_>, _>>()
+        let sites = reader.sites()?;
+        let domain = |row: state::rows::DomainRow| {
+            let home = reader.domain_home(&row.domain)?;
+            Ok(api::Domain {
+                domain: row.domain.to_string(),
+                addresses: row.address_count,
+                catch_all: reader.catch_all(&row.domain)?.as_ref().map(ToString::to_string),
+                site: sites
+                    .iter()
+                    .find(|row| Some(row.site) == home)
+                    .map(|row| row.name.clone()),
+            })
+        };
+        reader.domains()?.into_iter().map(domain).collect()
     });
-    let domain = |(catch_all, row): (Option<Address>, state::rows::DomainRow)| api::Domain {
-        domain: row.domain.to_string(),
-        addresses: row.address_count,
-        catch_all: catch_all.as_ref().map(ToString::to_string),
-    };
-    Ok(Json(read.await?.into_iter().map(domain).collect()))
+    Ok(Json(read.await?))
 }
 
 pub(crate) async fn add_domain(State(context): State<Context>, body: Bytes) -> Answer<()> {
@@ -134,7 +140,10 @@ pub(crate) async fn add_account(State(context): State<Context>, body: Bytes) -> 
             row
         }
         None => {
-            let site = sites::find(&context, request.site.as_deref()).await?;
+            let site = match directory.query(|reader| reader.domain_home(&address.domain)).await? {
+                Some(home) if request.site.is_none() => home,
+                _ => sites::find(&context, request.site.as_deref()).await?,
+            };
             let group = sites::emptiest_group(&context, site).await?;
             if !context.store.is_shown(group).await {
                 // An entry without mailboxes would only be in the way.

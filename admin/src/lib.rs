@@ -10,6 +10,7 @@ mod addresses;
 pub mod api;
 mod error;
 mod handlers;
+mod mirrors;
 mod nodes;
 mod queues;
 mod relocations;

@@ -120,7 +120,7 @@ fn number(text: &str, kind: &str) -> Result<u64, AdminError> {
         .map_err(|_| AdminError::new(Kind::Usage, format!("{text:?} is not the number of a {kind}")))
 }
 
-fn group_id(text: &str) -> Result<GroupId, AdminError> {
+pub(crate) fn group_id(text: &str) -> Result<GroupId, AdminError> {
     let number = u32::try_from(number(text, "group")?);
     number
         .map(GroupId)

@@ -39,8 +39,8 @@ pub(crate) async fn search(State(context): State<Context>, body: Bytes) -> Answe
     let after = request.after.as_deref().map(parse_place).transpose()?;
     let limit = request.limit.unwrap_or(PAGE_DEFAULT).clamp(1, PAGE_MAX);
     let groups = context.store.groups();
-    let mut asked = groups.groups();
-    asked.retain(|group| *group != GroupId::DIRECTORY && filter.group.is_none_or(|wanted| wanted == *group));
+    let mut asked = groups.groups_at_home();
+    asked.retain(|group| filter.group.is_none_or(|wanted| wanted == *group));
     if let Some(GroupId(wanted)) = filter.group
         && asked.is_empty()
     {

@@ -13,7 +13,7 @@ use mailstore::MailStore;
 use relay::Relay;
 
 use crate::api::{self, Status};
-use crate::{AdminError, addresses, handlers, nodes, queues, relocations, routes, sites};
+use crate::{AdminError, addresses, handlers, mirrors, nodes, queues, relocations, routes, sites};
 
 /// What only the node as a whole can answer.
 #[async_trait]
@@ -42,6 +42,30 @@ pub trait Node: Send + Sync + 'static {
     /// # Errors
     /// [`AdminError`]; `NoSuchObject` when it is no member.
     async fn departure(&self, node: u64) -> Result<api::Departure, AdminError>;
+
+    /// All mirrors, as their nodes see them.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn mirrors(&self) -> Result<Vec<api::Mirror>, AdminError>;
+
+    /// Has the mirror of a group take over.
+    ///
+    /// # Errors
+    /// [`AdminError`]; `NotAllowed` when the group has its majority.
+    async fn fail_over(&self, group: GroupId) -> Result<(), AdminError>;
+
+    /// Why the mirrors of these groups cannot end now; nothing when they can.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn mirror_waits(&self, groups: &[GroupId]) -> Result<Vec<String>, AdminError>;
+
+    /// Why a site that was closed cannot be removed yet.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn closure(&self, site: SiteId) -> Result<api::Closure, AdminError>;
 
     /// What this node has of its groups, for the case that their majorities are lost for good. The directory comes first.
     ///
@@ -126,6 +150,7 @@ pub(crate) fn router(context: Context) -> Router {
         .route("/v1/domains", get(handlers::list_domains).post(handlers::add_domain))
         .route("/v1/domains/{domain}", delete(handlers::remove_domain))
         .route("/v1/domains/{domain}/catch-all", put(addresses::set_catch_all))
+        .route("/v1/domains/{domain}/site", put(sites::set_domain_home))
         .route("/v1/accounts", get(handlers::list_accounts).post(handlers::add_account))
         .route("/v1/accounts/{address}", delete(handlers::remove_account))
         .route("/v1/accounts/{address}/password", put(handlers::set_password))
@@ -146,6 +171,10 @@ pub(crate) fn router(context: Context) -> Router {
         )
         .route("/v1/sites", get(sites::list).post(sites::add))
         .route("/v1/sites/{site}", delete(sites::remove))
+        .route("/v1/sites/{site}/close", post(sites::close))
+        .route("/v1/sites/{site}/fail-back", post(mirrors::fail_back))
+        .route("/v1/mirrors", get(mirrors::list).post(mirrors::set))
+        .route("/v1/mirrors/{group}/fail-over", post(mirrors::fail_over))
         .route("/v1/sites/{site}/ping", get(sites::ping))
         .route("/v1/uplinks", get(sites::uplinks))
         .route("/v1/uplinks/rest", post(sites::rest_uplink))

@@ -6,19 +6,23 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use core_types::{Domain, GroupId, SiteId};
-use state::DirectoryOp;
 use state::rows::{Secret, SiteRow};
+use state::{DirectoryOp, SiteOp};
 
-use crate::handlers::{Answer, change, parse};
+use crate::handlers::{Answer, change, parse, parse_domain};
 use crate::server::Context;
 use crate::{AdminError, Kind, api};
 
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Site>> {
     let read = context.store.directory().query(|reader| {
         let (sites, nodes, groups) = (reader.sites()?, reader.nodes()?, reader.groups()?);
-        Ok((sites, nodes, groups, reader.foundings()?))
+        let mut closing = Vec::new();
+        for row in &sites {
+            closing.extend(reader.is_closing(row.site)?.then_some(row.site));
+        }
+        Ok((sites, nodes, groups, reader.foundings()?, closing))
     });
-    let (sites, nodes, groups, foundings) = read.await?;
+    let (sites, nodes, groups, foundings, closing) = read.await?;
     let site = |row: SiteRow| {
         let own = groups.iter().filter(|group| group.site == Some(row.site));
         let waits = own
@@ -32,7 +36,12 @@ pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Site
                 .collect(),
             mailbox_groups: own.clone().count() as u64,
             accounts: own.map(|group| group.account_count).sum(),
-            state: if waits { "waits for a node" } else { "active" }.to_owned(),
+            state: match waits {
+                _ if closing.contains(&row.site) => "closing",
+                true => "waits for a node",
+                false => "active",
+            }
+            .to_owned(),
             name: row.name,
         }
     };
@@ -89,6 +98,44 @@ pub(crate) async fn remove(State(context): State<Context>, Path(name): Path<Stri
     change(&context, DirectoryOp::RemoveSite { site }).await
 }
 
+/// One step towards the end of a site that has begun: its nodes accept no more mail, and it is removed once nothing depends on them.
+pub(crate) async fn close(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    body: Bytes,
+) -> Answer<api::Closure> {
+    let api::CloseSite { force } = parse(&body)?;
+    let directory = context.store.directory();
+    directory.confirm().await?;
+    let site = find(&context, Some(&name)).await?;
+    if site == find(&context, None).await? {
+        let text = format!("this node stands at site {name}: ask one of a site that stays");
+        return Err(AdminError::new(Kind::NotAllowed, text));
+    }
+    if !directory.query(|reader| reader.is_closing(site)).await? {
+        let Json(()) = change(&context, DirectoryOp::Site(SiteOp::Close { site })).await?;
+    }
+    let mut closure = context.node.closure(site).await?;
+    if closure.waits.is_empty() && (force || closure.would_lose.is_empty()) {
+        let Json(()) = change(&context, DirectoryOp::Site(SiteOp::Dissolve { site })).await?;
+        closure.removed = true;
+    }
+    Ok(Json(closure))
+}
+
+pub(crate) async fn set_domain_home(
+    State(context): State<Context>,
+    Path(domain): Path<String>,
+    body: Bytes,
+) -> Answer<()> {
+    let (request, domain): (api::DomainHome, _) = (parse(&body)?, parse_domain(&domain)?);
+    let site = match &request.site {
+        Some(name) => Some(find(&context, Some(name)).await?),
+        None => None,
+    };
+    change(&context, DirectoryOp::Site(SiteOp::SetDomainHome { domain, site })).await
+}
+
 /// The site of a name; where none is said, that of the node that was asked.
 pub(crate) async fn find(context: &Context, name: Option<&str>) -> Result<SiteId, AdminError> {
     let Some(name) = name else {
@@ -107,11 +154,12 @@ pub(crate) async fn emptiest_group(context: &Context, site: SiteId) -> Result<Gr
     let read = context
         .store
         .directory()
-        .query(|reader| Ok((reader.groups()?, reader.relocations()?)));
+        .query(|reader| Ok((reader.groups_of(site)?, reader.relocations()?)));
     let (groups, moving) = read.await?;
-    let own = groups.iter().filter(|row| row.site == Some(site));
     let coming = |group| moving.iter().filter(|row| row.to == group && !row.is_there).count() as u64;
-    let emptiest = own.min_by_key(|row| (row.account_count + coming(row.group), row.group));
+    let emptiest = groups
+        .iter()
+        .min_by_key(|row| (row.account_count + coming(row.group), row.group));
     emptiest
         .map(|row| row.group)
         .ok_or_else(|| AdminError::new(Kind::Failed, "the site has no mailbox group"))

@@ -10,11 +10,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::limits::{BLOB_FETCH_TIMEOUT, BLOB_FETCHES_MAX, BLOB_PAGE_MAX};
 use core_types::{BlobId, GroupId, NodeId};
 use futures_util::StreamExt;
+use tokio::time::Instant;
 use transport::{Class, Rpc};
 
 use crate::BlobStore;
@@ -81,6 +83,8 @@ pub struct Repair {
     soon: Option<Walk>,
     /// With all, again and again.
     background: Option<Walk>,
+    /// At a mirror: since when the neighbours have had nothing of what this node lacks.
+    starved: Option<Instant>,
 }
 
 /// A comparison under way.
@@ -103,6 +107,7 @@ impl Repair {
             missing: BTreeSet::new(),
             soon: None,
             background: None,
+            starved: None,
         }
     }
 
@@ -180,6 +185,7 @@ impl Repair {
     /// What `references` gives, and errors of this node's disk. What peers do is no error.
     pub async fn mend(&mut self, references: &dyn References) -> Result<(), BlobError> {
         let this = self.rpc.node();
+        let goes_far = self.goes_far();
         for page in self.copies.lacking(this).chunks(BLOB_PAGE_MAX) {
             let page = self.still_referenced(references, page).await?;
             let has = self.store.has_all(page.clone()).await?;
@@ -187,7 +193,8 @@ impl Repair {
             for (id, _) in here {
                 self.has_here(id);
             }
-            self.fetch(lacking.into_iter().map(|(id, _)| id).collect()).await?;
+            self.fetch(lacking.into_iter().map(|(id, _)| id).collect(), goes_far)
+                .await?;
         }
         for voter in self.copies.voters().clone() {
             if voter == this || !self.rpc.is_reachable(voter) {
@@ -325,36 +332,80 @@ impl Repair {
         self.missing.remove(&id);
     }
 
-    async fn fetch(&mut self, ids: Vec<BlobId>) -> Result<(), BlobError> {
-        let members: Vec<NodeId> = self.copies.voters().iter().chain(&self.learners).copied().collect();
-        let fetcher = self.fetcher.clone();
-        let from = |id: BlobId| {
-            let mut members = members.clone();
-            members.sort_by_key(|node| self.copies.is_lacking(*node, id));
-            (id, members)
-        };
-        // Whoever is known to lack one is asked last.
-        let asked: Vec<(BlobId, Vec<NodeId>)> = ids.into_iter().map(from).collect();
-        let fetches = asked.into_iter().map(|(id, members)| {
-            let fetcher = &fetcher;
-            async move { (id, fetcher.fetch(id, &members).await) }
-        });
-        let mut fetches = futures_util::stream::iter(fetches).buffer_unordered(BLOB_FETCHES_MAX);
-        while let Some((id, fetched)) = fetches.next().await {
-            match fetched {
-                Ok(()) => self.has_here(id),
-                Err(BlobError::Unavailable(_)) => {
-                    if self.missing.insert(id) {
-                        tracing::error!(blob = %id, group = %self.group, "no member that can be reached has a blob that is referred to");
-                    }
-                }
-                Err(BlobError::WrongHash(_) | BlobError::Full) => {}
-                Err(error) => return Err(error),
+    /// Whether all voters stand at another site.
+    fn is_mirror(&self) -> bool {
+        let voters = self.copies.voters();
+        !voters.is_empty() && voters.iter().all(|voter| self.rpc.is_far(*voter))
+    }
+
+    /// Whether this node fetches from another site. Of a mirror's nodes the first one does, and the others have it from there: bytes cross once.
+    fn goes_far(&self) -> bool {
+        let is_there = |node: &NodeId| !self.rpc.is_far(*node) && self.rpc.is_reachable(*node);
+        let is_starved = self.starved.is_some_and(|since| since.elapsed() >= NEIGHBOUR_PATIENCE);
+        !self.is_mirror() || is_starved || !self.learners.range(..self.rpc.node()).any(is_there)
+    }
+
+    async fn fetch(&mut self, ids: Vec<BlobId>, goes_far: bool) -> Result<(), BlobError> {
+        let members = self.copies.voters().iter().chain(&self.learners).copied();
+        let (mut far, near): (Vec<NodeId>, Vec<NodeId>) = members.partition(|node| self.rpc.is_far(*node));
+        far.retain(|node| goes_far && self.rpc.is_reachable(*node));
+        let wanted = ids.len();
+        let mut left = self
+            .fetch_from(&self.fetcher.clone(), ids, &near, BLOB_FETCHES_MAX)
+            .await?;
+        let is_fed = left.is_empty() || left.len() < wanted;
+        self.starved = (!is_fed && !goes_far).then(|| self.starved.unwrap_or_else(Instant::now));
+        if !far.is_empty() {
+            left = self
+                .fetch_from(&self.fetcher.over_slow_lines(), left, &far, FAR_FETCHES)
+                .await?;
+        }
+        // A mirror lags: whether mail is missing is for the voters to say.
+        if !self.is_mirror() {
+            for id in left.into_iter().filter(|id| self.missing.insert(*id)) {
+                tracing::error!(blob = %id, group = %self.group, "no member that can be reached has a blob that is referred to");
             }
         }
         Ok(())
     }
+
+    /// Fetches so many at a time; gives those that none of these nodes had.
+    async fn fetch_from(
+        &mut self,
+        fetcher: &Fetcher,
+        ids: Vec<BlobId>,
+        nodes: &[NodeId],
+        together: usize,
+    ) -> Result<Vec<BlobId>, BlobError> {
+        let from = |id: BlobId| {
+            let mut nodes = nodes.to_vec();
+            nodes.sort_by_key(|node| self.copies.is_lacking(*node, id));
+            (id, nodes)
+        };
+        // Whoever is known to lack one is asked last.
+        let asked: Vec<(BlobId, Vec<NodeId>)> = ids.into_iter().map(from).collect();
+        let fetches = asked
+            .into_iter()
+            .map(|(id, nodes)| async move { (id, fetcher.fetch(id, &nodes).await) });
+        let mut fetches = futures_util::stream::iter(fetches).buffer_unordered(together);
+        let mut left = Vec::new();
+        while let Some((id, fetched)) = fetches.next().await {
+            match fetched {
+                Ok(()) => self.has_here(id),
+                Err(BlobError::Unavailable(_)) => left.push(id),
+                Err(BlobError::WrongHash(_) | BlobError::Full) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(left)
+    }
 }
+
+/// Blobs that come from another site at a time. Reason: each frame has to come in its time over a line of 256 KiB a second.
+const FAR_FETCHES: usize = 4;
+/// How long a mirror's node waits for the one that fetches for its site: that one's disk may be full. Reason: the largest message takes nearly as
+/// long over such a line.
+const NEIGHBOUR_PATIENCE: Duration = Duration::from_secs(300);
 
 impl Walk {
     fn new(with: BTreeSet<NodeId>) -> Self {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use core_types::limits::{BLOB_COPIES, BLOB_LOCAL_TIMEOUT, BLOB_PUT_TIMEOUT};
+use core_types::limits::{BLOB_COPIES, BLOB_FETCH_FAR_TIMEOUT, BLOB_LOCAL_TIMEOUT, BLOB_PUT_TIMEOUT};
 use core_types::mutants::{self, Mutant};
 use core_types::{Entropy, GroupId, Incarnation, NodeId};
 use futures_util::FutureExt as _;
@@ -210,7 +210,13 @@ impl Replicator {
     /// Asks a voter, and remembers whether it answered.
     async fn ask(&self, voter: NodeId, request: &Request) -> Result<Answer, BlobError> {
         let begun = Instant::now();
-        let answer = ask(&self.rpc, voter, Class::Blob, request, BLOB_PUT_TIMEOUT).await;
+        // After a fail-over what was spooled goes to voters at another site.
+        let patience = if self.rpc.is_far(voter) {
+            BLOB_FETCH_FAR_TIMEOUT
+        } else {
+            BLOB_PUT_TIMEOUT
+        };
+        let answer = ask(&self.rpc, voter, Class::Blob, request, patience).await;
         match &answer {
             Ok(_) => self.silent.answered(voter),
             // Whatever was the matter with it, it has cost all that time.

@@ -19,11 +19,20 @@ impl Session {
         let row = self.find(name).await?.ok_or_else(missing)?;
         let shared = Arc::clone(&self.context.shared);
         let recent_from = shared.recent_from(row.guid).unwrap_or(Uid(0));
-        let opened = Mailbox::open(&mail, &row, read_only, recent_from).await?;
+        let as_of = mail.as_of();
+        let opened = Mailbox::open(&mail, &row, read_only || as_of.is_some(), recent_from).await?;
         let (mailbox, row) = opened.ok_or_else(missing)?;
         mailbox.note_announced(&shared);
         self.describe(&mailbox, &row).await?;
         self.login()?.mailbox = Some(mailbox);
+        if let Some(time) = as_of {
+            let time = mime::format_date(time);
+            let text = format!("Your home site cannot be reached. This is your mail as of {time}; it can only be read");
+            self.client
+                .say(|encoder| encoder.untagged(Status::Ok, Some(&Code::Alert), &text))
+                .await?;
+            return Ok(Answer::ok_with(Code::ReadOnly, "Completed, from a mirror"));
+        }
         Ok(if read_only {
             Answer::ok_with(Code::ReadOnly, "EXAMINE completed")
         } else {

@@ -15,6 +15,7 @@ use raft::Group;
 use state::{MailboxOp, Outcome};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 use transport::Rpc;
 
 use crate::follow::Removal;
@@ -34,11 +35,15 @@ pub(crate) struct Health {
     pub(crate) removal: Removal,
     /// Looks at the queues.
     pub(crate) queues: queue::Surveyor,
+    /// Of mirrors.
+    pub(crate) mirrors: crate::sites::Mirrors,
 }
 
 #[derive(Debug, Default)]
 struct Found {
     repairs: BTreeMap<GroupId, RepairReport>,
+    /// Since when this node has lacked bytes of a group without a break.
+    lacking: BTreeMap<GroupId, Instant>,
     manifest_gaps: BTreeSet<GroupId>,
     not_opened: BTreeMap<GroupId, String>,
     /// What was here before a group was recovered from another node, and is not handed in; why.
@@ -99,7 +104,26 @@ impl Health {
     }
 
     pub(crate) fn repaired(&self, group: GroupId, report: RepairReport) {
-        self.lock().repairs.insert(group, report);
+        let mut found = self.lock();
+        if report.lacking_here == 0 {
+            found.lacking.remove(&group);
+        } else {
+            found.lacking.entry(group).or_insert_with(Instant::now);
+        }
+        found.repairs.insert(group, report);
+    }
+
+    /// For how long this node has lacked bytes of a group.
+    pub(crate) fn lacking_for(&self, group: GroupId) -> Duration {
+        self.lock().lacking.get(&group).map_or(Duration::ZERO, Instant::elapsed)
+    }
+
+    /// A group has no replica here any more.
+    pub(crate) fn forget(&self, group: GroupId) {
+        let mut found = self.lock();
+        found.repairs.remove(&group);
+        found.lacking.remove(&group);
+        found.manifest_gaps.remove(&group);
     }
 
     pub(crate) fn manifest_gap(&self, group: GroupId) {

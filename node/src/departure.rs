@@ -20,12 +20,12 @@ use crate::report::{NodeReport, ReplicaReport, STARTING};
 /// What all nodes say, or why one says nothing.
 pub(crate) type Reports = BTreeMap<NodeId, Result<NodeReport, String>>;
 
-/// The leader's report of a group: of several that believe that they lead, the one of the latest term.
+/// The leader's report of a group: of several that believe that they lead, the one of the latest life and term.
 pub(crate) fn leader_of(reports: &Reports, group: GroupId) -> Option<&ReplicaReport> {
     replicas_of(reports, group)
         .map(|(_, replica)| replica)
         .filter(|replica| replica.leads && replica.closed.is_none())
-        .max_by_key(|replica| replica.term)
+        .max_by_key(|replica| (replica.incarnation, replica.term))
 }
 
 /// All reports of a group's replicas.
@@ -69,9 +69,11 @@ pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api:
         refusal: refusal(known, row),
         ..api::Departure::default()
     };
-    // Nothing of another site depends on it.
-    let concerns =
-        |group: &&GroupRow| group.site.is_none_or(|site| site == row.site) && !known.unfounded.contains(&group.group);
+    // Of another site only what it may have had before a fail-over depends on it.
+    let had = |group: &GroupRow| group.incarnation.recoveries() > 0 && group.learners.contains(&node);
+    let concerns = |group: &&GroupRow| {
+        (group.site.is_none_or(|site| site == row.site) || had(group)) && !known.unfounded.contains(&group.group)
+    };
     for group in known.groups.iter().filter(concerns) {
         of_group(&mut departure, reports, group, node);
     }

@@ -306,6 +306,7 @@ impl admin::Node for Face {
         let mut checks = checks::all(parts, &nodes, &groups, &blobs, &disk);
         checks.extend(checks::few_voters(&planned, &sites));
         checks.extend(checks::queue::all(&queue, &routes, &parts.config.hostname));
+        checks.extend(parts.health.mirrors.checks());
         checks.extend(checks::addresses::all(parts).await);
         checks.extend(uplinks::checks(parts));
         checks.extend(exits::checks(parts).await);
@@ -332,6 +333,22 @@ impl admin::Node for Face {
 
     async fn departure(&self, node: u64) -> Result<api::Departure, AdminError> {
         survey::departure(&self.0, node).await
+    }
+
+    async fn mirrors(&self) -> Result<Vec<api::Mirror>, AdminError> {
+        crate::sites::mirrors(&self.0).await
+    }
+
+    async fn fail_over(&self, group: GroupId) -> Result<(), AdminError> {
+        crate::sites::fail_over(&self.0, group).await
+    }
+
+    async fn mirror_waits(&self, groups: &[GroupId]) -> Result<Vec<String>, AdminError> {
+        crate::sites::mirror_waits(&self.0, groups).await
+    }
+
+    async fn closure(&self, site: SiteId) -> Result<api::Closure, AdminError> {
+        crate::sites::closure(&self.0, site).await
     }
 
     async fn remains(&self) -> Result<Vec<api::Remains>, AdminError> {

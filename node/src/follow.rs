@@ -138,9 +138,16 @@ pub(crate) async fn come_back(parts: &Arc<Parts>) -> Result<(), String> {
 /// Does what the directory says of this node: one that is to leave accepts nothing more that only it would have. It may be removed as soon
 /// as it has said so, and hear of that much later.
 pub(crate) async fn heed_duty(parts: &Parts) {
-    let this = parts.identity.node();
-    match parts.store.directory().query(|reader| reader.is_leaving(this)).await {
-        Ok(is_leaving) => parts.store.spool().close(is_leaving),
+    let (this, site) = (parts.identity.node(), parts.identity.site());
+    let read = parts.store.directory().query(|reader| {
+        let is_gone = reader.removed_sites()?.iter().any(|row| row.site == site);
+        Ok((reader.is_leaving(this)?, is_gone || reader.is_closing(site)?))
+    });
+    match read.await {
+        Ok((is_leaving, is_closing)) => {
+            parts.store.spool().close(is_leaving);
+            parts.store.intake().close(is_closing);
+        }
         Err(error) => tracing::warn!(%error, "whether this node is to leave could not be read"),
     }
 }

@@ -30,6 +30,7 @@ pub mod relaying;
 mod repair;
 mod report;
 mod seal_keys;
+mod sites;
 mod start;
 mod survival;
 mod tls;

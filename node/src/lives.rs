@@ -50,9 +50,10 @@ async fn hand_in(parts: &Parts, key: GroupKey) -> Result<(), String> {
     Ok(())
 }
 
-/// What this node has of each of its groups.
+/// What this node has of each of its groups. Mirrors take over by a command of their own.
 pub(crate) async fn remains(parts: &Parts) -> Vec<api::Remains> {
-    let looks = parts.groups.list().into_iter().map(|group| async move {
+    let own = parts.groups.list().into_iter().filter(|group| group.mirror().is_none());
+    let looks = own.map(|group| async move {
         let id = group.group();
         let counts = parts
             .store

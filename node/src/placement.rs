@@ -16,10 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::{DELIVERY_MEMORY, SLOTS_MAX};
-use core_types::{GroupId, NodeId, UnixMillis};
+use core_types::{GroupId, NodeId, SiteId, UnixMillis};
 use mailstore::StoreError;
 use raft::{Group, MembershipStatus};
-use state::rows::{GroupRow, NodeDuty, NodeRow, RecoveredGroupRow, RemovedNodeRow, ReplicaRow};
+use state::rows::{GroupRow, MirrorRow, NodeDuty, NodeRow, RecoveredGroupRow, RemovedNodeRow, ReplicaRow};
 use state::{DirectoryOp, GroupOp, Outcome};
 use transport::Rpc;
 
@@ -46,6 +46,7 @@ pub(crate) struct Known {
     pub(crate) groups: Vec<GroupRow>,
     /// Mailbox groups that have not begun yet.
     pub(crate) unfounded: BTreeSet<GroupId>,
+    pub(crate) mirrors: Vec<(MirrorRow, GroupRow)>,
     pub(crate) pinned: BTreeSet<GroupId>,
     pub(crate) removed: BTreeSet<NodeId>,
     /// Those of them that were removed so long ago that nothing of theirs matters any more.
@@ -72,6 +73,7 @@ impl Known {
                 duties,
                 groups: reader.groups()?,
                 unfounded: reader.foundings()?.into_iter().map(|row| row.group).collect(),
+                mirrors: reader.mirrors()?,
                 pinned: reader.pinned_groups()?.into_iter().collect(),
                 forgotten: removed
                     .iter()
@@ -112,7 +114,12 @@ impl Known {
             .collect()
     }
 
-    fn group(&self, group: GroupId) -> Option<&GroupRow> {
+    pub(crate) fn nodes_at(&self, site: SiteId) -> Vec<NodeId> {
+        let there = self.nodes.iter().filter(|row| row.site == site);
+        there.map(|row| row.node).collect()
+    }
+
+    pub(crate) fn group(&self, group: GroupId) -> Option<&GroupRow> {
         self.groups.iter().find(|row| row.group == group)
     }
 }
@@ -239,7 +246,13 @@ fn plans_for_site(parts: &Parts, known: &Known) -> bool {
             .groups
             .iter()
             .filter(|row| row.site == Some(parts.identity.site()));
-        own.filter_map(|row| leader_of(row.group)).next()
+        let leader = own.filter_map(|row| leader_of(row.group)).next()?;
+        if is_here(leader) {
+            return Some(leader);
+        }
+        // The group is on its way back from its mirror.
+        let mut nodes = known.nodes_at(parts.identity.site()).into_iter();
+        nodes.find(|node| parts.transport.is_reachable(*node))
     };
     let planner = leader_of(GroupId::DIRECTORY)
         .filter(|leader| is_here(*leader))
@@ -279,6 +292,11 @@ fn picture(parts: &Parts, known: &Known) -> Picture {
         groups: known.groups.clone(),
         voting: voting.collect(),
         pinned: known.pinned.clone(),
+        mirrors: known
+            .mirrors
+            .iter()
+            .map(|(mirror, row)| (row.group, mirror.sides(row).1))
+            .collect(),
         members: known.nodes.iter().map(member).collect(),
         closed: parts.health.closed.longer_than(known.replace_after),
         elsewhere: known
@@ -327,6 +345,10 @@ async fn reconcile(
     if group.incarnation() > row.incarnation {
         return lives::note_life(parts, group).await;
     }
+    if group.incarnation() < row.incarnation {
+        // The plan is that of a later life. This one ends within a moment.
+        return Ok(());
+    }
     let membership = group.membership();
     let members: BTreeSet<NodeId> = membership.voters.union(&membership.learners).copied().collect();
     let wanted: BTreeSet<NodeId> = row.voters.iter().chain(&row.learners).copied().collect();
@@ -338,7 +360,11 @@ async fn reconcile(
     } else {
         parts.health.waits(id, None);
     }
-    let gone: BTreeSet<NodeId> = membership.learners.intersection(&known.removed).copied().collect();
+    let was_mirror = |node: &NodeId| row.site.is_some() && parts.transport.is_far(*node) && !wanted.contains(node);
+    let learners = membership.learners.iter().copied();
+    let gone: BTreeSet<NodeId> = learners
+        .filter(|node| known.removed.contains(node) || was_mirror(node))
+        .collect();
     let is_quiet = matches!(step, Step::Rest | Step::Wait(_)) && new.is_empty() && gone.is_empty();
     if !is_quiet && Known::read_newest(parts).await?.group(id) != Some(row) {
         // The plan is another one by now.
@@ -350,7 +376,7 @@ async fn reconcile(
         group.add_learner(node).await.map_err(text)?;
     }
     if !gone.is_empty() {
-        tracing::info!(group = %id, nodes = ?gone, "replicas of removed nodes leave");
+        tracing::info!(group = %id, nodes = ?gone, "replicas of removed nodes or mirrors leave");
         group.remove_learners(&gone).await.map_err(text)?;
     }
     // Nobody else gives its UIDs as long as clients may remember what it gave without the others.

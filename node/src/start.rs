@@ -399,6 +399,7 @@ impl Parts {
             .register(ServiceId::ISLAND, Arc::new(self.survivors.clone()));
         tasks.spawn(survival::run(Arc::clone(&self)));
         tasks.spawn(lives::run(Arc::clone(&self)));
+        crate::sites::offer(&self, &mut tasks);
         follow::heed_duty(&self).await;
         let mut queue = JoinSet::new();
         exits::offer(&self, &mut tasks, &mut queue);

@@ -23,6 +23,17 @@ pub struct Alone {
     pub takes_changes: bool,
 }
 
+/// How a replica follows a group that votes at another site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Mirror {
+    /// A node of that site is reached.
+    pub is_reached: bool,
+    /// For how long no leader has been heard.
+    pub silent: Duration,
+    /// How long ago it had all that was decided; `None`: not since it was opened.
+    pub behind: Option<Duration>,
+}
+
 /// The groups that this node can reach, whether it has a replica of them or not.
 #[async_trait]
 pub trait Consensus: Send + Sync + 'static {
@@ -33,6 +44,18 @@ pub trait Consensus: Send + Sync + 'static {
     /// cannot: other nodes are asked meanwhile.
     fn is_fit(&self, group: GroupId) -> bool {
         self.groups().contains(&group)
+    }
+
+    /// Whether the replica here is a mirror. One is never fit.
+    fn mirror(&self, _group: GroupId) -> Option<Mirror> {
+        None
+    }
+
+    /// The mailbox groups with a replica here that is no mirror, in order.
+    fn groups_at_home(&self) -> Vec<GroupId> {
+        let mut groups = self.groups();
+        groups.retain(|group| *group != GroupId::DIRECTORY && self.mirror(*group).is_none());
+        groups
     }
 
     /// Has the group commit a command, from whatever node, and waits until the replica here has applied it. A change of

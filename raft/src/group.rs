@@ -7,6 +7,7 @@
 
 mod compare;
 mod leader;
+mod mirror;
 mod serve;
 mod status;
 
@@ -70,8 +71,8 @@ struct Led {
     heard: Instant,
     /// By then the replica had all that the leader said was decided.
     is_level: bool,
-    /// It has had that once since it was opened.
-    was_level: bool,
+    /// When it last had that, since it was opened.
+    was_level: Option<Instant>,
 }
 
 /// What is asked of the leader.
@@ -117,7 +118,7 @@ impl Group {
             led: Mutex::new(Led {
                 heard: Instant::now(),
                 is_level: false,
-                was_level: false,
+                was_level: None,
             }),
         };
         Self { inner: Arc::new(inner) }
@@ -349,10 +350,10 @@ impl Inner {
     /// Whether people can be served from here. A replica that only follows may have come a moment ago: it shows what was long ago until it has
     /// had everything once.
     pub(crate) fn is_fit(&self) -> bool {
-        if self.replica.closed().is_some() || !self.replica.has_what_was_before() {
+        if self.replica.closed().is_some() || !self.replica.has_what_was_before() || self.is_mirror() {
             return false;
         }
-        if Self::locked(&self.led).was_level {
+        if Self::locked(&self.led).was_level.is_some() {
             return true;
         }
         let metrics = self.raft.metrics();

@@ -28,7 +28,7 @@ use transport::{Refused, Rpc, Service};
 
 use crate::blocking;
 use crate::config::{Config, GroupError, OpenError, Timers};
-use crate::consensus::{Consensus, Membership, ProposeError, ReadFn, Unavailable};
+use crate::consensus::{Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 use crate::frame::{self, Frame, Rejection, Reply};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
@@ -344,6 +344,10 @@ impl Service for Groups {
 impl Consensus for Groups {
     fn groups(&self) -> Vec<GroupId> {
         self.inner.locked().keys().copied().collect()
+    }
+
+    fn mirror(&self, group: GroupId) -> Option<Mirror> {
+        self.group(group)?.mirror()
     }
 
     fn is_fit(&self, group: GroupId) -> bool {

@@ -36,7 +36,7 @@ use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::consensus::{Alone, Consensus, Membership, ProposeError, ReadFn, Unavailable};
+use crate::consensus::{Alone, Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 use crate::{Groups, blocking, receipts, space};
 use copies::Copies;
 use doubt::Doubts;
@@ -329,6 +329,10 @@ fn silent(group: GroupId) -> Unavailable {
 impl Consensus for Survivors {
     fn groups(&self) -> Vec<GroupId> {
         self.inner.groups.groups()
+    }
+
+    fn mirror(&self, group: GroupId) -> Option<Mirror> {
+        self.inner.groups.mirror(group)
     }
 
     fn is_fit(&self, group: GroupId) -> bool {

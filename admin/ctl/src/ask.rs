@@ -3,6 +3,7 @@
 mod addresses;
 mod drills;
 mod islands;
+mod mirrors;
 mod nodes;
 mod queue;
 mod recovery;
@@ -142,6 +143,7 @@ impl Ask {
                 self.drain_uplink(node, &uplink, time, force).await
             }
             Command::Site(command) => self.site(command).await,
+            Command::Mirror(command) => self.mirror(command).await,
             Command::Node(Node::Add { name, site }) => self.add_node(name, site).await,
             Command::Node(Node::List) => self.nodes().await,
             Command::Node(Node::Drain {
@@ -313,7 +315,18 @@ impl Ask {
                 }
                 Ok(())
             }
-            // The grammar asks for one of both.
+            Domain::Set {
+                domain, site, no_site, ..
+            } if no_site || site.is_some() => {
+                let place = site
+                    .as_ref()
+                    .map_or_else(|| "where they are made".to_owned(), |site| format!("at site {site}"));
+                let done = format!("new accounts of {domain} live {place}");
+                let path = format!("/v1/domains/{}/site", escape(&domain));
+                self.change(Method::PUT, &path, Some(&api::DomainHome { site }), &done)
+                    .await
+            }
+            // The grammar asks for one of them.
             Domain::Set { domain, catch_all, .. } => self.set_catch_all(&domain, catch_all).await,
             Domain::Remove { domain, dry_run, yes } => self.remove::<api::Domain>(&domain, dry_run, yes).await,
             Domain::List => {
@@ -325,11 +338,12 @@ impl Ask {
                     .iter()
                     .map(|row| {
                         let catch_all = row.catch_all.clone().unwrap_or_else(|| "-".to_owned());
-                        vec![row.domain.clone(), row.addresses.to_string(), catch_all]
+                        let site = row.site.clone().unwrap_or_else(|| "-".to_owned());
+                        vec![row.domain.clone(), row.addresses.to_string(), catch_all, site]
                     })
                     .collect();
                 output::table(
-                    &["DOMAIN", "ADDRESSES", "CATCH-ALL"],
+                    &["DOMAIN", "ADDRESSES", "CATCH-ALL", "SITE"],
                     &rows,
                     "no domains: add one with `everpost domain add`",
                 );

@@ -1,11 +1,13 @@
 //! The grammar of the command line: `everpost NOUN VERB`.
 
 mod queue;
+mod sites;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
+pub use sites::{Mirror, Site, Whose};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
@@ -52,6 +54,9 @@ pub enum Command {
     /// The places where nodes stand.
     #[command(subcommand)]
     Site(Site),
+    /// Copies of mailboxes at another site.
+    #[command(subcommand)]
+    Mirror(Mirror),
     /// The ISP links by which sites reach each other.
     #[command(subcommand)]
     Uplink(Uplink),
@@ -153,61 +158,6 @@ pub enum Cluster {
         /// How to go about it.
         #[command(flatten)]
         consent: Consent,
-    },
-}
-
-/// `everpost site VERB`
-#[derive(Debug, Subcommand)]
-pub enum Site {
-    /// Add a site. It begins with its first node: `everpost site token`.
-    Add {
-        /// Its name.
-        name: String,
-        /// How many mailbox groups it has. It cannot be changed later.
-        #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
-        mailbox_groups: u32,
-    },
-    /// List the sites.
-    List,
-    /// Make a token with which one node may join a site; it is good for 15 minutes.
-    Token {
-        /// The site's name.
-        site: String,
-        /// The name that the node will have.
-        node: String,
-    },
-    /// Ask each node of a site once a second, and tell how soon and by which uplinks it answers.
-    Ping {
-        /// The site's name.
-        site: String,
-        /// How often.
-        #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=86_400))]
-        count: u32,
-    },
-    /// Rehearse the failure of an uplink of this site: it is out of use for a while, and comes back by itself.
-    Drill {
-        /// The uplink's name.
-        #[arg(long, value_name = "UPLINK")]
-        fail: String,
-        /// For how long, as 90s, 10m or 2h.
-        #[arg(long = "for", value_name = "TIME", default_value = "60s", value_parser = time)]
-        time: Duration,
-        /// Do it although the site reaches the others by no other one.
-        #[arg(long)]
-        force: bool,
-    },
-    /// Seal what crosses sites with a new key. That happens by itself every 30 days, and when a node was removed.
-    RotateKey,
-    /// Remove a site. Refused while it has nodes or accounts.
-    Remove {
-        /// Its name.
-        name: String,
-        /// Show what would be removed, and remove nothing.
-        #[arg(long)]
-        dry_run: bool,
-        /// Do not ask.
-        #[arg(long)]
-        yes: bool,
     },
 }
 
@@ -418,7 +368,7 @@ pub enum Domain {
     },
     /// List the domains.
     List,
-    /// Say who gets a domain's mail that nobody else gets.
+    /// Say who gets a domain's mail that nobody else gets, or where its new accounts live.
     #[command(group = clap::ArgGroup::new("what").required(true))]
     Set {
         /// The domain.
@@ -429,6 +379,12 @@ pub enum Domain {
         /// Refuse it.
         #[arg(long, group = "what")]
         no_catch_all: bool,
+        /// Its home site. Accounts that exist stay where they are.
+        #[arg(long, group = "what")]
+        site: Option<String>,
+        /// None: accounts live where they are made.
+        #[arg(long, group = "what")]
+        no_site: bool,
     },
     /// Stop keeping a domain's mail. Refused while it has accounts or aliases.
     Remove {

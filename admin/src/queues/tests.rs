@@ -35,6 +35,18 @@ impl Node for OnlyRelay {
     async fn departure(&self, _: u64) -> Result<api::Departure, AdminError> {
         unreachable!()
     }
+    async fn mirrors(&self) -> Result<Vec<api::Mirror>, AdminError> {
+        unreachable!()
+    }
+    async fn fail_over(&self, _: GroupId) -> Result<(), AdminError> {
+        unreachable!()
+    }
+    async fn mirror_waits(&self, _: &[GroupId]) -> Result<Vec<String>, AdminError> {
+        unreachable!()
+    }
+    async fn closure(&self, _: SiteId) -> Result<api::Closure, AdminError> {
+        unreachable!()
+    }
     async fn remains(&self) -> Result<Vec<api::Remains>, AdminError> {
         unreachable!()
     }

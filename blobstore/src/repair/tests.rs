@@ -41,6 +41,8 @@ struct Net {
     services: Mutex<BTreeMap<NodeId, Arc<BlobService>>>,
     away: Mutex<BTreeSet<NodeId>>,
     asked: Mutex<Vec<Request>>,
+    /// Those at a second site.
+    mirror: Mutex<BTreeSet<NodeId>>,
 }
 
 struct NetRpc(NodeId, Arc<Net>);
@@ -59,6 +61,11 @@ impl Rpc for NetRpc {
         let service = lock(&self.1.services).get(&to).cloned().unwrap();
         let answer = service.serve(self.0, bytes).await;
         answer.map_err(|refused| CallError::Refused(refused.0))
+    }
+
+    fn is_far(&self, to: NodeId) -> bool {
+        let mirror = lock(&self.1.mirror);
+        mirror.contains(&to) != mirror.contains(&self.0)
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {
@@ -542,4 +549,31 @@ async fn the_count_is_true_at_any_time_when_nothing_is_lost_behind_our_backs() {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_node_of_a_mirror_fetches_for_all_unless_it_is_away_or_does_not() {
+    let mut cluster = Cluster::new(3).await;
+    let (first, second) = (NodeId(2), NodeId(3));
+    (cluster.voters, cluster.learners) = ([NodeId(1)].into(), [first, second].into());
+    lock(&cluster.net.mirror).clone_from(&cluster.learners);
+    cluster.restart(first);
+    cluster.restart(second);
+    let id = cluster.deliver(&[1]).await;
+    cluster.round(second).await;
+    assert_eq!((cluster.holders(id).await, cluster.report(3).missing), (1, 0));
+    cluster.round(first).await;
+    cluster.mend(second).await;
+    assert_eq!(cluster.holders(id).await, 3);
+
+    let id = cluster.deliver(&[1]).await;
+    cluster.mend(second).await;
+    tokio::time::advance(NEIGHBOUR_PATIENCE).await;
+    cluster.mend(second).await;
+    assert_eq!(cluster.holders(id).await, 2);
+
+    let id = cluster.deliver(&[1]).await;
+    cluster.set_away(2, true);
+    cluster.mend(second).await;
+    assert_eq!(cluster.holders(id).await, 2);
 }

@@ -81,7 +81,7 @@ impl AccountMail {
         &self.store
     }
 
-    /// Makes the replica here as new as everything that was acknowledged anywhere before the call.
+    /// Makes the replica here as new as everything that was acknowledged anywhere before the call; but see [`Self::as_of`].
     pub async fn sync(&self) -> Result<(), StoreError> {
         let mut following = Following::default();
         loop {
@@ -100,7 +100,13 @@ impl AccountMail {
             }
             return self.store.sync_elsewhere(group, SYNC_TIMEOUT).await;
         }
-        self.store.sync_account(group, self.account.id, SYNC_TIMEOUT).await
+        if self.falls_back().await {
+            return Ok(());
+        }
+        match self.store.sync_account(group, self.account.id, SYNC_TIMEOUT).await {
+            Err(StoreError::Unavailable(_)) if self.falls_back().await => Ok(()),
+            synced => synced,
+        }
     }
 
     /// The mailboxes, by name.
@@ -324,6 +330,7 @@ impl AccountMail {
         flags: Flags,
         internal_date: Option<UnixMillis>,
     ) -> Result<Placed, StoreError> {
+        self.check_writable()?;
         let target = DeliveryTarget {
             account: self.account.id,
             guid: self.store.new_message_guid(),
@@ -447,6 +454,7 @@ impl AccountMail {
     }
 
     async fn propose(&self, op: MailboxOp) -> Result<Outcome, StoreError> {
+        self.check_writable()?;
         let mut following = Following::default();
         loop {
             match self.store.propose(self.group(), op.clone()).await {

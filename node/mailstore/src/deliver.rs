@@ -86,6 +86,21 @@ impl MailStore {
         recipients: &[DeliverTo],
         enforce_quota: bool,
     ) -> Vec<Result<Delivered, StoreError>> {
+        let Some(_admitted) = self.inner.intake.admit() else {
+            let closed = StoreError::Unavailable("this site is being removed".to_owned());
+            return vec![Err(closed); recipients.len()];
+        };
+        self.deliver_own(message, from, recipients, enforce_quota).await
+    }
+
+    /// The same for what this system has to say of mail that it accepted: that goes on while the [`crate::Intake`] is closed.
+    pub async fn deliver_own(
+        &self,
+        message: &Ingested,
+        from: &EnvelopeFrom,
+        recipients: &[DeliverTo],
+        enforce_quota: bool,
+    ) -> Vec<Result<Delivered, StoreError>> {
         // One entry for each account, however many recipients lead to it.
         let mut guids: BTreeMap<AccountId, (GroupId, MessageGuid)> = BTreeMap::new();
         for account in recipients.iter().flat_map(|recipient| &recipient.accounts) {

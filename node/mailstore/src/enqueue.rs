@@ -375,7 +375,12 @@ impl MailStore {
         Ok(())
     }
 
+    /// Those whose queues take what is accepted here. A site whose groups have all failed over has only mirrors.
     fn mailbox_groups(&self) -> Vec<GroupId> {
+        let at_home = self.inner.groups.groups_at_home();
+        if !at_home.is_empty() {
+            return at_home;
+        }
         let mut groups = self.inner.groups.groups();
         groups.retain(|group| *group != GroupId::DIRECTORY);
         groups

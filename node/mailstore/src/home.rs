@@ -7,6 +7,7 @@
 
 mod bodies;
 mod kept;
+mod mirror;
 mod service;
 mod structures;
 mod told;
@@ -338,7 +339,9 @@ impl AccountMail {
             address,
             look,
         };
-        self.store().ask_home(self.group(), ask, LOOK_PATIENCE).await
+        let seen = self.store().ask_home(self.group(), ask, LOOK_PATIENCE).await?;
+        self.whereabouts.fallback.rule_out();
+        Ok(seen)
     }
 }
 

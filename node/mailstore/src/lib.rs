@@ -12,6 +12,7 @@ mod enqueue;
 mod error;
 mod home;
 mod ingest;
+mod intake;
 mod message;
 mod redeliver;
 mod references;
@@ -27,6 +28,7 @@ pub use deliver::{DeliverTo, Delivered, EnvelopeFrom};
 pub use error::StoreError;
 pub use home::HomeService;
 pub use ingest::{Ingest, Ingested};
+pub use intake::Intake;
 pub use message::MessageBytes;
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
@@ -57,6 +59,7 @@ struct Inner {
     replicator: Replicator,
     fetcher: Fetcher,
     spool: Spool,
+    intake: Intake,
     rpc: Arc<dyn Rpc>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -130,6 +133,7 @@ impl MailStore {
             entropy,
             op_ids,
             watchers,
+            intake: Intake::default(),
             counted_here: submission::CountedHere::default(),
             asking: home::Asking::default(),
             listening: home::Listening::default(),
@@ -178,6 +182,12 @@ impl MailStore {
     #[must_use]
     pub fn spool(&self) -> &Spool {
         &self.inner.spool
+    }
+
+    /// Whether this node accepts mail.
+    #[must_use]
+    pub fn intake(&self) -> &Intake {
+        &self.inner.intake
     }
 
     /// The groups of this node.

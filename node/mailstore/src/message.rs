@@ -112,7 +112,7 @@ impl MailStore {
     }
 
     /// The nodes that may have the blobs of this node's groups: first those that vote in one of them, then those that only
-    /// follow.
+    /// follow, and those of other sites last.
     #[must_use]
     pub fn blob_nodes(&self) -> Vec<NodeId> {
         // The directory's voters may stand at another site, where nobody has these blobs, and nothing of this one's mail belongs. They are
@@ -128,7 +128,9 @@ impl MailStore {
             }
         }
         let learners = learners.difference(&voters);
-        voters.iter().chain(learners).copied().collect()
+        let mut nodes: Vec<NodeId> = voters.iter().chain(learners).copied().collect();
+        nodes.sort_by_key(|node| self.inner.rpc.is_far(*node));
+        nodes
     }
 }
 

@@ -45,6 +45,7 @@ pub(crate) async fn run(parts: Arc<Parts>, group: GroupId) {
         let pause = keeper.step().await;
         keeper.wait(pause).await;
     }
+    keeper.parts.health.forget(group);
 }
 
 struct Keeper {
@@ -107,7 +108,11 @@ impl Keeper {
 
     async fn repair_step(&mut self) -> Result<Duration, blobstore::BlobError> {
         // Not all groups at once: each step reads names and looks at files.
-        let Ok(_turn) = self.parts.repair_turns.acquire().await else {
+        let turns = match self.parts.store.groups().mirror(self.group) {
+            Some(_) => &self.parts.health.mirrors.turns,
+            None => &self.parts.repair_turns,
+        };
+        let Ok(_turn) = turns.acquire().await else {
             return Ok(PAUSE_MAX);
         };
         let references = Arc::clone(&self.references);

@@ -61,6 +61,8 @@ pub(crate) struct Picture {
     pub(crate) closed: BTreeSet<(GroupId, NodeId)>,
     /// Groups for which others plan, or that have not begun yet.
     pub(crate) elsewhere: BTreeSet<GroupId>,
+    /// The site whose nodes follow a group beside those of its own.
+    pub(crate) mirrors: BTreeMap<GroupId, SiteId>,
 }
 
 /// Where one group is to be from now on.
@@ -122,14 +124,15 @@ impl Picture {
 
     /// Whether a node can vote in a group, and is to go on with it.
     fn is_fit(&self, group: &GroupRow, member: &Member) -> bool {
-        member.is_fit() && !self.is_closed(group, member.node)
+        // While a group comes back from its mirror, voters stand at both sites.
+        member.is_fit() && group.site.is_none_or(|site| site == member.site) && !self.is_closed(group, member.node)
     }
 
     fn is_closed(&self, group: &GroupRow, node: NodeId) -> bool {
         self.closed.contains(&(group.group, node))
     }
 
-    /// The nodes that may hold a replica of a group.
+    /// The nodes that may vote in a group.
     fn scope(&self, group: &GroupRow) -> impl Iterator<Item = &Member> {
         let site = group.site;
         self.members
@@ -351,8 +354,10 @@ impl Picture {
     /// The group with these voters; everybody else follows. `None` when that is how it is to be already.
     fn placement(&self, group: &GroupRow, voters: &BTreeSet<NodeId>) -> Option<Placement> {
         let old: BTreeSet<NodeId> = group.learners.iter().copied().collect();
+        let mirror = self.mirrors.get(&group.group);
         let mut others: Vec<NodeId> = self
             .scope(group)
+            .chain(self.members.iter().filter(|member| Some(&member.site) == mirror))
             .map(|member| member.node)
             .filter(|node| !voters.contains(node))
             .collect();

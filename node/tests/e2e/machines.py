@@ -50,15 +50,17 @@ class Machines(Site):
         self.info = {"nodes": []}
         begin = time.monotonic()
         ip("link", "set", "lo", "up")
-        ip("link", "add", "switch", "type", "bridge")
-        ip("address", "add", f"{NET}.254/24", "dev", "switch")
-        ip("link", "set", "switch", "up")
+        for switch, net in {self.lan(number) for number in range(1, nodes + 1)}:
+            # With an address of its own: otherwise it changes with the wires.
+            ip("link", "add", switch, "address", "02:00:00:00:00:fe", "type", "bridge")
+            ip("address", "add", f"{net}.254/24", "dev", switch)
+            ip("link", "set", switch, "up")
         try:
             for number in range(1, nodes + 1):
                 self.set_up(number)
             self.everpost("domain", "add", DOMAIN)
             for user in range(1, users + 1):
-                self.everpost("account", "add", self.user(user), "--password", PASSWORD)
+                self.add_user(user)
             self.wait_equal()
         except Exception:
             self.show_logs()
@@ -67,6 +69,26 @@ class Machines(Site):
             raise
         print(f"        {nodes} machines, {users} users, {self.dir}, ready after {time.monotonic() - begin:.1f} s", flush=True)
 
+    def lan(self, number):
+        """The switch of a machine, and how the addresses there begin."""
+        return "switch", NET
+
+    def host(self, number):
+        return f"{self.lan(number)[1]}.{number}"
+
+    def settings(self, number):
+        """What a node's file has besides, from the end of `[listen]` on."""
+        return ""
+
+    def found(self, config, *options):
+        self.on(1, "cluster", "init", "--config", config, "--name", "mx1", *options)
+
+    def token(self, number):
+        return json.loads(self.everpost("--json", "node", "add", f"mx{number}"))["token"]
+
+    def add_user(self, user, *options):
+        self.everpost("account", "add", self.user(user), "--password", PASSWORD, *options)
+
     def set_up(self, number):
         self.wire(number)
         home = self.dir / f"node-{number}"
@@ -74,15 +96,14 @@ class Machines(Site):
         listen = "".join(f'{service} = "0.0.0.0:{port}"\n' for service, port in PORTS.items())
         config.write_text(
             f'data_dir = "{home}"\nhostname = "mx{number}.{DOMAIN}"\nplain_login = "always"\n\n[listen]\n'
-            f'cluster = "0.0.0.0:7433"\ncluster_advertised = "{NET}.{number}:7433"\n{listen}\n'
+            f'cluster = "0.0.0.0:7433"\ncluster_advertised = "{self.host(number)}:7433"\n{listen}{self.settings(number)}\n'
             "[password]\nmemory_kib = 8\npasses = 1\n"
         )
-        services = {service: f"{NET}.{number}:{port}" for service, port in PORTS.items()}
+        services = {service: f"{self.host(number)}:{port}" for service, port in PORTS.items()}
         if number == 1:
-            self.on(number, "cluster", "init", "--config", config, "--name", "mx1")
+            self.found(config)
         else:
-            token = json.loads(self.everpost("--json", "node", "add", f"mx{number}"))["token"]
-            self.on(number, "node", "join", "--token", token, "--config", config)
+            self.on(number, "node", "join", "--token", self.token(number), "--config", config)
         self.info["nodes"].append({"dir": str(home), "pid": 0, **services})
         self.restart(number)
 
@@ -93,8 +114,8 @@ class Machines(Site):
         own = os.readlink("/proc/self/ns/net")
         wait_for("a network", lambda: os.readlink(f"/proc/{holder.pid}/ns/net") != own, 10)
         ip("link", "add", f"port{number}", "type", "veth", "peer", "name", "eth0", "netns", holder.pid)
-        ip("link", "set", f"port{number}", "master", "switch", "up")
-        for command in (["link", "set", "lo", "up"], ["address", "add", f"{NET}.{number}/24", "dev", "eth0"], ["link", "set", "eth0", "up"]):
+        ip("link", "set", f"port{number}", "master", self.lan(number)[0], "up")
+        for command in (["link", "set", "lo", "up"], ["address", "add", f"{self.host(number)}/24", "dev", "eth0"], ["link", "set", "eth0", "up"]):
             subprocess.run([*self.inside(number), "ip", *command], check=True)
 
     def inside(self, number):
@@ -150,7 +171,7 @@ class Machines(Site):
                     self.neighbour(number, other, "delete")
 
     def neighbour(self, number, other, verb, *more):
-        command = [*self.inside(number), "ip", "neighbour", verb, f"{NET}.{other}", *more, "dev", "eth0"]
+        command = [*self.inside(number), "ip", "neighbour", verb, self.host(other), *more, "dev", "eth0"]
         subprocess.run(command, check=verb != "delete", stderr=subprocess.DEVNULL)
 
     def stop(self):

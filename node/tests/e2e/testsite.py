@@ -167,6 +167,10 @@ class Site:
     def count(self):
         return len(self.info["nodes"])
 
+    def size_of_site(self, number):
+        """How many nodes the site of this one has."""
+        return self.count // self.sites
+
     def node(self, number):
         return self.info["nodes"][number - 1]
 
@@ -230,7 +234,7 @@ class Site:
                 groups.setdefault(group["group"], []).append((number, group["applied"], group["digest"]))
         for group, replicas in sorted(groups.items()):
             # A mailbox group is at one site.
-            count = self.count if group == 0 else self.count // self.sites
+            count = self.count if group == 0 else self.size_of_site(replicas[0][0])
             if len(replicas) != count or len({replica[1:] for replica in replicas}) != 1:
                 found.append(f"group {group}: (node, applied, digest) {replicas}")
         return found

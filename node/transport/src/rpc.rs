@@ -46,6 +46,8 @@ impl ServiceId {
     pub(crate) const SEALED: Self = Self(9);
     /// The crate `node`: connections to other domains, for nodes that have no way there.
     pub const EXIT: Self = Self(10);
+    /// The crate `node`: mirrors, and sites that end.
+    pub const SITES: Self = Self(12);
 }
 
 impl ServiceId {
@@ -78,6 +80,11 @@ pub trait Rpc: Send + Sync + 'static {
 
     /// Whether the node was reached lately, directly or through another node. Answers at once from what is known.
     fn is_reachable(&self, to: NodeId) -> bool;
+
+    /// Whether the node is known to stand at another site.
+    fn is_far(&self, _to: NodeId) -> bool {
+        false
+    }
 }
 
 /// Answers requests of other nodes.

@@ -333,6 +333,10 @@ impl Rpc for Transport {
         }
     }
 
+    fn is_far(&self, to: NodeId) -> bool {
+        self.inner.peers_source.is_far(to)
+    }
+
     fn is_reachable(&self, to: NodeId) -> bool {
         if to == self.inner.node {
             return true;

@@ -44,7 +44,7 @@ impl Inner {
                 let last = self.raft.metrics().borrow_watched().last_log_index;
                 let is_level = decided.is_some_and(|id| last >= Some(id.index));
                 let mut led = Self::locked(&self.led);
-                (led.is_level, led.was_level) = (is_level, led.was_level || is_level);
+                (led.is_level, led.was_level) = (is_level, is_level.then(Instant::now).or(led.was_level));
                 drop(led);
                 answer.map(Answer::Append).map_err(|error| self.stopped(&error))
             }

@@ -15,7 +15,7 @@ use core_types::{AccountId, Address, Batch, GroupId, Incarnation, KvRead, NodeId
 use state::island::{self, IslandAccount, IslandId};
 use state::recovery::Held;
 use state::rows::{QueueEntry, RecoveryRow};
-use state::{Command, DirectoryOp, MachineKind, MailboxOp, Op, Outcome, Overlay, Refusal};
+use state::{Command, DirectoryOp, MachineKind, MailboxOp, Op, Outcome, Overlay, Refusal, SiteOp};
 
 use super::island::Island;
 use super::{Survivors, journal, own_ops};
@@ -432,6 +432,8 @@ const fn is_of_nodes(op: &DirectoryOp) -> bool {
             | DirectoryOp::RecoverGroup { .. }
             | DirectoryOp::AddSite { .. }
             | DirectoryOp::RemoveSite { .. }
+            | DirectoryOp::Site(SiteOp::RemoveMirror { .. } | SiteOp::FailBack { .. })
+            | DirectoryOp::Site(SiteOp::Close { .. } | SiteOp::Dissolve { .. })
             | DirectoryOp::GroupFounded { .. }
             | DirectoryOp::SetUplinks { .. }
             | DirectoryOp::RotateSealKey { .. }

@@ -206,11 +206,8 @@ impl Survivors {
             Ok(Answer::Alone(alone)) => alone.filter(|alone| alone.header.island.replica == node),
             _ => None,
         };
-        let membership = group.membership();
         // Also one that has taken a survivor's place.
-        let others = membership.voters.union(&membership.learners).copied();
-        let others = others.filter(|other| *other != group.inner.config.node);
-        let answers = join_all(others.map(ask)).await;
+        let answers = join_all(group.neighbours().into_iter().map(ask)).await;
         // Of several the one that has done the most; they are merged one after the other.
         let rank = |alone: &Alone| (Some(alone.header.island.replica) == first, alone.end);
         answers.into_iter().flatten().max_by_key(rank)

@@ -161,9 +161,8 @@ impl Survivors {
         records: u64,
         counts: impl Fn(&Has) -> bool,
     ) -> bool {
-        let (node, membership) = (group.inner.config.node, group.membership());
-        let others = membership.voters.union(&membership.learners).copied();
-        let others = others.filter(|other| *other != node && *other != header.island.replica);
+        let (node, others) = (group.inner.config.node, group.neighbours().into_iter());
+        let others = others.filter(|other| *other != header.island.replica);
         let theirs = join_all(others.map(|other| async move {
             let has = self.has(other, header).await?;
             Some((has, other))

@@ -216,7 +216,7 @@ impl Survivors {
             known.is_resumed = self.resume(group).await;
         }
         let standing = self.standing(id);
-        if after.is_none() && matches!(standing, Standing::Together) {
+        if (after.is_none() || group.inner.is_mirror()) && matches!(standing, Standing::Together) {
             known.heard = Instant::now();
             return;
         }
@@ -259,7 +259,7 @@ impl Survivors {
                 }
             }
             // In a larger site a node that follows may have taken the place of a survivor that died.
-            Standing::Together if !group.membership().learners.is_empty() && self.look_for_survivor(group).await => {
+            Standing::Together if Self::copiers(group).next().is_some() && self.look_for_survivor(group).await => {
                 known.heard = Instant::now();
             }
             Standing::Together => {
@@ -306,7 +306,7 @@ impl Survivors {
         }
     }
 
-    /// Writes into the log which voters this leader does not hear, so that it is known later whether anybody may have been shown what the
+    /// Writes into the log which voters and mirrors this leader does not hear, so that it is known later whether anybody may have been shown what the
     /// group did without them.
     async fn note_lost(&self, group: &Group, known: &mut Known, silence: Duration) {
         if !group.is_leader() {
@@ -315,28 +315,36 @@ impl Survivors {
         }
         let metrics = group.inner.raft.metrics();
         let heartbeats = metrics.borrow_watched().heartbeat.clone().unwrap_or_default();
-        for voter in group.membership().voters {
+        let (rpc, membership) = (&group.inner.network.rpc, group.membership());
+        let voters = membership.voters.iter().map(|voter| {
             let heard = heartbeats.get(&voter.0).copied().flatten();
-            let is_lost = voter != group.inner.config.node && heard.is_none_or(|heard| heard.elapsed() >= silence);
+            (
+                *voter,
+                *voter != rpc.node() && heard.is_none_or(|heard| heard.elapsed() >= silence),
+            )
+        });
+        // A mirror may take over. Its heartbeats may be too slow to count.
+        let mirrors = membership.learners.iter().filter(|node| rpc.is_far(**node));
+        let all: Vec<_> = voters
+            .chain(mirrors.map(|node| (*node, !rpc.is_reachable(*node))))
+            .collect();
+        for (replica, is_lost) in all {
             if !is_lost {
-                known.lost.remove(&voter);
-            } else if !known.lost.contains(&voter) {
+                known.lost.remove(&replica);
+            } else if !known.lost.contains(&replica) {
                 let mut episode = 0;
                 let mut read = |view: &dyn KvRead| {
-                    let row = state::group::Reader::new(view).replica(voter);
+                    let row = state::group::Reader::new(view).replica(replica);
                     episode = row.map_or(0, |row| row.lost_episode) + 1;
                 };
                 if group.read(&mut read).await.is_err() {
                     return;
                 }
-                let op = Op::Group(GroupOp::ReplicaLost {
-                    replica: voter,
-                    episode,
-                });
+                let op = Op::Group(GroupOp::ReplicaLost { replica, episode });
                 // A leader that has just lost its majority must not spend the time here in which it would notice.
                 let command = self.inner.own_note(op);
                 match self.inner.groups.propose_by(group.group(), &command, LOOK / 2).await {
-                    Ok(_) => drop(known.lost.insert(voter)),
+                    Ok(_) => drop(known.lost.insert(replica)),
                     Err(_) => return,
                 }
             }

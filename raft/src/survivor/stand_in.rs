@@ -115,14 +115,17 @@ impl Survivors {
         Ok(())
     }
 
-    /// Those who are to copy what is done here: who follows the group, and where this node does so itself, who votes.
+    /// Those who are to copy what is done here: who follows the group at this site, and where this node does so itself, who votes.
     pub(super) fn copiers(group: &Group) -> impl Iterator<Item = NodeId> + use<> {
         let (node, membership) = (group.inner.config.node, group.membership());
         let mut copiers = membership.learners;
         if !membership.voters.contains(&node) {
             copiers.extend(membership.voters);
         }
-        copiers.into_iter().filter(move |other| *other != node)
+        group
+            .neighbours()
+            .into_iter()
+            .filter(move |other| copiers.contains(other))
     }
 }
 

@@ -1,5 +1,9 @@
 //! What can be asked of a group: commands, as they stand in the log.
 
+mod sites;
+
+pub use sites::SiteOp;
+
 use core_types::{
     AccountId, Address, BlobId, Domain, EmailId, Flags, GroupId, Incarnation, MailboxGuid, MailboxName, MessageGuid,
     ModSeq, NodeId, OpId, QueueId, SiteId, UnixMillis,
@@ -756,6 +760,8 @@ pub enum DirectoryOp {
         /// The preferred one first.
         exits: Vec<Exit>,
     },
+    /// Mirrors, home sites, and the end of a site.
+    Site(SiteOp),
 }
 
 /// What changes of a distribution list.

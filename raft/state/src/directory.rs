@@ -5,6 +5,7 @@
 mod accounts;
 pub(crate) mod apply;
 mod lists;
+pub(crate) mod mirrors;
 mod nodes;
 mod reader;
 mod relocations;

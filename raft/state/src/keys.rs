@@ -65,6 +65,8 @@
 //! | 54 | account (16) | [`crate::rows::RelocationRow`] |
 //! | 55 | version (4) | [`crate::rows::SealKeyRow`] |
 //! | 56 | node (8) | [`crate::rows::ExitsRow`] |
+//! | 58 | group (4) | [`crate::rows::MirrorRow`] |
+//! | 59 | domain | the site at which its new accounts live |
 //!
 //! Not here: what is in the rows ([`crate::rows`]).
 
@@ -139,6 +141,8 @@ pub(crate) enum Space {
     Relocation = 0x54,
     SealKey = 0x55,
     Exits = 0x56,
+    Mirror = 0x58,
+    DomainHome = 0x59,
 }
 
 impl Space {
@@ -397,6 +401,14 @@ pub(crate) fn relocation(account: AccountId) -> Vec<u8> {
 
 pub(crate) fn forwarding(account: AccountId) -> Vec<u8> {
     Space::Forwarding.key(&[&account.0])
+}
+
+pub(crate) fn mirror(group: GroupId) -> Vec<u8> {
+    Space::Mirror.key(&[&group.0.to_be_bytes()])
+}
+
+pub(crate) fn domain_home(domain: &Domain) -> Vec<u8> {
+    Space::DomainHome.key(&[domain.as_str().as_bytes()])
 }
 
 pub(crate) fn catch_all(domain: &Domain) -> Vec<u8> {

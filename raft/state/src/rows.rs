@@ -1,5 +1,6 @@
 //! The rows of the states, as they are stored and as readers get them. Every stored row begins with a version byte.
 
+mod mirror;
 mod queue;
 mod queue_v1;
 mod recipients;
@@ -7,6 +8,7 @@ mod recovery;
 mod relocation;
 mod wan;
 
+pub use mirror::MirrorRow;
 pub use queue::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 pub use queue_v1::QueueEntryV1;
 pub use recipients::{Forwarding, ListRow, Posting, SentRow, SubmissionRow};

@@ -65,7 +65,7 @@ const BRANCHES: &[(&str, &str, &str)] = &[
     ("node::placement", "voters changed", "branch.voters_changed"),
     (
         "node::placement",
-        "replicas of removed nodes leave",
+        "replicas of removed nodes or mirrors leave",
         "branch.removed_leave",
     ),
     ("node::face", "a node joined", "branch.node_joined"),

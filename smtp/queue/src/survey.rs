@@ -195,10 +195,7 @@ impl Surveyor {
             return survey.clone();
         }
         let mut survey = Survey::default();
-        for group in groups.groups() {
-            if group == GroupId::DIRECTORY {
-                continue;
-            }
+        for group in groups.groups_at_home() {
             let mut visit = |seen: Seen<'_>| match seen {
                 Seen::Entry(entry, standing) => survey.add(entry, standing, now, routes),
                 Seen::Damaged(id) => {

@@ -5,29 +5,10 @@ use std::time::Duration;
 use admin::api;
 use hyper::Method;
 
-use super::{Ask, Removable, escape, numbers};
+use super::{Ask, escape, numbers};
 use crate::cli::Site;
 use crate::output::{self, octets};
 use crate::{Exit, Failure};
-
-impl Removable for api::Site {
-    const KIND: &'static str = "site";
-    const PATH: &'static str = "/v1/sites";
-
-    fn name(&self) -> &str {
-        &self.name
-    }
-
-    fn plan(&self) -> String {
-        match (self.nodes.len(), self.accounts) {
-            (0, 0) => format!("site {} will be removed", self.name),
-            (nodes, accounts) => format!(
-                "site {} has {nodes} nodes and {accounts} accounts: its removal is refused until they are removed",
-                self.name
-            ),
-        }
-    }
-}
 
 impl Ask {
     pub(super) async fn site(&self, command: Site) -> Result<(), Failure> {
@@ -40,7 +21,9 @@ impl Ask {
             Site::Token { site, node } => self.add_node(node, Some(site)).await,
             Site::Ping { site, count } => self.ping(&site, count).await,
             Site::Drill { fail, time, force } => self.drill(&fail, time, force).await,
-            Site::Remove { name, dry_run, yes } => self.remove::<api::Site>(&name, dry_run, yes).await,
+            Site::FailOver { site, consent } => self.fail_over(&site, consent).await,
+            Site::FailBack { site } => self.fail_back(&site).await,
+            Site::Remove { name, force, consent } => self.remove_site(&name, force, consent).await,
             Site::RotateKey => {
                 let done = "what crosses sites is sealed with a new key";
                 self.change(Method::POST, "/v1/seal-keys", None::<&()>, done).await

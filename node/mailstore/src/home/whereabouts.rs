@@ -12,6 +12,7 @@ use state::relocation::Step;
 use state::{MailboxOp, Refusal};
 use tokio::time::Instant;
 
+use super::mirror::Fallback;
 use super::{Hears, OfAccount};
 use crate::{AccountMail, GROUP_PATIENCE, MailStore, StoreError};
 
@@ -26,6 +27,7 @@ pub(crate) struct Whereabouts {
     is_asked_for: bool,
     /// Keeps hearing of changes for those who began to watch before it moved.
     hears: Mutex<Option<Hears>>,
+    pub(super) fallback: Fallback,
 }
 
 impl Whereabouts {
@@ -36,6 +38,7 @@ impl Whereabouts {
             was_here: AtomicBool::new(false),
             is_asked_for,
             hears: Mutex::default(),
+            fallback: Fallback::default(),
         }
     }
 
@@ -45,6 +48,10 @@ impl Whereabouts {
 
     pub(crate) fn is_abroad(&self) -> bool {
         self.is_abroad.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn was_here(&self) -> bool {
+        self.was_here.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_abroad(&self, is_abroad: bool) {
@@ -113,11 +120,14 @@ impl MailStore {
 impl AccountMail {
     /// Whether this node has a replica of the account's group that can answer, as new as what was seen before.
     pub(crate) fn is_here(&self) -> bool {
+        if self.as_of().is_some() {
+            return true;
+        }
         let known = &self.whereabouts;
         if !self.store().is_here(self.group()) && !known.is_abroad() {
             known.set_abroad(true);
             // Those who watch heard of changes from the replica.
-            if known.was_here.load(Ordering::Relaxed) && !known.is_asked_for {
+            if known.was_here() && !known.is_asked_for {
                 known.keep_hearing(self.store().hear(self.group(), self.account().id));
             }
         }

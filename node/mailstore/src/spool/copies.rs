@@ -59,7 +59,7 @@ impl MailStore {
     pub(crate) fn spool_holders(&self) -> Vec<NodeId> {
         let rpc = &self.inner.rpc;
         let mut nodes = self.blob_nodes();
-        nodes.retain(|node| *node != rpc.node() && rpc.is_reachable(*node));
+        nodes.retain(|node| *node != rpc.node() && !rpc.is_far(*node) && rpc.is_reachable(*node));
         nodes.truncate(SPOOL_COPIES);
         nodes
     }

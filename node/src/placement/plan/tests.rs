@@ -41,6 +41,7 @@ fn settled(groups: Vec<GroupRow>, members: Vec<Member>) -> Picture {
         members,
         closed: BTreeSet::new(),
         elsewhere: BTreeSet::new(),
+        mirrors: BTreeMap::new(),
     }
 }
 
@@ -601,4 +602,22 @@ fn whatever_happens(seed: u64, sites: u64) {
     }
     // At rest nothing moves.
     assert_eq!(plan(&picture), [], "seed {seed}");
+}
+
+#[test]
+fn the_nodes_of_a_mirror_follow_and_never_take_a_place() {
+    let far = |node| Member {
+        site: SiteId(2),
+        ..member(node)
+    };
+    let members = vec![member(1), member(2), member(3), far(4), far(5)];
+    let mut picture = settled(vec![group(1, &[1, 2, 4], &[3])], members);
+    picture.mirrors.insert(GroupId(1), SiteId(2));
+    rest(&mut picture);
+    assert_eq!(picture.groups, [group(1, &[1, 2, 3], &[4, 5])]);
+    picture.members[2].dead = true;
+    assert_eq!(plan(&picture), []);
+    picture.mirrors.clear();
+    rest(&mut picture);
+    assert_eq!(picture.groups, [group(1, &[1, 2, 3], &[])]);
 }

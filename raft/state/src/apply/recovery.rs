@@ -94,10 +94,12 @@ pub(crate) fn note_group(
     if let Some(placed) = directory::Reader::new(tx.view()).group(group)? {
         let others = placed.voters.iter().chain(&placed.learners);
         let learners = others.copied().filter(|node| *node != by).collect();
+        let site = directory::mirrors::recovered_by(tx, &placed, by)?;
         tx.put(
             keys::group(group),
             &GroupRow {
                 incarnation,
+                site,
                 voters: vec![by],
                 learners,
                 ..placed

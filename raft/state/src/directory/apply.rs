@@ -5,7 +5,7 @@ use core_types::{Address, Domain, GroupId, Incarnation, NodeId, SiteId, UnixMill
 use crate::apply::recovery;
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::command::DirectoryOp;
-use crate::directory::{Reader, accounts, lists, nodes, relocations, sites, uplinks};
+use crate::directory::{Reader, accounts, lists, mirrors, nodes, relocations, sites, uplinks};
 use crate::keys;
 use crate::outcome::{Effect, Outcome, Refusal};
 use crate::rows::{ClusterRow, DomainRow, GroupRow, JoinTokenRow, NodeRow, SiteRow};
@@ -83,14 +83,11 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &DirectoryOp) -> Result<Outcome, Halt> 
             ended,
             by,
             applied,
-        } => {
-            let row = reader(tx).group(*group)?.ok_or_else(|| no_such("group", group))?;
-            if row.incarnation >= *incarnation {
-                return refuse(Refusal::AlreadyExists);
-            }
-            recovery::note_group(tx, *group, *incarnation, *ended, *by, *applied)?;
-            Ok(Outcome::Done)
-        }
+        } => match reader(tx).group(*group)?.ok_or_else(|| no_such("group", group))? {
+            row if row.incarnation >= *incarnation => refuse(Refusal::AlreadyExists),
+            _ => recovery::note_group(tx, *group, *incarnation, *ended, *by, *applied).map(|()| Outcome::Done),
+        },
+        DirectoryOp::Site(op) => sites::apply(tx, op),
         DirectoryOp::AddSite { name, mailbox_groups } => sites::add(tx, name, *mailbox_groups),
         DirectoryOp::RemoveSite { site } => sites::remove(tx, *site),
         DirectoryOp::GroupFounded { group, by } => sites::founded(tx, *group, *by),
@@ -275,6 +272,9 @@ fn check_place(tx: &Tx<'_>, site: SiteId, name: &str) -> Result<(), Halt> {
     if reader(tx).nodes()?.iter().filter(|node| node.site == site).count() >= usize::from(most) {
         return refuse(Refusal::Limit(format!("SLOTS_MAX, {most} nodes in a site")));
     }
+    for (mirror, _) in reader(tx).mirrors()?.iter().filter(|(mirror, _)| mirror.concerns(site)) {
+        mirrors::check_room(tx, mirror, 1)?;
+    }
     Ok(())
 }
 
@@ -345,6 +345,7 @@ fn remove_domain(tx: &mut Tx<'_>, domain: &Domain) -> Result<Outcome, Halt> {
     }
     tx.delete(keys::domain(domain));
     tx.delete(keys::catch_all(domain));
+    tx.delete(keys::domain_home(domain));
     Ok(Outcome::Done)
 }
 

@@ -176,7 +176,10 @@ pub(crate) fn take_back(tx: &mut Tx<'_>, removed: &RemovedNodeRow, name: &str, a
     // At once, and not with the next plan: what it did alone is looked for in the groups that are placed on it, and it must not pass for a
     // node that has nothing.
     for mut group in reader(tx).groups()? {
-        let is_its = group.site.is_none_or(|of| of == site);
+        let is_mirrored = reader(tx)
+            .mirror(group.group)?
+            .is_some_and(|mirror| mirror.concerns(site));
+        let is_its = is_mirrored || group.site.is_none_or(|of| of == site);
         if is_its && !group.voters.is_empty() && !tx.exists(&keys::founding(group.group))? {
             group.learners.push(node);
             tx.put(keys::group(group.group), &group)?;

@@ -1,15 +1,15 @@
 //! Reading the directory.
 
 use core_types::limits::SUBMISSION_RECIPIENTS;
-use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId, UnixMillis};
+use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId, SiteId, UnixMillis};
 
 use crate::directory::resolve::{self, Resolution};
 use crate::directory::settings::{SUBMISSION_LIMIT_SETTING, submission_limit_of};
 use crate::keys::{self, Space};
 use crate::rows::{
     AliasRow, ClusterRow, DirectoryAccountRow, DomainRow, ExitsRow, Forwarding, FoundingRow, GroupRow, JoinTokenRow,
-    ListRow, NodeDuty, NodeRow, RecoveredGroupRow, RelocationRow, RemovedNodeRow, RemovedSiteRow, SealKeyRow, Secret,
-    SiteRow, UplinksRow,
+    ListRow, MirrorRow, NodeDuty, NodeRow, RecoveredGroupRow, RelocationRow, RemovedNodeRow, RemovedSiteRow,
+    SealKeyRow, Secret, SiteRow, UplinksRow,
 };
 use crate::store::{self, ReadError};
 
@@ -111,6 +111,48 @@ impl<'a> Reader<'a> {
     /// A group.
     pub fn group(&self, group: GroupId) -> Result<Option<GroupRow>, ReadError> {
         store::load(self.view, &keys::group(group))
+    }
+
+    /// The groups that have a mirror, by id.
+    pub fn mirrors(&self) -> Result<Vec<(MirrorRow, GroupRow)>, ReadError> {
+        let mut mirrors = Vec::new();
+        for mirror in store::list::<MirrorRow>(self.view, &Space::Mirror.range(&[]), usize::MAX)? {
+            mirrors.extend(self.group(mirror.group)?.map(|group| (mirror, group)));
+        }
+        Ok(mirrors)
+    }
+
+    /// The mirror of a group.
+    pub fn mirror(&self, group: GroupId) -> Result<Option<MirrorRow>, ReadError> {
+        store::load(self.view, &keys::mirror(group))
+    }
+
+    /// The mailbox groups whose home is a site, also while they go on at their mirrors.
+    pub fn groups_of(&self, site: SiteId) -> Result<Vec<GroupRow>, ReadError> {
+        let mut groups = Vec::new();
+        for row in self.groups()? {
+            if self.mirror(row.group)?.map(|mirror| mirror.home).or(row.site) == Some(site) {
+                groups.push(row);
+            }
+        }
+        Ok(groups)
+    }
+
+    /// Whether a site has nodes, and all of them are to leave.
+    pub fn is_closing(&self, site: SiteId) -> Result<bool, ReadError> {
+        let mut has_nodes = false;
+        for row in self.nodes()?.iter().filter(|row| row.site == site) {
+            if self.duty(row.node)? == NodeDuty::Active {
+                return Ok(false);
+            }
+            has_nodes = true;
+        }
+        Ok(has_nodes)
+    }
+
+    /// Where new accounts of a domain live, if that was said.
+    pub fn domain_home(&self, domain: &Domain) -> Result<Option<SiteId>, ReadError> {
+        store::load(self.view, &keys::domain_home(domain))
     }
 
     /// The groups that were recovered from one replica, in all their lives.

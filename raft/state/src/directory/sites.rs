@@ -1,4 +1,4 @@
-//! Sites, and how their mailbox groups begin.
+//! Sites, how their mailbox groups begin, and how they end.
 //!
 //! Invariants: neither a site's number nor a group's is ever used again; a group is begun by one node, which is its only voter then;
 //! nothing lives in it before that is known here, so that another node may begin it when that one is removed before.
@@ -6,13 +6,44 @@
 //! Not here: who votes in a group once it has begun (`nodes`).
 
 use core_types::limits::{SEAL_KEYS_MAX, SITES_MAX};
-use core_types::{GroupId, Incarnation, NodeId, SiteId};
+use core_types::{Domain, GroupId, Incarnation, NodeId, SiteId};
 
 use crate::apply::tx::{Halt, Tx, refuse};
+use crate::command::SiteOp;
 use crate::directory::apply::{MAILBOX_GROUPS_MAX, no_such, reader};
+use crate::directory::{mirrors, nodes};
 use crate::keys;
 use crate::outcome::{Outcome, Refusal};
-use crate::rows::{FoundingRow, GroupRow, NodeDuty, NodeRow, RemovedSiteRow, SealKeyRow, Secret, SiteRow};
+use crate::rows::{
+    FoundingRow, GroupRow, MirrorRow, NodeDuty, NodeRow, RelocationRow, RemovedSiteRow, SealKeyRow, Secret, SiteRow,
+};
+
+pub(crate) fn apply(tx: &mut Tx<'_>, op: &SiteOp) -> Result<Outcome, Halt> {
+    match op {
+        SiteOp::SetMirror {
+            groups,
+            at,
+            fail_over_seconds,
+        } => mirrors::set(tx, groups, *at, *fail_over_seconds),
+        SiteOp::RemoveMirror { groups } => mirrors::remove(tx, groups),
+        SiteOp::FailBack { site } => mirrors::fail_back(tx, *site),
+        SiteOp::SetDomainHome { domain, site } => set_domain_home(tx, domain, *site),
+        SiteOp::Close { site } => close(tx, *site),
+        SiteOp::Dissolve { site } => dissolve(tx, *site),
+    }
+}
+
+fn set_domain_home(tx: &mut Tx<'_>, domain: &Domain, site: Option<SiteId>) -> Result<Outcome, Halt> {
+    if !reader(tx).is_local_domain(domain)? {
+        return refuse(no_such("domain", domain));
+    }
+    match site {
+        Some(site) if !tx.exists(&keys::site(site))? => return refuse(no_such("site", &site)),
+        Some(site) => tx.put(keys::domain_home(domain), &site)?,
+        None => tx.delete(keys::domain_home(domain)),
+    }
+    Ok(Outcome::Done)
+}
 
 pub(crate) fn add(tx: &mut Tx<'_>, name: &str, mailbox_groups: u32) -> Result<Outcome, Halt> {
     if reader(tx).cluster()?.is_none() {
@@ -69,7 +100,51 @@ pub(crate) fn add(tx: &mut Tx<'_>, name: &str, mailbox_groups: u32) -> Result<Ou
     Ok(Outcome::Done)
 }
 
+/// A site that never began.
 pub(crate) fn remove(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
+    if reader(tx).sites()?.len() > 1
+        && let Some(node) = nodes_at(tx, site)?.first()
+    {
+        return refuse(Refusal::InUse(format!("node {node} stands there")));
+    }
+    forget(tx, site)
+}
+
+fn close(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
+    unused(tx, site)?;
+    let mut is_anybody_left = false;
+    for row in reader(tx).nodes()? {
+        is_anybody_left |= row.site != site && reader(tx).duty(row.node)? == NodeDuty::Active;
+    }
+    if !is_anybody_left {
+        return refuse(Refusal::InUse("no other node would be left".to_owned()));
+    }
+    // Forced: the other sites may have fewer nodes than the directory has voters.
+    let duty = NodeDuty::Leaving {
+        heir: None,
+        forced: true,
+    };
+    for node in nodes_at(tx, site)? {
+        tx.put(keys::node_duty(node), &duty)?;
+    }
+    Ok(Outcome::Done)
+}
+
+fn dissolve(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
+    forget(tx, site)?;
+    for node in nodes_at(tx, site)? {
+        nodes::remove(tx, node, false)?;
+    }
+    Ok(Outcome::Done)
+}
+
+fn nodes_at(tx: &Tx<'_>, site: SiteId) -> Result<Vec<NodeId>, Halt> {
+    let nodes = reader(tx).nodes()?.into_iter();
+    Ok(nodes.filter(|row| row.site == site).map(|row| row.node).collect())
+}
+
+/// A site with its groups, if nobody needs them.
+fn unused(tx: &Tx<'_>, site: SiteId) -> Result<(SiteRow, Vec<GroupRow>), Halt> {
     let sites = reader(tx).sites()?;
     let Some(row) = sites.iter().find(|row| row.site == site) else {
         return refuse(no_such("site", &site));
@@ -77,8 +152,9 @@ pub(crate) fn remove(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
     if sites.len() == 1 {
         return refuse(Refusal::InUse("it is the only site".to_owned()));
     }
-    if let Some(node) = reader(tx).nodes()?.iter().find(|node| node.site == site) {
-        return refuse(Refusal::InUse(format!("node {} stands there", node.node)));
+    let stands_in = |(mirror, row): &(MirrorRow, GroupRow)| mirror.at == site && mirror.has_failed_over(row);
+    if reader(tx).mirrors()?.iter().any(stands_in) {
+        return refuse(Refusal::InUse("groups of another site go on there".to_owned()));
     }
     let groups = reader(tx).groups()?;
     let groups: Vec<GroupRow> = groups.into_iter().filter(|row| row.site == Some(site)).collect();
@@ -86,20 +162,37 @@ pub(crate) fn remove(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
     if accounts > 0 {
         return refuse(Refusal::InUse(format!("{accounts} accounts live there")));
     }
-    let is_own = |group| groups.iter().any(|row| row.group == group);
-    for row in reader(tx).relocations()? {
-        if !is_own(row.from) && !is_own(row.to) {
-            continue;
-        }
-        if !row.is_there {
-            return refuse(Refusal::InUse("accounts are on their way to it or from it".to_owned()));
-        }
+    if relocations_of(tx, &groups)?.iter().any(|row| !row.is_there) {
+        return refuse(Refusal::InUse("accounts are on their way to it or from it".to_owned()));
+    }
+    Ok((row.clone(), groups))
+}
+
+fn relocations_of(tx: &Tx<'_>, groups: &[GroupRow]) -> Result<Vec<RelocationRow>, Halt> {
+    let mut rows = reader(tx).relocations()?;
+    rows.retain(|row| groups.iter().any(|own| own.group == row.from || own.group == row.to));
+    Ok(rows)
+}
+
+/// Everything of a site but its nodes.
+fn forget(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
+    let (row, groups) = unused(tx, site)?;
+    for relocation in relocations_of(tx, &groups)? {
         // What it left behind goes with the site.
-        tx.delete(keys::relocation(row.account));
+        tx.delete(keys::relocation(relocation.account));
+    }
+    // Groups that have failed over from there are at home where they are now.
+    for (mirror, _) in reader(tx).mirrors()?.iter().filter(|(mirror, _)| mirror.concerns(site)) {
+        tx.delete(keys::mirror(mirror.group));
+    }
+    for domain in reader(tx).domains()? {
+        if reader(tx).domain_home(&domain.domain)? == Some(site) {
+            tx.delete(keys::domain_home(&domain.domain));
+        }
     }
     let removed = RemovedSiteRow {
         site,
-        name: row.name.clone(),
+        name: row.name,
         last_group: groups.iter().map(|row| row.group).max().unwrap_or_default(),
     };
     tx.put(keys::removed_site(site), &removed)?;

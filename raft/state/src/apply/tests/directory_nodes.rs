@@ -1,8 +1,9 @@
 //! Tests of nodes that leave, and of who votes in their place.
 
-use core_types::{GroupId, NodeId, SiteId};
+use core_types::{GroupId, Incarnation, NodeId, SiteId};
 
 use super::*;
+use crate::SiteOp;
 use crate::directory::Reader;
 use crate::rows::{NodeDuty, NodeUplink};
 
@@ -437,4 +438,120 @@ fn a_node_says_by_which_uplinks_it_is_reached_until_it_is_removed() {
     assert_eq!(ask(&mut group, set(3, vec![])), Outcome::Done);
     assert_eq!(ask(&mut group, remove(4, true)), Outcome::Done);
     assert_eq!(known(&group), []);
+}
+
+/// Nodes 1 to 3 vote in group 1, and 4 and 5 are its mirror.
+fn mirrored() -> Group {
+    let mut group = with_nodes(3);
+    ask(&mut group, add_site("away"));
+    assert!(
+        matches!(ask(&mut group, mirror(1)), Outcome::Refused(Refusal::Invalid(_))),
+        "no node is there"
+    );
+    join_second(&mut group, 4);
+    join_second(&mut group, 5);
+    assert_eq!(ask(&mut group, mirror(1)), Outcome::Done);
+    let place = DirectoryOp::SetPlacement {
+        group: GroupId(1),
+        voters: ids(&[1, 2, 3]),
+        learners: ids(&[4, 5]),
+    };
+    assert_eq!(ask(&mut group, place), Outcome::Done);
+    group
+}
+
+fn mirror(group: u32) -> DirectoryOp {
+    DirectoryOp::Site(SiteOp::SetMirror {
+        groups: vec![GroupId(group)],
+        at: SiteId(2),
+        fail_over_seconds: None,
+    })
+}
+
+fn end_mirror() -> DirectoryOp {
+    DirectoryOp::Site(SiteOp::RemoveMirror {
+        groups: vec![GroupId(1)],
+    })
+}
+
+fn take_over() -> DirectoryOp {
+    DirectoryOp::RecoverGroup {
+        group: GroupId(1),
+        incarnation: Incarnation(2),
+        ended: Incarnation(1),
+        by: NodeId(5),
+        applied: 9,
+    }
+}
+
+/// Where group 1 votes and is followed, and who votes.
+fn sides(group: &Group) -> ((SiteId, SiteId), Vec<NodeId>) {
+    let (mirror, row) = Reader::new(&group.engine).mirrors().unwrap().remove(0);
+    assert_eq!(row.voters.len() + row.learners.len(), 5);
+    (mirror.sides(&row), row.voters)
+}
+
+#[test]
+fn a_mirror_that_takes_over_is_followed_by_the_home_until_that_has_its_group_again() {
+    let mut group = mirrored();
+    for other in [0, 3, 9] {
+        assert!(matches!(ask(&mut group, mirror(other)), Outcome::Refused(_)), "{other}");
+    }
+    assert_eq!(ask(&mut group, take_over()), Outcome::Done);
+    assert_eq!(sides(&group), ((SiteId(2), SITE), ids(&[5])));
+    assert_eq!(Reader::new(&group.engine).groups_of(SITE).unwrap().len(), 2);
+    assert!(is_in_use(&ask(&mut group, end_mirror())));
+    assert!(is_in_use(&ask(
+        &mut group,
+        DirectoryOp::Site(SiteOp::Close { site: SiteId(2) })
+    )));
+    assert_eq!(
+        ask(&mut group, DirectoryOp::Site(SiteOp::FailBack { site: SITE })),
+        Outcome::Done
+    );
+    assert_eq!(sides(&group), ((SITE, SiteId(2)), ids(&[1, 2, 3])));
+    assert_eq!(ask(&mut group, end_mirror()), Outcome::Done);
+}
+
+#[test]
+fn the_home_follows_also_a_mirror_that_was_ended_while_it_took_over() {
+    let mut group = mirrored();
+    assert_eq!(ask(&mut group, end_mirror()), Outcome::Done);
+    assert_eq!(ask(&mut group, take_over()), Outcome::Done);
+    assert_eq!(sides(&group), ((SiteId(2), SITE), ids(&[5])));
+}
+
+#[test]
+fn a_site_ends_with_its_nodes_once_it_was_closed_and_votes_nowhere_else() {
+    let mut group = mirrored();
+    let dissolve = || DirectoryOp::Site(SiteOp::Dissolve { site: SITE });
+    let directory_on = |node| DirectoryOp::SetPlacement {
+        group: GroupId::DIRECTORY,
+        voters: ids(&[node]),
+        learners: vec![],
+    };
+    ask(&mut group, take_over());
+    assert!(is_in_use(&ask(&mut group, dissolve())));
+    ask(&mut group, directory_on(3));
+    assert_eq!(
+        ask(&mut group, DirectoryOp::Site(SiteOp::Close { site: SITE })),
+        Outcome::Done
+    );
+    assert!(is_in_use(&ask(&mut group, dissolve())));
+    assert_eq!(
+        Reader::new(&group.engine).nodes().unwrap().len(),
+        5,
+        "nothing is half done"
+    );
+    ask(&mut group, directory_on(4));
+    assert_eq!(ask(&mut group, dissolve()), Outcome::Done);
+    let reader = Reader::new(&group.engine);
+    let left: Vec<u32> = reader
+        .groups_of(SiteId(2))
+        .unwrap()
+        .iter()
+        .map(|row| row.group.0)
+        .collect();
+    assert_eq!((left, reader.removed_nodes().unwrap().len()), (vec![1, 3, 4], 3));
+    assert_eq!(reader.mirrors().unwrap(), []);
 }

@@ -1,0 +1,260 @@
+//! `everpost mirror`, and `everpost site fail-over`, `fail-back` and `remove`.
+
+use std::time::Duration;
+
+use admin::api::{self, MirrorState};
+use hyper::Method;
+use serde_json::json;
+
+use super::queue::duration;
+use super::{Ask, confirmed, escape, numbers};
+use crate::cli::{Consent, Mirror, Whose};
+use crate::{Exit, Failure, output};
+
+impl Ask {
+    pub(super) async fn mirror(&self, command: Mirror) -> Result<(), Failure> {
+        match command {
+            Mirror::Set {
+                whose,
+                at,
+                fail_over_after,
+            } => {
+                let request = api::MirrorChange {
+                    at: Some(at.clone()),
+                    fail_over_seconds: fail_over_after.map(|time| time.as_secs()),
+                    ..change_of(whose)
+                };
+                let meant = summary(&self.change_mirrors(&request).await?);
+                self.tell(&format!(
+                    "{meant} are mirrored at site {at}; `everpost mirror list` says how far that is"
+                ))
+            }
+            Mirror::List => {
+                let mirrors = self.mirrors().await?;
+                if self.json {
+                    return output::json(&mirrors);
+                }
+                output::table(&HEADINGS, &rows(&mirrors), "no mirrors: `everpost mirror set --help`");
+                Ok(())
+            }
+            Mirror::Remove { whose, consent } => {
+                let mut request = api::MirrorChange {
+                    remove: true,
+                    dry_run: true,
+                    ..change_of(whose)
+                };
+                let mirrors = self.change_mirrors(&request).await?;
+                if mirrors.is_empty() {
+                    return Err(Failure::new(Exit::NoSuchObject, "there is no such mirror"));
+                }
+                let plan = format!("{} will be at their home site only", summary(&mirrors));
+                if !self.may_go_on(&plan, consent, "remove")? {
+                    return Ok(());
+                }
+                request.dry_run = false;
+                self.change_mirrors(&request).await?;
+                self.tell("the mirror is removed")
+            }
+        }
+    }
+
+    async fn mirrors(&self) -> Result<Vec<api::Mirror>, Failure> {
+        self.client.get("/v1/mirrors").await
+    }
+
+    /// The mirrors that the groups which are meant have afterwards.
+    async fn change_mirrors(&self, request: &api::MirrorChange) -> Result<Vec<api::Mirror>, Failure> {
+        let groups: Vec<u32> = self.client.request(Method::POST, "/v1/mirrors", Some(request)).await?;
+        let mut mirrors = self.mirrors().await?;
+        mirrors.retain(|mirror| groups.contains(&mirror.group));
+        Ok(mirrors)
+    }
+
+    pub(super) async fn fail_over(&self, site: &str, consent: Consent) -> Result<(), Failure> {
+        let mut mirrors = self.mirrors().await?;
+        mirrors.retain(|mirror| mirror.site == site);
+        if mirrors.is_empty() {
+            return Err(Failure::new(
+                Exit::NoSuchObject,
+                format!("no group at site {site} has a mirror"),
+            ));
+        }
+        if mirrors.iter().all(|mirror| mirror.state == MirrorState::Unknown) {
+            return Err(Failure::new(
+                Exit::Unreachable,
+                "the mirror does not answer here: ask a node of its site",
+            ));
+        }
+        mirrors.retain(|mirror| {
+            !matches!(
+                mirror.state,
+                MirrorState::Current | MirrorState::Behind | MirrorState::Copying
+            )
+        });
+        if mirrors.is_empty() {
+            return Err(Failure::new(
+                Exit::NotAllowed,
+                format!("site {site} is not gone: its mirror hears it"),
+            ));
+        }
+        let remains: Vec<api::Remains> = self.client.get("/v1/remains").await?;
+        let is_directory_lost = remains.iter().any(|group| group.group == 0 && !group.has_majority);
+        let mut plan = output::table_lines(&HEADINGS, &rows(&mirrors));
+        plan.push(format!(
+            "These go on with what their mirrors have. What only site {site} has is merged when it is back; mail for other domains that waits may be sent twice."
+        ));
+        if is_directory_lost {
+            plan.push("The directory has no majority from here: it is recovered from this node first. Do not go on if it is this site that is cut off.".to_owned());
+        }
+        if !self.may_go_on(&plan.join("\n"), consent, site)? {
+            return Ok(());
+        }
+        if is_directory_lost {
+            let _: api::Recovered = self
+                .client
+                .request(Method::POST, "/v1/groups/0/recover", None::<&()>)
+                .await?;
+        }
+        let mut failed = None;
+        for api::Mirror { group, at, .. } in &mirrors {
+            let path = format!("/v1/mirrors/{group}/fail-over");
+            match self.client.request(Method::POST, &path, None::<&()>).await {
+                Ok(()) => output::note(&format!("group {group} goes on at site {at}")),
+                Err(failure) => failed = failed.or(Some(failure)),
+            }
+        }
+        failed.map_or_else(|| self.tell(&format!("{} have failed over", summary(&mirrors))), Err)
+    }
+
+    pub(super) async fn fail_back(&self, site: &str) -> Result<(), Failure> {
+        let path = format!("/v1/sites/{}/fail-back", escape(site));
+        let () = self.client.request(Method::POST, &path, None::<&()>).await?;
+        let home = self.site_named(site).await?.nodes;
+        loop {
+            let groups: Vec<api::Group> = self.client.get("/v1/groups").await?;
+            let is_home =
+                |group: &&api::Group| group.leader.is_some() && group.voters.iter().all(|node| home.contains(node));
+            let mut away = self.mirrors().await?;
+            away.retain(|mirror| {
+                mirror.site == site && !groups.iter().filter(is_home).any(|group| group.group == mirror.group)
+            });
+            if away.is_empty() {
+                return self.tell(&format!("site {site} has all its groups"));
+            }
+            output::note(&format!(
+                "{} are on their way; that goes on without this command",
+                summary(&away)
+            ));
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    pub(super) async fn remove_site(&self, name: &str, force: bool, consent: Consent) -> Result<(), Failure> {
+        let site = self.site_named(name).await?;
+        let (name, nodes) = (&site.name, numbers(&site.nodes));
+        let plan = match (site.accounts, force) {
+            (0, _) if site.nodes.is_empty() => format!("site {name} will be removed"),
+            (0, false) => format!(
+                "site {name} will accept no more mail, and be removed with nodes {nodes} and its mirrors once its queues are empty"
+            ),
+            (0, true) => format!(
+                "site {name} will be removed with nodes {nodes} and its mirrors: mail that only they have is lost for good"
+            ),
+            (accounts, _) => format!(
+                "{accounts} accounts live at site {name}: its removal is refused until they are moved or removed"
+            ),
+        };
+        if !self.may_go_on(&plan, consent, name)? {
+            return Ok(());
+        }
+        let (path, done) = (format!("/v1/sites/{}", escape(name)), format!("site {name} removed"));
+        if site.nodes.is_empty() {
+            return self.change(Method::DELETE, &path, None::<&()>, &done).await;
+        }
+        let (path, request) = (format!("{path}/close"), api::CloseSite { force });
+        let mut told = None;
+        loop {
+            match self
+                .client
+                .request::<api::Closure>(Method::POST, &path, Some(&request))
+                .await
+            {
+                Ok(closure) if closure.removed => return self.tell(&done),
+                Ok(closure) if told.as_ref() == Some(&closure) => {}
+                Ok(closure) => {
+                    for reason in closure.waits.iter().chain(closure.would_lose.iter().filter(|_| !force)) {
+                        output::note(&format!("waiting: {reason}"));
+                    }
+                    told = Some(closure);
+                }
+                Err(failure) => return Err(failure),
+            }
+            tokio::time::sleep(LOOK).await;
+        }
+    }
+
+    async fn site_named(&self, name: &str) -> Result<api::Site, Failure> {
+        let sites: Vec<api::Site> = self.client.get("/v1/sites").await?;
+        let site = sites.into_iter().find(|site| site.name == name);
+        site.ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no site {name}")))
+    }
+
+    /// Shows a plan; whether it is to be carried out.
+    fn may_go_on(&self, plan: &str, consent: Consent, word: &str) -> Result<bool, Failure> {
+        if consent.dry_run && self.json {
+            return output::json(&json!({ "plan": plan })).map(|()| false);
+        }
+        output::note(plan);
+        if !consent.dry_run && !consent.yes && !confirmed(&format!("Type {word} to go on: "), word)? {
+            return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
+        }
+        Ok(!consent.dry_run)
+    }
+}
+
+fn change_of(Whose { site, domain, account }: Whose) -> api::MirrorChange {
+    api::MirrorChange {
+        site,
+        domain,
+        account,
+        ..api::MirrorChange::default()
+    }
+}
+
+fn summary(mirrors: &[api::Mirror]) -> String {
+    let accounts: u64 = mirrors.iter().map(|mirror| mirror.accounts).sum();
+    format!("{} groups with {accounts} accounts", mirrors.len())
+}
+
+const HEADINGS: [&str; 8] = [
+    "GROUP",
+    "SITE",
+    "MIRROR",
+    "ACCOUNTS",
+    "STATE",
+    "LAG",
+    "LACKS",
+    "TAKES OVER",
+];
+
+fn rows(mirrors: &[api::Mirror]) -> Vec<Vec<String>> {
+    let time = |seconds: u64| duration(seconds.saturating_mul(1000));
+    let row = |mirror: &api::Mirror| {
+        vec![
+            mirror.group.to_string(),
+            mirror.site.clone(),
+            format!("{}{}", mirror.at, if mirror.failed_over { " (home)" } else { "" }),
+            mirror.accounts.to_string(),
+            mirror.state.to_string(),
+            mirror.lag_seconds.map_or_else(|| "-".to_owned(), time),
+            format!("{} messages", mirror.lacking),
+            mirror
+                .fail_over_seconds
+                .map_or_else(|| "by hand".to_owned(), |seconds| format!("after {}", time(seconds))),
+        ]
+    };
+    mirrors.iter().map(row).collect()
+}
+
+/// Between two looks.
+const LOOK: Duration = Duration::from_secs(2);

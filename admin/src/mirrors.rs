@@ -1,0 +1,121 @@
+//! Requests about mirrors.
+
+use std::collections::BTreeSet;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use core_types::GroupId;
+use state::{DirectoryOp, SiteOp};
+
+use crate::handlers::{Answer, change, find_account, parse, parse_address, parse_domain};
+use crate::server::Context;
+use crate::{AdminError, Kind, api, nodes, sites};
+
+pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Mirror>> {
+    context.node.mirrors().await.map(Json)
+}
+
+pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<Vec<u32>> {
+    let request: api::MirrorChange = parse(&body)?;
+    let fail_over_seconds = request.fail_over_seconds;
+    if fail_over_seconds.is_some_and(|seconds| seconds < FAIL_OVER_SECONDS_MIN) {
+        let text = format!("a mirror waits for {FAIL_OVER_SECONDS_MIN} seconds at least; ten minutes are usual");
+        return Err(AdminError::new(Kind::Usage, text));
+    }
+    context.store.directory().confirm().await?;
+    let groups = meant(&context, &request).await?;
+    let numbers = Json(groups.iter().map(|group| group.0).collect());
+    let op = match (&request.at, request.remove) {
+        (Some(at), false) => {
+            let at = sites::find(&context, Some(at)).await?;
+            SiteOp::SetMirror {
+                groups,
+                at,
+                fail_over_seconds,
+            }
+        }
+        (None, true) => {
+            let waits = context.node.mirror_waits(&groups).await?;
+            if !waits.is_empty() {
+                let text = format!("the mirror is still needed: {}", waits.join("; "));
+                return Err(AdminError::new(Kind::NotAllowed, text));
+            }
+            SiteOp::RemoveMirror { groups }
+        }
+        _ => {
+            return Err(AdminError::new(
+                Kind::Usage,
+                "either `at` or `remove` says what is to be",
+            ));
+        }
+    };
+    if request.dry_run {
+        return Ok(numbers);
+    }
+    change(&context, DirectoryOp::Site(op)).await.map(|_| numbers)
+}
+
+/// A group is mirrored as a whole, with whoever else lives in it.
+async fn meant(context: &Context, request: &api::MirrorChange) -> Result<Vec<GroupId>, AdminError> {
+    let directory = context.store.directory();
+    let (site, mut groups) = match (&request.site, &request.domain, &request.account) {
+        (Some(site), None, None) => (Some(sites::find(context, Some(site)).await?), BTreeSet::new()),
+        (None, Some(domain), None) => {
+            let domain = parse_domain(domain)?;
+            let read = directory.query(|reader| {
+                let accounts = reader.accounts(None, usize::MAX)?.into_iter();
+                let groups = accounts.filter(|row| row.address.domain == domain).map(|row| row.group);
+                Ok((reader.domain_home(&domain)?, groups.collect()))
+            });
+            read.await?
+        }
+        (None, None, Some(account)) => (
+            None,
+            [find_account(context, &parse_address(account)?).await?.group].into(),
+        ),
+        _ => {
+            return Err(AdminError::new(
+                Kind::Usage,
+                "one of `site`, `domain` and `account` says whose mail",
+            ));
+        }
+    };
+    if let Some(site) = site {
+        groups.extend(
+            directory
+                .query(|reader| reader.groups_of(site))
+                .await?
+                .iter()
+                .map(|row| row.group),
+        );
+    }
+    if groups.is_empty() {
+        return Err(AdminError::new(
+            Kind::NoSuchObject,
+            "that domain has neither accounts nor a home site",
+        ));
+    }
+    Ok(groups.into_iter().collect())
+}
+
+pub(crate) async fn fail_over(State(context): State<Context>, Path(group): Path<String>) -> Answer<()> {
+    context.node.fail_over(nodes::group_id(&group)?).await.map(Json)
+}
+
+pub(crate) async fn fail_back(State(context): State<Context>, Path(name): Path<String>) -> Answer<()> {
+    context.store.directory().confirm().await?;
+    let site = sites::find(&context, Some(&name)).await?;
+    let is_late = |one: &&api::Mirror| one.failed_over && one.at == name && one.state != api::MirrorState::Current;
+    if let Some(late) = context.node.mirrors().await?.iter().find(is_late) {
+        let text = format!(
+            "site {name} does not have all of group {} yet: `everpost mirror list`",
+            late.group
+        );
+        return Err(AdminError::new(Kind::TryAgain, text));
+    }
+    change(&context, DirectoryOp::Site(SiteOp::FailBack { site })).await
+}
+
+/// Reason: a change of the link or of the gateway is no loss of a site.
+const FAIL_OVER_SECONDS_MIN: u64 = 10;

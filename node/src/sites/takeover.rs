@@ -1,0 +1,125 @@
+//! A mirror takes over: when an administrator says so, or when a third site agrees that the other one is gone.
+//!
+//! It is a recovery of the group from the mirror's best replica. Nothing rests on the other site being dead, nor on only one node doing it: whoever
+//! went on in an earlier life hands in what he did. All the care here only spares people that their mail is fetched again.
+//!
+//! Not here: the recovery itself (`lives`).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::{AdminError, Kind};
+use core_types::{GroupId, SiteId};
+use state::rows::GroupRow;
+use transport::Rpc;
+
+use super::lag::{self, Held};
+use super::wire::{Question, ask, ask_all};
+use crate::lives;
+use crate::placement::Known;
+use crate::start::Parts;
+
+/// By an administrator's word.
+pub(crate) async fn fail_over(parts: &Parts, group: GroupId) -> Result<(), AdminError> {
+    parts.store.directory().confirm().await?;
+    let known = super::known(parts).await?;
+    let Some((mirror, row)) = known.mirrors.iter().find(|(_, row)| row.group == group) else {
+        return Err(AdminError::new(
+            Kind::NoSuchObject,
+            format!("group {group} has no mirror"),
+        ));
+    };
+    let held = lag::held_at(parts, &known, mirror.sides(row).1).await;
+    let Some(best) = lag::best(&held, group) else {
+        let text = format!("no node that has the mirror of group {group} answers");
+        return Err(AdminError::new(Kind::Unreachable, text));
+    };
+    hand_to(parts, row, best)
+        .await
+        .map_err(|reason| AdminError::new(Kind::NotAllowed, reason))
+}
+
+async fn hand_to(parts: &Parts, row: &GroupRow, best: Held) -> Result<(), String> {
+    match best.incarnation.cmp(&row.incarnation) {
+        std::cmp::Ordering::Less => Err(format!(
+            "the mirror has not got the present life of group {}",
+            row.group
+        )),
+        std::cmp::Ordering::Equal => ask(parts, best.node, Question::TakeOver(row.group)).await,
+        // It has taken over already, and the directory is about to hear of it.
+        std::cmp::Ordering::Greater => Ok(()),
+    }
+}
+
+/// Has a group go on from the replica of this node.
+pub(super) async fn here(parts: &Arc<Parts>, group: GroupId) -> Result<(), String> {
+    lives::recover(parts, group).await.map_err(|error| error.to_string())?;
+    tracing::warn!(%group, "the mirror has taken over");
+    Ok(())
+}
+
+/// For how long this node has reached no node of a site; `None` when it reaches one.
+pub(super) fn missed(parts: &Parts, known: &Known, site: SiteId) -> Option<Duration> {
+    let nodes = known.nodes_at(site).into_iter();
+    nodes.map(|node| parts.health.reach.missed(node)).min().flatten()
+}
+
+pub(super) fn has_third_site(known: &Known) -> bool {
+    known.nodes.iter().map(|row| row.site).collect::<BTreeSet<_>>().len() > 2
+}
+
+/// Has the mirrors at this site take over whose time has come.
+pub(super) async fn where_due(parts: &Parts, known: &Known) {
+    let own = parts.identity.site();
+    // The first node of the site sees to it, and each further one only where those before have not.
+    let before = known
+        .nodes_at(own)
+        .into_iter()
+        .filter(|node| *node < parts.identity.node());
+    let turn: Duration = before
+        .filter(|node| parts.transport.is_reachable(*node))
+        .map(|_| NEXT_NODE_AFTER)
+        .sum();
+    for (mirror, row) in &known.mirrors {
+        let (site, at) = mirror.sides(row);
+        let Some(after) = mirror.fail_over_seconds.map(Duration::from_secs).filter(|_| at == own) else {
+            continue;
+        };
+        if missed(parts, known, site) < Some(after.saturating_add(turn)) {
+            continue;
+        }
+        let witnesses = known.nodes.iter().filter(|node| !mirror.concerns(node.site));
+        let witnesses = witnesses.map(|row| row.node).collect();
+        if !agree(&ask_all(parts, witnesses, Question::Missed(site)).await, after) {
+            continue;
+        }
+        // To go on with a part of the mail is for a person to decide.
+        let best = lag::best(&lag::held_at(parts, known, own).await, row.group);
+        if let Some(best) = best.filter(|best| best.as_of.is_some())
+            && let Err(error) = hand_to(parts, row, best).await
+        {
+            tracing::warn!(group = %row.group, error, "the mirror cannot take over now");
+        }
+    }
+}
+
+/// Whether no witness reaches the site, and one has not for so long: the others may have started since.
+fn agree(missed: &[Option<Duration>], after: Duration) -> bool {
+    missed.iter().all(Option::is_some) && missed.iter().any(|missed| *missed >= Some(after))
+}
+
+/// Reason: large groups take minutes.
+const NEXT_NODE_AFTER: Duration = Duration::from_secs(600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_takes_a_witness_and_any_one_that_reaches_the_site_prevents_it() {
+        let (long, short) = (Duration::from_secs(600), Duration::from_secs(5));
+        assert!(agree(&[Some(long)], long) && agree(&[Some(short), Some(long)], long));
+        assert!(!agree(&[], long) && !agree(&[Some(short)], long) && !agree(&[Some(long), None], long));
+    }
+}
