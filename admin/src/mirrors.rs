@@ -36,7 +36,10 @@ pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<V
             }
         }
         (None, true) => {
-            let waits = context.node.mirror_waits(&groups).await?;
+            let api::Closure {
+                mut waits, would_lose, ..
+            } = context.node.mirror_waits(&groups).await?;
+            waits.extend(would_lose.into_iter().filter(|_| !request.force));
             if !waits.is_empty() {
                 let text = format!("the mirror is still needed: {}", waits.join("; "));
                 return Err(AdminError::new(Kind::NotAllowed, text));
@@ -106,15 +109,19 @@ pub(crate) async fn fail_over(State(context): State<Context>, Path(group): Path<
 pub(crate) async fn fail_back(State(context): State<Context>, Path(name): Path<String>) -> Answer<()> {
     context.store.directory().confirm().await?;
     let site = sites::find(&context, Some(&name)).await?;
-    let is_late = |one: &&api::Mirror| one.failed_over && one.at == name && one.state != api::MirrorState::Current;
-    if let Some(late) = context.node.mirrors().await?.iter().find(is_late) {
-        let text = format!(
-            "site {name} does not have all of group {} yet: `everpost mirror list`",
-            late.group
-        );
+    let mut mirrors = context.node.mirrors().await?;
+    mirrors.retain(|one| one.failed_over && one.at == name);
+    // Otherwise voters would stay at both sites, and every change would cross the link.
+    if let Some((group, node)) = mirrors
+        .iter()
+        .find_map(|one| Some((one.group, one.late_nodes.first()?)))
+    {
+        let text =
+            format!("node {node} does not have all of group {group} yet: wait for it, or remove it if it is lost");
         return Err(AdminError::new(Kind::TryAgain, text));
     }
-    change(&context, DirectoryOp::Site(SiteOp::FailBack { site })).await
+    let groups = mirrors.iter().map(|one| GroupId(one.group)).collect();
+    change(&context, DirectoryOp::Site(SiteOp::SwitchOver { groups, to: site })).await
 }
 
 /// Reason: a change of the link or of the gateway is no loss of a site.

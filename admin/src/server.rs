@@ -59,7 +59,7 @@ pub trait Node: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`AdminError`].
-    async fn mirror_waits(&self, groups: &[GroupId]) -> Result<Vec<String>, AdminError>;
+    async fn mirror_waits(&self, groups: &[GroupId]) -> Result<api::Closure, AdminError>;
 
     /// Why a site that was closed cannot be removed yet.
     ///

@@ -151,6 +151,17 @@ pub(crate) async fn find(context: &Context, name: Option<&str>) -> Result<SiteId
 
 /// The mailbox group of a site with the fewest accounts.
 pub(crate) async fn emptiest_group(context: &Context, site: SiteId) -> Result<GroupId, AdminError> {
+    if context
+        .store
+        .directory()
+        .query(|reader| reader.is_closing(site))
+        .await?
+    {
+        return Err(AdminError::new(
+            Kind::NotAllowed,
+            "that site is being removed: name another one with --site",
+        ));
+    }
     let read = context
         .store
         .directory()

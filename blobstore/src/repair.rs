@@ -172,6 +172,14 @@ impl Repair {
     /// How the group's blobs are.
     #[must_use]
     pub fn report(&self) -> RepairReport {
+        if self.is_mirror() {
+            // How the voters' copies are is for them to say.
+            let lacking_here = self.copies.lacking_here().saturating_sub(self.missing.len() as u64);
+            return RepairReport {
+                lacking_here,
+                ..RepairReport::default()
+            };
+        }
         RepairReport {
             under_replicated: self.copies.under_replicated(),
             lacking_here: self.copies.lacking_here(),
@@ -332,10 +340,10 @@ impl Repair {
         self.missing.remove(&id);
     }
 
-    /// Whether all voters stand at another site.
+    /// Whether this node follows voters at another site.
     fn is_mirror(&self) -> bool {
         let voters = self.copies.voters();
-        !voters.is_empty() && voters.iter().all(|voter| self.rpc.is_far(*voter))
+        !voters.contains(&self.rpc.node()) && voters.iter().any(|voter| self.rpc.is_far(*voter))
     }
 
     /// Whether this node fetches from another site. Of a mirror's nodes the first one does, and the others have it from there: bytes cross once.
@@ -360,8 +368,20 @@ impl Repair {
                 .fetch_from(&self.fetcher.over_slow_lines(), left, &far, FAR_FETCHES)
                 .await?;
         }
-        // A mirror lags: whether mail is missing is for the voters to say.
-        if !self.is_mirror() {
+        if self.is_mirror() {
+            // It lags. Only what all voters lack as well is not to be had.
+            for id in left {
+                match self
+                    .copies
+                    .voters()
+                    .iter()
+                    .all(|voter| self.copies.is_lacking(*voter, id))
+                {
+                    true => self.missing.insert(id),
+                    false => self.missing.remove(&id),
+                };
+            }
+        } else {
             for id in left.into_iter().filter(|id| self.missing.insert(*id)) {
                 tracing::error!(blob = %id, group = %self.group, "no member that can be reached has a blob that is referred to");
             }

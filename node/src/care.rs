@@ -304,7 +304,8 @@ async fn collect(parts: Arc<Parts>) {
             .collect();
         // A node that is cut off knows neither what was committed nor what will be: it may not remove anything.
         let mut well = well;
-        for group in &groups {
+        // But for mirrors: they give no receipts, and fetch again what they lack.
+        for group in groups.iter().filter(|group| group.mirror().is_none()) {
             well = well && group.read_barrier(BARRIER_PATIENCE).await.is_ok();
         }
         let placed = crate::follow::placed_here(&parts).await;

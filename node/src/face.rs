@@ -343,7 +343,7 @@ impl admin::Node for Face {
         crate::sites::fail_over(&self.0, group).await
     }
 
-    async fn mirror_waits(&self, groups: &[GroupId]) -> Result<Vec<String>, AdminError> {
+    async fn mirror_waits(&self, groups: &[GroupId]) -> Result<api::Closure, AdminError> {
         crate::sites::mirror_waits(&self.0, groups).await
     }
 

@@ -51,10 +51,26 @@ fn serves_mail(status: &Status) -> bool {
     groups.all(|group| group.is_served() || (has_mail && group.group == GroupId::DIRECTORY.0))
 }
 
-/// Ready: every mailbox group here is served, if need be without its majority, and the node is not stopping.
+/// Ready: every mailbox group of this site is served, if need be without its majority, and the node is not stopping.
 async fn ready(State(parts): State<Arc<Parts>>) -> (StatusCode, String) {
     let stopping = parts.shutdown.is_stopped();
-    match Face(parts).status().await {
+    let status = Face(Arc::clone(&parts)).status().await;
+    let mirrors = parts
+        .store
+        .directory()
+        .query(|reader| reader.mirrors())
+        .await
+        .unwrap_or_default();
+    let is_mirror = |group| {
+        mirrors
+            .iter()
+            .any(|(_, row)| row.group.0 == group && row.site != Some(parts.identity.site()))
+    };
+    let own = status.map(|mut status| {
+        status.groups.retain(|group| !is_mirror(group.group));
+        status
+    });
+    match own {
         Ok(status) if !stopping && serves_mail(&status) => (StatusCode::OK, "ok\n".to_owned()),
         Ok(status) => {
             let mut text = String::new();

@@ -380,7 +380,10 @@ async fn reconcile(
         group.remove_learners(&gone).await.map_err(text)?;
     }
     // Nobody else gives its UIDs as long as clients may remember what it gave without the others.
-    for node in replicas.slots.intersection(&known.forgotten) {
+    // A mirror that never took over gave none.
+    let is_free =
+        |node: &&NodeId| known.forgotten.contains(node) || (was_mirror(node) && row.incarnation.recoveries() == 0);
+    for node in replicas.slots.iter().filter(is_free) {
         if !members.contains(node) {
             propose(parts, id, GroupOp::FreeSlot { replica: *node }).await?;
         }

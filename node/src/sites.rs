@@ -8,7 +8,7 @@ mod takeover;
 mod wire;
 
 pub(crate) use ending::{closure, mirror_waits};
-pub(crate) use lag::mirrors;
+pub(crate) use lag::{mirrors, until_mirrored};
 pub(crate) use takeover::fail_over;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -69,7 +69,9 @@ async fn look(parts: &Arc<Parts>) -> Result<(), AdminError> {
         .mirrors
         .retain(|(mirror, _)| mirror.concerns(parts.identity.site()));
     takeover::where_due(parts, &known).await;
-    let checks = lag::checks(&lag::of(parts, &known).await?, takeover::has_third_site(&known));
+    let checks = lag::checks(&lag::of(parts, &known).await?, |group| {
+        takeover::has_witness(&known, group)
+    });
     *parts
         .health
         .mirrors

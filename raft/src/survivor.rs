@@ -71,6 +71,8 @@ struct Inner {
     unread: Mutex<BTreeMap<GroupId, (Instant, String)>>,
     /// The last merge of each group that was seen to here.
     merges: Mutex<BTreeMap<GroupId, (Instant, Merge)>>,
+    /// When an ended life was last handed in to another site, which has none of its bytes.
+    handed_abroad: Mutex<Option<Instant>>,
     /// Held by who decides how a group goes on here.
     turns: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<()>>>>,
     /// When this process began with all of this.
@@ -142,6 +144,7 @@ impl Survivors {
             standings: Mutex::default(),
             unread: Mutex::default(),
             merges: Mutex::default(),
+            handed_abroad: Mutex::default(),
             turns: Mutex::default(),
             begun: Instant::now(),
         };
@@ -220,7 +223,9 @@ impl Survivors {
         let lately = {
             let merges = self.inner.merges.lock().unwrap_or_else(PoisonError::into_inner);
             let lately = merges.values().filter(|(at, _)| at.elapsed() < MERGE_SETTLES);
-            lately.map(|(_, merge)| merge.ops.max(1)).sum()
+            let abroad = *self.inner.handed_abroad.lock().unwrap_or_else(PoisonError::into_inner);
+            let abroad = abroad.filter(|at| at.elapsed() < MERGE_SETTLES).map(|_| 1);
+            lately.map(|(_, merge)| merge.ops.max(1)).chain(abroad).sum()
         };
         if lately > 0 || self.inner.begun.elapsed() >= MERGE_SETTLES {
             return lately;

@@ -17,7 +17,9 @@ pub struct Mirror {
     pub accounts: u64,
     /// How the best replica there is.
     pub state: MirrorState,
-    /// How long ago that had all changes and all bytes; `null` when it never had, or nobody answers.
+    /// The nodes there that are not `current`, and not to leave.
+    pub late_nodes: Vec<u64>,
+    /// How long ago the best replica had all changes and all bytes; `null` when it never had, or nobody answers.
     pub lag_seconds: Option<u64>,
     /// Messages whose bytes it is known to lack.
     pub lacking: u64,
@@ -63,6 +65,8 @@ pub struct MirrorChange {
     pub at: Option<String>,
     /// In place of `at`: there is to be none.
     pub remove: bool,
+    /// Remove it although the home may lack bytes.
+    pub force: bool,
     /// After how long it takes over by itself; `null`: only by hand.
     pub fail_over_seconds: Option<u64>,
     /// Only say which groups are meant.

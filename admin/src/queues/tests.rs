@@ -41,7 +41,7 @@ impl Node for OnlyRelay {
     async fn fail_over(&self, _: GroupId) -> Result<(), AdminError> {
         unreachable!()
     }
-    async fn mirror_waits(&self, _: &[GroupId]) -> Result<Vec<String>, AdminError> {
+    async fn mirror_waits(&self, _: &[GroupId]) -> Result<api::Closure, AdminError> {
         unreachable!()
     }
     async fn closure(&self, _: SiteId) -> Result<api::Closure, AdminError> {

@@ -267,7 +267,7 @@ impl MailStore {
         homes: &BTreeSet<GroupId>,
         deadline: Instant,
     ) -> Result<(), NotQueued> {
-        let mut groups = self.mailbox_groups();
+        let mut groups = self.mailbox_groups().await;
         // Each message begins with another group, so that the nodes that lead them share the work.
         let [turn, ..] = entries.first().map_or([0; 16], |entry| entry.id.0);
         let first = usize::from(turn).checked_rem(groups.len()).unwrap_or(0);
@@ -342,7 +342,7 @@ impl MailStore {
     /// What is to be spooled: for elsewhere by the group that may have taken it, or else by any; for mailboxes here by their own groups,
     /// so that nothing waits for another one when these are back. What was taken there, too, is delivered under the same GUIDs.
     async fn record_of(&self, step: &[Planned], doubted: Option<GroupId>) -> Option<Record> {
-        let groups = self.mailbox_groups();
+        let groups = self.mailbox_groups().await;
         let mut parts: BTreeMap<GroupId, Vec<QueueEntry>> = BTreeMap::new();
         for planned in step {
             // One for all entries of a message, and not the same for all messages.
@@ -376,14 +376,18 @@ impl MailStore {
     }
 
     /// Those whose queues take what is accepted here. A site whose groups have all failed over has only mirrors.
-    fn mailbox_groups(&self) -> Vec<GroupId> {
-        let at_home = self.inner.groups.groups_at_home();
-        if !at_home.is_empty() {
-            return at_home;
+    async fn mailbox_groups(&self) -> Vec<GroupId> {
+        let (mut near, mut far) = (Vec::new(), Vec::new());
+        for group in self
+            .inner
+            .groups
+            .groups()
+            .into_iter()
+            .filter(|group| *group != GroupId::DIRECTORY)
+        {
+            if self.is_far(group).await { &mut far } else { &mut near }.push(group);
         }
-        let mut groups = self.inner.groups.groups();
-        groups.retain(|group| *group != GroupId::DIRECTORY);
-        groups
+        if near.is_empty() { far } else { near }
     }
 }
 

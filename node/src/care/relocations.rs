@@ -84,7 +84,7 @@ async fn relocate(parts: Arc<Parts>, row: RelocationRow) {
         .relocated(row.account, error.map(|error| error.to_string()));
 }
 
-/// Waits until every voter that can be reached has what the group has decided by now: what is cleared away afterwards is the only other copy.
+/// Waits until every voter that can be reached, and the mirror, has what the group has decided by now: what is cleared away afterwards is the only other copy.
 /// Only the leader knows; another one that has taken over goes on with it.
 async fn until_everywhere(parts: &Parts, group: GroupId) -> Result<(), StoreError> {
     let status = || {
@@ -101,7 +101,9 @@ async fn until_everywhere(parts: &Parts, group: GroupId) -> Result<(), StoreErro
             status.membership.voters.contains(node) && parts.transport.is_reachable(*node) && last - wanted < *lag
         };
         if !status.lag.iter().any(lacks) || Instant::now() >= deadline {
-            return Ok(());
+            return crate::sites::until_mirrored(parts, group, wanted)
+                .await
+                .map_err(StoreError::Unavailable);
         }
         tokio::time::sleep(LOOK).await;
     }

@@ -19,14 +19,15 @@ use crate::report;
 use crate::start::Parts;
 
 /// Why the mirrors of these groups are needed still.
-pub(crate) async fn mirror_waits(parts: &Parts, groups: &[GroupId]) -> Result<Vec<String>, AdminError> {
+pub(crate) async fn mirror_waits(parts: &Parts, groups: &[GroupId]) -> Result<api::Closure, AdminError> {
     let known = super::known(parts).await?;
     let reports = reports(parts, &known).await;
-    let mut waits = Vec::new();
+    let (mut waits, mut would_lose) = (Vec::new(), Vec::new());
     for (mirror, row) in known.mirrors.iter().filter(|(_, row)| groups.contains(&row.group)) {
         let nodes = known.nodes_at(mirror.sides(row).1);
         waits.extend(votes(&reports, row, &nodes));
-        waits.extend(lacks(&reports, row, &nodes));
+        waits.extend(lives_on(&reports, row, &nodes));
+        would_lose.extend(lacks(&reports, row));
         // Only a site that once had the group for itself can have more than the other one.
         if row.incarnation.recoveries() > 0 {
             waits.extend(nodes.iter().filter_map(|node| keeps(&reports, *node)));
@@ -34,7 +35,11 @@ pub(crate) async fn mirror_waits(parts: &Parts, groups: &[GroupId]) -> Result<Ve
     }
     waits.sort();
     waits.dedup();
-    Ok(waits)
+    Ok(api::Closure {
+        removed: false,
+        waits,
+        would_lose,
+    })
 }
 
 /// Why a site that was closed is needed still.
@@ -50,7 +55,9 @@ pub(crate) async fn closure(parts: &Parts, site: SiteId) -> Result<api::Closure,
         };
         for row in known.groups.iter().filter(followed) {
             closure.waits.extend(votes(&reports, row, &nodes));
-            closure.would_lose.extend(lacks(&reports, row, &nodes));
+            closure
+                .would_lose
+                .extend(lives_on(&reports, row, &nodes).or_else(|| lacks(&reports, row)));
         }
         for node in nodes.clone() {
             let found = match keeps(&reports, node) {
@@ -92,17 +99,31 @@ fn votes(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> 
     Some(format!("group {group}: node {voter} still votes"))
 }
 
-/// That these nodes may have something of a group that its voters lack.
-fn lacks(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
-    let group = row.group;
-    replicas_of(reports, group).find_map(|(node, replica)| match replica.blobs.map(|blobs| blobs.lacking_here) {
-        _ if nodes.contains(&node) && replica.incarnation != row.incarnation => {
-            Some(format!("group {group}: node {node} has not handed in what it had"))
+/// That one of these nodes is still in an earlier life of a group.
+fn lives_on(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
+    let mut replicas = replicas_of(reports, row.group);
+    let (node, _) = replicas.find(|(node, replica)| nodes.contains(node) && replica.incarnation != row.incarnation)?;
+    Some(format!(
+        "group {}: node {node} has not handed in what it had",
+        row.group
+    ))
+}
+
+/// That the voters of a mailbox group may lack bytes which others have.
+fn lacks(reports: &Reports, row: &GroupRow) -> Option<String> {
+    let group = row.site.map(|_| row.group)?;
+    row.voters.iter().find_map(|voter| {
+        let replica = replicas_of(reports, group).find(|(node, _)| node == voter);
+        match replica
+            .and_then(|(_, replica)| replica.blobs)
+            .map(|blobs| blobs.lacking_here)
+        {
+            Some(0) => None,
+            Some(count) => Some(format!(
+                "group {group}: node {voter} lacks the bytes of {count} messages"
+            )),
+            None => Some(format!("group {group}: node {voter} does not say what it lacks")),
         }
-        Some(count @ 1..) if row.voters.contains(&node) => Some(format!(
-            "group {group}: node {node} lacks the bytes of {count} messages"
-        )),
-        _ => None,
     })
 }
 

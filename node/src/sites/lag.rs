@@ -8,6 +8,7 @@ use admin::AdminError;
 use admin::api::{self, Check, Health, MirrorState};
 use core_types::{GroupId, Incarnation, NodeId, SiteId, UnixMillis};
 use serde::{Deserialize, Serialize};
+use state::rows::NodeDuty;
 
 use super::wire::{Question, ask_all};
 use crate::checks::check;
@@ -29,7 +30,7 @@ pub(super) struct Held {
     /// How long ago it had all changes and all bytes.
     lag: Duration,
     /// Messages whose bytes it lacks.
-    lacking: u64,
+    pub(super) lacking: u64,
 }
 
 pub(super) async fn held(parts: &Parts, known: &Known) -> Vec<Held> {
@@ -72,6 +73,7 @@ pub(super) fn best(held: &[Held], group: GroupId) -> Option<Held> {
     let rank = |one: &&Held| {
         (
             one.incarnation,
+            one.votes_here,
             one.as_of.is_some(),
             one.applied,
             Reverse((one.lacking, one.node)),
@@ -90,6 +92,26 @@ fn state(best: Option<Held>, life: Incarnation) -> MirrorState {
         Some(held) if held.lag >= BEHIND_AFTER => MirrorState::Behind,
         Some(_) => MirrorState::Current,
     }
+}
+
+/// Returns when the mirror of a group, if it has one, has an entry with the bytes that belong to it.
+pub(crate) async fn until_mirrored(parts: &Parts, group: GroupId, index: u64) -> Result<(), String> {
+    let known = Known::read(parts).await?;
+    let Some((mirror, row)) = known.mirrors.iter().find(|(_, row)| row.group == group) else {
+        return Ok(());
+    };
+    // What it lacks it says a moment after it has the entry.
+    let mut had_entry = false;
+    for _ in 0..MIRRORED_LOOKS {
+        let best = best(&held_at(parts, &known, mirror.sides(row).1).await, group);
+        let best = best.filter(|best| best.incarnation == row.incarnation && best.applied >= index);
+        if had_entry && best.is_some_and(|best| best.lacking == 0) {
+            return Ok(());
+        }
+        had_entry = best.is_some();
+        tokio::time::sleep(super::LOOK).await;
+    }
+    Err(format!("the mirror of group {group} does not have all of it yet"))
 }
 
 /// All mirrors of the cluster.
@@ -112,6 +134,16 @@ pub(super) async fn of(parts: &Parts, known: &Known) -> Result<Vec<api::Mirror>,
             None => held_at(parts, known, at).await,
         };
         let best = best(&held, row.group);
+        let is_late = |node: &NodeId| {
+            let its = held.iter().find(|one| (one.node, one.group) == (*node, row.group));
+            known.duty(*node) == NodeDuty::Active && state(its.copied(), row.incarnation) != MirrorState::Current
+        };
+        let late_nodes = known
+            .nodes_at(at)
+            .into_iter()
+            .filter(is_late)
+            .map(|node| node.0)
+            .collect();
         heard.insert(at, held);
         let whole = best.filter(|best| best.as_of.is_some());
         all.push(api::Mirror {
@@ -121,6 +153,7 @@ pub(super) async fn of(parts: &Parts, known: &Known) -> Result<Vec<api::Mirror>,
             failed_over: mirror.has_failed_over(row),
             accounts: row.account_count,
             state: state(best, row.incarnation),
+            late_nodes,
             lag_seconds: whole.map(|best| best.lag.as_secs()),
             lacking: best.map_or(0, |best| best.lacking),
             fail_over_seconds: mirror.fail_over_seconds,
@@ -130,7 +163,7 @@ pub(super) async fn of(parts: &Parts, known: &Known) -> Result<Vec<api::Mirror>,
 }
 
 /// At most one of each code for two sites.
-pub(super) fn checks(mirrors: &[api::Mirror], has_third_site: bool) -> Vec<Check> {
+pub(super) fn checks(mirrors: &[api::Mirror], has_witness: impl Fn(GroupId) -> bool) -> Vec<Check> {
     let mut pairs: BTreeMap<(&str, &str), Vec<&api::Mirror>> = BTreeMap::new();
     for mirror in mirrors {
         pairs.entry((&mirror.site, &mirror.at)).or_default().push(mirror);
@@ -154,18 +187,23 @@ pub(super) fn checks(mirrors: &[api::Mirror], has_third_site: bool) -> Vec<Check
                 "When it is back: `everpost site fail-back SITE`. If it is lost for good: `everpost site remove SITE --force`.",
             ));
         }
-        if !has_third_site && count(|mirror| mirror.fail_over_seconds.is_some()) > 0 {
+        if mirrors
+            .iter()
+            .any(|one| one.fail_over_seconds.is_some() && !has_witness(GroupId(one.group)))
+        {
             checks.push(check(
                 "WITNESS_MISSING",
                 Health::Warning,
-                format!("site {at} will not take over from site {site} by itself: no third site can agree."),
-                "Add one; a single small node is enough. Until then: `everpost site fail-over SITE`.",
+                format!("site {at} will not take over from site {site} by itself: that takes a third site at which the directory votes."),
+                "Add one that answers within 150 ms; a single small node is enough. Until then: `everpost site fail-over SITE`.",
             ));
         }
     }
     checks
 }
 
+/// After so many looks it is told that a mirror is waited for.
+const MIRRORED_LOOKS: u32 = 10;
 /// Reason: longer than an election and a change of the link take.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 /// Reason: a large message may take some of that.

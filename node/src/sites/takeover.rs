@@ -12,6 +12,7 @@ use std::time::Duration;
 use admin::{AdminError, Kind};
 use core_types::{GroupId, SiteId};
 use state::rows::GroupRow;
+use state::{DirectoryOp, Outcome, SiteOp};
 use transport::Rpc;
 
 use super::lag::{self, Held};
@@ -35,9 +36,21 @@ pub(crate) async fn fail_over(parts: &Parts, group: GroupId) -> Result<(), Admin
         let text = format!("no node that has the mirror of group {group} answers");
         return Err(AdminError::new(Kind::Unreachable, text));
     };
-    hand_to(parts, row, best)
-        .await
-        .map_err(|reason| AdminError::new(Kind::NotAllowed, reason))
+    match hand_to(parts, row, best).await {
+        Ok(()) => Ok(()),
+        // The other site was lost while it got the group back, and the majority is still here.
+        Err(_) if best.votes_here && best.incarnation == row.incarnation => {
+            let op = SiteOp::SwitchOver {
+                groups: vec![group],
+                to: mirror.sides(row).1,
+            };
+            match parts.store.directory().propose(DirectoryOp::Site(op)).await? {
+                Outcome::Refused(refusal) => Err(refusal.into()),
+                _ => Ok(()),
+            }
+        }
+        Err(reason) => Err(AdminError::new(Kind::NotAllowed, reason)),
+    }
 }
 
 async fn hand_to(parts: &Parts, row: &GroupRow, best: Held) -> Result<(), String> {
@@ -65,8 +78,19 @@ pub(super) fn missed(parts: &Parts, known: &Known, site: SiteId) -> Option<Durat
     nodes.map(|node| parts.health.reach.missed(node)).min().flatten()
 }
 
-pub(super) fn has_third_site(known: &Known) -> bool {
-    known.nodes.iter().map(|row| row.site).collect::<BTreeSet<_>>().len() > 2
+/// Whether a third site is there, and the directory decides without the site at which a group votes.
+pub(super) fn has_witness(known: &Known, group: GroupId) -> bool {
+    let there = known
+        .group(group)
+        .and_then(|row| row.site)
+        .map(|site| known.nodes_at(site))
+        .unwrap_or_default();
+    let voters = known
+        .group(GroupId::DIRECTORY)
+        .map(|row| row.voters.as_slice())
+        .unwrap_or_default();
+    let sites: BTreeSet<SiteId> = known.nodes.iter().map(|row| row.site).collect();
+    sites.len() > 2 && voters.iter().filter(|voter| !there.contains(voter)).count() * 2 > voters.len()
 }
 
 /// Has the mirrors at this site take over whose time has come.
@@ -96,7 +120,7 @@ pub(super) async fn where_due(parts: &Parts, known: &Known) {
         }
         // To go on with a part of the mail is for a person to decide.
         let best = lag::best(&lag::held_at(parts, known, own).await, row.group);
-        if let Some(best) = best.filter(|best| best.as_of.is_some())
+        if let Some(best) = best.filter(|best| best.as_of.is_some() && best.lacking <= LACKING_MAX)
             && let Err(error) = hand_to(parts, row, best).await
         {
             tracing::warn!(group = %row.group, error, "the mirror cannot take over now");
@@ -109,6 +133,8 @@ fn agree(missed: &[Option<Duration>], after: Duration) -> bool {
     missed.iter().all(Option::is_some) && missed.iter().any(|missed| *missed >= Some(after))
 }
 
+/// Messages whose bytes a mirror may lack and take over by itself. Reason: some minutes of a busy group.
+const LACKING_MAX: u64 = 1000;
 /// Reason: large groups take minutes.
 const NEXT_NODE_AFTER: Duration = Duration::from_secs(600);
 

@@ -148,7 +148,7 @@ class Story:
         with self.site.imap(6, 1, select="INBOX") as client:
             assert ok(client.uid("SEARCH", "FLAGGED")) == [b"%d" % uids["early"]]
         self.has_all(4, 2)
-        self.until(4, 1, state="current")
+        self.until(4, 1, late_nodes=[])
         self.send(1, 1, "at-a-site-without-groups")
         self.has_all(2, 1)
 

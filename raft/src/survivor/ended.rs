@@ -9,13 +9,14 @@
 //!
 //! Not here: the queue, whose messages need copies on the present voters first; letting go of what was handed in.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use core_types::{AccountId, Address, Batch, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
 use state::island::{self, IslandAccount, IslandId};
 use state::recovery::Held;
 use state::rows::{QueueEntry, RecoveryRow};
 use state::{Command, DirectoryOp, MachineKind, MailboxOp, Op, Outcome, Overlay, Refusal, SiteOp};
+use tokio::time::Instant;
 
 use super::island::Island;
 use super::{Survivors, journal, own_ops};
@@ -62,6 +63,9 @@ impl Survivors {
         drop(opened.inner.replica.busy.lock().await);
         let left = handed?;
         self.hand_in_journals(key).await?;
+        if trunk.inner.is_mirror() {
+            *self.inner.handed_abroad.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        }
         Ok(left)
     }
 
@@ -142,10 +146,20 @@ impl Survivors {
     }
 
     async fn merge_parts(&self, group: GroupId, parts: Vec<IslandAccount>) -> Result<(), String> {
+        // An account that is on its way here has to wait, and the others do not.
+        let mut all = Ok(());
         for part in parts {
-            self.hand_over_account(group, &part, &|| {}).await?;
+            if let Err(error) = self.hand_over_account(group, &part, &|| {}).await {
+                let patience = self.inner.groups.inner.config.request_timeout;
+                self.inner
+                    .groups
+                    .read_barrier(group, patience)
+                    .await
+                    .map_err(|_| error.clone())?;
+                all = all.and(Err(error));
+            }
         }
-        Ok(())
+        all
     }
 
     /// What the end of its log makes of the replica's state.
@@ -432,7 +446,7 @@ const fn is_of_nodes(op: &DirectoryOp) -> bool {
             | DirectoryOp::RecoverGroup { .. }
             | DirectoryOp::AddSite { .. }
             | DirectoryOp::RemoveSite { .. }
-            | DirectoryOp::Site(SiteOp::RemoveMirror { .. } | SiteOp::FailBack { .. })
+            | DirectoryOp::Site(SiteOp::RemoveMirror { .. } | SiteOp::SwitchOver { .. })
             | DirectoryOp::Site(SiteOp::Close { .. } | SiteOp::Dissolve { .. })
             | DirectoryOp::GroupFounded { .. }
             | DirectoryOp::SetUplinks { .. }

@@ -37,9 +37,10 @@ impl Ask {
                 output::table(&HEADINGS, &rows(&mirrors), "no mirrors: `everpost mirror set --help`");
                 Ok(())
             }
-            Mirror::Remove { whose, consent } => {
+            Mirror::Remove { whose, force, consent } => {
                 let mut request = api::MirrorChange {
                     remove: true,
+                    force,
                     dry_run: true,
                     ..change_of(whose)
                 };

@@ -96,6 +96,9 @@ pub enum Mirror {
         /// Which mailboxes.
         #[command(flatten)]
         whose: Whose,
+        /// Do it although nodes at home are away, or lack the bytes of messages.
+        #[arg(long)]
+        force: bool,
         /// How it is gone about.
         #[command(flatten)]
         consent: Consent,

@@ -20,10 +20,12 @@ pub enum SiteOp {
         /// Which groups.
         groups: Vec<GroupId>,
     },
-    /// Has the groups of a site that go on at their mirrors come home: their voters are exchanged one by one.
-    FailBack {
-        /// Their home.
-        site: SiteId,
+    /// Has groups vote at the other one of their two sites: their voters are exchanged one by one.
+    SwitchOver {
+        /// Which groups; those that do not have that site, or are there already, stay.
+        groups: Vec<GroupId>,
+        /// Where they are to vote.
+        to: SiteId,
     },
     /// Says where new accounts of a domain live.
     SetDomainHome {

@@ -73,10 +73,10 @@ pub(crate) fn remove(tx: &mut Tx<'_>, groups: &[GroupId]) -> Result<Outcome, Hal
     Ok(Outcome::Done)
 }
 
-pub(crate) fn fail_back(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
+pub(crate) fn switch_over(tx: &mut Tx<'_>, groups: &[GroupId], site: SiteId) -> Result<Outcome, Halt> {
     let nodes = active_nodes(tx, site)?;
     for (mirror, row) in reader(tx).mirrors()? {
-        if mirror.home != site || !mirror.has_failed_over(&row) {
+        if !groups.contains(&row.group) || mirror.sides(&row).1 != site {
             continue;
         }
         // Those that follow it already. The site's own plan spreads the places afterwards.

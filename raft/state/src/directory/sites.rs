@@ -26,7 +26,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &SiteOp) -> Result<Outcome, Halt> {
             fail_over_seconds,
         } => mirrors::set(tx, groups, *at, *fail_over_seconds),
         SiteOp::RemoveMirror { groups } => mirrors::remove(tx, groups),
-        SiteOp::FailBack { site } => mirrors::fail_back(tx, *site),
+        SiteOp::SwitchOver { groups, to } => mirrors::switch_over(tx, groups, *to),
         SiteOp::SetDomainHome { domain, site } => set_domain_home(tx, domain, *site),
         SiteOp::Close { site } => close(tx, *site),
         SiteOp::Dissolve { site } => dissolve(tx, *site),

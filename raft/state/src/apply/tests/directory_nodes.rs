@@ -506,7 +506,13 @@ fn a_mirror_that_takes_over_is_followed_by_the_home_until_that_has_its_group_aga
         DirectoryOp::Site(SiteOp::Close { site: SiteId(2) })
     )));
     assert_eq!(
-        ask(&mut group, DirectoryOp::Site(SiteOp::FailBack { site: SITE })),
+        ask(
+            &mut group,
+            DirectoryOp::Site(SiteOp::SwitchOver {
+                groups: vec![GroupId(1)],
+                to: SITE
+            })
+        ),
         Outcome::Done
     );
     assert_eq!(sides(&group), ((SITE, SiteId(2)), ids(&[1, 2, 3])));
