@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::{Disk, NodeId, codec};
+use core_types::{Disk, NodeId, SiteId, codec};
 use raft::log::LogPosition;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -175,6 +175,14 @@ pub(crate) struct GatedRpc {
 impl Rpc for GatedRpc {
     fn node(&self) -> NodeId {
         self.rpc.node()
+    }
+
+    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+        self.rpc.far_site(node)
+    }
+
+    fn admits(&self, node: NodeId) -> bool {
+        self.fence.has_heard(node)
     }
 
     async fn call(

@@ -254,6 +254,10 @@ impl Peers for Members {
         self.read().places.far(node).is_some()
     }
 
+    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+        self.read().places.far(node)
+    }
+
     fn seal_keys(&self) -> Arc<[SealKey]> {
         self.keyring().keys()
     }
@@ -349,6 +353,7 @@ mod tests {
         assert_eq!(seen(6), (true, lan(), vec![]));
         assert_eq!(members.doors(), [vec![NodeId(3)], vec![NodeId(6)]]);
         assert!(members.is_far(NodeId(3)) && !members.is_far(NodeId(2)));
+        assert!(members.far_site(NodeId(3)).is_some() && members.far_site(NodeId(2)).is_none());
         members.place(places(&[uplinks(6, None)]), true);
         assert_eq!(
             seen(6),

@@ -3,11 +3,11 @@
 //! Every frame names the group and its incarnation; one of another incarnation is refused by name, so that a replica that
 //! was left behind by a recovery knows that it was. Version byte and encoding are those of [`core_types::codec`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use core_types::codec::{self, CodecError};
-use core_types::{GroupId, Incarnation, limits};
+use core_types::{GroupId, Incarnation, NodeId, limits};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
     VoteRequest, VoteResponse,
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::{GroupError, Proposed};
 use crate::replica::DigestAt;
-use crate::types::{EncodedCommand, TypeConfig, Vote};
+use crate::types::{EncodedCommand, LogId, TypeConfig, Vote};
 
 const VERSION: u8 = 1;
 
@@ -71,6 +71,49 @@ pub(crate) enum Request {
         /// Of the entry.
         index: u64,
     },
+    /// From the leader, to the relay of another site ([`crate::tree`]).
+    Bundle(Bundle),
+    /// From a node of the same site: what a leader at another one asks of each of these.
+    HandedDown {
+        append: AppendEntriesRequest<TypeConfig>,
+        targets: Vec<NodeId>,
+        /// How long their answers are waited for, in milliseconds.
+        patience: u64,
+    },
+}
+
+/// One append for several replicas of a site.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Bundle {
+    pub(crate) vote: Vote,
+    pub(crate) prev_log_id: Option<LogId>,
+    pub(crate) leader_commit: Option<LogId>,
+    pub(crate) entries: Vec<Carried>,
+    pub(crate) targets: Vec<NodeId>,
+    /// How long their answers are waited for, in milliseconds.
+    pub(crate) patience: u64,
+}
+
+/// An entry in a bundle.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Carried {
+    /// Encoded as a frame is.
+    Whole(Bytes),
+    /// The hash of that: the relay was sent it before.
+    Named([u8; 32]),
+}
+
+/// What became of a bundle at one of its targets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Fate {
+    /// Its own answer.
+    Said(Result<AppendEntriesResponse<TypeConfig>, Rejection>),
+    /// It did not answer in time.
+    Late,
+    /// A node on the way to it failed.
+    Again,
+    /// The tree does not lead there: the leader is to ask it itself.
+    Direct,
 }
 
 /// A part of a snapshot's file.
@@ -123,6 +166,14 @@ pub(crate) enum Answer {
         /// Who votes, as far as the replica that answers knows.
         voters: BTreeSet<u64>,
     },
+    /// To a bundle, and to what was handed down.
+    Gathered {
+        fates: BTreeMap<NodeId, Fate>,
+        /// How long they were waited for, in milliseconds.
+        took: u64,
+    },
+    /// The bundle names entries that the relay does not have. Nothing was handed down.
+    LacksEntries,
 }
 
 /// How a node was taken out of the members: a commit that a leader vouches for.

@@ -105,6 +105,7 @@ impl Group {
         config: Arc<Config>,
         space: Arc<Space>,
     ) -> Self {
+        network.metrics.get_or_init(|| raft.server_metrics());
         let inner = Inner {
             raft,
             replica,

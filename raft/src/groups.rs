@@ -40,6 +40,7 @@ use crate::network::Network;
 use crate::replica::{ApplyFn, Failed, Replica, Ties};
 use crate::snapshot;
 use crate::space::Space;
+use crate::tree::Tree;
 
 /// What is wrong with a replica that the log should know and does not.
 const LOG_LOST: &str = "the log has lost this replica and the votes that it gave";
@@ -76,6 +77,7 @@ pub(crate) struct Inner {
     groups: Mutex<BTreeMap<GroupId, Group>>,
     /// Later lives of groups than those that are open.
     pub(crate) heard: Arc<Heard>,
+    pub(crate) tree: Arc<Tree>,
     /// What outlives replicas whose groups' lives have ended, until the next life is followed.
     pub(crate) left_behind: Mutex<BTreeMap<GroupId, Behind>>,
     /// What outlives replicas that are being repaired.
@@ -110,6 +112,7 @@ impl Groups {
             config.propose_reserve_bytes,
         );
         let inner = Arc::new(Inner {
+            tree: Tree::new(Arc::clone(&dependencies.rpc), config.rpc_timeout),
             config: Arc::new(config),
             dependencies,
             apply,
@@ -325,17 +328,21 @@ impl Groups {
 impl Service for Groups {
     async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
         let frame: Frame = frame::decode(&request).map_err(|error| Refused(error.to_string()))?;
-        let reply: Reply = match self.group(frame.group) {
-            None => Err(Rejection::UnknownGroup(frame.group)),
-            Some(group) if group.incarnation() != frame.incarnation => {
-                self.hear_of(frame.group, frame.incarnation);
-                Err(Rejection::OtherIncarnation {
-                    group: frame.group,
-                    ours: group.incarnation(),
-                })
+        let (id, incarnation) = (frame.group, frame.incarnation);
+        let here = |from, request| async move {
+            match self.group(id) {
+                None => Err(Rejection::UnknownGroup(id)),
+                Some(group) if group.incarnation() != incarnation => {
+                    self.hear_of(id, incarnation);
+                    Err(Rejection::OtherIncarnation {
+                        group: id,
+                        ours: group.incarnation(),
+                    })
+                }
+                Some(group) => group.inner.serve(from, request).await,
             }
-            Some(group) => group.inner.serve(from, frame.request).await,
         };
+        let reply: Reply = self.inner.tree.serve(from, frame, here).await;
         frame::encode(&reply).map_err(|error| Refused(error.to_string()))
     }
 }
@@ -566,6 +573,8 @@ impl Inner {
             timeout: self.config.rpc_timeout,
             pool: Arc::clone(&pool),
             heard: Arc::clone(&self.heard),
+            tree: Arc::clone(&self.tree),
+            metrics: Arc::default(),
         };
         let apply = self.apply;
         let replica = Arc::new(Replica::new(

@@ -32,6 +32,7 @@ mod snapshot;
 mod space;
 pub mod survivor;
 mod transfer;
+mod tree;
 mod types;
 
 #[cfg(test)]

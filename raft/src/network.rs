@@ -1,15 +1,18 @@
 //! How openraft reaches the other replicas of a group: each message is one request of [`transport::Rpc`].
 //!
 //! Votes and heartbeats go as [`Class::Control`], entries as [`Class::Log`], chunks of snapshots as [`Class::Bulk`], so that
-//! none waits for a less urgent one. Not here: connections; the other end ([`crate::group`]).
+//! none waits for a less urgent one. Appends for learners at another site go by [`crate::tree`].
+//! Not here: connections; the other end ([`crate::group`]).
 
 use std::future::Future;
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use core_types::{BlockingPool, GroupId, Incarnation, NodeId, limits};
+use core_types::{BlockingPool, GroupId, Incarnation, NodeId, SiteId, limits};
+use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
+use openraft::metrics::RaftServerMetrics;
 use openraft::network::RPCOption;
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
@@ -20,11 +23,14 @@ use transport::{CallError, Class, Rpc, ServiceId};
 
 use crate::frame::{self, Answer, Frame, Rejection, Reply, Request};
 use crate::lives::Heard;
+use crate::log::GroupKey;
 use crate::machine::SnapshotData;
 use crate::transfer;
+use crate::tree::Tree;
 use crate::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
+type Metrics = openraft::type_config::alias::WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 /// Octets of entries in one request. Far below a frame, so that one request never takes long; a larger entry goes alone.
 const APPEND_BYTES: usize = 2 * 1024 * 1024;
@@ -43,6 +49,31 @@ pub(crate) struct Network {
     pub(crate) pool: Arc<dyn BlockingPool>,
     /// To be told of later lives of the group.
     pub(crate) heard: Arc<Heard>,
+    pub(crate) tree: Arc<Tree>,
+    /// Says who votes, once the replica runs.
+    pub(crate) metrics: Arc<OnceLock<Metrics>>,
+}
+
+/// Asks a node directly.
+///
+/// # Errors
+/// [`CallError`].
+pub(crate) async fn exchange(
+    rpc: &dyn Rpc,
+    GroupKey { group, incarnation }: GroupKey,
+    to: NodeId,
+    class: Class,
+    request: Request,
+    timeout: Duration,
+) -> Result<Reply, CallError> {
+    let frame = Frame {
+        group,
+        incarnation,
+        request,
+    };
+    let bytes = frame::encode(&frame).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
+    let answer = rpc.call(to, class, ServiceId::RAFT, bytes, timeout).await?;
+    frame::decode(&answer).map_err(|error| CallError::Refused(error.to_string()))
 }
 
 impl Network {
@@ -55,18 +86,26 @@ impl Network {
         request: Request,
         timeout: Duration,
     ) -> Result<Answer, CallError> {
-        let frame = Frame {
+        let key = GroupKey {
             group: self.group,
             incarnation: self.incarnation,
-            request,
         };
-        let bytes = frame::encode(&frame).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
-        let answer = self.rpc.call(to, class, ServiceId::RAFT, bytes, timeout).await?;
-        let reply = frame::decode::<Reply>(&answer).map_err(|error| CallError::Refused(error.to_string()))?;
+        let reply = match (request, self.site_of_far_learner(to)) {
+            (Request::Append(append), Some(site)) => Box::pin(self.tree.append(key, (site, to), class, append)).await?,
+            (request, _) => exchange(&*self.rpc, key, to, class, request, timeout).await?,
+        };
         if let Err(Rejection::OtherIncarnation { group, ours }) = &reply {
             self.heard.hear(*group, *ours);
         }
         reply.map_err(|rejection| CallError::Refused(rejection.to_string()))
+    }
+
+    /// The site of a node that stands at another one, and for which no majority waits.
+    fn site_of_far_learner(&self, node: NodeId) -> Option<SiteId> {
+        let site = self.rpc.far_site(node)?;
+        let members = Arc::clone(&self.metrics.get()?.borrow_watched().membership_config);
+        let members = members.membership();
+        (members.get_node(&node.0).is_some() && members.voter_ids().all(|voter| voter != node.0)).then_some(site)
     }
 }
 

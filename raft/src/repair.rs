@@ -186,6 +186,8 @@ impl Inner {
             timeout: self.config.rpc_timeout,
             pool: Arc::clone(&self.dependencies.pool),
             heard: Arc::clone(&self.heard),
+            tree: Arc::clone(&self.tree),
+            metrics: Arc::default(),
         };
         let timeout = self.config.request_timeout;
         let patience = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;

@@ -14,6 +14,7 @@ mod recovery;
 mod repair;
 mod restart;
 mod rows_of_the_catalogue;
+mod sites;
 mod stand_ins;
 mod survivors;
 
@@ -24,13 +25,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::{Disk, GroupId, Incarnation, KvEngine, NodeId, OpId, UnixMillis};
+use core_types::{Disk, GroupId, Incarnation, KvEngine, NodeId, OpId, SiteId, UnixMillis};
 use platform::{FaultyDisk, InlinePool, SeededEntropy};
 use state::{Command, DirectoryOp, KeptEngine, MachineKind, Op};
 use tokio::time::timeout;
 use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
 
 use crate::config::{Config, GroupError, Proposed, Timers};
+use crate::frame::Carried;
 use crate::group::Group;
 use crate::groups::{Dependencies, Groups};
 use crate::log::{LogConfig, SharedLog};
@@ -58,6 +60,24 @@ pub(super) struct Net {
     loses_answer: Mutex<Option<Loses>>,
     /// Nodes that hear of their leaders, and get no entries.
     lagging: Mutex<BTreeSet<NodeId>>,
+    /// Nodes that are known to stand together at a second site.
+    abroad: Mutex<BTreeSet<NodeId>>,
+    /// What was asked between the two sites.
+    crossed: Mutex<Vec<crate::frame::Request>>,
+}
+
+/// How many entries a request carries.
+pub(crate) fn entries_in(request: &crate::frame::Request) -> usize {
+    use crate::frame::Request;
+    match request {
+        Request::Append(append) | Request::HandedDown { append, .. } => append.entries.len(),
+        Request::Bundle(bundle) => bundle
+            .entries
+            .iter()
+            .filter(|entry| matches!(entry, Carried::Whole(_)))
+            .count(),
+        _ => 0,
+    }
 }
 
 fn brings_entries(request: &[u8]) -> bool {
@@ -108,6 +128,12 @@ impl Rpc for LocalRpc {
         self.node
     }
 
+    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+        let abroad = self.net.abroad.lock().unwrap();
+        let is_abroad = abroad.contains(&node);
+        (is_abroad != abroad.contains(&self.node)).then_some(SiteId(is_abroad.into()))
+    }
+
     async fn call(
         &self,
         to: NodeId,
@@ -116,7 +142,12 @@ impl Rpc for LocalRpc {
         request: Bytes,
         patience: Duration,
     ) -> Result<Bytes, CallError> {
-        let delay = self.net.delay(self.node, to);
+        let mut delay = self.net.delay(self.node, to);
+        if self.far_site(to).is_some() && self.is_reachable(to) && service == ServiceId::RAFT {
+            delay += Duration::from_millis(30);
+            let frame: crate::frame::Frame = crate::frame::decode(&request).unwrap();
+            self.net.crossed.lock().unwrap().push(frame.request);
+        }
         tokio::time::sleep(Duration::from_millis(1) + delay).await;
         let is_of_islands = service == ServiceId::ISLAND;
         if is_of_islands && self.net.hanging.lock().unwrap().contains(&to) {

@@ -91,6 +91,12 @@ const _: () = assert!(MESSAGES_PER_OP_MAX as u64 * 16 < ENTRY_BYTES_MAX / 2);
 
 /// Octets of one log entry.
 pub const ENTRY_BYTES_MAX: u64 = 1024 * 1024;
+/// Replicas that one bundle of the relay tree is for; a larger site gets several. Reason: two levels of eight.
+pub const TREE_NODES_MAX: usize = 64;
+/// Octets of the last entries that a relay keeps for nodes of its site that lag. Cost: this much on a node that was a relay.
+pub const TREE_KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Octets of the last entries that a node takes a relay to have still. Reason: several leaders share one relay.
+pub const TREE_SENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Octets of what an island made of an account that one entry brings. Reason: an entry takes twice as much, and a row four times.
 pub const ISLAND_PIECE_BYTES: usize = 512 * 1024;

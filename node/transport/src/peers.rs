@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::NodeId;
+use core_types::{NodeId, SiteId};
 
 use crate::rpc::Refused;
 use crate::seal::SealKey;
@@ -57,6 +57,11 @@ pub trait Peers: Send + Sync + 'static {
 
     /// Whether the node is known to stand at another site.
     fn is_far(&self, node: NodeId) -> bool;
+
+    /// Which site that is, if sites are told apart.
+    fn far_site(&self, _node: NodeId) -> Option<SiteId> {
+        None
+    }
 
     /// The keys for what crosses sites, the oldest first. Without any nothing does.
     fn seal_keys(&self) -> Arc<[SealKey]>;

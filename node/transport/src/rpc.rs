@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::NodeId;
+use core_types::{NodeId, SiteId};
 
 /// What a request is for; decides its priority, the greater the more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,6 +63,16 @@ impl ServiceId {
 pub trait Rpc: Send + Sync + 'static {
     /// This node.
     fn node(&self) -> NodeId;
+
+    /// The site of a node, where that is known to be another one than this node's.
+    fn far_site(&self, _node: NodeId) -> Option<SiteId> {
+        None
+    }
+
+    /// Whether requests may pass between that node and this one. Who has a third node carry them asks first, at both ends.
+    fn admits(&self, _node: NodeId) -> bool {
+        true
+    }
 
     /// Asks a node and waits for its answer. A request may be carried out although its answer was lost: whoever asks for
     /// a change makes it idempotent.

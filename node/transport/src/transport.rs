@@ -13,7 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::limits::{FRAME_BYTES_MAX, HANDSHAKES_RETRY};
-use core_types::{Clock, Entropy, NodeId};
+use core_types::{Clock, Entropy, NodeId, SiteId};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -284,6 +284,10 @@ impl Drop for Transport {
 impl Rpc for Transport {
     fn node(&self) -> NodeId {
         self.inner.node
+    }
+
+    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+        self.inner.peers_source.far_site(node)
     }
 
     async fn call(

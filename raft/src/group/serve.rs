@@ -81,6 +81,7 @@ impl Inner {
             Request::ReadIndex { patience } => Ok(self.answer(Ask::ReadIndex, until(patience)).await),
             Request::Change { change, patience } => Ok(self.answer(Ask::Change(change), until(patience)).await),
             Request::TakeOut { patience } => Ok(self.take_out(from, until(patience)).await),
+            Request::Bundle(_) | Request::HandedDown { .. } => Err(Rejection::Invalid("not for a replica".to_owned())),
             Request::Digests => Ok(Answer::Digests(self.comparable().await)),
             Request::CompareDigest(theirs) => {
                 self.compare_with_majority(theirs).await;
