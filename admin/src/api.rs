@@ -6,6 +6,7 @@ mod mirrors;
 mod queue;
 mod relocations;
 mod routes;
+mod ways;
 
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting};
 pub use self::groups::{Alone, GroupStatus, Merged};
@@ -16,6 +17,7 @@ pub use self::queue::{
 };
 pub use self::relocations::{NewRelocation, Relocation};
 pub use self::routes::{Route, RouteTest, RouteTested, UplinkTested};
+pub use self::ways::Way;
 
 use serde::{Deserialize, Serialize};
 
@@ -270,6 +272,8 @@ pub struct NodeUplinks {
     pub uplinks: Vec<Uplink>,
     /// Its connections to nodes of other sites.
     pub ways: Vec<Way>,
+    /// Recipients whose mail waits in the queues of its site, by their home site; nothing where no node of its site says.
+    pub waiting: Option<std::collections::BTreeMap<String, u64>>,
 }
 
 /// An ISP link of a node.
@@ -295,35 +299,6 @@ pub struct Rest {
     pub uplink: String,
     /// For how long from now on; 0 puts it back.
     pub seconds: u64,
-}
-
-/// A connection from a node to one of another site.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Way {
-    /// The other node.
-    pub node: u64,
-    /// Its site.
-    pub site: String,
-    /// The uplink here; empty for the node's own socket.
-    pub uplink: String,
-    /// The uplink there.
-    pub to: String,
-    /// `used`, `ready`, `lossy` or `silent`.
-    pub state: String,
-    /// Where it leads, `address:port`.
-    pub remote: String,
-    /// Where the other node sees this one, `address:port`.
-    pub observed: String,
-    /// Microseconds of a round trip.
-    pub rtt_micros: u64,
-    /// Octets sent since it stands.
-    pub sent_bytes: u64,
-    /// Octets that came.
-    pub received_bytes: u64,
-    /// For how many seconds it has carried the requests; nothing where it does not.
-    pub used_seconds: Option<u64>,
-    /// Why it took over from another one.
-    pub reason: Option<String>,
 }
 
 /// `POST /v1/nodes`

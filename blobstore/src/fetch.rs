@@ -1,18 +1,24 @@
 //! Reading blobs of other nodes, and getting back what is missing or wrong here.
 //!
 //! Every frame is verified against the blob's name when it arrives; a peer that sends something else is passed over.
-//! Memory: one frame at a time.
+//! Memory: one frame at a time; a few more where they come from another site over several links (`stripes`).
+
+mod parts;
+mod stripes;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use core_types::limits::{BLOB_FETCH_FAR_ATTEMPTS, BLOB_FETCH_FAR_TIMEOUT, BLOB_FETCH_TIMEOUT};
+use core_types::limits::{BLOB_FETCH_FAR_ATTEMPTS, BLOB_FETCH_FAR_TIMEOUT, BLOB_FETCH_TIMEOUT, BLOB_STRIPED_MAX};
 use core_types::{BlobId, NodeId};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use transport::{Class, Rpc, ServiceId};
 
+use self::parts::Parts;
+use self::stripes::Stripes;
 use crate::BlobStore;
 use crate::error::BlobError;
 use crate::format::Outline;
@@ -30,6 +36,10 @@ pub struct Fetcher {
     line: &'static Line,
     /// Who left a question unanswered lately is asked last.
     silent: Arc<SilentVoters>,
+    is_urgent: bool,
+    /// Held for each blob that comes over several lanes.
+    striped: Arc<Semaphore>,
+    parts: Arc<Parts>,
 }
 
 /// What is expected of the way to the peers.
@@ -71,8 +81,19 @@ pub(crate) async fn ask(
     request: &Request,
     timeout: Duration,
 ) -> Result<Answer, BlobError> {
+    ask_by(rpc, 0, to, class, request, timeout).await
+}
+
+async fn ask_by(
+    rpc: &Arc<dyn Rpc>,
+    lane: usize,
+    to: NodeId,
+    class: Class,
+    request: &Request,
+    timeout: Duration,
+) -> Result<Answer, BlobError> {
     let bytes = encode_request(request)?;
-    let answer = rpc.call(to, class, ServiceId::BLOB, bytes, timeout).await;
+    let answer = rpc.call_by(lane, to, class, ServiceId::BLOB, bytes, timeout).await;
     decode_answer(&answer.map_err(|error| BlobError::Peer(error.to_string()))?)
 }
 
@@ -85,6 +106,9 @@ impl Fetcher {
             rpc,
             line: &NEAR,
             silent: Arc::default(),
+            is_urgent: false,
+            striped: Arc::new(Semaphore::new(BLOB_STRIPED_MAX)),
+            parts: Arc::default(),
         }
     }
 
@@ -93,6 +117,16 @@ impl Fetcher {
     pub fn over_slow_lines(&self) -> Self {
         Self {
             line: &FAR,
+            ..self.clone()
+        }
+    }
+
+    /// The same for mail on its way: what [`Self::fetch`] gets from another site goes before bulk, and over a metered link where no other
+    /// one is left.
+    #[must_use]
+    pub fn urgently(&self) -> Self {
+        Self {
+            is_urgent: true,
             ..self.clone()
         }
     }
@@ -133,11 +167,33 @@ impl Fetcher {
             Err(BlobError::NotFound(_) | BlobError::Corrupt(_) | BlobError::Disk(_)) => {}
             Err(error) => return Err(error),
         }
-        let remote = self.remote(id, nodes, Class::Bulk).await?;
+        let is_far = nodes.iter().any(|node| self.rpc.is_far(*node));
+        let class = if is_far && self.is_urgent {
+            Class::Blob
+        } else {
+            Class::Bulk
+        };
+        let remote = self.remote(id, nodes, class).await?;
         let (files, outline) = (Arc::clone(self.store.files()), remote.outline.clone());
-        let mut receiving = run(self.store.pool(), move || Receiving::new(&files, id, outline)).await??;
-        for index in 0..remote.outline.hashes.len() {
-            let encoded = remote.encoded_frame(index).await?;
+        let mut receiving = match self.parts.take(id) {
+            Some(begun) => begun,
+            None => run(self.store.pool(), move || Receiving::new(&files, id, outline)).await??,
+        };
+        let lacking = receiving.count()..remote.outline.hashes.len();
+        let lanes = remote
+            .nodes
+            .first()
+            .map_or(1, |node| self.rpc.lanes(*node))
+            .min(lacking.len());
+        let striped = (lanes > 1).then(|| self.striped.try_acquire().ok()).flatten();
+        let mut stripes = Stripes::new(&remote, if striped.is_some() { lanes } else { 1 });
+        for index in lacking {
+            let Some(encoded) = stripes.frame(index).await else {
+                if is_far && index > 0 {
+                    self.parts.keep(receiving);
+                }
+                return Err(BlobError::Unavailable(id));
+            };
             receiving = run(self.store.pool(), move || {
                 receiving.add(index, &encoded).map(|()| receiving)
             })
@@ -207,16 +263,24 @@ impl RemoteBlob {
 
     /// A frame of the message, verified.
     pub(crate) async fn frame(&self, index: usize) -> Result<Bytes, BlobError> {
-        self.first_good(index, |raw, _| raw).await
+        self.first_good(index, 0, self.line.timeout, |raw, _| raw).await
     }
 
-    /// A frame as the peer sent it, verified.
-    async fn encoded_frame(&self, index: usize) -> Result<Bytes, BlobError> {
-        self.first_good(index, |_, encoded| encoded).await
+    /// A frame as the peer sent it, verified, over one of so many lanes.
+    async fn encoded_frame(&self, index: usize, lane: usize, lanes: usize) -> Result<Bytes, BlobError> {
+        // All of them may lead over one slow line.
+        let timeout = self.line.timeout.saturating_mul(u32::try_from(lanes).unwrap_or(1));
+        self.first_good(index, lane, timeout, |_, encoded| encoded).await
     }
 
     /// The first peer's answer that is that frame.
-    async fn first_good(&self, index: usize, pick: impl Fn(Bytes, Bytes) -> Bytes) -> Result<Bytes, BlobError> {
+    async fn first_good(
+        &self,
+        index: usize,
+        lane: usize,
+        timeout: Duration,
+        pick: impl Fn(Bytes, Bytes) -> Bytes,
+    ) -> Result<Bytes, BlobError> {
         let number = u32::try_from(index).map_err(|_| BlobError::OutOfRange)?;
         let request = Request::ReadFrame {
             id: self.id,
@@ -225,7 +289,7 @@ impl RemoteBlob {
         let attempts = self.nodes.len().saturating_mul(self.line.attempts);
         let good = self.good.load(Ordering::Relaxed);
         for (place, node) in self.nodes.iter().enumerate().cycle().skip(good).take(attempts) {
-            let answer = ask(&self.rpc, *node, self.class, &request, self.line.timeout).await;
+            let answer = ask_by(&self.rpc, lane, *node, self.class, &request, timeout).await;
             if let Ok(Answer::Frame(encoded)) = answer {
                 // Some 2 ms at most, and at the pace of the network: not worth a thread's wake-up.
                 match self.outline.decode_frame(index, &encoded) {
@@ -240,3 +304,6 @@ impl RemoteBlob {
         Err(BlobError::Unavailable(self.id))
     }
 }
+
+#[cfg(test)]
+mod tests;

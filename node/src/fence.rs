@@ -206,6 +206,10 @@ impl Rpc for GatedRpc {
     fn is_reachable(&self, to: NodeId) -> bool {
         self.rpc.is_reachable(to) && self.fence.has_heard(to)
     }
+
+    fn is_far(&self, to: NodeId) -> bool {
+        self.rpc.is_far(to)
+    }
 }
 
 /// Raft's answers: none to a node that has not been heard.

@@ -1,6 +1,6 @@
 //! Metrics and health over HTTP: `/livez`, `/readyz`, `/metrics` (Prometheus text format).
 //!
-//! No address, name or subject is ever a label.
+//! No address, name or subject is ever a label, but the names of uplinks.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -84,8 +84,8 @@ async fn ready(State(parts): State<Arc<Parts>>) -> (StatusCode, String) {
 }
 
 async fn metrics(State(parts): State<Arc<Parts>>) -> (StatusCode, String) {
-    match Face(parts).status().await {
-        Ok(status) => (StatusCode::OK, render(&status)),
+    match Face(Arc::clone(&parts)).status().await {
+        Ok(status) => (StatusCode::OK, render(&status) + &crate::uplinks::metrics(&parts).await),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("# {error}\n")),
     }
 }

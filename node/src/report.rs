@@ -18,7 +18,7 @@ use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
 
 use crate::placement::Replicas;
 use crate::start::Parts;
-use crate::uplinks::{self, Way};
+use crate::uplinks::{self, Link, Waiting, Way};
 
 /// What is asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,6 +43,10 @@ enum Request {
     Rest { uplink: String, time: Duration },
     /// Its uplinks that rest.
     Resting,
+    /// Its paths to other sites, and how each is.
+    Links,
+    /// The mail for other sites in its queues.
+    Waiting,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -60,6 +64,8 @@ enum Answer {
     /// Whether it has that uplink.
     Rest(bool),
     Resting(Vec<String>),
+    Links(Vec<Link>),
+    Waiting(Option<Waiting>),
 }
 
 /// Why there is no answer.
@@ -188,6 +194,8 @@ async fn answer(parts: &Parts, request: Request) -> Answer {
         Request::Ways => Answer::Ways(uplinks::ways(parts)),
         Request::Rest { uplink, time } => Answer::Rest(uplinks::rest(parts, &uplink, time)),
         Request::Resting => Answer::Resting(uplinks::resting(parts)),
+        Request::Links => Answer::Links(uplinks::links(parts)),
+        Request::Waiting => Answer::Waiting(uplinks::waiting(parts).await),
     }
 }
 
@@ -351,10 +359,23 @@ pub(crate) async fn mailboxes(
     }
 }
 
-/// The connections of a node to other sites.
-pub(crate) async fn ways(parts: &Parts, node: NodeId) -> Result<Vec<Way>, String> {
-    match ask(parts, node, Request::Ways, CLOSED_PATIENCE).await {
-        Ok(Answer::Ways(ways)) => Ok(ways),
+/// The mail for other sites in the queues of a node, if it says.
+pub(crate) async fn waiting(parts: &Parts, node: NodeId) -> Option<Waiting> {
+    match ask(parts, node, Request::Waiting, CLOSED_PATIENCE).await {
+        Ok(Answer::Waiting(waiting)) => waiting,
+        _ => None,
+    }
+}
+
+/// The paths of a node to other sites.
+pub(crate) async fn links(parts: &Parts, node: NodeId) -> Result<Vec<Link>, String> {
+    let answer = match ask(parts, node, Request::Links, CLOSED_PATIENCE).await {
+        Err(Unanswered::Unknown(_)) => ask(parts, node, Request::Ways, CLOSED_PATIENCE).await,
+        answer => answer,
+    };
+    match answer {
+        Ok(Answer::Links(links)) => Ok(links),
+        Ok(Answer::Ways(ways)) => Ok(ways.into_iter().map(Link::from).collect()),
         Ok(_) => Err("an answer to another question".to_owned()),
         Err(error) => Err(error.to_string()),
     }

@@ -2,8 +2,10 @@
 //!
 //! Not here: which of them carries what (`transport`); how other nodes are reached (`members`).
 
+mod links;
 mod rests;
 
+pub(crate) use links::{Link, Waiting, Way, links, metrics, waiting, ways};
 pub(crate) use rests::Rests;
 
 use std::collections::BTreeMap;
@@ -14,11 +16,10 @@ use std::time::Duration;
 use admin::AdminError;
 use admin::api::{self, Health};
 use core_types::{NodeId, SiteId};
-use serde::{Deserialize, Serialize};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};
 use tokio::time::Instant;
-use transport::{PathStatus, PeerStatus, Peers, Rpc};
+use transport::{PathStatus, Peers, Rpc};
 
 use crate::checks::check;
 use crate::config::Config;
@@ -44,43 +45,6 @@ pub(crate) fn open(config: &Config, network: &dyn Network, are_open: &[String]) 
     missing.filter_map(open).collect()
 }
 
-/// A connection to a node of another site, as nodes tell each other.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Way {
-    node: NodeId,
-    uplink: String,
-    to: String,
-    remote: String,
-    observed: String,
-    is_silent: bool,
-    is_lossy: bool,
-    rtt: Duration,
-    sent_bytes: u64,
-    received_bytes: u64,
-    /// For how long it has carried the requests, and why it took over.
-    used: Option<(Duration, String)>,
-}
-
-/// The connections of this node to other sites.
-pub(crate) fn ways(parts: &Parts) -> Vec<Way> {
-    let of_peer = |peer: PeerStatus| {
-        peer.paths.into_iter().map(move |path| Way {
-            node: peer.node,
-            uplink: path.uplink,
-            to: path.to,
-            remote: path.remote,
-            observed: path.observed,
-            is_silent: path.is_silent,
-            is_lossy: path.is_lossy,
-            rtt: path.rtt,
-            sent_bytes: path.sent_bytes,
-            received_bytes: path.received_bytes,
-            used: path.used.map(|(time, reason)| (time, reason.to_owned())),
-        })
-    };
-    parts.transport.peers_status().into_iter().flat_map(of_peer).collect()
-}
-
 /// The uplinks of all nodes as the directory has them, and how each node says that its ways are.
 pub(crate) async fn of_all(parts: &Parts) -> Result<Vec<api::NodeUplinks>, AdminError> {
     let read = parts
@@ -98,23 +62,25 @@ pub(crate) async fn of_all(parts: &Parts) -> Result<Vec<api::NodeUplinks>, Admin
             .find(|site| site.site == row.site)
             .map(|site| site.name.clone())
     };
-    let asked = nodes.iter().map(|row| report::ways(parts, row.node));
+    let asked = nodes.iter().map(|row| report::links(parts, row.node));
     let rests = nodes.iter().map(|row| report::rests(parts, row.node));
-    let (answers, rests) = tokio::join!(
+    let (answers, rests, waiting) = tokio::join!(
         futures_util::future::join_all(asked),
-        futures_util::future::join_all(rests)
+        futures_util::future::join_all(rests),
+        links::waiting_at_sites(parts, &nodes, &sites)
     );
     let shown = nodes.iter().zip(answers).zip(rests).map(|((row, answer), rests)| {
         let own = uplinks
             .iter()
             .find(|of| of.node == row.node)
             .map(|of| of.uplinks.as_slice());
-        let ways = answer.as_deref().ok();
+        let links = answer.as_deref().ok();
+        let ways: Option<Vec<Way>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
         let uplink = |uplink: &NodeUplink| api::Uplink {
             name: uplink.name.clone(),
             address: uplink.address.clone(),
             metered: uplink.is_metered,
-            state: match ways {
+            state: match &ways {
                 Some(_) if rests.contains(&uplink.name) => "rests",
                 Some(ways) => state_of(uplink, ways, has_others),
                 None => "unknown",
@@ -127,10 +93,11 @@ pub(crate) async fn of_all(parts: &Parts) -> Result<Vec<api::NodeUplinks>, Admin
             site: site_of(row.node).unwrap_or_default(),
             unanswered: answer.as_ref().err().cloned(),
             uplinks: own.unwrap_or_default().iter().map(uplink).collect(),
-            ways: ways
+            waiting: waiting.get(&row.site).cloned(),
+            ways: links
                 .unwrap_or_default()
                 .iter()
-                .map(|way| way.shown(site_of(way.node)))
+                .map(|link| link.shown(site_of(link.way.node)))
                 .collect(),
         }
     });
@@ -187,32 +154,6 @@ fn state_of(uplink: &NodeUplink, ways: &[Way], has_others: bool) -> &'static str
         "down"
     } else {
         "idle"
-    }
-}
-
-impl Way {
-    fn shown(&self, site: Option<String>) -> api::Way {
-        let state = match self {
-            Self { is_silent: true, .. } => "silent",
-            Self { used: Some(_), .. } => "used",
-            Self { is_lossy: true, .. } => "lossy",
-            _ => "ready",
-        };
-        let reason = self.used.as_ref().map(|(_, reason)| reason.clone());
-        api::Way {
-            node: self.node.0,
-            site: site.unwrap_or_default(),
-            uplink: self.uplink.clone(),
-            to: self.to.clone(),
-            state: state.to_owned(),
-            remote: self.remote.clone(),
-            observed: self.observed.clone(),
-            rtt_micros: u64::try_from(self.rtt.as_micros()).unwrap_or(u64::MAX),
-            sent_bytes: self.sent_bytes,
-            received_bytes: self.received_bytes,
-            used_seconds: self.used.as_ref().map(|(time, _)| time.as_secs()),
-            reason: reason.filter(|reason| !reason.is_empty()),
-        }
     }
 }
 
@@ -525,6 +466,8 @@ mod tests {
             observed: observed.to_owned(),
             is_silent: false,
             is_lossy: false,
+            condition: transport::Condition::Up,
+            loss_permille: 0,
             failures: 0,
             is_metered: false,
             rtt: Duration::ZERO,

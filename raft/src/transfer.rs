@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use core_types::{Disk, DiskError, DiskErrorKind, File, NodeId, OpenMode, limits};
+use core_types::{Disk, DiskError, DiskErrorKind, File, GroupId, NodeId, OpenMode, limits};
 use openraft::errors::{NetworkError, StreamingError, Unreachable};
 use openraft::raft::SnapshotResponse;
 use transport::{CallError, Class};
@@ -53,6 +53,9 @@ async fn send_once(
     vote: Vote,
     file: &SnapshotFile,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+    // A site needs the directory also when only a metered link leads there, which bulk does not take.
+    let is_urgent = network.group == GroupId::DIRECTORY && network.rpc.is_far(to);
+    let class = if is_urgent { Class::Blob } else { Class::Bulk };
     let mut offset = 0;
     let mut failures = 0;
     loop {
@@ -76,7 +79,7 @@ async fn send_once(
             bytes: Bytes::from(bytes),
         };
         match network
-            .call(to, Class::Bulk, Request::SnapshotChunk(chunk), CHUNK_TIMEOUT)
+            .call(to, class, Request::SnapshotChunk(chunk), CHUNK_TIMEOUT)
             .await
         {
             Ok(Answer::SnapshotChunk { vote: theirs, .. }) if theirs > vote => {
@@ -101,7 +104,7 @@ async fn send_once(
         }
     }
     let install = Request::SnapshotInstall { vote, hash: file.hash };
-    match network.call(to, Class::Bulk, install, INSTALL_TIMEOUT).await {
+    match network.call(to, class, install, INSTALL_TIMEOUT).await {
         Ok(Answer::SnapshotInstalled(response)) => Ok(response),
         Ok(_) => Err(unexpected()),
         Err(error) => Err(StreamingError::Network(NetworkError::new(&error))),

@@ -4,6 +4,7 @@ mod addresses;
 mod drills;
 mod islands;
 mod mirrors;
+mod matrix;
 mod nodes;
 mod queue;
 mod recovery;

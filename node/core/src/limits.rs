@@ -228,8 +228,18 @@ pub const BLOB_VERIFIES_MAX: usize = 16;
 pub const BLOB_FETCH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same from another site. Reason: four messages at once on a line of 256 KiB a second.
 pub const BLOB_FETCH_FAR_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often a part of a message is asked for from another site, before all of it begins again later.
+/// How often a part of a message is asked for from another site, before the rest is left for later.
 pub const BLOB_FETCH_FAR_ATTEMPTS: usize = 3;
+/// Connections over which one message comes from another site at once. Reason: they may share a line, and an answer has a minute at most.
+pub const LANES_MAX: usize = 4;
+/// Frames of such a message that are on their way or wait for an earlier one. Cost: a frame each.
+pub const BLOB_FRAMES_AHEAD_MAX: usize = 8;
+/// Messages that come to a node in that way at a time; further ones come frame by frame. Cost: some 11 MiB each at worst.
+pub const BLOB_STRIPED_MAX: usize = 8;
+/// Messages from other sites that broke off, and of which the beginning is kept; the oldest gives way. Cost: a temporary file each.
+pub const BLOB_PARTS_MAX: usize = 16;
+/// How long such a beginning is kept. Reason: mail for another site is tried again every few minutes.
+pub const BLOB_PART_KEPT: Duration = Duration::from_secs(600);
 /// How long this node's own disk may take to store a blob before it is skipped like a voter that does not answer.
 pub const BLOB_LOCAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Blob ids in one request.

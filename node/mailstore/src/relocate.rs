@@ -551,7 +551,9 @@ impl Mover<'_> {
         let store = self.store;
         store.check_room(size).await?;
         if !store.is_here(self.from) {
-            store.fetch_once(blob, size, nodes.clone()).await?;
+            store
+                .fetch_once(&store.inner.fetcher, blob, size, nodes.clone())
+                .await?;
         }
         let message = store.take_from(blob, nodes).await?;
         let receipts = store.store_blob(self.to, &message).await?;

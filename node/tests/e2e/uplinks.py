@@ -6,8 +6,10 @@ the first one sees them.
 
 import contextlib
 import json
+import re
 import threading
 import time
+import urllib.request
 
 from isps import Isp, Isps
 from sites import HERE, THERE, bodies
@@ -175,6 +177,8 @@ class Story:
         nodes = lambda: [node for node in self.site.uplinks() if node["node"] in gateways]
         used = lambda: [way for node in nodes() for way in node["ways"] if way["state"] == "used" and way["node"] in gateways]
         wait_for("everything to go by the uplinks", lambda: all(way["uplink"] for way in used()), 60, 1)
+        told = self.site.everpost("status", "--wan")
+        assert re.search(r"^\S+ +- +(UP|PROBATION)$", told, re.M) and re.search(r" ms +\d+\.\d % +\d+$", told, re.M), told
 
     def isp(self, name):
         return next(isp for lines in self.site.lines.values() for isp in lines if f"isp-{isp.number}" == name)
@@ -260,6 +264,7 @@ class Story:
                     sent.append(ident)
         print(f"        the longest delivery and look took {longest:.2f} s, the bound is 1 s", flush=True)
         assert longest <= 3, longest
+        self.seen_isolated(len(sent) // 2)
         for isp in self.site.lines[2]:
             isp.lets_in = isp.lets_out = True
         begin = time.monotonic()
@@ -267,6 +272,18 @@ class Story:
             self.sent[user] += sent
         self.all_there()
         print(f"        all is there {time.monotonic() - begin:.1f} s after the lines are back", flush=True)
+
+    def seen_isolated(self, waiting):
+        """The first site says that it does not reach the other one, and how much mail waits for that."""
+        def is_told():
+            told = self.site.everpost("status", "--wan")
+            return re.search(r"^\S+ +(- +DOWN|DOWN +-)$", told, re.M) and re.search(rf"^\S+ +\S+ +- +- +- +{waiting}$", told, re.M)
+
+        wait_for("the matrix to show it", is_told, 30, 0.5)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.site.base + 1080}/metrics") as answer:
+            metrics = answer.read().decode()
+        values = lambda name: [int(value) for value in re.findall(rf"^everpost_{name}{{.*}} (\d+)$", metrics, re.M)]
+        assert values("uplink_up") == [0, 0] and 4 in values("link_state") and sum(values("site_waiting_recipients")) == waiting, metrics
 
     def local_stays(self):
         """Mail of a site for itself crosses no line."""

@@ -21,6 +21,8 @@ pub(crate) struct Call<'a> {
     pub(crate) inner: &'a Arc<Inner>,
     pub(crate) peer: &'a Arc<Peer>,
     pub(crate) class: Class,
+    /// See [`crate::Rpc::call_by`].
+    pub(crate) lane: usize,
     pub(crate) service: ServiceId,
     pub(crate) request: Bytes,
     pub(crate) deadline: Instant,
@@ -139,10 +141,7 @@ impl Call<'_> {
         loop {
             changes.mark_unchanged();
             if !link.is_usable() {
-                let other = self
-                    .peer
-                    .usable()
-                    .or_else(|| self.inner.relay(self.peer.node, failed_relays));
+                let other = self.peer.usable_for(self.class).or_else(|| self.relay(failed_relays));
                 if other.is_some_and(|other| other.serial != link.serial) {
                     return;
                 }
@@ -151,6 +150,10 @@ impl Call<'_> {
                 std::future::pending::<()>().await;
             }
         }
+    }
+
+    fn relay(&self, failed: &BTreeSet<NodeId>) -> Option<Arc<Link>> {
+        self.inner.relay_for(self.class, self.peer.node, failed)
     }
 
     fn header(&self, link: &Link, service: ServiceId) -> Request {
@@ -168,19 +171,27 @@ impl Call<'_> {
     }
 
     fn way(&self, attempts: u64, patience: Instant, failed_relays: &BTreeSet<NodeId>) -> Way {
-        let direct = self.peer.link(self.inner.node);
+        if let Some(side) = self.lane.checked_sub(1)
+            && let Some(link) = self.peer.side_lanes().into_iter().nth(side)
+        {
+            return Way::Over(link);
+        }
+        let direct = self.peer.link_for(self.inner.node, self.class);
+        if direct.is_none() && self.class == Class::Bulk && self.peer.usable().is_some_and(|link| link.is_metered()) {
+            return self.relay(failed_relays).map_or(Way::None, Way::Over);
+        }
         if let Some(link) = direct.clone().filter(|link| link.is_usable()) {
             let costs = link
                 .far
                 .as_ref()
                 .is_some_and(|far| far.is_surplus() && far.is_metered());
-            let relay = costs.then(|| self.inner.relay(self.peer.node, failed_relays)).flatten();
+            let relay = costs.then(|| self.relay(failed_relays)).flatten();
             return Way::Over(relay.unwrap_or(link));
         }
         let dial = self.peer.dial();
         let there = self.inner.peers_source.whereabouts(self.peer.node).unwrap_or_default();
         let can_dial = there.uplinks.iter().any(|uplink| uplink.address.is_some());
-        let relay = self.inner.relay(self.peer.node, failed_relays);
+        let relay = self.relay(failed_relays);
         if let Some(link) = relay
             && (direct.is_some() || dial.failures > 0 || !can_dial || Instant::now() >= patience)
         {

@@ -29,6 +29,11 @@ pub(crate) struct Candidate {
 }
 
 impl Candidate {
+    /// Nothing speaks against it.
+    pub(crate) fn is_good(&self) -> bool {
+        !self.class().contains(&true)
+    }
+
     /// The less, the better.
     fn class(&self) -> [bool; 5] {
         [
@@ -52,6 +57,18 @@ pub(crate) fn choose(candidates: &[Candidate], current: Option<(u64, Duration)>)
             .filter(|used| !is_clearly_faster(fastest.rtt, used.rtt, time))
     });
     Some(stays.unwrap_or(fastest).serial)
+}
+
+/// The one to keep ready beside the one in use: of the best of the others one that shares fewest uplinks with it. Each comes with that number.
+pub(crate) fn standby(others: &[(Candidate, u8)], current: Option<u64>) -> Option<u64> {
+    let rank = |(candidate, shared): &(Candidate, u8)| (candidate.class(), *shared);
+    let least = others.iter().map(rank).min()?;
+    let best: Vec<Candidate> = others
+        .iter()
+        .filter(|other| rank(other) == least)
+        .map(|other| other.0)
+        .collect();
+    choose(&best, current.map(|serial| (serial, Duration::ZERO)))
 }
 
 fn is_clearly_faster(one: Duration, used: Duration, time: Duration) -> bool {
@@ -134,6 +151,19 @@ mod tests {
             is_surplus: false,
             rtt: Duration::from_millis(rtt),
         }
+    }
+
+    #[test]
+    fn the_standby_does_not_fail_together_with_the_one_in_use() {
+        assert_eq!(
+            standby(&[(candidate(1, 10), 1), (candidate(2, 90), 0)], Some(1)),
+            Some(2)
+        );
+        assert_eq!(
+            standby(&[(candidate(1, 60), 0), (candidate(2, 90), 0)], Some(2)),
+            Some(2)
+        );
+        assert_eq!(standby(&[], Some(2)), None);
     }
 
     #[test]

@@ -430,7 +430,7 @@ const OTHERS_PATIENCE: Duration = Duration::from_secs(2);
 /// How long an uplink may be without a path that works before it is tried with all of the other end.
 const LACKING_PATIENCE: Duration = Duration::from_millis(500);
 /// How long a connection may be silent before its path is dialled again. Requests go another way long before.
-const DEAD_AFTER: Duration = Duration::from_secs(2);
+pub(crate) const DEAD_AFTER: Duration = Duration::from_secs(2);
 /// Between two looks whether a connection that is not needed any more is idle.
 const SURPLUS_AGAIN: Duration = Duration::from_secs(5);
 /// How long no path may work before money is spent.

@@ -55,7 +55,7 @@ pub(crate) fn open(socket: Socket, server: Option<ServerConfig>) -> io::Result<E
 pub(crate) enum Patience {
     /// Within a site: a restarted peer is noticed by time only, since small keep-alives do not trigger a stateless reset everywhere.
     Near,
-    /// Over an uplink, where much may be lost for a while. Requests go another way long before.
+    /// Over an uplink, where much may be lost for a while. `far` keeps it alive at its own pace, and gives it up.
     Far,
 }
 
@@ -76,12 +76,12 @@ pub(crate) fn client_config(tls: Arc<QuicClientConfig>, tuning: &Tuning, patienc
 
 fn transport_config(tuning: &Tuning, patience: Patience) -> TransportConfig {
     let mut config = TransportConfig::default();
-    let idle_millis = match patience {
-        Patience::Near => 2_000,
-        Patience::Far => 10_000,
+    let (idle_millis, keep_alive) = match patience {
+        Patience::Near => (2_000, Some(KEEP_ALIVE)),
+        Patience::Far => (60_000, None),
     };
     config.max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(idle_millis))));
-    config.keep_alive_interval(Some(KEEP_ALIVE));
+    config.keep_alive_interval(keep_alive);
     config.max_concurrent_bidi_streams(VarInt::from_u32(PEER_STREAMS_MAX * CLASSES + 8));
     config.max_concurrent_uni_streams(VarInt::from_u32(8));
     config.stream_receive_window(VarInt::from_u32(STREAM_WINDOW));

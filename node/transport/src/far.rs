@@ -3,6 +3,9 @@
 //! Each end tells the other every half second by which of its uplinks the connection goes, and where it sees the other. What is
 //! acknowledged of that shows that the way is open in both directions; where nothing is, requests go another way within a second.
 //!
+//! That is for the best two connections to a node, and for those that are at work or in trouble. The others rest between two words, a metered
+//! one longest. As soon as a word is late on any, all that rest are tried: when that one is given up, it is known which are left.
+//!
 //! Not here: which connections there are (`dial`, `paths`), which of them is used (`choice`).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,10 +14,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::frame::Sight;
-use crate::link::Link;
+use crate::link::{CloseCode, Link};
 use crate::paths::{End, Path};
 use crate::transport::Inner;
 
@@ -29,6 +33,14 @@ pub(crate) struct Far {
     /// No path of its kind is needed just now.
     is_surplus: AtomicBool,
     silent_since: Mutex<Option<Instant>>,
+    /// Packets of a thousand that were lost lately.
+    loss: AtomicU64,
+    /// It is one of the best two to its node.
+    is_hot: AtomicBool,
+    /// While it rested, another one to its node failed.
+    is_doubted: AtomicBool,
+    /// Ends a rest.
+    pub(crate) wake: Notify,
 }
 
 /// What the other end told.
@@ -53,6 +65,10 @@ impl Far {
             is_lossy: AtomicBool::new(false),
             is_surplus: AtomicBool::new(false),
             silent_since: Mutex::new(None),
+            loss: AtomicU64::new(0),
+            is_hot: AtomicBool::new(false),
+            is_doubted: AtomicBool::new(false),
+            wake: Notify::new(),
         }
     }
 
@@ -81,6 +97,30 @@ impl Far {
 
     pub(crate) fn is_lossy(&self) -> bool {
         self.is_lossy.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn loss_permille(&self) -> u64 {
+        self.loss.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_hot(&self, is_hot: bool) {
+        if !self.is_hot.swap(is_hot, Ordering::AcqRel) && is_hot {
+            self.wake.notify_one();
+        }
+    }
+
+    /// Has it show at once that it works.
+    pub(crate) fn doubt(&self) {
+        self.is_doubted.store(true, Ordering::Release);
+        self.wake.notify_one();
+    }
+
+    /// How long it rests between two words while nobody waits for an answer over it.
+    pub(crate) fn rest(&self) -> Option<Duration> {
+        if self.is_metered() {
+            return Some(METERED_REST);
+        }
+        (!self.is_hot.load(Ordering::Acquire) && !self.is_lossy()).then_some(SPARE_REST)
     }
 
     pub(crate) fn is_surplus(&self) -> bool {
@@ -116,12 +156,12 @@ impl Far {
 
 /// Tells the other end what is seen of it, and finds out how well that gets there, until the connection ends.
 pub(crate) async fn look_after(inner: &Inner, link: &Link, far: &Far) {
-    tokio::join!(tell(link, far), watch(inner, link, far));
+    let due = Notify::new();
+    tokio::join!(tell(link, far, &due), watch(inner, link, far, &due));
 }
 
-async fn tell(link: &Link, far: &Far) {
+async fn tell(link: &Link, far: &Far, due: &Notify) {
     let mut on_their_way = FuturesUnordered::new();
-    let mut next = Instant::now();
     loop {
         tokio::select! {
             biased;
@@ -129,7 +169,7 @@ async fn tell(link: &Link, far: &Far) {
                 Ok(_) => _ = far.words.fetch_add(1, Ordering::AcqRel),
                 Err(_) => return,
             },
-            () = sleep_until(next) => {
+            () = due.notified() => {
                 let sight = Sight {
                     uplink: far.ours.name.to_string(),
                     observed: link.connection.remote_address().to_string(),
@@ -138,32 +178,70 @@ async fn tell(link: &Link, far: &Far) {
                     Ok(word) => on_their_way.extend(word.map(|word| word.stopped())),
                     Err(_) => return,
                 }
-                next = Instant::now() + TELL;
             }
         }
     }
 }
 
-async fn watch(inner: &Inner, link: &Link, far: &Far) {
+async fn watch(inner: &Inner, link: &Link, far: &Far, due: &Notify) {
     let mut health = Health::new(Instant::now());
     loop {
-        sleep(LOOK).await;
-        let path = link.connection.stats().path;
-        let counts = Counts {
-            words: far.words.load(Ordering::Acquire),
-            rtt: path.rtt,
-            sent: path.sent_packets,
-            lost: path.lost_packets,
+        due.notify_one();
+        let words = far.words.load(Ordering::Acquire);
+        let rest = |health: &Health| {
+            far.rest()
+                .filter(|_| health.last.words > words && link.is_usable() && !link.is_asking())
         };
-        let (is_silent, is_lossy) = health.look(Instant::now(), counts);
-        let was_lossy = far.is_lossy.swap(is_lossy, Ordering::AcqRel);
-        far.set_silent(is_silent);
-        if link.set_suspect(is_silent) {
-            inner.judge_path(link, is_silent);
-            inner.links_changed();
-        } else if was_lossy != is_lossy {
-            inner.bump();
+        for _ in 0..LOOKS_PER_WORD {
+            sleep(LOOK).await;
+            judge(inner, link, far, &mut health);
+            // Each request ends the rest of a metered one: that must not bring more words.
+            if rest(&health).is_some() && !far.is_metered() {
+                break;
+            }
         }
+        if let Some(rest) = rest(&health) {
+            let _ = timeout(rest, far.wake.notified()).await;
+            health.wake(
+                Instant::now(),
+                counts(link, far),
+                far.is_doubted.swap(false, Ordering::AcqRel),
+            );
+        }
+    }
+}
+
+fn counts(link: &Link, far: &Far) -> Counts {
+    let path = link.connection.stats().path;
+    Counts {
+        words: far.words.load(Ordering::Acquire),
+        rtt: path.rtt,
+        sent: path.sent_packets,
+        lost: path.lost_packets,
+    }
+}
+
+/// Looks once at what was acknowledged, and tells whom that concerns.
+fn judge(inner: &Inner, link: &Link, far: &Far, health: &mut Health) {
+    let (now, was_late) = (Instant::now(), health.is_late);
+    let (is_silent, is_lossy) = health.look(now, counts(link, far));
+    if health.is_late
+        && !was_late
+        && let Some(peer) = inner.known_peer(link.node)
+    {
+        peer.doubt_others(link);
+    }
+    far.loss.store(health.loss_permille, Ordering::Release);
+    let was_lossy = far.is_lossy.swap(is_lossy, Ordering::AcqRel);
+    far.set_silent(is_silent);
+    if link.set_suspect(is_silent) {
+        inner.judge_path(link, is_silent);
+        inner.links_changed();
+    } else if was_lossy != is_lossy {
+        inner.bump();
+    }
+    if far.silent_since().is_some_and(|since| now >= since + GIVEN_UP_AFTER) {
+        link.close(CloseCode::Done);
     }
 }
 
@@ -188,6 +266,11 @@ struct Health {
     /// The counts of the last seconds, one for each [`SAMPLE`], the oldest first.
     samples: [Counts; SAMPLES],
     sampled: Instant,
+    /// The next acknowledgement should have come by now.
+    is_late: bool,
+    /// It was woken since another one failed, and nothing has been acknowledged since.
+    is_doubted: bool,
+    loss_permille: u64,
 }
 
 impl Health {
@@ -197,13 +280,21 @@ impl Health {
             last: Counts::default(),
             samples: [Counts::default(); SAMPLES],
             sampled: now,
+            is_late: false,
+            is_doubted: false,
+            loss_permille: 0,
         }
+    }
+
+    /// A rest is over: that nothing was acknowledged meanwhile says nothing.
+    fn wake(&mut self, now: Instant, counts: Counts, is_doubted: bool) {
+        (self.acknowledged, self.last, self.is_doubted) = (now, counts, is_doubted);
     }
 
     /// Whether the way is silent, and whether it loses much.
     fn look(&mut self, now: Instant, counts: Counts) -> (bool, bool) {
         if (counts.words, counts.rtt) != (self.last.words, self.last.rtt) {
-            self.acknowledged = now;
+            (self.acknowledged, self.is_doubted) = (now, false);
         }
         self.last = counts;
         if now.saturating_duration_since(self.sampled) >= SAMPLE {
@@ -218,13 +309,26 @@ impl Health {
             counts.sent.saturating_sub(oldest.sent),
             counts.lost.saturating_sub(oldest.lost),
         );
-        let is_silent = now.saturating_duration_since(self.acknowledged) > SILENT_AFTER + counts.rtt.min(RTT_MAX) * 2;
+        self.loss_permille = (lost.saturating_mul(1000) / sent.max(1)).min(1000);
+        let waited = now.saturating_duration_since(self.acknowledged);
+        // Not of one that is doubted itself: slow ones would keep each other awake.
+        self.is_late = !self.is_doubted && waited > LATE_AFTER;
+        let is_silent = waited > SILENT_AFTER + counts.rtt.min(RTT_MAX) * 2
+            || (self.is_doubted && waited > LATE_AFTER.max(counts.rtt * 3));
         (is_silent, lost >= LOST_MIN && lost.saturating_mul(LOSSY_ONE_IN) > sent)
     }
 }
 
-/// Between two words to the other end.
-const TELL: Duration = Duration::from_millis(500);
+/// Looks between two words to the other end.
+const LOOKS_PER_WORD: usize = 2;
+/// Between two words on a connection that is not one of the best two.
+const SPARE_REST: Duration = Duration::from_secs(5);
+/// The same on a metered one. Reason: routers forget a way after half a minute.
+const METERED_REST: Duration = Duration::from_secs(25);
+/// Two looks in a row that find nothing acknowledged.
+const LATE_AFTER: Duration = Duration::from_millis(400);
+/// How long a connection may be silent before it is closed.
+const GIVEN_UP_AFTER: Duration = Duration::from_secs(9);
 /// Between two looks at what was acknowledged.
 const LOOK: Duration = Duration::from_millis(250);
 /// How long nothing may be acknowledged, beside two round trips: one word, and half the time to the next.
@@ -264,6 +368,31 @@ mod tests {
     }
 
     #[test]
+    fn a_way_that_rested_is_known_to_be_dead_as_soon_as_the_one_in_use() {
+        let counts = Counts {
+            rtt: RTT,
+            ..Counts::default()
+        };
+        let start = Instant::now();
+        let at = |step: u32| start + SPARE_REST + LOOK * step;
+        let mut used = Health::new(start);
+        used.look(at(0), counts);
+        let late = (1..9)
+            .find(|step| !used.look(at(*step), counts).0 && used.is_late)
+            .unwrap();
+        let silent = (late..9).find(|step| used.look(at(*step), counts).0).unwrap();
+        let is_silent = |is_doubted: bool, words: u64| {
+            let mut spare = Health::new(start);
+            spare.wake(at(late), counts, is_doubted);
+            assert!(!spare.look(at(late + 1), Counts { words, ..counts }).0);
+            spare.look(at(silent), Counts { words, ..counts }).0
+        };
+        assert!(is_silent(true, 0));
+        assert!(!is_silent(true, 1));
+        assert!(!is_silent(false, 0), "without a reason for doubt a word may be late");
+    }
+
+    #[test]
     fn a_way_is_silent_within_a_second_and_lossy_within_ten() {
         let (start, mut counts) = (
             Instant::now(),
@@ -282,6 +411,7 @@ mod tests {
         assert!(!look(&mut health, start, 244..245, &mut counts, 0).0);
         assert!(!look(&mut health, start, 245..360, &mut counts, 10).1);
         assert!(look(&mut health, start, 360..400, &mut counts, 90).1);
+        assert!((80..=100).contains(&health.loss_permille), "{}", health.loss_permille);
         assert!(!look(&mut health, start, 400..444, &mut counts, 0).1);
     }
 }

@@ -39,6 +39,6 @@ pub use peers::{JoinService, Peers, RemoteUplink, Resolver, SystemResolver, Wher
 pub use port::Uplink;
 pub use rpc::{CallError, Class, Refused, Rpc, Service, ServiceId};
 pub use seal::SealKey;
-pub use status::{PathStatus, PeerStatus};
+pub use status::{Condition, PathStatus, PeerStatus};
 pub use token::{JoinToken, TokenError};
 pub use transport::{Config, StartError, Transport};

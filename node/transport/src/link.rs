@@ -254,6 +254,16 @@ impl Link {
         self.is_open() && !self.suspect.load(Ordering::Acquire)
     }
 
+    /// Whether what crosses it is paid for.
+    pub(crate) fn is_metered(&self) -> bool {
+        self.far.as_ref().is_some_and(Far::is_metered)
+    }
+
+    /// Whether nothing need cross it for seconds.
+    pub(crate) fn may_rest(&self) -> bool {
+        self.far.as_ref().and_then(Far::rest).is_some()
+    }
+
     pub(crate) fn is_open(&self) -> bool {
         self.connection.close_reason().is_none()
     }
@@ -314,6 +324,9 @@ impl Link {
     pub(crate) async fn ask(&self, request: Request, body: Bytes, stage: &Stage) -> Result<(Status, Bytes), AskError> {
         self.asking.fetch_add(1, Ordering::AcqRel);
         let _asking = Entered(&self.asking);
+        if let Some(far) = self.far.as_ref().filter(|_| self.may_rest()) {
+            far.wake.notify_one();
+        }
         let share = self.shares.of(request.class);
         stage.set(Stage::WAITING);
         let _stream = share.streams.acquire().await.map_err(|_| AskError::Unsent)?;

@@ -9,13 +9,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::NodeId;
-use core_types::limits::UPLINKS_MAX;
+use core_types::limits::{LANES_MAX, UPLINKS_MAX};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::choice::{self, Candidate, Trust};
 use crate::link::{CloseCode, Link, PerClass};
 use crate::paths::Path;
+use crate::rpc::Class;
 use crate::seal::TheirKeys;
 
 /// One other node.
@@ -41,6 +42,44 @@ struct Ways {
     failed: BTreeSet<Path>,
     trust: BTreeMap<Path, Trust>,
     used: Option<Used>,
+    /// The connection that is kept ready beside it.
+    standby: Option<u64>,
+}
+
+impl Ways {
+    fn candidate(&self, link: &Link, now: Instant) -> Candidate {
+        Candidate {
+            serial: link.serial,
+            is_silent: !link.is_usable(),
+            is_lossy: link.far.as_ref().is_some_and(|far| far.is_lossy()),
+            // One of which nobody knows yet where it leads waits until that is told.
+            is_trusted: link.path().is_some_and(|path| self.is_trusted(&path, now)),
+            is_metered: link.is_metered(),
+            is_surplus: link.far.as_ref().is_some_and(|far| far.is_surplus()),
+            rtt: link.connection.rtt(),
+        }
+    }
+
+    fn is_trusted(&self, path: &Path, now: Instant) -> bool {
+        self.trust.get(path).is_none_or(|trust| trust.is_good(now))
+    }
+
+    /// Tells each connection whether it is one of the best two. `candidates` are those of `links`, in their order.
+    fn heat(&mut self, links: &[Arc<Link>], candidates: &[Candidate], used: &Link) {
+        let way = used.path().unwrap_or_default();
+        let shared = |link: &Arc<Link>| {
+            link.path().map_or(2, |path| {
+                u8::from(path.ours == way.ours) + u8::from(path.theirs == way.theirs)
+            })
+        };
+        let all = candidates.iter().copied().zip(links.iter().map(shared));
+        let others: Vec<_> = all.filter(|(candidate, _)| candidate.serial != used.serial).collect();
+        self.standby = choice::standby(&others, self.standby);
+        for link in links {
+            let is_hot = link.serial == used.serial || Some(link.serial) == self.standby;
+            link.far.iter().for_each(|far| far.set_hot(is_hot));
+        }
+    }
 }
 
 /// The connection that carries the requests.
@@ -165,31 +204,76 @@ impl Peer {
         links.into_iter().max_by_key(|link| link.serial)
     }
 
+    /// The connection for a request of this class, even when it has been silent.
+    pub(crate) fn link_for(&self, own: NodeId, class: Class) -> Option<Arc<Link>> {
+        self.allowed(self.link(own)?, class)
+    }
+
+    /// One for it that has not been silent.
+    pub(crate) fn usable_for(&self, class: Class) -> Option<Arc<Link>> {
+        self.allowed(self.usable()?, class)
+    }
+
+    /// Bulk never takes what is paid for, but any other connection that is not silent.
+    fn allowed(&self, best: Arc<Link>, class: Class) -> Option<Arc<Link>> {
+        if class != Class::Bulk || !best.is_metered() {
+            return Some(best);
+        }
+        let (mut links, now) = (self.links(), Instant::now());
+        links.retain(|link| link.is_usable() && !link.is_metered());
+        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let candidates: Vec<Candidate> = links.iter().map(|link| ways.candidate(link, now)).collect();
+        let serial = choice::choose(&candidates, None)?;
+        links.into_iter().find(|link| link.serial == serial)
+    }
+
+    /// The connections that may carry parts of a body beside the one in use: good ones that cost nothing.
+    pub(crate) fn side_lanes(&self) -> Vec<Arc<Link>> {
+        let Some(used) = self.usable() else { return Vec::new() };
+        let (mut links, now) = (self.links(), Instant::now());
+        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut taken = BTreeSet::from([used.path()]);
+        links.retain(|link| link.far.is_some() && ways.candidate(link, now).is_good() && taken.insert(link.path()));
+        links.truncate(LANES_MAX - 1);
+        links
+    }
+
+    /// This connection may have failed, and those that rest with it.
+    pub(crate) fn doubt_others(&self, failing: &Link) {
+        for link in self.links() {
+            if link.serial != failing.serial && link.may_rest() && link.is_usable() {
+                link.far.iter().for_each(|far| far.doubt());
+            }
+        }
+    }
+
+    /// Whether a path has worked for long enough since it last did not.
+    pub(crate) fn is_trusted(&self, path: &Path) -> bool {
+        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        ways.is_trusted(path, Instant::now())
+    }
+
+    /// The paths that are dialled and have no connection.
+    pub(crate) fn lacking(&self) -> Vec<Path> {
+        let taken = self.links().iter().filter_map(|link| link.path()).collect();
+        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        ways.dialled.difference(&taken).cloned().collect()
+    }
+
     /// The best of several connections to another site.
-    fn choose(&self, links: Vec<Arc<Link>>) -> Option<Arc<Link>> {
+    fn choose(&self, mut links: Vec<Arc<Link>>) -> Option<Arc<Link>> {
         let now = Instant::now();
         let mut ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
-        let candidate = |link: &Arc<Link>| {
-            let path = link.path();
-            Candidate {
-                serial: link.serial,
-                is_silent: !link.is_usable(),
-                is_lossy: link.far.as_ref().is_some_and(|far| far.is_lossy()),
-                // One of which nobody knows yet where it leads waits until that is told.
-                is_trusted: path.is_some_and(|path| ways.trust.get(&path).is_none_or(|trust| trust.is_good(now))),
-                is_metered: link.far.as_ref().is_some_and(|far| far.is_metered()),
-                is_surplus: link.far.as_ref().is_some_and(|far| far.is_surplus()),
-                rtt: link.connection.rtt(),
-            }
-        };
-        let candidates: Vec<Candidate> = links.iter().filter(|link| link.is_open()).map(candidate).collect();
+        links.retain(|link| link.is_open());
+        let candidates: Vec<Candidate> = links.iter().map(|link| ways.candidate(link, now)).collect();
         let used = ways.used.as_ref().map(|used| used.serial);
         let current = ways
             .used
             .as_ref()
             .map(|used| (used.serial, now.saturating_duration_since(used.since)));
         let serial = choice::choose(&candidates, current)?;
-        let chosen = links.into_iter().find(|link| link.serial == serial)?;
+        let chosen = Arc::clone(links.iter().find(|link| link.serial == serial)?);
+        ways.heat(&links, &candidates, &chosen);
         if used != Some(serial) {
             let path = chosen.path().unwrap_or_default();
             let reason = ways

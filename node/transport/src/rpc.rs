@@ -9,7 +9,7 @@ use core_types::{NodeId, SiteId};
 /// What a request is for; decides its priority, the greater the more urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Class {
-    /// Chunks of snapshots, repair.
+    /// Chunks of snapshots, repair. Never over a metered link: where there is no other one, the node is [`CallError::Unreachable`].
     Bulk,
     /// Messages on their way to a receipt.
     Blob,
@@ -87,6 +87,27 @@ pub trait Rpc: Send + Sync + 'static {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError>;
+
+    /// Over how many connections the parts of a body may go to or come from a node at once just now; one at least.
+    fn lanes(&self, _to: NodeId) -> usize {
+        1
+    }
+
+    /// [`Self::call`] over one of the node's [`Self::lanes`]. Lane 0, and one that is gone, is the way of all requests.
+    ///
+    /// # Errors
+    /// As [`Self::call`].
+    async fn call_by(
+        &self,
+        _lane: usize,
+        to: NodeId,
+        class: Class,
+        service: ServiceId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        self.call(to, class, service, request, timeout).await
+    }
 
     /// Whether the node was reached lately, directly or through another node. Answers at once from what is known.
     fn is_reachable(&self, to: NodeId) -> bool;

@@ -240,7 +240,7 @@ pub(crate) async fn serve_here(
 async fn hand_on(inner: &Arc<Inner>, from: NodeId, to: NodeId, request: Request, body: Bytes) -> (Status, Bytes) {
     let Some((peer, link)) = inner
         .known_peer(to)
-        .and_then(|peer| peer.usable().map(|link| (peer, link)))
+        .and_then(|peer| peer.usable_for(request.class).map(|link| (peer, link)))
     else {
         return (Status::Unreachable, Bytes::new());
     };

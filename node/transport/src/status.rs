@@ -6,7 +6,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use core_types::{NodeId, UnixMillis};
+use serde::{Deserialize, Serialize};
 
+use crate::dial::DEAD_AFTER;
 use crate::link::Link;
 use crate::peer::Peer;
 use crate::transport::Inner;
@@ -34,6 +36,37 @@ pub struct PeerStatus {
     pub refuses_as_stranger: bool,
     /// The connections to a node at another site, one for each path.
     pub paths: Vec<PathStatus>,
+    /// The paths to it that are dialled and have no connection: the uplink here, and the one there.
+    pub down: Vec<(String, String)>,
+}
+
+/// How a path is, the best first. Nodes tell each other: new ones go to the end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Condition {
+    /// It works.
+    Up,
+    /// It works again, not yet for long enough to be preferred.
+    Probation,
+    /// It loses much.
+    Degraded,
+    /// Nothing was acknowledged for a moment: requests go another way.
+    Suspect,
+    /// That has lasted, or there is no connection.
+    Down,
+}
+
+impl Condition {
+    /// As administrators read it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Up => "UP",
+            Self::Probation => "PROBATION",
+            Self::Degraded => "DEGRADED",
+            Self::Suspect => "SUSPECT",
+            Self::Down => "DOWN",
+        }
+    }
 }
 
 /// How one path to a node at another site works.
@@ -51,6 +84,10 @@ pub struct PathStatus {
     pub is_silent: bool,
     /// Whether much is lost on it.
     pub is_lossy: bool,
+    /// How it is, all in all.
+    pub condition: Condition,
+    /// Packets of a thousand that were lost lately.
+    pub loss_permille: u64,
     /// How often it failed lately, each time soon after the last one.
     pub failures: u32,
     /// Whether it costs money.
@@ -73,6 +110,8 @@ pub(crate) fn of_peer(inner: &Inner, peer: &Peer) -> PeerStatus {
     } else {
         inner.relay(peer.node, &BTreeSet::new())
     };
+    let is_dialled = peer.is_wanted() && inner.peers_source.is_far(peer.node);
+    let down = if is_dialled { peer.lacking() } else { Vec::new() };
     PeerStatus {
         node: peer.node,
         connected,
@@ -86,6 +125,10 @@ pub(crate) fn of_peer(inner: &Inner, peer: &Peer) -> PeerStatus {
             .as_ref()
             .map_or(0, |link| link.malformed_count.load(Ordering::Acquire)),
         paths: of_paths(peer),
+        down: down
+            .iter()
+            .map(|path| (path.ours.to_string(), path.theirs.to_string()))
+            .collect(),
     }
 }
 
@@ -95,6 +138,13 @@ fn of_paths(peer: &Peer) -> Vec<PathStatus> {
         let far = link.far.as_ref()?;
         let (path, stats) = (link.path().unwrap_or_default(), link.connection.stats());
         let used = used.as_ref().filter(|(serial, _)| *serial == link.serial);
+        let condition = match far.silent_since() {
+            Some(since) if since.elapsed() >= DEAD_AFTER => Condition::Down,
+            _ if !link.is_usable() => Condition::Suspect,
+            _ if far.is_lossy() => Condition::Degraded,
+            _ if !peer.is_trusted(&path) => Condition::Probation,
+            _ => Condition::Up,
+        };
         Some(PathStatus {
             uplink: path.ours.to_string(),
             to: path.theirs.to_string(),
@@ -102,6 +152,8 @@ fn of_paths(peer: &Peer) -> Vec<PathStatus> {
             observed: far.observed().unwrap_or_else(|| link.observed.clone()),
             is_silent: !link.is_usable(),
             is_lossy: far.is_lossy(),
+            condition,
+            loss_permille: far.loss_permille(),
             failures: peer.failures(&path),
             is_metered: far.is_metered(),
             rtt: stats.path.rtt,

@@ -298,6 +298,22 @@ impl Rpc for Transport {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
+        self.call_by(0, to, class, service, request, timeout).await
+    }
+
+    fn lanes(&self, to: NodeId) -> usize {
+        1 + self.inner.known_peer(to).map_or(0, |peer| peer.side_lanes().len())
+    }
+
+    async fn call_by(
+        &self,
+        lane: usize,
+        to: NodeId,
+        class: Class,
+        service: ServiceId,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
         if request.len() as u64 > FRAME_BYTES_MAX {
             return Err(CallError::TooLarge(request.len() as u64));
         }
@@ -321,6 +337,7 @@ impl Rpc for Transport {
             inner: &self.inner,
             peer: &peer,
             class,
+            lane,
             service,
             request,
             deadline,
@@ -347,6 +364,10 @@ impl Rpc for Transport {
         }
         let Some(peer) = self.inner.want(to) else { return false };
         peer.usable().is_some() || self.inner.relay(to, &BTreeSet::new()).is_some()
+    }
+
+    fn is_far(&self, to: NodeId) -> bool {
+        self.inner.peers_source.is_far(to)
     }
 }
 
@@ -449,7 +470,7 @@ impl Inner {
 
     /// Whether any of these nodes is reached by a way that costs nothing.
     pub(crate) fn is_reached_freely(&self, nodes: &[NodeId]) -> bool {
-        let is_free = |link: Arc<Link>| link.is_usable() && !link.far.as_ref().is_some_and(|far| far.is_metered());
+        let is_free = |link: Arc<Link>| link.is_usable() && !link.is_metered();
         let peers = nodes.iter().filter_map(|node| self.known_peer(*node));
         peers.flat_map(|peer| peer.links()).any(is_free)
     }
@@ -573,6 +594,7 @@ impl Inner {
     fn note_silence(&self, direct: Option<&(u64, Arc<Link>)>, waited: Duration) {
         if let Some((received, link)) = direct
             && waited >= SILENCE_MIN
+            && !link.may_rest()
             && link.received_count() == *received
             && link.set_suspect(true)
         {
@@ -587,7 +609,13 @@ impl Inner {
 
     /// The connection to a node that says that it reaches `to`; of several the one with the shortest round trip.
     pub(crate) fn relay(&self, to: NodeId, except: &BTreeSet<NodeId>) -> Option<Arc<Link>> {
-        let usable = |peer: Arc<Peer>| (peer.node != to && !except.contains(&peer.node)).then(|| peer.usable())?;
+        self.relay_for(Class::Control, to, except)
+    }
+
+    /// The same of those that a request of this class may take.
+    pub(crate) fn relay_for(&self, class: Class, to: NodeId, except: &BTreeSet<NodeId>) -> Option<Arc<Link>> {
+        let usable =
+            |peer: Arc<Peer>| (peer.node != to && !except.contains(&peer.node)).then(|| peer.usable_for(class))?;
         let links = self
             .all_peers()
             .into_iter()

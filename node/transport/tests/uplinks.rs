@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use core_types::NodeId;
 use net::{Answers, Net, PATIENT, SECOND, echo, until};
-use transport::{CallError, Class, PathStatus, RemoteUplink, Rpc, ServiceId, Transport, Uplink};
+use transport::{CallError, Class, Condition, PathStatus, RemoteUplink, Rpc, ServiceId, Transport, Uplink};
 
 /// May be asked twice.
 const ASKED: ServiceId = ServiceId::STORE;
@@ -74,6 +74,31 @@ fn used(transport: &Transport, to: u64) -> Option<(String, String)> {
 async fn ask(from: &Transport, to: u64) -> Result<Bytes, CallError> {
     let request = Bytes::from_static(b"hello");
     from.call(NodeId(to), Class::Store, ASKED, request, PATIENT).await
+}
+
+/// Octets: more than a connection needs for itself in a test.
+const BODY: u64 = 200_000;
+
+async fn bulk(from: &Transport, to: u64) -> Result<(), CallError> {
+    let body = Bytes::from(vec![0; BODY as usize]);
+    from.call(NodeId(to), Class::Bulk, ASKED, body, PATIENT).await.map(drop)
+}
+
+/// Waits until nothing has crossed so many connections of node 1 for longer than three fast probes take.
+async fn until_resting(sites: &Sites, count: usize) {
+    for _ in 0..20 {
+        let before = paths(&sites.one, 2);
+        tokio::time::sleep(Duration::from_millis(1600)).await;
+        let pairs = before.iter().zip(paths(&sites.one, 2));
+        if pairs
+            .filter(|(before, now)| !now.is_silent && before.sent_bytes == now.sent_bytes)
+            .count()
+            >= count
+        {
+            return;
+        }
+    }
+    panic!("they never rest: {:?}", paths(&sites.one, 2));
 }
 
 impl Sites {
@@ -191,9 +216,26 @@ async fn what_costs_money_is_used_only_where_nothing_else_works() {
     tokio::time::sleep(3 * SECOND).await;
     let ways = |paths: Vec<PathStatus>| -> Vec<String> { paths.into_iter().map(|path| path.uplink).collect() };
     assert_eq!(ways(paths(&sites.one, 2)), ["dsl"]);
+    assert_eq!(bulk(&sites.one, 2).await, Ok(()));
     sites.cut_uplink(sites.at_one[0]);
     ask(&sites.one, 2).await.unwrap();
     assert_eq!(used(&sites.one, 2).unwrap().0, "mobile");
+    assert_eq!(bulk(&sites.one, 2).await, Err(CallError::Unreachable(NodeId(2))));
+    assert_eq!(sites.one.lanes(NodeId(2)), 1);
+    // Bulk does not wait until the free one is trusted again.
+    sites.net.wires.mend();
+    until("the free one", || {
+        paths(&sites.one, 2)
+            .iter()
+            .any(|path| !path.is_metered && !path.is_silent)
+    })
+    .await;
+    assert_eq!(bulk(&sites.one, 2).await, Ok(()));
+    assert!(
+        paths(&sites.one, 2)
+            .iter()
+            .all(|path| !path.is_metered || path.sent_bytes < BODY)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -336,4 +378,91 @@ async fn what_comes_from_another_site_without_a_seal_is_refused() {
         matches!(&refused, Err(CallError::Refused(why)) if why.contains("sealed")),
         "{refused:?}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn bulk_takes_no_metered_link_before_or_behind_a_gateway() {
+    let uplinks = &[("mobile", true)];
+    let sites = sites(uplinks);
+    let (hidden, _) = sites.net.start(3);
+    hidden.register(ASKED, echo());
+    sites.net.directory.set_far(1, 3, Vec::new(), &[2]);
+    sites.net.directory.set_far(3, 1, Vec::new(), &[2]);
+    ask(&sites.one, 2).await.unwrap();
+    assert_eq!(bulk(&sites.two, 3).await, Ok(()));
+    for (from, to) in [(&sites.one, 3), (&hidden, 1)] {
+        until("the gateway", || from.is_reachable(NodeId(to))).await;
+        ask(from, to).await.unwrap();
+        assert_eq!(bulk(from, to).await, Err(CallError::Unreachable(NodeId(to))));
+    }
+    assert!(
+        paths(&sites.one, 2)
+            .iter()
+            .all(|path| path.sent_bytes + path.received_bytes < BODY)
+    );
+    // Nor is it probed while nobody asks.
+    until_resting(&sites, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_lane_is_another_link_and_one_that_is_cut_is_shown_until_it_is_trusted() {
+    let sites = sites(FREE);
+    ask(&sites.one, 2).await.unwrap();
+    until("both lanes", || sites.one.lanes(NodeId(2)) == 2).await;
+    let send = |lane| {
+        sites.one.call_by(
+            lane,
+            NodeId(2),
+            Class::Bulk,
+            ASKED,
+            vec![0; BODY as usize].into(),
+            PATIENT,
+        )
+    };
+    tokio::try_join!(send(0), send(1)).unwrap();
+    assert_eq!(
+        paths(&sites.one, 2)
+            .iter()
+            .filter(|path| path.sent_bytes > BODY)
+            .count(),
+        2
+    );
+    let is = |condition| {
+        paths(&sites.one, 2)
+            .iter()
+            .any(|path| path.uplink == "dsl" && path.condition == condition)
+    };
+    assert!(is(Condition::Up) || is(Condition::Degraded));
+    sites.cut_uplink(sites.at_one[0]);
+    let (first, second, ()) = tokio::join!(send(0), send(1), until("suspicion", || is(Condition::Suspect)));
+    assert!(first.is_ok() && second.is_ok());
+    let dsl = ("dsl".to_owned(), "dsl".to_owned());
+    until("its end", || sites.one.peers_status()[0].down.contains(&dsl)).await;
+    sites.net.wires.mend();
+    until("probation", || is(Condition::Probation)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn spare_connections_rest_and_one_takes_over_when_all_others_die() {
+    let names = ["a", "b", "c", "d", "e", "f"];
+    let sites = sites(&names.map(|name| (name, false)));
+    ask(&sites.one, 2).await.unwrap();
+    until("all paths", || paths(&sites.one, 2).len() >= names.len()).await;
+    // Each end has its own best two.
+    until_resting(&sites, 2).await;
+    let spare = paths(&sites.one, 2)
+        .into_iter()
+        .min_by_key(|path| path.sent_bytes)
+        .unwrap()
+        .uplink;
+    for (_, address) in names.iter().zip(&sites.at_one).filter(|(name, _)| **name != spare) {
+        sites.cut_uplink(*address);
+    }
+    let cut = Instant::now();
+    ask(&sites.one, 2).await.unwrap();
+    println!(
+        "answered by a spare one {:?} after the cut, the bound is 3 s",
+        cut.elapsed()
+    );
+    assert_eq!(used(&sites.one, 2).unwrap().0, spare);
 }

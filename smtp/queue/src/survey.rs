@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::limits::QUEUE_DELAY_REPORT;
-use core_types::{Domain, GroupId, QueueId, UnixMillis};
+use core_types::{AccountId, Domain, GroupId, QueueId, UnixMillis};
 use raft::consensus::{Consensus, QueryError};
 use relay::Route;
 use state::ReadError;
@@ -111,6 +111,8 @@ pub struct Survey {
     pub oldest: Option<UnixMillis>,
     /// Entries for mailboxes here that wait for longer than [`LATE_HERE`].
     pub late_here: u64,
+    /// Recipients with mailboxes in this cluster that wait, by the group whose queue has them and their account.
+    pub for_accounts: BTreeMap<(GroupId, AccountId), u64>,
     /// Entries for other domains that were tried, and wait.
     pub deferred_elsewhere: u64,
     /// Domains with mail that waits for longer than [`QUEUE_DELAY_REPORT`]; no more than [`MANY_DOMAINS`] are told apart.
@@ -135,9 +137,13 @@ impl Survey {
         self.counts.values().sum::<u64>() + self.damaged
     }
 
-    fn add(&mut self, entry: &QueueEntry, standing: Standing, now: UnixMillis, routes: &Routes) {
+    fn add(&mut self, group: GroupId, entry: &QueueEntry, standing: Standing, now: UnixMillis, routes: &Routes) {
         *self.counts.entry(standing).or_default() += 1;
         self.oldest = Some(self.oldest.map_or(entry.created, |oldest| oldest.min(entry.created)));
+        let waiting = entry.recipients.iter().filter(|recipient| recipient.is_waiting());
+        for account in waiting.filter_map(|recipient| recipient.account) {
+            *self.for_accounts.entry((group, account)).or_default() += 1;
+        }
         if standing == Standing::Held {
             return;
         }
@@ -197,7 +203,7 @@ impl Surveyor {
         let mut survey = Survey::default();
         for group in groups.groups_at_home() {
             let mut visit = |seen: Seen<'_>| match seen {
-                Seen::Entry(entry, standing) => survey.add(entry, standing, now, routes),
+                Seen::Entry(entry, standing) => survey.add(group, entry, standing, now, routes),
                 Seen::Damaged(id) => {
                     survey.damaged += 1;
                     if survey.damaged_ids.len() < DAMAGED_NAMED {

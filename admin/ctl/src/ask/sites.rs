@@ -5,7 +5,7 @@ use std::time::Duration;
 use admin::api;
 use hyper::Method;
 
-use super::{Ask, escape, numbers};
+use super::{Ask, escape, matrix, numbers};
 use crate::cli::Site;
 use crate::output::{self, octets};
 use crate::{Exit, Failure};
@@ -155,6 +155,9 @@ impl Ask {
         if self.json {
             return output::json(&nodes);
         }
+        for line in matrix::lines(&nodes) {
+            output::line(&line);
+        }
         let name = |uplink: &str| {
             if uplink.is_empty() {
                 "-".to_owned()
@@ -168,8 +171,9 @@ impl Ask {
                 format!("{} {}", way.site, way.node),
                 name(&way.uplink),
                 name(&way.to),
-                way.state.clone(),
-                format!("{:.1} ms", Duration::from_micros(way.rtt_micros).as_secs_f64() * 1000.0),
+                way.condition.clone(),
+                matrix::rtt(way),
+                matrix::loss(way),
                 octets(way.sent_bytes),
                 octets(way.received_bytes),
                 way.used_seconds
@@ -183,7 +187,7 @@ impl Ask {
             .collect();
         output::table(
             &[
-                "FROM", "TO", "BY", "TO ITS", "STATE", "RTT", "SENT", "RECEIVED", "USED FOR", "WHY",
+                "FROM", "TO", "BY", "TO ITS", "STATE", "RTT", "LOSS", "SENT", "RECEIVED", "USED FOR", "WHY",
             ],
             &rows,
             "no connections between sites",

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use blobstore::Fetcher;
 use bytes::Bytes;
 use core_types::limits::BLOB_FRAME_BYTES;
 use core_types::{BlobId, GroupId, NodeId};
@@ -63,7 +64,8 @@ impl MailStore {
                 enforce_quota,
             } => {
                 self.check_room(size).await?;
-                self.fetch_once(blob, size, vec![from]).await?;
+                self.fetch_once(&self.inner.fetcher.urgently(), blob, size, vec![from])
+                    .await?;
                 let message = self.take_from(blob, vec![from]).await?;
                 let terms = Terms {
                     internal_date,
@@ -94,7 +96,7 @@ pub(crate) struct Coming {
     messages: Mutex<BTreeMap<BlobId, Weak<tokio::sync::Mutex<()>>>>,
     /// KiB of those that come in one frame.
     middling: Semaphore,
-    /// Those that come in several, one after the other: they take long, and nobody else waits for them.
+    /// Those that come in several, one at a time on each link: they take long, and nobody else waits for them.
     large: Semaphore,
 }
 
@@ -135,8 +137,14 @@ impl Coming {
 impl MailStore {
     /// Has a message's bytes here, durably; they come once, however many groups get it, and whoever asked may have gone: the next one who asks finds
     /// them.
-    pub(crate) async fn fetch_once(&self, blob: BlobId, size: u64, from: Vec<NodeId>) -> Result<(), StoreError> {
-        let store = self.clone();
+    pub(crate) async fn fetch_once(
+        &self,
+        fetcher: &Fetcher,
+        blob: BlobId,
+        size: u64,
+        from: Vec<NodeId>,
+    ) -> Result<(), StoreError> {
+        let (store, fetcher) = (self.clone(), fetcher.over_slow_lines());
         let fetched = tokio::spawn(async move {
             let turn = store.inner.coming.turn(blob);
             let _turn = turn.lock().await;
@@ -144,7 +152,7 @@ impl MailStore {
                 return Ok(());
             }
             let _share = store.inner.coming.share(size).await;
-            store.inner.fetcher.over_slow_lines().fetch(blob, &from).await
+            fetcher.fetch(blob, &from).await
         });
         match fetched.await {
             Ok(fetched) => Ok(fetched?),

@@ -1,0 +1,39 @@
+//! The beginnings of blobs that broke off on their way from another site: the next attempt goes on behind them.
+//!
+//! They are temporary files, and do not outlive the process.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex};
+
+use core_types::BlobId;
+use core_types::limits::{BLOB_PART_KEPT, BLOB_PARTS_MAX};
+use tokio::task::JoinSet;
+
+use crate::files::lock;
+use crate::receiving::Receiving;
+
+/// The oldest first, each with the task that drops it when nobody comes for it.
+#[derive(Default)]
+pub(super) struct Parts(Mutex<VecDeque<(Receiving, JoinSet<()>)>>);
+
+impl Parts {
+    pub(super) fn keep(self: &Arc<Self>, part: Receiving) {
+        let (id, parts, mut expiry) = (part.id(), Arc::downgrade(self), JoinSet::new());
+        expiry.spawn(async move {
+            tokio::time::sleep(BLOB_PART_KEPT).await;
+            drop(parts.upgrade().and_then(|parts| parts.take(id)));
+        });
+        let mut parts = lock(&self.0);
+        parts.retain(|(other, _)| other.id() != id);
+        if parts.len() >= BLOB_PARTS_MAX {
+            parts.pop_front();
+        }
+        parts.push_back((part, expiry));
+    }
+
+    pub(super) fn take(&self, id: BlobId) -> Option<Receiving> {
+        let mut parts = lock(&self.0);
+        let place = parts.iter().position(|(part, _)| part.id() == id)?;
+        parts.remove(place).map(|(part, _)| part)
+    }
+}
