@@ -6,6 +6,7 @@
 mod agreement;
 mod dump;
 mod ledgers;
+mod local;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 use admin::api;
 use core_types::limits::{QUEUE_ATTEMPT_TIME, RELAY_ATTEMPT_TIME};
+use futures_util::future::{join_all, try_join_all};
 use oracle::history::{Action, MailboxKey, Outcome, Seen};
 use oracle::judge::{Judge, Last};
 use oracle::mail::FinalMessage;
@@ -28,11 +30,13 @@ use crate::client::imap::{Fetched, Imap, Selected};
 use crate::client::smtp::{Smtp, Taken};
 use crate::client::{Answer, Failure, admin as ask};
 use crate::outside::Outside;
-use crate::workload::look::{in_home, state_view};
+use crate::site::Site;
+use crate::workload::look::{account_of, in_home, state_view};
 use crate::workload::world::World;
 use crate::workload::{MAILBOXES, PASSWORD, address};
 
 pub use agreement::{Extent, is_told};
+pub use local::stays_local;
 
 /// How long after the last fault everything must work again, all copies be there, and nothing be wrong.
 ///
@@ -54,17 +58,19 @@ const BUDGET: usize = 20_000;
 /// Differences between nodes are looked for so often: what one has applied the other has a moment later.
 const DUMPS_MAX: usize = 10;
 
-/// Returns when every node finds nothing to complain about and each group has so many voters, among nodes in so many places, or says what it complains about after [`QUIET_WITHIN`].
+/// Returns when every node finds nothing to complain about and each group has its voters and learners, or says what it complains about after [`QUIET_WITHIN`].
 ///
 /// # Errors
 /// What is still wrong.
-pub async fn quiet(nodes: &[IpAddr], voters: usize, places: usize) -> Result<Duration, String> {
+pub async fn quiet(site: &Site) -> Result<Duration, String> {
+    let (nodes, voters, places) = (site.members(), site.voters(), site.places());
     let begin = tokio::time::Instant::now();
     let mut retry_at = begin;
     loop {
         let (mut wrong, mut queued) = (String::new(), 0);
-        for node in nodes {
-            match ask::request(*node, "GET", "/v1/status", "").await {
+        let asked = nodes.iter().map(|node| ask::request(*node, "GET", "/v1/status", ""));
+        for (node, answer) in nodes.iter().zip(each(site, asked).await) {
+            match answer {
                 Ok(body) => {
                     let (complaints, entries) = complaints(&body, (nodes.len(), places), voters);
                     queued = queued.max(entries);
@@ -75,6 +81,7 @@ pub async fn quiet(nodes: &[IpAddr], voters: usize, places: usize) -> Result<Dur
                 Err(failure) => wrong.push_str(&format!("{node}: {failure}; ")),
             }
         }
+        tracing::debug!(queued, wrong, "is it quiet?");
         if wrong.is_empty() && queued == 0 {
             return Ok(begin.elapsed());
         }
@@ -86,13 +93,26 @@ pub async fn quiet(nodes: &[IpAddr], voters: usize, places: usize) -> Result<Dur
         }
         if queued > 0 && retry_at.elapsed() > RETRY_EVERY {
             // The pauses of the queue are longer than a run. What cannot be done now is done the next time. Each site has its own.
-            for node in nodes.iter().step_by((nodes.len() / places).max(1)) {
-                let _ = ask::retry_queue(*node).await;
-            }
+            let firsts = nodes.iter().step_by((nodes.len() / places).max(1));
+            each(site, firsts.map(|node| ask::retry_queue(*node))).await;
             retry_at = tokio::time::Instant::now();
         }
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        // Each answer tells of all nodes.
+        let pause = if site.is_wide() { 2000 } else { 500 };
+        tokio::time::sleep(Duration::from_millis(pause)).await;
     }
+}
+
+/// Does one after the other; with many sites all side by side.
+async fn each<T>(site: &Site, works: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
+    if site.is_wide() {
+        return join_all(works).await;
+    }
+    let mut done = Vec::new();
+    for work in works {
+        done.push(work.await);
+    }
+    done
 }
 
 /// What a node's status says that is not as it should be in a quiet site, and how many entries wait in the queues.
@@ -131,8 +151,9 @@ fn complaints(body: &str, (nodes, places): (usize, usize), voters: usize) -> (Ve
 /// When the node does not answer.
 pub async fn prepare(world: &World) -> Answer<()> {
     world.learn_accounts().await;
-    let node = world.hosts[0].address();
-    for user in 1..=world.users {
+    let users = (1..=world.users).map(|user| async move {
+        let node = if world.site.is_wide() { world.home(user)[0] } else { 0 };
+        let node = world.hosts[node].address();
         let mut imap = Imap::login(node, &address(user), PASSWORD, &world.book, "the founder").await?;
         for mailbox in MAILBOXES.iter().filter(|name| **name != "INBOX") {
             // "Archive" may be one that every account has.
@@ -147,8 +168,9 @@ pub async fn prepare(world: &World) -> Answer<()> {
             }
         }
         imap.logout().await;
-    }
-    Ok(())
+        Answer::Ok(())
+    });
+    each(&world.site, users).await.into_iter().collect()
 }
 
 async fn names(imap: &mut Imap) -> Answer<Vec<String>> {
@@ -167,19 +189,10 @@ pub async fn everything(world: &World, outside: &Outside) -> Answer<()> {
     world.book.judge(Judge::merged);
     let mut last = Last::default();
     let mut gone: BTreeMap<MailboxKey, BTreeSet<u32>> = BTreeMap::new();
-    for user in 1..=world.users {
-        let mut first: Option<BTreeMap<String, Shown>> = None;
-        let mut nodes = world.members();
-        // Bytes are read through one node, another one for each user.
-        let begin = user as usize % nodes.len().max(1);
-        nodes.rotate_left(begin);
-        for node in nodes {
-            let shown = through_node(world, user, node, first.is_none(), &mut last, &mut gone).await?;
-            match &first {
-                None => first = Some(shown),
-                Some(seen) => compare(world, user, node, seen, &shown),
-            }
-        }
+    for seen in each(&world.site, (1..=world.users).map(|user| of_user(world, user))).await {
+        let (messages, vanished) = seen?;
+        last.messages.extend(messages);
+        gone.extend(vanished);
     }
     add_sweeps(world, &gone, &last);
     for round in 0..DUMPS_MAX {
@@ -207,6 +220,38 @@ pub async fn everything(world: &World, outside: &Outside) -> Answer<()> {
     );
     world.book.finish(&last, OPERATION_WITHIN, BUDGET);
     Ok(())
+}
+
+/// Reads what a user has through every node, or those of a few of many sites, and compares; gives the messages, and the UIDs that vanished.
+async fn of_user(world: &World, user: u32) -> Answer<(Vec<FinalMessage>, BTreeMap<MailboxKey, BTreeSet<u32>>)> {
+    let (mut last, mut gone) = (Last::default(), BTreeMap::new());
+    let mut first: Option<BTreeMap<String, Shown>> = None;
+    let mut nodes = if world.site.is_wide() {
+        // Every node shows one user at home and one abroad. An account may have moved: what vanished is known only where it is now.
+        let group = account_of(&world.hosts[0], &address(user))
+            .await
+            .map(|(_, group)| group);
+        let near = [world.home(user), world.home(user + 1)].concat();
+        let has_it = |node: usize| world.hosts[node].running()?.groups.group(group?);
+        world
+            .members()
+            .into_iter()
+            .filter(|node| near.contains(node) || has_it(*node).is_some())
+            .collect()
+    } else {
+        world.members()
+    };
+    // Bytes are read through one node, another one for each user.
+    let begin = user as usize % nodes.len().max(1);
+    nodes.rotate_left(begin);
+    for node in nodes {
+        let shown = through_node(world, user, node, first.is_none(), &mut last, &mut gone).await?;
+        match &first {
+            None => first = Some(shown),
+            Some(seen) => compare(world, user, node, seen, &shown),
+        }
+    }
+    Ok((last.messages, gone))
 }
 
 /// A mailbox as a node shows it, without bytes.
@@ -388,8 +433,19 @@ fn compare(world: &World, user: u32, node: usize, one: &BTreeMap<String, Shown>,
 /// # Errors
 /// The first refusal, or what is not as it has to be.
 pub async fn still_works(world: &World) -> Answer<()> {
-    let nodes = world.site.members();
-    let to = [address(1)];
+    if !world.site.is_wide() {
+        return works_at(world, &world.site.members(), 1).await;
+    }
+    let users = (1..=world.users).map(|user| async move {
+        let abroad = world.home(user + 1).into_iter();
+        let nodes: Vec<IpAddr> = abroad.map(|node| world.hosts[node].address()).collect();
+        works_at(world, &nodes, user).await
+    });
+    try_join_all(users).await.map(drop)
+}
+
+async fn works_at(world: &World, nodes: &[IpAddr], user: u32) -> Answer<()> {
+    let to = [address(user)];
     for (place, node) in nodes.iter().enumerate() {
         let mut smtp = Smtp::connect(*node, false).await?;
         let text = format!("Subject: still there?\r\n\r\nyes, at node {place}\r\n");
@@ -400,7 +456,7 @@ pub async fn still_works(world: &World) -> Answer<()> {
             return Err(Failure::Unknown(format!("node {place} only queued a message")));
         }
         let next = nodes.get((place + 1) % nodes.len()).copied().unwrap_or(*node);
-        let mut imap = Imap::login(next, &address(1), PASSWORD, &world.book, "a new reader").await?;
+        let mut imap = Imap::login(next, &address(user), PASSWORD, &world.book, "a new reader").await?;
         let sent = tokio::time::Instant::now();
         while !is_last(&mut imap, text.as_bytes()).await? {
             if !may_travel || sent.elapsed() > TRAVELS_WITHIN {
@@ -428,8 +484,6 @@ async fn is_last(imap: &mut Imap, bytes: &[u8]) -> Answer<bool> {
 #[cfg(test)]
 mod tests {
     use oracle::history::{FlagSet, Token};
-
-    use crate::site::Site;
 
     use super::*;
     use crate::workload::world::Sweep;

@@ -182,7 +182,7 @@ impl Host {
     ) -> Self {
         weather.place(number, address);
         for (line, port) in lines.iter().zip(port::UPLINK..) {
-            weather.place_line(*line, SocketAddr::new(address, port));
+            weather.place_line(*line, number, SocketAddr::new(address, port));
         }
         let disk = FaultyDisk::new();
         disk.reseed(seed.wrapping_mul(7919).wrapping_add(number));
@@ -651,11 +651,11 @@ impl Host {
             name: format!("line-{line}"),
             listen: SocketAddr::from(([0, 0, 0, 0], port)),
             device: None,
-            // The lines with even numbers have addresses that change.
-            advertised: Some(match line % 2 {
-                0 => format!(":{port}"),
-                _ => SocketAddr::new(self.0.address, port).to_string(),
-            }),
+            advertised: Some(
+                self.0
+                    .weather
+                    .advertised(*line, self.0.number, SocketAddr::new(self.0.address, port)),
+            ),
             metered: false,
             hostname: None,
         };

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Parser, ValueEnum};
+use core_types::limits::SITES_MAX;
 #[cfg(feature = "mutants")]
 use core_types::mutants::{self, Mutant};
 use oracle::schedule::Schedule;
@@ -30,6 +31,7 @@ use simtests::tool::{Campaign, Fixed, Job, Totals, first_of_commit, fixed, shrin
   cargo sim --followers                      the same in larger sites, where others follow that node
   cargo sim --outbound                       seeds in which there is always mail to other domains
   cargo sim --sites                          seeds of two sites
+  cargo sim --wide=4                         seeds of four sites with four uplinks each; up to 16
   cargo sim --seed 103 --trace               one seed, with a timeline that people can read
   cargo sim --seed 103 --trace=all           also every datagram and disk call
   cargo sim --seed 103 --shrink              the fewest faults and clients with which it still fails
@@ -77,6 +79,10 @@ struct Cli {
     /// As `--survivors`, in sites of four or five nodes: a group has three voters, and the others follow it.
     #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites"])]
     followers: bool,
+    /// So many sites, 3 to 16, of three nodes and four uplinks: lines fail, addresses change, gateways die.
+    #[arg(long, value_name = "SITES", value_parser = clap::value_parser!(u64).range(3..=SITES_MAX as u64))]
+    #[arg(conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers"])]
+    wide: Option<u64>,
     /// Runs at the same time.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -135,6 +141,8 @@ impl Cli {
             Family::Survivors
         } else if self.sites {
             Family::Sites
+        } else if let Some(sites) = self.wide {
+            Family::Wide(sites)
         } else if self.followers {
             Family::Followers
         } else if self.outbound {

@@ -4,6 +4,7 @@
 //! clears everything in flight on a link. Mail programs are not cut off: what they find is the other nodes' trouble.
 
 pub mod connections;
+pub mod internet;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,12 +25,14 @@ use platform::SeededEntropy;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use relay::{Dns, Outbound};
+use tokio::sync::mpsc;
 use transport::{Resolver, Socket, Tuning};
 use wire::BoxStream;
 
 use crate::outside::{Outside, Way};
 use crate::trace::Trace;
 use connections::Connections;
+use internet::{Datagram, Internet, Route, Traffic, site_of};
 
 /// Octets of a datagram. Larger ones make a run faster, and are as good a test.
 const MTU: u16 = 4000;
@@ -45,10 +48,30 @@ struct State {
     machines: BTreeMap<IpAddr, u64>,
     /// Lines between sites by the sockets that are behind them.
     lines: BTreeMap<SocketAddr, u64>,
-    /// How much longer a datagram is on its way to another site, and how many machines each site has.
-    distance: Option<(Duration, u64)>,
+    /// How much longer a datagram is on its way to another site.
+    distance: Duration,
     /// How many datagrams were hit, and by what.
     hits: BTreeMap<&'static str, u64>,
+    /// Where sites stand behind routers.
+    internet: Option<Internet>,
+}
+
+/// Whether one of these faults loses what leaves by one line, or comes in by another.
+fn cuts_line(faults: &[Fault], from: Option<u64>, to: Option<u64>) -> bool {
+    faults.iter().any(|fault| match fault {
+        Fault::LineCut { out, into } => {
+            from.is_some_and(|line| out.contains(&line)) || to.is_some_and(|line| into.contains(&line))
+        }
+        _ => false,
+    })
+}
+
+/// What lies before a datagram.
+struct Passage {
+    link: Link,
+    distance: Duration,
+    /// Where it goes through routers.
+    route: Option<Route>,
 }
 
 impl Weather {
@@ -61,36 +84,86 @@ impl Weather {
         self.state().machines.insert(address, machine);
     }
 
-    /// Which line a socket is behind.
-    pub fn place_line(&self, line: u64, socket: SocketAddr) {
-        self.state().lines.insert(socket, line);
+    /// Sites stand behind routers ([`internet`]); before any line is placed.
+    pub fn set_routers(&self) {
+        self.state().internet = Some(Internet::default());
     }
 
-    /// Sites of so many machines each are so far from each other.
-    pub fn set_distance(&self, distance: Duration, machines: u64) {
-        self.state().distance = Some((distance, machines.max(1))).filter(|_| !distance.is_zero());
+    /// Which line a socket of a machine is behind.
+    pub fn place_line(&self, line: u64, machine: u64, socket: SocketAddr) {
+        let mut state = self.state();
+        match &mut state.internet {
+            Some(internet) => internet.forward(line, (machine, socket.port())),
+            None => _ = state.lines.insert(socket, line),
+        }
     }
 
-    fn distance(&self, from: u64, to: IpAddr) -> Duration {
-        let state = self.state();
-        let Some((distance, machines)) = state.distance else {
-            return Duration::ZERO;
-        };
-        let site = |machine: u64| machine.saturating_sub(1) / machines;
-        let is_far = state.machines.get(&to).is_some_and(|to| site(*to) != site(from));
-        if is_far { distance } else { Duration::ZERO }
+    /// What a node's configuration says of how other sites reach that socket.
+    #[must_use]
+    pub fn advertised(&self, line: u64, machine: u64, socket: SocketAddr) -> String {
+        let public = |internet: &Internet| internet.public(line, (machine, socket.port()));
+        let public = self.state().internet.as_ref().map_or(socket, public);
+        if internet::is_fixed(line) {
+            public.to_string()
+        } else {
+            format!(":{}", public.port())
+        }
     }
 
-    /// Whether a line loses what goes from one socket to another.
-    fn is_line_cut(&self, from: SocketAddr, to: SocketAddr) -> bool {
-        let state = self.state();
-        let (from, to) = (state.lines.get(&from), state.lines.get(&to));
-        state.faults.iter().any(|fault| match fault {
-            Fault::LineCut { out, into } => {
-                from.is_some_and(|line| out.contains(line)) || to.is_some_and(|line| into.contains(line))
+    /// Gives lines other addresses; whether any has one.
+    #[must_use]
+    pub fn change_addresses(&self, lines: &[u64]) -> bool {
+        let change = |internet: &mut Internet| lines.iter().filter(|line| internet.change_address(**line)).count() > 0;
+        self.state().internet.as_mut().is_some_and(change)
+    }
+
+    /// Hands over what has come through routers by now.
+    pub fn deliver(&self, now: Duration) {
+        if let Some(internet) = &mut self.state().internet {
+            internet.deliver(now);
+        }
+    }
+
+    /// What has left through routers so far.
+    #[must_use]
+    pub fn traffic(&self) -> Traffic {
+        self.state()
+            .internet
+            .as_ref()
+            .map(|internet| internet.traffic)
+            .unwrap_or_default()
+    }
+
+    /// Sites are so far from each other.
+    pub fn set_distance(&self, distance: Duration) {
+        self.state().distance = distance;
+    }
+
+    /// What lies before so many octets from a socket of a machine, or the counter of what loses them.
+    fn passage(&self, machine: u64, from: SocketAddr, to: SocketAddr, octets: usize) -> Result<Passage, &'static str> {
+        let state = &mut *self.state();
+        let host = state.machines.get(&to.ip()).copied();
+        let is_cut = |line| cuts_line(&state.faults, Some(line), Some(line));
+        let route = match &mut state.internet {
+            Some(internet) if host.map(site_of) != Some(site_of(machine)) => {
+                Some(internet.route((machine, from.port()), to, octets, is_cut)?)
             }
-            _ => false,
-        })
+            _ => None,
+        };
+        let (out, into, host) = match route {
+            Some(route) => (Some(route.out), Some(route.into), Some(route.to.0)),
+            None => (state.lines.get(&from).copied(), state.lines.get(&to).copied(), host),
+        };
+        if cuts_line(&state.faults, out, into) {
+            return Err("link.line_cut");
+        }
+        let link = Link::under(&state.faults, machine, host.unwrap_or(0));
+        if link.cut {
+            return Err("link.cut");
+        }
+        let is_far = host.is_some_and(|host| site_of(host) != site_of(machine));
+        let distance = if is_far { state.distance } else { Duration::ZERO };
+        Ok(Passage { link, distance, route })
     }
 
     /// From now on these faults last.
@@ -106,15 +179,6 @@ impl Weather {
     #[must_use]
     pub fn hits(&self) -> BTreeMap<&'static str, u64> {
         self.state().hits.clone()
-    }
-
-    fn link(&self, from: u64, to: IpAddr) -> Link {
-        let state = self.state();
-        if state.faults.is_empty() {
-            return Link::default();
-        }
-        let to = state.machines.get(&to).copied().unwrap_or(0);
-        Link::under(&state.faults, from, to)
     }
 }
 
@@ -145,7 +209,10 @@ impl Network for SimNetwork {
         let socket = turmoil::net::UdpSocket::bind(local)
             .now_or_never()
             .ok_or_else(|| io::Error::other("binding waits"))??;
+        let bind = |internet: &mut Internet| Mutex::new(internet.bind((self.machine, address.port())));
+        let routed = self.weather.state().internet.as_mut().map(bind);
         let udp = SimUdp {
+            routed,
             socket: Arc::new(socket),
             readable: Mutex::new(None),
             name: self.name.clone(),
@@ -219,6 +286,8 @@ type Readable = Pin<Box<dyn Future<Output = io::Result<()>> + Send>>;
 struct SimUdp {
     socket: Arc<turmoil::net::UdpSocket>,
     readable: Mutex<Option<Readable>>,
+    /// What comes through routers.
+    routed: Option<Mutex<mpsc::Receiver<Datagram>>>,
     name: String,
     machine: u64,
     /// As others see it.
@@ -242,6 +311,17 @@ impl SimUdp {
     fn below(&self, bound: u64) -> u64 {
         let entropy: &dyn Entropy = &self.entropy;
         entropy.below(bound)
+    }
+
+    fn got(&self, from: SocketAddr, octets: &[u8]) -> RecvMeta {
+        self.trace.note(&self.name, "got", &from.to_string(), octets);
+        RecvMeta {
+            addr: from,
+            len: octets.len(),
+            stride: octets.len(),
+            ecn: None,
+            dst_ip: None,
+        }
     }
 
     /// How late a datagram comes.
@@ -270,17 +350,18 @@ impl AsyncUdpSocket for SimUdp {
 
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let to = transmit.destination;
-        let link = self.weather.link(self.machine, to.ip());
-        let line_cut = self.weather.is_line_cut(self.local, to);
-        if line_cut || link.cut || self.hit(link.loss_permille) {
-            self.weather.hit(match (line_cut, link.cut) {
-                (true, _) => "link.line_cut",
-                (false, true) => "link.cut",
-                _ => "link.lost",
-            });
-            self.trace.note(&self.name, "lost", &to.to_string(), transmit.contents);
-            return Ok(());
-        }
+        let Passage { link, distance, route } =
+            match self
+                .weather
+                .passage(self.machine, self.local, to, transmit.contents.len())
+            {
+                Ok(passage) if !self.hit(passage.link.loss_permille) => passage,
+                lost => {
+                    self.weather.hit(lost.err().unwrap_or("link.lost"));
+                    self.trace.note(&self.name, "lost", &to.to_string(), transmit.contents);
+                    return Ok(());
+                }
+            };
         self.trace.note(&self.name, "sent", &to.to_string(), transmit.contents);
         let is_doubled = self.hit(link.duplicate_permille);
         if is_doubled {
@@ -288,7 +369,17 @@ impl AsyncUdpSocket for SimUdp {
         }
         let times = if is_doubled { 2 } else { 1 };
         for _ in 0..times {
-            let delay = self.delay(&link) + self.weather.distance(self.machine, to.ip());
+            let delay = self.delay(&link) + distance;
+            if let Some(route) = route
+                && let Some(internet) = &mut self.weather.state().internet
+            {
+                internet.send(
+                    route,
+                    transmit.contents,
+                    turmoil::sim_elapsed().unwrap_or_default() + delay,
+                );
+                continue;
+            }
             if delay.is_zero() {
                 // A network says nothing of what it does not deliver.
                 let _ = self.socket.try_send_to(transmit.contents, to);
@@ -315,19 +406,20 @@ impl AsyncUdpSocket for SimUdp {
         let (Some(buffer), Some(meta)) = (buffers.first_mut(), meta.first_mut()) else {
             return Poll::Ready(Ok(0));
         };
+        if let Some(routed) = &self.routed
+            && let Poll::Ready(Some((from, octets))) =
+                routed.lock().expect("nobody panics with the socket").poll_recv(cx)
+        {
+            let length = octets.len().min(buffer.len());
+            buffer[..length].copy_from_slice(&octets[..length]);
+            *meta = self.got(from, &octets[..length]);
+            return Poll::Ready(Ok(1));
+        }
         loop {
             if readable.is_none() {
                 match self.socket.try_recv_from(buffer) {
                     Ok((length, from)) => {
-                        let received = buffer.get(..length).unwrap_or_default();
-                        self.trace.note(&self.name, "got", &from.to_string(), received);
-                        *meta = RecvMeta {
-                            addr: from,
-                            len: length,
-                            stride: length,
-                            ecn: None,
-                            dst_ip: None,
-                        };
+                        *meta = self.got(from, buffer.get(..length).unwrap_or_default());
                         return Poll::Ready(Ok(1));
                     }
                     Err(error) if error.kind() == io::ErrorKind::WouldBlock => {

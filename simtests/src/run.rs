@@ -25,7 +25,7 @@ use crate::book::Book;
 use crate::check;
 use crate::host::Host;
 use crate::inspect::{Inspect, is_patient};
-use crate::net::Weather;
+use crate::net::{Weather, internet};
 use crate::os::{EPOCH_SECONDS, Seeded};
 use crate::outside::{OUTSIDE, Outside};
 use crate::panics;
@@ -115,6 +115,11 @@ impl Run {
         let knob = |name, default| usize::try_from(schedule.knob(name, default)).unwrap_or(2);
         let (trace, book) = (Trace::new(plan.keep_trace), Book::default());
         let places = schedule.knob(atlas::SITES, 1);
+        let (site, weather) = (Site::in_places(places), Weather::default());
+        weather.set_distance(Duration::from_millis(schedule.knob(atlas::DISTANCE, 0)));
+        if site.is_wide() {
+            weather.set_routers();
+        }
         Self {
             outside: Outside::new(schedule.seed, book.clone(), trace.clone()),
             trace,
@@ -122,9 +127,9 @@ impl Run {
             entropy: SeededEntropy::new(schedule.seed ^ 0x66_6175_6c74),
             users: u32::try_from(knob("users", 2)).unwrap_or(2),
             groups: u32::try_from(knob("groups", 2)).unwrap_or(2) * u32::try_from(places).unwrap_or(1),
-            weather: Weather::default(),
+            weather,
             active: BTreeMap::new(),
-            site: Site::in_places(places),
+            site,
             links: Links::default(),
             names: vec![OUTSIDE.to_owned()],
             admins: Vec::new(),
@@ -141,7 +146,12 @@ impl Run {
         let seed = self.plan.schedule.seed;
         let _seeded = Seeded::begin(seed);
         panics::watch();
-        let tick = Duration::from_millis(self.plan.schedule.knob("tick", 1).clamp(1, TICK_MILLIS_MAX));
+        let longest = if self.site.is_wide() {
+            WIDE_TICK_MILLIS
+        } else {
+            TICK_MILLIS_MAX
+        };
+        let tick = Duration::from_millis(self.plan.schedule.knob("tick", 1).clamp(1, longest));
         let mut sim = turmoil::Builder::new()
             .rng_seed(seed)
             .epoch(UNIX_EPOCH + Duration::from_secs(EPOCH_SECONDS.unsigned_abs()))
@@ -152,8 +162,6 @@ impl Run {
             .udp_capacity(65_536)
             .tcp_capacity(65_536)
             .build();
-        let distance = Duration::from_millis(self.plan.schedule.knob(atlas::DISTANCE, 0));
-        self.weather.set_distance(distance, atlas::NODES as u64);
         let members = self.plan.schedule.nodes.clone();
         let hosts: Vec<Host> = (1..=atlas::machines(&self.plan.schedule))
             .map(|number| {
@@ -236,8 +244,16 @@ impl Run {
         if machine.is_multiple_of(nodes) {
             return Vec::new();
         }
-        let before = (machine - 1) / nodes * atlas::LINES_MAX;
-        (before + 1..=before + lines).collect()
+        let most = if self.site.is_wide() {
+            internet::LINES
+        } else {
+            atlas::LINES_MAX
+        };
+        let before = (machine - 1) / nodes * most;
+        // Each gateway has one whose address stays, and one whose address changes.
+        let are_apart = self.plan.schedule.knob(atlas::LINES_APART, 0) > 0;
+        let own = (0..lines).filter(|line| !are_apart || line / 2 == (machine - 1) % nodes);
+        own.map(|line| before + line + 1).collect()
     }
 
     fn phases(&mut self, sim: &mut turmoil::Sim<'_>, hosts: &[Host]) -> Result<(), String> {
@@ -264,7 +280,8 @@ impl Run {
         let settings = [("replace_after", replace_after), ("survivor_after", survivor_after)];
         let founding = found(world.clone(), first, settings.to_vec(), outcome.clone());
         sim.client("founder", founding);
-        self.step_until(sim, hosts, FOUNDED_WITHIN, || outcome.is_set())
+        let within = FOUNDED_WITHIN * if self.site.is_wide() { 4 } else { 1 };
+        self.step_until(sim, hosts, within, || outcome.is_set())
             .map_err(|error| format!("founding: {error}"))?;
         outcome.take()?;
         self.trace.note("run", "founded", "", &[]);
@@ -309,8 +326,9 @@ impl Run {
         // Quiet, and the last look.
         let outcome = Slot::default();
         let (result, outside) = (outcome.clone(), self.outside.clone());
+        let counted = (self.plan.schedule.knob(atlas::LOCAL_MAIL, 0) > 0).then(|| self.weather.clone());
         sim.client("checker", async move {
-            result.set(last_look(&world, &outside).await);
+            result.set(last_look(&world, &outside, counted).await);
             Ok(())
         });
         self.step_until(sim, hosts, check::QUEUES_EMPTY_WITHIN + check::QUIET_WITHIN, || {
@@ -371,6 +389,10 @@ impl Run {
     }
 
     fn step(&self, sim: &mut turmoil::Sim<'_>) -> Result<(), String> {
+        if sim.elapsed().as_millis().is_multiple_of(TOLD_EVERY.as_millis()) {
+            tracing::debug!(at = ?sim.elapsed(), traffic = ?self.weather.traffic(), "the run goes on");
+        }
+        self.weather.deliver(sim.elapsed());
         sim.step().map_err(|error| error.to_string())?;
         self.inspect(|inspect| inspect.look(sim.elapsed()));
         Ok(())
@@ -403,6 +425,10 @@ impl Run {
 
 /// The longest step in which hosts take turns: no datagram is faster, and every host is looked at once in it.
 const TICK_MILLIS_MAX: u64 = 4;
+/// The same with more than two sites: what a step costs grows with the cube of the number of hosts.
+const WIDE_TICK_MILLIS: u64 = 10;
+/// Between two lines in the log that say how far a run is.
+const TOLD_EVERY: Duration = Duration::from_secs(5);
 /// Between two looks whether a node has to be started again.
 const SUPERVISED_EVERY: Duration = Duration::from_millis(500);
 /// Between two images of the disks.

@@ -52,6 +52,12 @@ impl Site {
         usize::try_from(self.places.max(1)).unwrap_or(1)
     }
 
+    /// Whether there are so many that what is done at each is done side by side: each simulated second costs much then.
+    #[must_use]
+    pub const fn is_wide(&self) -> bool {
+        self.places > 2
+    }
+
     /// Where a machine stands, from 0.
     #[must_use]
     pub fn place_of(&self, number: u64) -> usize {

@@ -45,6 +45,7 @@ each_is_borne! {
     leader_cut_while_idle,
     leader_dies_after_receipts,
     leaders_die_while_sending,
+    local_mail_stays,
     node_replaced,
     paused_leader,
     replaced_by_a_spare,

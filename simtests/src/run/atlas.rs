@@ -1,5 +1,7 @@
 //! What may happen to a site: the shape of the schedules that seeds give.
 
+mod wide;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -21,19 +23,23 @@ pub enum Family {
     Sites,
     /// As for survivors, in sites of four or five nodes: some of them only follow a group.
     Followers,
+    /// So many sites of three nodes, each behind a router with four lines.
+    Wide(u64),
 }
 
 impl Family {
     /// The word for it, in lists of seeds and as an argument (`--WORD`); none for what is run where nothing is said.
     #[must_use]
-    pub const fn word(self) -> Option<&'static str> {
-        match self {
-            Self::Faults => None,
-            Self::Outbound => Some("outbound"),
-            Self::Survivors => Some("survivors"),
-            Self::Sites => Some("sites"),
-            Self::Followers => Some("followers"),
-        }
+    pub fn word(self) -> Option<String> {
+        let word = match self {
+            Self::Faults => return None,
+            Self::Outbound => "outbound",
+            Self::Survivors => "survivors",
+            Self::Sites => "sites",
+            Self::Followers => "followers",
+            Self::Wide(sites) => return Some(format!("wide={sites}")),
+        };
+        Some(word.to_owned())
     }
 
     /// The schedule of a seed.
@@ -47,6 +53,7 @@ impl Family {
                 schedule
             }
             Self::Survivors => survivors(seed, seconds, NODES as u64),
+            Self::Wide(sites) => wide::schedule(seed, seconds, sites),
             Self::Sites => sites(seed, seconds),
             Self::Followers => survivors(seed, seconds, Rng::named(seed, "followers").between(4, 5)),
         }
@@ -109,6 +116,12 @@ pub(super) const SITES: &str = "sites";
 
 /// The knob: how many lines each site has to the outside. Not there: all nodes reach each other directly.
 pub(super) const LINES: &str = "lines";
+
+/// The knob: of more than two sites each line leads to one gateway only. Not there: to both.
+pub(super) const LINES_APART: &str = "lines_apart";
+
+/// The knob: in the end it is counted what leaves the sites while each has mail of its own. Accounts have to be where they were made.
+pub(super) const LOCAL_MAIL: &str = "local_mail";
 
 /// The knob: milliseconds that a datagram takes longer to the other site.
 pub(super) const DISTANCE: &str = "distance";
@@ -261,7 +274,7 @@ fn atlas(seed: u64, seconds: u64) -> Atlas {
     let (nodes, spares) = *rng
         .pick(&[(3, 0), (3, 0), (3, 0), (3, 0), (3, 1), (3, 2), (4, 0), (4, 1), (5, 0)])
         .unwrap_or(&(3, 0));
-    let mut atlas = Atlas::site(nodes).without(&[FaultKind::LineCut]);
+    let mut atlas = Atlas::site(nodes).without(&[FaultKind::LineCut, FaultKind::AddressChange]);
     atlas.spares = (nodes + 1..=nodes + spares).collect();
     // A group has three voters in a larger site, too.
     atlas.damaged_max = 1;

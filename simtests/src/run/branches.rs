@@ -99,6 +99,7 @@ pub fn expected(family: Family) -> &'static [&'static str] {
     match family {
         Family::Faults | Family::Outbound => OF_FAULTS,
         Family::Survivors => OF_SURVIVORS,
+        Family::Wide(_) => OF_WIDE,
         Family::Sites => OF_SITES,
         Family::Followers => OF_FOLLOWERS,
     }
@@ -146,6 +147,18 @@ const OF_SITES: &[&str] = &[
     "branch.way_changed",
     "look.abroad",
     "link.line_cut",
+];
+
+const OF_WIDE: &[&str] = &[
+    "fault.crash",
+    "fault.address_change",
+    "branch.leader_change",
+    "branch.queue_attempt",
+    "branch.way_changed",
+    "look.abroad",
+    "link.line_cut",
+    "link.old_address",
+    "link.not_let_in",
 ];
 
 const OF_FAULTS: &[&str] = &[

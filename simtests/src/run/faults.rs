@@ -248,9 +248,8 @@ impl Run {
             | Fault::BitFlip { node, .. }
             | Fault::Misdirected { node, .. } => return self.begin_on_disk(host(node), fault),
             Fault::FileLost { node, what, cut } => {
-                let host = host(node);
-                self.kill(sim, host, false);
-                begun = Begun::if_done(self.lose_file(host, *what, *cut));
+                self.kill(sim, host(node), false);
+                begun = Begun::if_done(self.lose_file(host(node), *what, *cut));
             }
             Fault::IndexLost { node, broken } => {
                 self.kill(sim, host(node), false);
@@ -309,6 +308,7 @@ impl Run {
             Fault::Membership { change } => self.change(sim, hosts, place, *change),
             Fault::Relocate { user, group, stop } => self.relocate(sim, hosts, place, (*user, *group, *stop)),
             Fault::SnapshotNow { node } => begun = Begun::if_done(host(node).control(Control::Snapshot)),
+            Fault::AddressChange { lines } => begun = Begun::if_done(self.weather.change_addresses(lines)),
             // The network looks at the active faults by itself.
             _ => {}
         }

@@ -4,10 +4,13 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use super::administrator;
+use futures_util::future::try_join_all;
+
+use super::{NODES, administrator};
 use crate::check;
 use crate::client::{Answer, admin};
 use crate::host::Host;
+use crate::net::Weather;
 use crate::outside::Outside;
 use crate::workload::renew;
 use crate::workload::world::World;
@@ -50,10 +53,15 @@ pub(super) async fn found(
     Ok(())
 }
 
-async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
+/// The name of the site in a place.
+fn site(place: usize) -> String {
+    format!("site-{}", place + 1)
+}
+
+/// Machines join, one after the other; the first one of a site brings that about.
+async fn join(world: &World, hosts: &[Host]) -> Answer<()> {
     let nodes = world.site.members();
-    let site = |place: usize| format!("site-{}", place + 1);
-    for host in hosts.iter().skip(1) {
+    for host in hosts {
         let place = world.site.place_of(host.number());
         if place > 0 && world.site.place_of(host.number() - 1) < place {
             let groups = host.groups() as usize / world.site.places();
@@ -72,6 +80,39 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
+    Ok(())
+}
+
+/// Returns when each of the machines has a replica of the directory and of a mailbox group.
+async fn placed(hosts: &[Host]) {
+    let has_groups = |host: &Host| host.running().is_some_and(|running| running.groups.list().len() > 1);
+    while !hosts.iter().all(has_groups) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// The first site, and then all others side by side; each begins a moment after the one before.
+async fn join_wide(world: &World, hosts: &[Host]) -> Answer<()> {
+    let (first, others) = hosts.split_at(NODES);
+    join(world, &first[1..]).await?;
+    placed(first).await;
+    let sites = (0..).zip(others.chunks(NODES)).map(|(place, hosts)| async move {
+        tokio::time::sleep(Duration::from_millis(200) * place).await;
+        join(world, hosts).await
+    });
+    try_join_all(sites).await?;
+    tracing::debug!("all have joined");
+    placed(others).await;
+    Ok(())
+}
+
+async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
+    let nodes = world.site.members();
+    if world.site.is_wide() {
+        join_wide(world, hosts).await?;
+    } else {
+        join(world, &hosts[1..]).await?;
+    }
     patient(nodes[0], "POST", "/v1/domains", "{\"domain\":\"example.test\"}").await?;
     for (number, account) in (0..).zip((1..=world.users).map(address).chain([SENDER.to_owned()])) {
         let home = site(number % world.site.places());
@@ -83,9 +124,14 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
         let body = format!("{{\"name\":\"{name}\",\"value\":\"{value}\"}}");
         patient(nodes[0], "PUT", "/v1/settings", &body).await?;
     }
+    if world.site.is_wide() {
+        check::quiet(&world.site)
+            .await
+            .map_err(crate::client::Failure::Refused)?;
+    }
     check::prepare(world).await?;
     // Everything at full strength before the load begins.
-    check::quiet(&nodes, world.site.voters(), world.site.places())
+    check::quiet(&world.site)
         .await
         .map_err(crate::client::Failure::Refused)?;
     Ok(())
@@ -93,7 +139,7 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
 
 async fn patient(node: IpAddr, method: &str, path: &str, body: &str) -> Answer<String> {
     let mut last = Ok(String::new());
-    for _ in 0..40 {
+    for _ in 0..160 {
         last = admin::request(node, method, path, body).await;
         if last.is_ok() {
             break;
@@ -103,15 +149,14 @@ async fn patient(node: IpAddr, method: &str, path: &str, body: &str) -> Answer<S
     last
 }
 
-pub(super) async fn last_look(world: &World, outside: &Outside) -> Result<(), String> {
+/// `counted` is the network, where what leaves the sites is to be counted.
+pub(super) async fn last_look(world: &World, outside: &Outside, counted: Option<Weather>) -> Result<(), String> {
     let nodes = &world.site.members();
-    check::quiet(nodes, world.site.voters(), world.site.places())
-        .await
-        .map_err(|wrong| {
-            // Bytes that no node has are lost, and not late.
-            let id = if wrong.contains("BLOBS_MISSING") { "I03" } else { "I32" };
-            format!("{id}: still wrong after the last fault: {wrong}")
-        })?;
+    check::quiet(&world.site).await.map_err(|wrong| {
+        // Bytes that no node has are lost, and not late.
+        let id = if wrong.contains("BLOBS_MISSING") { "I03" } else { "I32" };
+        format!("{id}: still wrong after the last fault: {wrong}")
+    })?;
     check::everything(world, outside)
         .await
         .map_err(|failure| format!("I32: reading: {failure}"))?;
@@ -121,13 +166,25 @@ pub(super) async fn last_look(world: &World, outside: &Outside) -> Result<(), St
     check::still_works(world)
         .await
         .map_err(|failure| format!("I32: a new delivery: {failure}"))?;
+    if let Some(weather) = counted {
+        check::stays_local(world, &weather)
+            .await
+            .map_err(|failure| format!("I32: local mail: {failure}"))?;
+    }
     let extent = check::Extent {
         nodes: nodes.len(),
         voters: world.site.voters(),
         places: world.site.places(),
         groups: world.hosts.first().map_or(0, |host| host.groups() as usize),
     };
-    check::is_told(&world.book, nodes, extent)
+    // Each of them asks all others.
+    let step = if world.site.is_wide() {
+        world.site.places() + 1
+    } else {
+        1
+    };
+    let asked: Vec<IpAddr> = nodes.iter().copied().step_by(step).collect();
+    check::is_told(&world.book, &asked, extent)
         .await
         .map_err(|failure| format!("I32: an administrator: {failure}"))
 }

@@ -99,7 +99,12 @@ const HARMLESS: [&str; 3] = ["disk.crash", "disk.freeze", "disk.power_off"];
 pub(super) fn index_differences(hosts: &[Host], groups: u32) -> Vec<String> {
     let mut lines = Vec::new();
     for group in 0..=groups {
-        let all: Vec<_> = hosts.iter().map(|host| host.rows(group)).collect();
+        // Nodes of other sites have nothing of it.
+        let all: Vec<_> = hosts
+            .iter()
+            .map(|host| host.rows(group))
+            .filter(|rows| !rows.is_empty())
+            .collect();
         let keys: std::collections::BTreeSet<&Vec<u8>> = all.iter().flat_map(BTreeMap::keys).collect();
         for key in keys {
             let values: Vec<Option<&Vec<u8>>> = all.iter().map(|rows| rows.get(key)).collect();

@@ -1,5 +1,7 @@
 //! Which seeds: those that a commit decides, and those that are kept since they failed once.
 
+use core_types::limits::SITES_MAX;
+
 use crate::run::Family;
 
 /// A seed that is kept.
@@ -38,7 +40,8 @@ pub fn fixed(text: &str) -> Result<Vec<Fixed>, String> {
         let words: Vec<&str> = numbers.split_whitespace().collect();
         let named = words.split_last().and_then(|(last, numbers)| {
             let families = [Family::Outbound, Family::Survivors, Family::Sites, Family::Followers];
-            let family = families.into_iter().find(|family| family.word() == Some(*last))?;
+            let mut families = families.into_iter().chain((3..=SITES_MAX as u64).map(Family::Wide));
+            let family = families.find(|family| family.word().as_deref() == Some(*last))?;
             Some((numbers, family))
         });
         let (numbers, family) = named.unwrap_or((words.as_slice(), Family::Faults));

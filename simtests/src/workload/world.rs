@@ -119,6 +119,14 @@ impl World {
             .collect()
     }
 
+    /// The places of the machines at the site at which a user's account was made.
+    #[must_use]
+    pub fn home(&self, user: u32) -> Vec<usize> {
+        let mut members = self.members();
+        members.retain(|place| self.site.place_of(*place as u64 + 1) == (user as usize - 1) % self.site.places());
+        members
+    }
+
     /// Something begins at a node.
     pub fn invoke(&self, client: u32, node: usize, action: Action) -> OpRef {
         self.book

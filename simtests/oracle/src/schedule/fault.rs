@@ -360,6 +360,11 @@ pub enum Fault {
         /// Soon after, it is to stay.
         stop: bool,
     },
+    /// Lines get other public addresses: what is sent to the old ones is lost. Those whose addresses are fixed keep them.
+    AddressChange {
+        /// Which.
+        lines: Vec<u64>,
+    },
 }
 
 macro_rules! kinds {
@@ -435,6 +440,7 @@ kinds! {
     StateChanged "state_changed",
     LineCut "line_cut",
     Relocate "relocate",
+    AddressChange "address_change",
 }
 
 impl FaultKind {
@@ -450,6 +456,7 @@ impl FaultKind {
                 | Self::SnapshotNow
                 | Self::ClientDies
                 | Self::Relocate
+                | Self::AddressChange
         )
     }
 

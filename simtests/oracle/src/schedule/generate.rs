@@ -161,7 +161,14 @@ impl Atlas {
         }
         let most = swarm.between(150, 800);
         let mut on: BTreeSet<FaultKind> = BTreeSet::new();
+        let mut later = Rng::named(seed, "later kinds");
         for kind in FaultKind::ALL {
+            // So that seeds keep the kind that is picked below.
+            let swarm = if *kind > FaultKind::Relocate {
+                &mut later
+            } else {
+                &mut swarm
+            };
             // Drawn for each kind there is, so that turning one off leaves the others as they were.
             if swarm.chance(most) && self.kinds.contains(kind) {
                 on.insert(*kind);
@@ -342,6 +349,9 @@ impl Atlas {
                 };
                 Fault::LineCut { out, into }
             }
+            FaultKind::AddressChange if self.lines > 0 => Fault::AddressChange {
+                lines: vec![rng.between(1, self.lines)],
+            },
             FaultKind::Relocate => Fault::Relocate {
                 user: u32::try_from(rng.between(1, u64::from(self.users.max(1)))).unwrap_or(1),
                 group: u32::try_from(rng.between(1, u64::from(self.groups.max(1)))).unwrap_or(1),

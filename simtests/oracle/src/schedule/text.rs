@@ -212,6 +212,7 @@ fn fields(fault: &Fault) -> Vec<(&'static str, String)> {
         ],
         Fault::OutsideCut { nodes } => vec![("nodes", list(nodes))],
         Fault::LineCut { out, into } => vec![("out", list(out)), ("into", list(into))],
+        Fault::AddressChange { lines } => vec![("lines", list(lines))],
         Fault::Relocate { user, group, stop } => vec![
             ("user", user.to_string()),
             ("group", group.to_string()),
@@ -272,6 +273,9 @@ fn fault(kind: FaultKind, fields: &Fields<'_>) -> Result<Fault, String> {
             user: fields.number("user")?,
             group: fields.number("group")?,
             stop: fields.number("stop")?,
+        },
+        FaultKind::AddressChange => Fault::AddressChange {
+            lines: fields.numbers("lines")?,
         },
         _ => return fault_of_a_node(kind, fields),
     })
