@@ -72,7 +72,7 @@ pub async fn quiet(site: &Site) -> Result<Duration, String> {
         for (node, answer) in nodes.iter().zip(each(site, asked).await) {
             match answer {
                 Ok(body) => {
-                    let (complaints, entries) = complaints(&body, (nodes.len(), places), voters);
+                    let (complaints, entries) = complaints(&body, (nodes.len(), places), voters, site.mirrored());
                     queued = queued.max(entries);
                     for text in complaints {
                         wrong.push_str(&format!("{node}: {text}; "));
@@ -116,7 +116,7 @@ async fn each<T>(site: &Site, works: impl Iterator<Item = impl Future<Output = T
 }
 
 /// What a node's status says that is not as it should be in a quiet site, and how many entries wait in the queues.
-fn complaints(body: &str, (nodes, places): (usize, usize), voters: usize) -> (Vec<String>, u64) {
+fn complaints(body: &str, (nodes, places): (usize, usize), voters: usize, mirrored: u32) -> (Vec<String>, u64) {
     let status: api::Status = match serde_json::from_str(body) {
         Ok(status) => status,
         Err(error) => return (vec![error.to_string()], 0),
@@ -131,7 +131,11 @@ fn complaints(body: &str, (nodes, places): (usize, usize), voters: usize) -> (Ve
     let mut complaints: Vec<String> = checks
         .map(|check| format!("{} {}", check.code, check.message))
         .collect();
-    let replicas = |group: u32| if group == 0 { nodes } else { nodes / places };
+    let replicas = |group: u32| match group {
+        0 => nodes,
+        _ if group <= mirrored => 2 * nodes / places,
+        _ => nodes / places,
+    };
     for group in status
         .groups
         .iter()

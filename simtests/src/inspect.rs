@@ -70,6 +70,8 @@ struct Inner {
     /// When something was last wrong by a fault's doing.
     faulty: Duration,
     active_faults: usize,
+    /// With mirrors: until when a group had so few voters. One that was recovered begins with one.
+    few_voters: BTreeMap<usize, Duration>,
     healed: Option<Duration>,
     led_after_heal: BTreeMap<u32, Duration>,
     settling: Option<Duration>,
@@ -94,6 +96,7 @@ impl Inspect {
             harm: Harm::default(),
             faulty: Duration::ZERO,
             active_faults: 0,
+            few_voters: BTreeMap::new(),
             healed: None,
             led_after_heal: BTreeMap::new(),
             settling: None,
@@ -171,6 +174,9 @@ impl Inner {
         if self.members().iter().any(is_down) || self.site.is_changing() {
             self.faulty = now;
         }
+        if self.site.mirrored() > 0 {
+            self.few_voters.insert(self.watch.voters(&self.hosts), now + LOOK_EVERY);
+        }
         self.harm.look(now, &self.hosts, &mut self.watch);
         let found = self.watch.look(Time::after(now), &self.hosts);
         self.book.found(found);
@@ -232,6 +238,8 @@ impl Inner {
         self.harm.look(now, &self.hosts, &mut self.watch);
         let is_calm = self.active_faults == 0 && now >= self.faulty + CALM && began >= self.faulty;
         let voters = self.watch.voters(&self.hosts).min(self.hosts.len());
+        let meanwhile = self.few_voters.iter().filter(|(_, until)| **until >= began);
+        let voters = meanwhile.map(|(voters, _)| *voters).fold(voters, usize::min);
         let harmed = self.harm.since(began);
         let seen = self.disks.copies(&self.hosts, bytes);
         if !seen.alone.is_disjoint(&seen.blob) {

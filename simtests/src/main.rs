@@ -32,6 +32,7 @@ use simtests::tool::{Campaign, Fixed, Job, Totals, first_of_commit, fixed, shrin
   cargo sim --outbound                       seeds in which there is always mail to other domains
   cargo sim --sites                          seeds of two sites
   cargo sim --wide=4                         seeds of four sites with four uplinks each; up to 16
+  cargo sim --mirrors                        seeds in which a site is away, and its mirror takes over
   cargo sim --seed 103 --trace               one seed, with a timeline that people can read
   cargo sim --seed 103 --trace=all           also every datagram and disk call
   cargo sim --seed 103 --shrink              the fewest faults and clients with which it still fails
@@ -83,6 +84,9 @@ struct Cli {
     #[arg(long, value_name = "SITES", value_parser = clap::value_parser!(u64).range(3..=SITES_MAX as u64))]
     #[arg(conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers"])]
     wide: Option<u64>,
+    /// Three sites: a home that is away again and again, its mirror, and a witness.
+    #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers", "wide"])]
+    mirrors: bool,
     /// Runs at the same time.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -143,6 +147,8 @@ impl Cli {
             Family::Sites
         } else if let Some(sites) = self.wide {
             Family::Wide(sites)
+        } else if self.mirrors {
+            Family::Mirrors
         } else if self.followers {
             Family::Followers
         } else if self.outbound {

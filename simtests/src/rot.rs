@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::{Batch, Entropy, GroupId, KvRead};
+use core_types::{Batch, Entropy, GroupId, Incarnation, KvRead};
 use state::{KeptEngine, digest};
 
 /// Rows that say how a message is built: nothing that a client of the simulation asks for, and nothing that `apply` goes by.
@@ -14,18 +14,30 @@ const STRUCTURE_ROWS: u8 = 0x1A;
 /// What the keys of a group's live rows begin with.
 #[must_use]
 pub fn live(index: &dyn KvRead, group: GroupId) -> Vec<u8> {
-    let about = about(group);
+    let about = about(index, group);
     let base = index.get(&[&about[..], &[0, 0]].concat()).ok().flatten();
     let base = base.and_then(|value| value.last().copied()).unwrap_or(0);
     [&about[..], &[0x10 | base]].concat()
 }
 
-/// What all keys of a group begin with, in its first life.
-fn about(group: GroupId) -> Vec<u8> {
-    let mut about = vec![1];
-    about.extend(group.0.to_be_bytes());
-    about.extend(1_u32.to_be_bytes());
-    about
+/// The latest life of a group of which an index has anything; the first where it has nothing.
+#[must_use]
+pub fn life(index: &dyn KvRead, group: GroupId) -> Incarnation {
+    let (from, mut life) = (of_group(group.0), None);
+    let _ = index.scan_back(&from, &of_group(group.0 + 1), &mut |key, _| {
+        life = key.get(from.len()..).and_then(<[u8]>::first_chunk).copied();
+        false
+    });
+    Incarnation(life.map_or(1, u32::from_be_bytes))
+}
+
+fn of_group(group: u32) -> Vec<u8> {
+    [&[1][..], &group.to_be_bytes()].concat()
+}
+
+/// What all keys of a group begin with, in that life.
+fn about(index: &dyn KvRead, group: GroupId) -> Vec<u8> {
+    [&of_group(group.0)[..], &life(index, group).0.to_be_bytes()].concat()
 }
 
 /// The live rows of a group, by logical key.
@@ -107,7 +119,7 @@ pub fn mislead(index: &KeptEngine, groups: u32, odd: &BTreeSet<GroupId>, entropy
     let (key, digest) = digest::row(&sum.digest()).ok()?;
     let old = all.get(&key)?;
     // What the adapter keeps ends in the same digest; both begin with a version.
-    let machine = [&about(group)[..], &[0, 1]].concat();
+    let machine = [&about(index, group)[..], &[0, 1]].concat();
     let kept = index.get(&machine).ok().flatten()?;
     let kept = kept.strip_suffix(old.get(1..)?)?;
     batch.put(machine, [kept, digest.get(1..)?].concat());
@@ -139,7 +151,7 @@ mod tests {
         }
         let (key, value) = digest::row(&sum.digest()).unwrap();
         batch.put(
-            [&about(group)[..], &[0, 1]].concat(),
+            [&about(&index, group)[..], &[0, 1]].concat(),
             [&b"applied"[..], &value[1..]].concat(),
         );
         batch.put([live(&index, group), key].concat(), value);
@@ -154,7 +166,10 @@ mod tests {
         let mut sum = digest::Sum::default();
         after.iter().for_each(|(key, value)| sum.add(key, value));
         let (key, value) = digest::row(&sum.digest()).unwrap();
-        let machine = index.get(&[&about(group)[..], &[0, 1]].concat()).unwrap().unwrap();
+        let machine = index
+            .get(&[&about(index, group)[..], &[0, 1]].concat())
+            .unwrap()
+            .unwrap();
         let differ = before.iter().filter(|(key, value)| after.get(*key) != Some(*value));
         let fits = after.get(&key) == Some(&value) && machine == [&b"applied"[..], &value[1..]].concat();
         (differ.count(), fits)

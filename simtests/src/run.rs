@@ -7,6 +7,7 @@ mod faults;
 mod found;
 mod links;
 mod memory;
+mod mirror;
 mod report;
 mod watch;
 
@@ -284,6 +285,9 @@ impl Run {
         self.step_until(sim, hosts, within, || outcome.is_set())
             .map_err(|error| format!("founding: {error}"))?;
         outcome.take()?;
+        if self.plan.schedule.knob(atlas::MIRROR, 0) > 0 {
+            self.mirror(sim, hosts, &world)?;
+        }
         self.trace.note("run", "founded", "", &[]);
         // What every run begins with is no rare branch.
         self.book.count_afresh();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// What a machine is to the cluster.
@@ -26,6 +27,7 @@ pub struct Site {
     machines: Arc<Mutex<BTreeMap<u64, Machine>>>,
     /// In how many places they stand, where that is more than one: as many in each.
     places: u64,
+    mirrored: Arc<AtomicU32>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +58,17 @@ impl Site {
     #[must_use]
     pub const fn is_wide(&self) -> bool {
         self.places > 2
+    }
+
+    /// The mailbox groups from 1 to this have replicas in a second place.
+    #[must_use]
+    pub fn mirrored(&self) -> u32 {
+        self.mirrored.load(Ordering::Relaxed)
+    }
+
+    /// See [`Self::mirrored`].
+    pub fn set_mirrored(&self, groups: u32) {
+        self.mirrored.store(groups, Ordering::Relaxed);
     }
 
     /// Where a machine stands, from 0.

@@ -26,6 +26,8 @@ pub struct Extent {
     pub places: usize,
     /// The groups of mailboxes; the directory is one more.
     pub groups: usize,
+    /// Those from 1 to this are in a second place, too.
+    pub mirrored: u32,
 }
 
 impl Extent {
@@ -33,6 +35,8 @@ impl Extent {
     const fn replicas(self, group: u32) -> usize {
         if group == 0 {
             self.nodes
+        } else if group <= self.mirrored {
+            2 * self.nodes / self.places
         } else {
             self.nodes / self.places
         }
@@ -125,6 +129,7 @@ mod tests {
         voters: 3,
         places: 1,
         groups: 1,
+        mirrored: 0,
     };
 
     fn proof() -> api::Agreement {

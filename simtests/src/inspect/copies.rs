@@ -10,6 +10,7 @@ use std::time::Duration;
 use blobstore::Audit;
 use core_types::limits::BLOB_COPIES;
 use core_types::{BlobId, BlockingPool, Disk, Entropy, GroupId, NodeId, OpenMode};
+use oracle::raft::Group;
 use platform::{DiskImage, FaultyDisk, SeededEntropy};
 use raft::log::{LogConfig, SharedLog};
 
@@ -190,14 +191,15 @@ impl Durable {
         for key in log.groups() {
             let Some(state) = log.state(key) else { continue };
             let first = state.purged.map_or(0, |mark| mark.index + 1);
-            entries.purged.insert(key.group.0, first);
+            let life = (key.group.0, key.incarnation.0);
+            entries.purged.insert(life, first);
             let end = state.last.map_or(0, |mark| mark.index + 1);
             let all = log.read(key, first..end.max(first), usize::MAX);
             entries.is_damaged |= state.damage.is_some() || all.is_err();
             let all = all.unwrap_or_default();
             let names = |body: &[u8]| body.windows(32).any(|window| window == blob.0);
             let found = all.iter().filter(|entry| names(&entry.body));
-            entries.found.extend(found.map(|entry| (key.group.0, entry.mark.index)));
+            entries.found.extend(found.map(|entry| (life, entry.mark.index)));
         }
         entries
     }
@@ -205,8 +207,8 @@ impl Durable {
 
 #[derive(Default)]
 struct Entries {
-    found: BTreeSet<(u32, u64)>,
-    purged: BTreeMap<u32, u64>,
+    found: BTreeSet<(Group, u64)>,
+    purged: BTreeMap<Group, u64>,
     is_damaged: bool,
 }
 
@@ -292,11 +294,11 @@ impl Disks {
     }
 }
 
-/// Who leads a group: of several that think so, the one of the latest term.
+/// Who leads a group: of several that think so, the one of the latest incarnation and term.
 fn leader(hosts: &[Host], group: u32) -> Option<&Host> {
     let leads = |host: &&Host| {
         let group = host.running()?.groups.group(GroupId(group))?;
-        group.is_leader().then(|| group.status().term)
+        group.is_leader().then(|| (group.incarnation().0, group.status().term))
     };
     let leaders = hosts.iter().filter_map(|host| Some((leads(&host)?, host)));
     leaders.max_by_key(|(term, _)| *term).map(|(_, host)| host)
@@ -312,7 +314,7 @@ fn referred(key: &[u8]) -> Option<BlobId> {
 fn seen(disks: &[(u64, Durable)], blob: BlobId) -> Seen {
     let has = disks.iter().filter(|(_, disk)| disk.blobs.read(blob).is_ok());
     let entries: Vec<(u64, Entries)> = disks.iter().map(|(host, disk)| (*host, disk.entries(blob))).collect();
-    let places: BTreeSet<(u32, u64)> = entries.iter().flat_map(|(_, entries)| entries.found.clone()).collect();
+    let places: BTreeSet<(Group, u64)> = entries.iter().flat_map(|(_, entries)| entries.found.clone()).collect();
     let holds = |entries: &Entries| {
         places.iter().any(|(group, index)| {
             entries.found.contains(&(*group, *index)) || entries.purged.get(group).is_some_and(|first| first > index)

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use core_types::{GroupId, Incarnation, KvEngine, NodeId};
+use core_types::{GroupId, KvEngine, NodeId};
 use oracle::Violation;
 use oracle::raft::{Replica, Replicas};
 use oracle::time::Time;
@@ -16,9 +16,11 @@ use raft::{Group, Groups, outside};
 use state::digest;
 
 use crate::host::Host;
+use crate::rot;
 
-/// Groups are founded in this life, and have no other here.
-const LIFE: Incarnation = Incarnation(1);
+/// A group, and which of its incarnations: each has a log, terms and votes of its own.
+type Life = oracle::raft::Group;
+
 /// Rows that differ and are told of.
 const ROWS_TOLD: usize = 8;
 
@@ -29,10 +31,10 @@ pub struct Watch {
     openings: BTreeMap<(u64, GroupId), outside::Opening>,
     nodes: BTreeMap<u64, NodeId>,
     /// Up to where entries were seen, by node and group.
-    seen: BTreeMap<(NodeId, GroupId), u64>,
+    seen: BTreeMap<(NodeId, Life), u64>,
     /// By node and group: the term in which the node voted by itself, and for whom.
-    votes: BTreeMap<(NodeId, GroupId), (u64, u64)>,
-    digests: BTreeMap<(u64, GroupId), u64>,
+    votes: BTreeMap<(NodeId, Life), (u64, u64)>,
+    digests: BTreeMap<(u64, Life), u64>,
 }
 
 impl Watch {
@@ -63,9 +65,10 @@ impl Watch {
                         self.replicas.restarted(node.0);
                         if group.began_anew() {
                             host.began_anew(group.group());
-                            self.replicas.began_anew((group.group().0, LIFE.0), node.0);
-                            self.votes.remove(&(node, group.group()));
-                            self.seen.remove(&(node, group.group()));
+                            let life = (group.group().0, group.incarnation().0);
+                            self.replicas.began_anew(life, node.0);
+                            self.votes.remove(&(node, life));
+                            self.seen.remove(&(node, life));
                         }
                     }
                     found.extend(self.replica(now, host, &running.groups, &group));
@@ -74,24 +77,26 @@ impl Watch {
             let index: Arc<dyn KvEngine> = host.index();
             // Until the odd one is found, it may also give its state to others.
             for group in (0..=host.groups()).map(GroupId).filter(|group| !odd.contains(group)) {
-                let Some(kept) = outside::kept(Arc::clone(&index), group, LIFE) else {
+                let incarnation = rot::life(&*index, group);
+                let life = (group.0, incarnation.0);
+                let Some(kept) = outside::kept(Arc::clone(&index), group, incarnation) else {
                     continue;
                 };
                 let Some(applied) = kept.applied else { continue };
-                if self.digests.insert((host.number(), group), applied) != Some(applied) {
-                    found.extend(self.state(now, host.number(), group, applied, kept.digest));
+                if self.digests.insert((host.number(), life), applied) != Some(applied) {
+                    found.extend(self.state(now, host.number(), life, applied, kept.digest));
                 }
             }
         }
         found
     }
 
-    fn state(&mut self, now: Time, host: u64, group: GroupId, applied: u64, digest: digest::Digest) -> Vec<Violation> {
+    fn state(&mut self, now: Time, host: u64, life: Life, applied: u64, digest: digest::Digest) -> Vec<Violation> {
         let mut bytes = [0; 32];
         for (place, word) in bytes.chunks_exact_mut(8).zip(digest) {
             place.copy_from_slice(&word.to_le_bytes());
         }
-        self.replicas.digest(now, (group.0, LIFE.0), host, applied, bytes)
+        self.replicas.digest(now, life, host, applied, bytes)
     }
 
     fn replica(&mut self, now: Time, host: &Host, groups: &Groups, group: &Group) -> Vec<Violation> {
@@ -118,12 +123,12 @@ impl Watch {
             // Whoever follows a leader has not changed its vote.
             let own = self
                 .votes
-                .get(&(node, id))
+                .get(&(node, life))
                 .filter(|(of, _)| *of == vote.term)
                 .map(|(_, whom)| *whom);
             let whom = if vote.is_elected { own } else { Some(vote.node.0) };
             if let Some(whom) = whom {
-                self.votes.insert((node, id), (vote.term, whom));
+                self.votes.insert((node, life), (vote.term, whom));
             }
             whom
         });
@@ -141,7 +146,7 @@ impl Watch {
             return found;
         };
         let purged = log.purged.map_or(0, |mark| mark.index + 1);
-        let next = self.seen.entry((node, id)).or_insert(0);
+        let next = self.seen.entry((node, life)).or_insert(0);
         let range = (*next).max(purged)..committed + 1;
         // A look must not be seen: what would be read from the disk is left to another look.
         if range.is_empty() || !matches!(groups.log().is_cached(key, range.clone(), usize::MAX), Ok(true)) {
@@ -155,7 +160,8 @@ impl Watch {
             // Few answers are lost at the right moment, and few of these ops show it to a client when they are done twice.
             if group.is_leader()
                 && status.applied == Some(index)
-                && outside::repeated(host.index(), id, LIFE, entry).is_some_and(|again| !again.effects.is_empty())
+                && outside::repeated(host.index(), id, status.incarnation, entry)
+                    .is_some_and(|again| !again.effects.is_empty())
             {
                 let what = format!("group {id}: the op of entry {index} would be done again if it came again");
                 found.push(Violation::at("I40", now, what));
@@ -197,6 +203,7 @@ pub fn differences(hosts: &[Host]) -> Vec<String> {
     let groups = hosts.first().map_or(0, Host::groups);
     let mut found = Vec::new();
     for group in (0..=groups).map(GroupId) {
+        let mut lives = BTreeSet::new();
         let rows: Vec<Rows> = hosts
             .iter()
             .filter(|host| {
@@ -204,7 +211,9 @@ pub fn differences(hosts: &[Host]) -> Vec<String> {
                     .is_some_and(|running| running.groups.group(group).is_some())
             })
             .filter_map(|host| {
-                let kept = outside::kept(host.index(), group, LIFE)?;
+                let life = host.running()?.groups.group(group)?.incarnation();
+                lives.insert(life.0);
+                let kept = outside::kept(host.index(), group, life)?;
                 Some(Rows {
                     node: host.name(),
                     applied: kept.applied,
@@ -213,6 +222,9 @@ pub fn differences(hosts: &[Host]) -> Vec<String> {
                 })
             })
             .collect();
+        if lives.len() > 1 {
+            found.push(format!("{group}: its replicas are of the incarnations {lives:x?}"));
+        }
         found.extend(differences_of(group, &rows));
     }
     found
@@ -306,9 +318,10 @@ mod tests {
     #[test]
     fn one_entry_with_two_states_is_seen() {
         let mut watch = Watch::default();
-        assert_eq!(watch.state(Time(1), 1, GroupId(1), 7, [1, 2, 3, 4]), []);
-        assert_eq!(watch.state(Time(2), 2, GroupId(1), 7, [1, 2, 3, 4]), []);
-        let found = watch.state(Time(3), 3, GroupId(1), 7, [1, 2, 3, 5]);
+        assert_eq!(watch.state(Time(1), 1, (1, 1), 7, [1, 2, 3, 4]), []);
+        assert_eq!(watch.state(Time(2), 2, (1, 1), 7, [1, 2, 3, 4]), []);
+        assert_eq!(watch.state(Time(2), 4, (1, 2), 7, [9; 4]), [], "another life");
+        let found = watch.state(Time(3), 3, (1, 1), 7, [1, 2, 3, 5]);
         assert_eq!(found[0].id, "I24");
     }
 }

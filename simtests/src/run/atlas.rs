@@ -1,5 +1,6 @@
 //! What may happen to a site: the shape of the schedules that seeds give.
 
+mod mirrors;
 mod wide;
 
 use std::collections::BTreeSet;
@@ -25,6 +26,8 @@ pub enum Family {
     Followers,
     /// So many sites of three nodes, each behind a router with four lines.
     Wide(u64),
+    /// Three sites: the second one is the mirror of the first, and takes over when that is away.
+    Mirrors,
 }
 
 impl Family {
@@ -35,6 +38,7 @@ impl Family {
             Self::Faults => return None,
             Self::Outbound => "outbound",
             Self::Survivors => "survivors",
+            Self::Mirrors => "mirrors",
             Self::Sites => "sites",
             Self::Followers => "followers",
             Self::Wide(sites) => return Some(format!("wide={sites}")),
@@ -54,6 +58,7 @@ impl Family {
             }
             Self::Survivors => survivors(seed, seconds, NODES as u64),
             Self::Wide(sites) => wide::schedule(seed, seconds, sites),
+            Self::Mirrors => mirrors::schedule(seed, seconds),
             Self::Sites => sites(seed, seconds),
             Self::Followers => survivors(seed, seconds, Rng::named(seed, "followers").between(4, 5)),
         }
@@ -122,6 +127,14 @@ pub(super) const LINES_APART: &str = "lines_apart";
 
 /// The knob: in the end it is counted what leaves the sites while each has mail of its own. Accounts have to be where they were made.
 pub(super) const LOCAL_MAIL: &str = "local_mail";
+
+/// The knob: the second site is the mirror of the first.
+pub(super) const MIRROR: &str = "mirror";
+
+/// The knob: seconds without the home after which its mirror takes over. Not there: never.
+pub(super) const FAIL_OVER: &str = "fail_over";
+/// The fewest that nodes take.
+pub(super) const FAIL_OVER_MIN: u64 = 10;
 
 /// The knob: milliseconds that a datagram takes longer to the other site.
 pub(super) const DISTANCE: &str = "distance";

@@ -100,6 +100,7 @@ pub fn expected(family: Family) -> &'static [&'static str] {
         Family::Faults | Family::Outbound => OF_FAULTS,
         Family::Survivors => OF_SURVIVORS,
         Family::Wide(_) => OF_WIDE,
+        Family::Mirrors => OF_MIRRORS,
         Family::Sites => OF_SITES,
         Family::Followers => OF_FOLLOWERS,
     }
@@ -159,6 +160,14 @@ const OF_WIDE: &[&str] = &[
     "link.line_cut",
     "link.old_address",
     "link.not_let_in",
+];
+
+const OF_MIRRORS: &[&str] = &[
+    "branch.failed_over",
+    "branch.failed_over_again",
+    "branch.snapshot_installed",
+    "branch.voters_changed",
+    "look.abroad",
 ];
 
 const OF_FAULTS: &[&str] = &[

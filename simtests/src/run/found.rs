@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 
-use super::{NODES, administrator};
+use super::{NODES, administrator, mirror};
 use crate::check;
 use crate::client::{Answer, admin};
 use crate::host::Host;
@@ -137,7 +137,7 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
     Ok(())
 }
 
-async fn patient(node: IpAddr, method: &str, path: &str, body: &str) -> Answer<String> {
+pub(super) async fn patient(node: IpAddr, method: &str, path: &str, body: &str) -> Answer<String> {
     let mut last = Ok(String::new());
     for _ in 0..160 {
         last = admin::request(node, method, path, body).await;
@@ -157,6 +157,9 @@ pub(super) async fn last_look(world: &World, outside: &Outside, counted: Option<
         let id = if wrong.contains("BLOBS_MISSING") { "I03" } else { "I32" };
         format!("{id}: still wrong after the last fault: {wrong}")
     })?;
+    mirror::current(&world.site)
+        .await
+        .map_err(|wrong| format!("I32: {wrong}"))?;
     check::everything(world, outside)
         .await
         .map_err(|failure| format!("I32: reading: {failure}"))?;
@@ -174,6 +177,7 @@ pub(super) async fn last_look(world: &World, outside: &Outside, counted: Option<
     let extent = check::Extent {
         nodes: nodes.len(),
         voters: world.site.voters(),
+        mirrored: world.site.mirrored(),
         places: world.site.places(),
         groups: world.hosts.first().map_or(0, |host| host.groups() as usize),
     };

@@ -19,11 +19,11 @@ const DELIVERY: Duration = Duration::from_millis(100);
 pub(super) struct Watch {
     next: Duration,
     /// By group: the newest term with a leader, and who that is.
-    leaders: BTreeMap<u32, (u64, u64)>,
+    leaders: BTreeMap<Life, (u64, u64)>,
     /// By group: the entry of the last change of the members.
-    members: BTreeMap<u32, u64>,
+    members: BTreeMap<Life, u64>,
     /// By machine, its life and group.
-    replicas: BTreeMap<(u64, u64, u32), Reach>,
+    replicas: BTreeMap<(u64, u64, Life), Reach>,
     receipts: u64,
     delivering_until: Duration,
     /// Groups that go on at a node without their majority, by machine.
@@ -31,6 +31,9 @@ pub(super) struct Watch {
     /// Those of which nobody was told yet.
     parted: Vec<GroupId>,
 }
+
+/// A group, and which of its incarnations.
+type Life = (u32, u32);
 
 /// Up to where snapshot and purged log reach.
 type Reach = (Option<u64>, Option<u64>);
@@ -61,17 +64,18 @@ impl Watch {
             for group in running.groups.list() {
                 let status = group.status();
                 let number = status.group.0;
+                let life = (number, status.incarnation.0);
                 if group.is_leader() {
-                    self.leads(now, host, number, status.term, book, trace);
+                    self.leads(now, host, life, status.term, book, trace);
                 }
-                let members = self.members.entry(number).or_insert(status.membership.index);
+                let members = self.members.entry(life).or_insert(status.membership.index);
                 if status.membership.index > *members {
                     *members = status.membership.index;
                     book.count("branch.membership_change");
                     let voters: Vec<u64> = status.membership.voters.iter().map(|node| node.0).collect();
                     trace.note("run", "members", &format!("group {number}: voters {voters:?}"), &[]);
                 }
-                let key = (host.number(), host.lives(), number);
+                let key = (host.number(), host.lives(), life);
                 let (snapshot, purged) = (status.snapshot, status.purged);
                 let seen = self.replicas.entry(key).or_insert((snapshot, purged));
                 if snapshot > seen.0 {
@@ -91,12 +95,27 @@ impl Watch {
         std::mem::take(&mut self.parted)
     }
 
-    fn leads(&mut self, now: Duration, host: &Host, group: u32, term: u64, book: &Book, trace: &Trace) {
-        let known = self.leaders.get(&group).copied();
+    fn leads(&mut self, now: Duration, host: &Host, life: Life, term: u64, book: &Book, trace: &Trace) {
+        let (group, incarnation) = life;
+        let known = self.leaders.get(&life).copied();
         if known.is_some_and(|(newest, _)| newest >= term) {
             return;
         }
-        self.leaders.insert(group, (term, host.number()));
+        let before = self.leaders.keys().filter(|(other, _)| *other == group).count();
+        if known.is_none() && before > 0 {
+            book.count(if before == 1 {
+                "branch.failed_over"
+            } else {
+                "branch.failed_over_again"
+            });
+            trace.note(
+                "run",
+                "recovered",
+                &format!("group {group}: incarnation {incarnation:#x}"),
+                &[],
+            );
+        }
+        self.leaders.insert(life, (term, host.number()));
         let text = format!("group {group}: {} in term {term}", host.name());
         trace.note("run", "leader", &text, &[]);
         if known.is_some_and(|(_, node)| node != host.number()) {

@@ -39,7 +39,13 @@ pub fn fixed(text: &str) -> Result<Vec<Fixed>, String> {
         }
         let words: Vec<&str> = numbers.split_whitespace().collect();
         let named = words.split_last().and_then(|(last, numbers)| {
-            let families = [Family::Outbound, Family::Survivors, Family::Sites, Family::Followers];
+            let families = [
+                Family::Outbound,
+                Family::Survivors,
+                Family::Sites,
+                Family::Followers,
+                Family::Mirrors,
+            ];
             let mut families = families.into_iter().chain((3..=SITES_MAX as u64).map(Family::Wide));
             let family = families.find(|family| family.word().as_deref() == Some(*last))?;
             Some((numbers, family))
