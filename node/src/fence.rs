@@ -199,16 +199,8 @@ impl Rpc for GatedRpc {
         self.rpc.call(to, class, service, request, timeout).await
     }
 
-    fn is_far(&self, to: NodeId) -> bool {
-        self.rpc.is_far(to)
-    }
-
     fn is_reachable(&self, to: NodeId) -> bool {
         self.rpc.is_reachable(to) && self.fence.has_heard(to)
-    }
-
-    fn is_far(&self, to: NodeId) -> bool {
-        self.rpc.is_far(to)
     }
 }
 

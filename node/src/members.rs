@@ -250,10 +250,6 @@ impl Peers for Members {
         Some(snapshot.places.whereabouts(node, address))
     }
 
-    fn is_far(&self, node: NodeId) -> bool {
-        self.read().places.far(node).is_some()
-    }
-
     fn far_site(&self, node: NodeId) -> Option<SiteId> {
         self.read().places.far(node)
     }

@@ -77,6 +77,7 @@ pub(crate) struct Inner {
     groups: Mutex<BTreeMap<GroupId, Group>>,
     /// Later lives of groups than those that are open.
     pub(crate) heard: Arc<Heard>,
+    far_snapshots: Arc<tokio::sync::Semaphore>,
     pub(crate) tree: Arc<Tree>,
     /// What outlives replicas whose groups' lives have ended, until the next life is followed.
     pub(crate) left_behind: Mutex<BTreeMap<GroupId, Behind>>,
@@ -118,6 +119,7 @@ impl Groups {
             apply,
             groups: Mutex::default(),
             heard: Arc::default(),
+            far_snapshots: Arc::new(tokio::sync::Semaphore::new(crate::transfer::FAR_TOGETHER)),
             left_behind: Mutex::default(),
             set_aside: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
@@ -573,6 +575,7 @@ impl Inner {
             timeout: self.config.rpc_timeout,
             pool: Arc::clone(&pool),
             heard: Arc::clone(&self.heard),
+            far_snapshots: Arc::clone(&self.far_snapshots),
             tree: Arc::clone(&self.tree),
             metrics: Arc::default(),
         };

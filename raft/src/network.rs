@@ -34,6 +34,10 @@ type Metrics = openraft::type_config::alias::WatchReceiverOf<TypeConfig, RaftSer
 
 /// Octets of entries in one request. Far below a frame, so that one request never takes long; a larger entry goes alone.
 const APPEND_BYTES: usize = 2 * 1024 * 1024;
+/// The same to another site.
+const FAR_APPEND_BYTES: usize = 128 * 1024;
+/// Octets a second with which a request goes to another site at least; each has so much longer. Reason: 16 groups share a line of 256 KiB.
+const FAR_BYTES_PER_SECOND: u64 = 16 * 1024;
 /// What an entry takes beside its command, at most.
 const ENTRY_OVERHEAD: usize = 64;
 /// What a membership entry takes, at most: 31 replicas in two configurations.
@@ -50,6 +54,8 @@ pub(crate) struct Network {
     /// To be told of later lives of the group.
     pub(crate) heard: Arc<Heard>,
     pub(crate) tree: Arc<Tree>,
+    /// For snapshots on their way to mirrors, of all groups.
+    pub(crate) far_snapshots: Arc<tokio::sync::Semaphore>,
     /// Says who votes, once the replica runs.
     pub(crate) metrics: Arc<OnceLock<Metrics>>,
 }
@@ -72,6 +78,8 @@ pub(crate) async fn exchange(
         request,
     };
     let bytes = frame::encode(&frame).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
+    let on_its_way = if rpc.is_far(to) { bytes.len() as u64 / FAR_BYTES_PER_SECOND } else { 0 };
+    let timeout = timeout + Duration::from_secs(on_its_way);
     let answer = rpc.call(to, class, ServiceId::RAFT, bytes, timeout).await?;
     frame::decode(&answer).map_err(|error| CallError::Refused(error.to_string()))
 }
@@ -212,7 +220,7 @@ fn unexpected() -> RPCError<TypeConfig> {
 }
 
 /// How many entries from the beginning fit one request; at least one.
-fn count_that_fits(entries: &[Entry]) -> usize {
+fn count_that_fits(entries: &[Entry], room: usize) -> usize {
     let mut bytes = 0;
     let fits = |entry: &&Entry| {
         bytes += ENTRY_OVERHEAD
@@ -221,7 +229,7 @@ fn count_that_fits(entries: &[Entry]) -> usize {
                 EntryPayload::Membership(_) => MEMBERSHIP_BYTES,
                 EntryPayload::Blank => 0,
             };
-        bytes <= APPEND_BYTES
+        bytes <= room
     };
     entries.iter().take_while(fits).count().max(1)
 }
@@ -234,7 +242,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let count = count_that_fits(&rpc.entries);
+        let is_far = self.network.rpc.is_far(NodeId(self.target));
+        let count = count_that_fits(&rpc.entries, if is_far { FAR_APPEND_BYTES } else { APPEND_BYTES });
         let is_part = count < rpc.entries.len();
         rpc.entries.truncate(count);
         let prev = rpc.prev_log_id;

@@ -24,6 +24,8 @@ use crate::types::{TypeConfig, Vote};
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the other end may take to verify and install.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// Snapshots that a node sends to mirrors at a time: on a slow line each chunk has to come in its time.
+pub(crate) const FAR_TOGETHER: usize = 4;
 /// Chunks that may be lost one after the other before the transfer is left to openraft's next attempt.
 const RETRIES: u32 = 5;
 
@@ -35,6 +37,11 @@ pub(crate) async fn send(
     vote: Vote,
     file: SnapshotFile,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+    // One that is away fails at once, and waits for nobody.
+    let _turn = match network.group != GroupId::DIRECTORY && network.rpc.is_far(to) && network.rpc.is_reachable(to) {
+        true => network.far_snapshots.acquire().await.ok(),
+        false => None,
+    };
     let sent = send_once(network, to, vote, &file).await;
     if matches!(sent, Err(StreamingError::Network(_))) {
         let look = blocking::run(&*network.pool, move || {

@@ -55,12 +55,12 @@ pub trait Peers: Send + Sync + 'static {
     /// How the node is reached from here; `None` when it is no member or nobody knows.
     fn whereabouts(&self, node: NodeId) -> Option<Whereabouts>;
 
-    /// Whether the node is known to stand at another site.
-    fn is_far(&self, node: NodeId) -> bool;
+    /// The site of a node, where that is known to be another one.
+    fn far_site(&self, node: NodeId) -> Option<SiteId>;
 
-    /// Which site that is, if sites are told apart.
-    fn far_site(&self, _node: NodeId) -> Option<SiteId> {
-        None
+    /// Whether it is.
+    fn is_far(&self, node: NodeId) -> bool {
+        self.far_site(node).is_some()
     }
 
     /// The keys for what crosses sites, the oldest first. Without any nothing does.

@@ -113,8 +113,8 @@ pub trait Rpc: Send + Sync + 'static {
     fn is_reachable(&self, to: NodeId) -> bool;
 
     /// Whether the node is known to stand at another site.
-    fn is_far(&self, _to: NodeId) -> bool {
-        false
+    fn is_far(&self, to: NodeId) -> bool {
+        self.far_site(to).is_some()
     }
 }
 

@@ -354,20 +354,12 @@ impl Rpc for Transport {
         }
     }
 
-    fn is_far(&self, to: NodeId) -> bool {
-        self.inner.peers_source.is_far(to)
-    }
-
     fn is_reachable(&self, to: NodeId) -> bool {
         if to == self.inner.node {
             return true;
         }
         let Some(peer) = self.inner.want(to) else { return false };
         peer.usable().is_some() || self.inner.relay(to, &BTreeSet::new()).is_some()
-    }
-
-    fn is_far(&self, to: NodeId) -> bool {
-        self.inner.peers_source.is_far(to)
     }
 }
 

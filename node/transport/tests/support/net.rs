@@ -121,8 +121,8 @@ impl Peers for SeenBy {
         Some(far.unwrap_or_else(|| Whereabouts::near(address)))
     }
 
-    fn is_far(&self, node: NodeId) -> bool {
-        self.1.far.read().unwrap().contains_key(&(self.0, node))
+    fn far_site(&self, node: NodeId) -> Option<core_types::SiteId> {
+        self.1.far.read().unwrap().contains_key(&(self.0, node)).then_some(core_types::SiteId(2))
     }
 
     fn seal_keys(&self) -> Arc<[SealKey]> {
