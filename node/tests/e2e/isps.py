@@ -1,7 +1,7 @@
-"""ISPs between sites, on loopback: each public address is a UDP socket of this program, in front of one node's uplink.
+"""ISPs between sites: each public address is a UDP socket of this program, in front of one node's uplink.
 
 What a node sends to a public address comes out of the sender's own one, as behind a router that always translates alike: later, not all
-of it, and nothing while either ISP is cut. Addresses are in 127.0.0.0/8, so that they can change.
+of it, and nothing while either ISP is cut. All of `PUBLIC` has to be local to the network of this program, so that addresses can change.
 """
 
 import heapq
@@ -13,6 +13,7 @@ import threading
 import time
 
 DELAY, LOSS = 0.03, 0.01
+PUBLIC = "198.18.0.0/16"
 
 
 class Isp:
@@ -21,14 +22,17 @@ class Isp:
     def __init__(self, number):
         self.number = number
         self.generation = 1
+        self.bytes = 0
+        self.heal()
+
+    def heal(self):
         # Either may be cut alone.
         self.lets_out = self.lets_in = True
         self.loss = LOSS
-        self.bytes = 0
 
     @property
     def address(self):
-        return f"127.7.{self.number}.{self.generation}"
+        return f"198.18.{self.number}.{self.generation}"
 
 
 class Line:
@@ -44,9 +48,12 @@ class Isps:
 
     def __init__(self):
         self.random = random.Random(1)
-        self.lock = threading.Lock()
+        self.lock = threading.RLock()
         self.selector = selectors.DefaultSelector()
         self.lines = {}
+        # By which ISP a machine's other sockets get out, and the ports that they are given.
+        self.defaults = {}
+        self.ports = itertools.count(20000)
         self.late = []
         self.order = itertools.count()
         self.running = True
@@ -101,13 +108,14 @@ class Isps:
                 datagram, source = line.socket.recvfrom(65536)
             except OSError:
                 return
-            sender = self.lines.get(source)
-            if not sender:
-                continue
+            if source not in self.lines:
+                self.line(self.defaults[source[0]], source, next(self.ports))
+            sender = self.lines[source]
             lost = max(sender.isp.loss, line.isp.loss)
             if not sender.isp.lets_out or not line.isp.lets_in or self.random.random() < lost:
                 continue
             sender.isp.bytes += len(datagram)
+            line.isp.bytes += len(datagram)
             heapq.heappush(self.late, (time.monotonic() + DELAY, next(self.order), sender, line.private, datagram))
 
     def stop(self):

@@ -1,320 +1,288 @@
-"""Two sites with two ISPs each: whatever happens to the lines, mail goes on, and nothing is lost or comes twice.
+"""Two sites of three machines with two ISPs each, and a witness: whatever happens to the lines, mail goes on, and nothing is lost or comes twice.
 
-Nodes 1 and 2 of each site have both uplinks. Node 3 has none: others reach it through them. The second site does not know its addresses;
-the first one sees them.
+`wan.py` says what stands where. Times are printed with their bounds; the test fails only above three times as much, with `--strict` above the
+bounds themselves.
 """
 
+import collections
 import contextlib
+import itertools
 import json
+import math
 import re
 import threading
 import time
-import urllib.request
 
-from isps import Isp, Isps
-from sites import HERE, THERE, bodies
-from testsite import Run, Site, message, ok, wait_for
+from machines import own_network
+from survivor import tolerance
+from testsite import Run, alive, fetch_all, message, ok, wait_for
+from wan import GATEWAYS, SITES, Capture, Wan, site_of
 
-# Beside the ports of `testsite.SERVICES`.
-PORTS = (434, 435)
+# The gateway that dies. No client is sent there.
+VICTIM = 4
+# Where each user is at home, and abroad: one at a gateway, and one at a node without uplinks.
+HOME, ABROAD = {1: 1, 2: 5}, {1: 6, 2: 2}
+CUTS = ("line", "gateway", "site")
+# What a cut makes of an ISP.
+KINDS = {
+    "dead": {"lets_in": False, "lets_out": False},
+    "nothing out": {"lets_out": False},
+    "nothing in": {"lets_in": False},
+    "30 % lost": {"loss": 0.3},
+}
+# Seconds: until new calls to another site go on, until all do, of anything within a site, and the same while one of its nodes dies.
+NEW, ALL, LOCAL, ELECTION = 1, 3, 1, 3
+# Sessions of each user abroad that take turns, so that new calls begin while others wait.
+CALLERS, TURN = 12, 0.2
 
 
-class UplinkedSite(Site):
-    """Two sites that reach each other by ISPs only."""
+class Step:
+    """One thing that a client did."""
 
-    def __init__(self, binary, **options):
-        self.isps = Isps()
-        self.lines = {site: [Isp(10 * site + 1), Isp(10 * site + 2)] for site in (1, 2)}
-        super().__init__(binary, sites=2, **options)
-        try:
-            # One site after the other: on one machine they would see each other's own addresses first.
-            for nodes, uplinks in ((range(1, THERE), 4), (range(THERE, 7), 8)):
-                self.everpost("quickstart", "stop")
-                for number in nodes:
-                    self.connect(number)
-                self.restart_all()
-                wait_for("all uplinks", lambda: self.is_connected(uplinks), 60, 0.5)
-                self.wait_equal()
-        except Exception:
-            self.show_logs()
-            self.stop()
-            self.close(False)
-            raise
+    def __init__(self, kind, user):
+        self.kind, self.user = kind, user
+        self.begin, self.end, self.error = time.monotonic(), math.inf, None
 
-    def connect(self, number):
-        """Gives a node its uplinks."""
-        base = self.base + 1000 * number
-        site = 1 if number < THERE else 2
-        own = ("127.0.0.1", base + 433)
-        if number % 3 == 0:
-            # It gets out as everything does that stands behind a router.
-            self.isps.line(self.lines[site][0], own, base + 433)
-            return
-        text = ""
-        for isp, port in zip(self.lines[site], PORTS):
-            public = self.isps.line(isp, ("127.0.0.1", base + port), base + port)
-            known = public if site == 1 else f":{base + port}"
-            text += f'\n[[uplink]]\nname = "isp-{isp.number}"\nlisten = "127.0.0.1:{base + port}"\nadvertised = "{known}"\n'
-        with open(self.dir / f"node-{number}.toml", "a") as config:
-            config.write(text)
 
-    def uplinks(self):
-        return json.loads(self.everpost("--json", "uplink", "list"))
+class Book:
+    """What was acknowledged, and what the mailboxes have."""
 
-    def is_connected(self, count):
-        uplinks = [uplink for node in self.uplinks() for uplink in node["uplinks"]]
-        return len(uplinks) == count and all(uplink["state"] == "works" and uplink["address"] for uplink in uplinks)
+    def __init__(self, site):
+        self.site = site
+        self.numbers = itertools.count()
+        self.acknowledged = {user: set() for user in HOME}
+        self.seen = {user: {} for user in HOME}
 
-    def used(self):
-        """The ISPs of the first site that carry anything now."""
-        ways = [way for node in self.uplinks() for way in node["ways"] if node["node"] < THERE and way["state"] == "used"]
-        return {way["uplink"] for way in ways if way["uplink"]}
+    def deliver(self, node, users, size):
+        ident = f"u{next(self.numbers)}"
+        text = message(ident, size)
+        self.site.deliver(node, users, text)
+        for user in users:
+            self.acknowledged[user].add(ident)
+        return text
 
-    def stop(self):
-        super().stop()
-        self.isps.stop()
+    def append(self, client, user):
+        ident = f"u{next(self.numbers)}"
+        ok(client.append("INBOX", None, None, message(ident)))
+        self.acknowledged[user].add(ident)
+
+    def has_all(self, user):
+        seen = self.seen[user]
+        with self.site.imap(HOME[user], user, select="INBOX") as client:
+            for part in ok(client.uid("FETCH", f"{max(seen, default=1)}:*", "(BODY.PEEK[HEADER.FIELDS (X-E2E-ID)])")):
+                if isinstance(part, tuple):
+                    seen[int(re.search(rb"UID (\d+)", part[0])[1])] = re.search(rb"Id: (\S+)", part[1])[1].decode()
+        twice = [ident for ident, count in collections.Counter(seen.values()).items() if count > 1]
+        assert not twice, f"twice: {twice}"
+        return self.acknowledged[user] <= set(seen.values())
+
+    def all_there(self):
+        for user in HOME:
+            wait_for(f"the mail of user {user}", lambda: self.has_all(user), 120, 0.5)
+
+    def all_still_there(self):
+        self.seen = {user: {} for user in HOME}
+        assert all(map(self.has_all, HOME))
+        print(f"        {sum(map(len, self.acknowledged.values()))} messages", flush=True)
 
 
 class Load:
-    """Mail from each site to the other one, and somebody abroad, while something happens."""
+    """At both sites mail comes for both, somebody writes at home, and somebody reads and writes abroad."""
 
-    def __init__(self, site, count, away):
-        self.site, self.count = site, count
-        # Nobody is sent to a node that is down.
-        self.doors = [node for node in range(1, 7) if node != away]
-        self.longest = {}
-        self.sent = {user: [] for user in (1, 2)}
+    def __init__(self, site, book):
+        self.site, self.book = site, book
+        self.steps, self.threads, self.clients = [], [], []
         self.stopped = threading.Event()
-        self.failures = []
-        self.threads = [
-            threading.Thread(target=self.work, args=(name, work))
-            for name, work in (("delivery", self.deliver), ("command abroad", self.look), ("command at home", self.home))
-        ]
+        for user in HOME:
+            self.of_user(user)
 
-    def work(self, name, work):
-        try:
-            for step in work():
-                self.longest[name] = max(self.longest.get(name, 0), step)
-                if self.stopped.wait(0.1):
-                    return
-        except Exception as error:
-            self.failures.append(f"{name}: {error!r}")
+    def of_user(self, user):
+        doors = itertools.cycle(node for node in SITES[user] if node != VICTIM)
+        home, abroad = self.session(HOME[user], user), self.session(ABROAD[user], user)
+        ok(home.select("INBOX"))
+        self.add("local", user, 0.5, lambda: self.book.deliver(next(doors), [1, 2], 20_000))
+        self.add("local", user, 0.5, lambda: (self.book.append(home, user), ok(home.noop())))
+        self.add("write", user, 0.5, lambda: self.book.append(abroad, user))
+        for turn in range(CALLERS):
+            client = self.session(ABROAD[user], user)
+            self.add("call", user, CALLERS * TURN, lambda client=client: ok(client.status("INBOX", "(UIDNEXT)")), turn * TURN)
 
-    def deliver(self):
-        while True:
-            self.count += 1
-            ident = f"u{self.count}"
-            # User 1 lives at the first site, user 2 at the second.
-            to = 1 + self.count % 2
-            doors = [node for node in self.doors if (node < THERE) == (to == 2)]
-            node = doors[self.count // 2 % len(doors)]
-            begin = time.monotonic()
-            self.site.deliver(node, [to], message(ident, 20_000))
-            self.sent[to].append(ident)
-            yield time.monotonic() - begin
+    def session(self, node, user):
+        self.clients.append(self.site.imap(node, user, timeout=120))
+        return self.clients[-1]
 
-    def look(self):
-        yield from self.session(HERE + 1, 2, "abroad")
+    def add(self, kind, user, period, work, offset=0):
+        def repeat():
+            while not self.stopped.wait((offset - time.monotonic()) % period):
+                step = Step(kind, user)
+                self.steps.append(step)
+                try:
+                    work()
+                except Exception as error:
+                    step.error = f"{kind} of user {user}: {error!r}"
+                step.end = time.monotonic()
 
-    def home(self):
-        yield from self.session(HERE, 1, "home")
+        self.threads.append(threading.Thread(target=repeat, daemon=True))
 
-    def session(self, node, user, mailbox):
-        with self.site.imap(node, user) as client:
-            client.create(mailbox)
-            ok(client.select(mailbox))
-            while True:
-                begin = time.monotonic()
-                ok(client.append(mailbox, None, None, message("x")))
-                ok(client.noop())
-                yield time.monotonic() - begin
+    def since(self, begin, kinds):
+        """The steps that were under way at any time since then, once they have ended."""
+        steps = [step for step in self.steps if step.kind in kinds and step.end > begin]
+        wait_for("the clients", lambda: all(step.end < math.inf for step in steps), 130)
+        return steps
 
     def __enter__(self):
         for thread in self.threads:
             thread.start()
-        time.sleep(1)
         return self
 
     def __exit__(self, *_):
         self.stopped.set()
         for thread in self.threads:
-            thread.join(120)
+            thread.join(130)
+        for client in self.clients:
+            with contextlib.suppress(OSError):
+                client.shutdown()
 
 
 class Story:
-    def __init__(self, site):
-        self.site = site
-        self.count = 0
-        self.sent = {1: [], 2: []}
+    def __init__(self, site, times):
+        self.site, self.times = site, times
+        self.book = Book(site)
+        self.load, self.wrong = None, []
 
-    def under_load(self, happen, bound=3, away=None):
-        """Has something happen under load; nothing may take longer than three times the bound, and all mail has to arrive once."""
+    @contextlib.contextmanager
+    def under_load(self):
+        """Afterwards everything is healed, and all that was acknowledged has to be there once."""
         # One trouble after the other: a line needs some seconds until it is used again.
-        wait_for("all uplinks", lambda: self.site.is_connected(8), 60, 0.5)
-        with Load(self.site, self.count, away) as load:
-            happen()
-            time.sleep(3)
-        longest = ", ".join(f"{name} {time:.2f} s" for name, time in sorted(load.longest.items()))
-        print(f"        the longest {longest}; the bound is {bound} s", flush=True)
-        self.count = load.count
-        for user, idents in load.sent.items():
-            self.sent[user] += idents
-        assert not load.failures, load.failures
-        assert max(load.longest.values()) <= 3 * bound, load.longest
-        self.all_there()
+        self.site.wait_connected()
+        self.wrong = []
+        with Load(self.site, self.book) as self.load:
+            try:
+                yield
+            finally:
+                self.heal()
+        self.book.all_there()
+        assert not self.wrong, self.wrong[:10]
 
-    def all_there(self):
-        for user, home in ((1, HERE), (2, THERE)):
-            there = lambda: [ident for ident, _ in bodies(self.site, home, user)[1].values()]
-            wait_for(f"the mail of user {user}", lambda: set(self.sent[user]) <= set(there()), 120, 0.5)
-            idents = there()
-            assert len(idents) == len(set(idents)), "twice"
+    def heal(self):
+        for isp in itertools.chain(*self.site.lines.values()):
+            isp.heal()
+        if not alive(self.site.node(VICTIM)["pid"]):
+            self.site.restart(VICTIM)
+
+    def measure(self, name, happen, seconds, has_link=True, local=LOCAL):
+        """Has something happen, and judges what the clients saw from then on. Without a good link nothing is asked of those abroad."""
+        begin = time.monotonic()
+        happen()
+        time.sleep(seconds)
+        steps = self.load.since(begin, ("local", "call", "write") if has_link else ("local",))
+        longest = lambda *kinds: max(step.end - max(step.begin, begin) for step in steps if step.kind in kinds)
+        found = [("within a site", longest("local"), local)]
+        if has_link:
+            # Not those that may have got through while it happened.
+            new = [step for step in steps if step.kind == "call" and step.begin > begin + 0.02]
+            first = max(min((step.end for step in new if step.user == user), default=math.inf) for user in HOME)
+            found += [("new calls after", first - begin, NEW), ("the longest call", longest("call", "write"), ALL)]
+        print(f"        {name}: " + ", ".join(f"{what} {took:.2f} s (bound {bound})" for what, took, bound in found), flush=True)
+        self.wrong += [f"{name}: {what} {took:.2f} s" for what, took, bound in found if took > self.times * bound]
+        self.wrong += [f"{name}: {step.error}" for step in steps if step.error]
 
     def ordinary(self):
-        self.under_load(lambda: None)
+        directory = lambda: next(group for group in json.loads(self.site.everpost("--json", "group", "list")) if group["group"] == 0)
+        wait_for("a voter of the directory at each site", lambda: sorted(map(site_of, directory()["voters"])) == [1, 2, 3], 90, 0.5)
+        with self.under_load():
+            self.measure("nothing is cut", lambda: None, 3)
         # Connections from before the uplinks were known are given up after half a minute.
-        gateways = (1, 2, 4, 5)
-        nodes = lambda: [node for node in self.site.uplinks() if node["node"] in gateways]
-        used = lambda: [way for node in nodes() for way in node["ways"] if way["state"] == "used" and way["node"] in gateways]
-        wait_for("everything to go by the uplinks", lambda: all(way["uplink"] for way in used()), 60, 1)
-        told = self.site.everpost("status", "--wan")
-        assert re.search(r"^\S+ +- +(UP|PROBATION)$", told, re.M) and re.search(r" ms +\d+\.\d % +\d+$", told, re.M), told
+        ways = lambda: [way for node in self.site.uplinks() if node["node"] in GATEWAYS for way in node["ways"] if way["node"] in GATEWAYS]
+        wait_for("everything to go by the uplinks", lambda: all(way["uplink"] for way in ways() if way["state"] == "used"), 60, 1)
 
-    def isp(self, name):
-        return next(isp for lines in self.site.lines.values() for isp in lines if f"isp-{isp.number}" == name)
+    def local_stays(self):
+        """What leaves is encrypted, so it is its size that tells: none of these messages can be packed into less than 480,000 octets."""
+        with Capture(self.site) as idle:
+            time.sleep(2)
+        with Capture(self.site) as local:
+            texts = [self.book.deliver(node, [user], 1_000_000) for user in HOME for node in SITES[user]]
+            for user in HOME:
+                with self.site.imap(SITES[user][-1], user, select="INBOX") as client:
+                    fetch_all(client)
+            time.sleep(2)
+        # That the capture would have seen it.
+        with Capture(self.site) as crossing:
+            texts.append(self.book.deliver(1, [2], 1_000_000))
+            self.book.all_there()
+        rate = len(idle.octets) / idle.seconds
+        stayed, crossed = (len(capture.octets) - rate * capture.seconds for capture in (local, crossing))
+        print(f"        octets beyond the {rate:.0f} of each idle second: {stayed:.0f} with 6 MB of local mail, {crossed:.0f} with 1 MB that crosses", flush=True)
+        assert stayed < 400_000 and crossed > 200_000
+        for clear in (b"X-E2E-Id", b"sender@outside.test", b"user1@", b"user2@", *(text[-40:] for text in texts)):
+            assert clear not in local.octets and clear not in crossing.octets, clear
 
-    def cut_used(self):
-        """The line that carries most is dead: everything goes on by the other one."""
-        used = self.isp(sorted(self.site.used())[0])
+    def cuts(self, order, kind, at=2, seconds=4):
+        """One after the other, each on top of those before: the ISP of a site that carries most, a gateway, both ISPs."""
+        cut = lambda isps: [vars(isp).update(KINDS[kind]) for isp in isps]
+        with self.under_load():
+            for count, what in enumerate(order, 1):
+                has_link = "site" not in order[:count]
+                if what == "gateway":
+                    self.measure(what, lambda: self.site.kill(VICTIM), seconds, has_link, ELECTION)
+                else:
+                    isps = [self.site.busiest(at)] if what == "line" else self.site.lines[at]
+                    self.measure(what, lambda: cut(isps), seconds, has_link)
+            if not has_link:
+                self.witness_decides()
+            healed = time.monotonic()
+            self.measure("healed", lambda: (self.heal(), self.site.wait_connected()), 0.5, has_link, ELECTION if "gateway" in order else LOCAL)
+        print(f"        all uplinks work and all mail is there {time.monotonic() - healed:.1f} s after the healing", flush=True)
 
-        def cut():
-            used.lets_in = used.lets_out = False
-            time.sleep(8)
-            assert self.site.used() != {f"isp-{used.number}"}
-            used.lets_in = used.lets_out = True
+    def witness_decides(self):
+        """With the witness the first site has the directory's majority."""
+        domain = f"d{next(self.book.numbers)}.test"
+        is_made = lambda: self.site.everpost("domain", "add", domain, check=False)[0] in (0, 73)
+        self.measure("the directory changes", lambda: wait_for("a new domain", is_made, 60, 0.5), 0.5, False)
 
-        self.under_load(cut)
+    def addresses_change(self):
+        """First one of the second site, then one at each end at once."""
+        lines, move = self.site.lines, self.site.isps.move
+
+        def is_known(isp):
+            addresses = [uplink["address"] or "" for node in self.site.uplinks() for uplink in node["uplinks"]]
+            return sum(address.startswith(f"{isp.address}:") for address in addresses) == 2
+
+        with self.under_load():
+            for name, isps in (("at one end", [lines[2][0]]), ("at both ends", [lines[2][1], lines[1][1]])):
+                self.measure(name, lambda: (list(map(move, isps)), wait_for("the new address", lambda: is_known(isps[0]), 90, 1)), 1)
 
     def rehearsal(self):
         """An administrator takes the line that carries most out of use; it comes back by itself."""
-        name = sorted(self.site.used())[0]
-
         def drill():
-            told = self.site.everpost("site", "drill", "--fail", name, "--for", "8s", timeout=90)
+            told = self.site.everpost("site", "drill", "--fail", f"isp-{used.number}", "--for", "8s", timeout=90)
             assert "used again" in told, told
 
-        self.under_load(drill)
-
-    def cut_one_way(self):
-        used = self.isp(sorted(self.site.used())[0])
-
-        def cut():
-            used.lets_out = False
-            time.sleep(8)
-            used.lets_out = True
-
-        self.under_load(cut)
-
-    def lossy(self):
-        used = self.isp(sorted(self.site.used())[0])
-
-        def lose():
-            used.loss = 0.3
-            time.sleep(20)
-            print(f"        isp-{used.number} loses 30 %; used afterwards: {sorted(self.site.used())}", flush=True)
-            used.loss = 0.01
-
-        self.under_load(lose)
-
-    def gateway_dies(self):
-        """Somebody abroad is at node 2, which stays."""
-        def die():
-            self.site.kill(THERE)
-            time.sleep(5)
-            self.site.restart(THERE)
-
-        self.under_load(die, 5, THERE)
-
-    def addresses_change(self):
-        """First those of the second site, then those of both at once, one ISP at each end."""
-        def change():
-            self.site.isps.move(self.site.lines[2][0])
-            time.sleep(15)
-            for site in (1, 2):
-                self.site.isps.move(self.site.lines[site][1])
-            time.sleep(15)
-
-        self.under_load(change)
-
-    def isolated(self):
-        """All lines of a site are dead: nothing pauses within either, and what was sent arrives afterwards."""
-        for isp in self.site.lines[2]:
-            isp.lets_in = isp.lets_out = False
-        time.sleep(3)
-        longest, sent = 0.0, []
-        with self.site.imap(HERE, 1, select="INBOX") as here, self.site.imap(THERE, 2, select="INBOX") as there:
-            for _ in range(20):
-                for node, client in ((HERE, here), (THERE, there)):
-                    self.count += 1
-                    ident = f"u{self.count}"
-                    begin = time.monotonic()
-                    self.site.deliver(node, [1, 2], message(ident))
-                    ok(client.noop())
-                    longest = max(longest, time.monotonic() - begin)
-                    sent.append(ident)
-        print(f"        the longest delivery and look took {longest:.2f} s, the bound is 1 s", flush=True)
-        assert longest <= 3, longest
-        self.seen_isolated(len(sent) // 2)
-        for isp in self.site.lines[2]:
-            isp.lets_in = isp.lets_out = True
-        begin = time.monotonic()
-        for user in (1, 2):
-            self.sent[user] += sent
-        self.all_there()
-        print(f"        all is there {time.monotonic() - begin:.1f} s after the lines are back", flush=True)
-
-    def seen_isolated(self, waiting):
-        """The first site says that it does not reach the other one, and how much mail waits for that."""
-        def is_told():
-            told = self.site.everpost("status", "--wan")
-            return re.search(r"^\S+ +(- +DOWN|DOWN +-)$", told, re.M) and re.search(rf"^\S+ +\S+ +- +- +- +{waiting}$", told, re.M)
-
-        wait_for("the matrix to show it", is_told, 30, 0.5)
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{self.site.base + 1080}/metrics") as answer:
-            metrics = answer.read().decode()
-        values = lambda name: [int(value) for value in re.findall(rf"^everpost_{name}{{.*}} (\d+)$", metrics, re.M)]
-        assert values("uplink_up") == [0, 0] and 4 in values("link_state") and sum(values("site_waiting_recipients")) == waiting, metrics
-
-    def local_stays(self):
-        """Mail of a site for itself crosses no line."""
-        lines = [isp for lines in self.site.lines.values() for isp in lines]
-        time.sleep(2)
-        before = sum(isp.bytes for isp in lines)
-        for _ in range(5):
-            self.count += 1
-            self.site.deliver(HERE, [1], message(f"u{self.count}", 1_000_000))
-            self.sent[1].append(f"u{self.count}")
-        time.sleep(1)
-        crossed = sum(isp.bytes for isp in lines) - before
-        print(f"        {crossed} octets crossed the lines meanwhile", flush=True)
-        assert crossed < 500_000, crossed
+        with self.under_load():
+            used = self.site.busiest(1)
+            self.measure("drill", drill, 1)
 
 
 def main():
+    own_network()
     run = Run(__doc__)
-    run.parse()
-    with run.site(UplinkedSite, users=2) as site:
+    run.parser.add_argument("--every-order", action="store_true", help="the three cuts in each order and of each kind, and nothing else")
+    times = tolerance(run)
+    with run.site(Wan) as site:
         if site:
-            story = Story(site)
+            story = Story(site, times)
             run.case("mail between the sites", story.ordinary)
-            run.case("local mail stays local", story.local_stays)
-            run.case("the line in use is cut", story.cut_used)
-            run.case("a line is cut one way", story.cut_one_way)
-            run.case("a line loses a third", story.lossy)
-            run.case("a gateway dies", story.gateway_dies)
-            run.case("addresses change", story.addresses_change)
-            run.case("all lines of a site are cut", story.isolated)
-            run.case("a rehearsal", story.rehearsal)
+            if run.args.every_order:
+                for order, kind in itertools.product(itertools.permutations(CUTS), KINDS):
+                    run.case(f"{kind}: {', '.join(order)}", story.cuts, order, kind)
+            else:
+                run.case("local mail stays local", story.local_stays)
+                run.case("a line, a gateway and then a whole site are cut", story.cuts, CUTS, "dead")
+                run.case("a line is cut one way", story.cuts, ["line"], "nothing out", 1)
+                run.case("a line loses a third", story.cuts, ["line"], "30 % lost", 1, 12)
+                run.case("addresses change", story.addresses_change)
+                run.case("a rehearsal", story.rehearsal)
+            run.case("everything acknowledged is there once", story.book.all_still_there)
             run.case("all copies agree", site.wait_equal)
     run.finish()
 
