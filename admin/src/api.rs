@@ -16,8 +16,8 @@ pub use self::queue::{
     QueueSearch, QueueState, QueueStatus,
 };
 pub use self::relocations::{NewRelocation, Relocation};
-pub use self::routes::{Route, RouteTest, RouteTested, UplinkTested};
 pub use self::ways::Way;
+pub use self::routes::{Inbound, Route, RouteTest, RouteTested, UplinkTested};
 
 use serde::{Deserialize, Serialize};
 
@@ -287,6 +287,8 @@ pub struct Uplink {
     pub metered: bool,
     /// `works`, `down` (no other site is reached by it), `idle` (nothing needs it), `rests` (an administrator wants it), or `unknown`.
     pub state: String,
+    /// Whether mail gets in by it; nothing where it has no host name, or no other site can tell.
+    pub inbound: Option<Inbound>,
 }
 
 /// `POST /v1/uplinks/rest`

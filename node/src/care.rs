@@ -37,6 +37,8 @@ pub(crate) struct Health {
     pub(crate) queues: queue::Surveyor,
     /// Of mirrors.
     pub(crate) mirrors: crate::sites::Mirrors,
+    /// Whether the floating address can be held.
+    pub(crate) floating: crate::floating::Trouble,
 }
 
 #[derive(Debug, Default)]

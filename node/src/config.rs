@@ -4,7 +4,7 @@
 //! value names the file, the line and what is allowed.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
@@ -157,6 +157,8 @@ pub struct Listen {
     pub pop3s: Option<SocketAddr>,
     /// Metrics and health over HTTP.
     pub metrics: Option<SocketAddr>,
+    /// An address of the LAN that one of the live nodes that name it holds (Linux).
+    pub floating: Option<Ipv4Addr>,
 }
 
 /// A certificate chain and its key, PEM.
@@ -295,7 +297,10 @@ impl Config {
             "password.passes: 1 to 64 are allowed"
         } else if !self.relay.ipv4 && !self.relay.ipv6 {
             "relay: one of `ipv4` and `ipv6` has to stay"
-        } else if let Some(wrong) = wrong_address(&self.listen).or_else(|| wrong_uplink(&self)) {
+        } else if let Some(wrong) = wrong_address(&self.listen)
+            .or_else(|| wrong_uplink(&self))
+            .or_else(|| crate::floating::wrong(&self))
+        {
             return Err(ConfigError::Parse {
                 path: path.to_owned(),
                 message: wrong,

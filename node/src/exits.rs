@@ -7,6 +7,7 @@
 //! Not here: SMTP (`relay`); when a message is tried (`queue`).
 
 mod choice;
+pub(crate) mod inbound;
 mod names;
 mod tunnel;
 
@@ -229,17 +230,21 @@ fn client(parts: &Parts, candidate: &Candidate) -> Arc<RelayClient> {
     }))
 }
 
+/// The connections of an exit of this node while it is in use; without a name, those that the system routes.
+fn outbound_by(parts: &Parts, uplink: &str) -> Option<Arc<dyn Outbound>> {
+    if parts.shutdown.is_stopped() || uplinks::resting(parts).iter().any(|name| name == uplink) {
+        None
+    } else if uplink.is_empty() {
+        Some(parts.network.outbound())
+    } else {
+        parts.exits.own(uplink).map(|own| Arc::clone(&own.outbound))
+    }
+}
+
 /// Lets other nodes use this one's exits, and keeps them tested and published. What it adds to `ending` ends by itself, a little after the node was told to stop.
 pub(crate) fn offer(parts: &Arc<Parts>, tasks: &mut JoinSet<()>, ending: &mut JoinSet<()>) {
     let of_node = Arc::clone(parts);
-    let by = move |uplink: &str| {
-        let is_used = !of_node.shutdown.is_stopped() && !uplinks::resting(&of_node).iter().any(|name| name == uplink);
-        of_node
-            .exits
-            .own(uplink)
-            .filter(|_| is_used)
-            .map(|own| Arc::clone(&own.outbound))
-    };
+    let by = move |uplink: &str| outbound_by(&of_node, uplink);
     let tunnels = Tunnels::new(
         Arc::clone(parts.exits.plain.dns()),
         parts.config.relay.port,
@@ -253,6 +258,7 @@ pub(crate) fn offer(parts: &Arc<Parts>, tasks: &mut JoinSet<()>, ending: &mut Jo
         // What a server is taking just now would be sent again if its answer did not get through.
         let _ = timeout(STOP_PATIENCE, held.until_none()).await;
     });
+    tasks.spawn(inbound::run(Arc::clone(parts)));
     let parts = Arc::clone(parts);
     tasks.spawn(async move {
         let mut tested = BTreeMap::new();
@@ -315,19 +321,22 @@ async fn publish(parts: &Parts) -> Result<(), String> {
     Ok(())
 }
 
-/// Tests the exits of all nodes now: their names, and whether a mail server of a domain takes their connections.
+/// Tests the exits of all nodes now: their names, whether mail gets in by them, and whether a mail server of a domain takes their connections.
 pub(crate) async fn test(parts: &Parts, domain: &Domain) -> Result<Vec<api::UplinkTested>, LookupError> {
+    let known = &inbound::Known::read(parts).await?;
     let tests = candidates(parts).await?.into_iter().map(|candidate| async move {
         let address = public_address(parts, candidate.node, &candidate.exit).await;
         let client = client(parts, &candidate);
         let named = names::trouble(parts.exits.plain.dns().as_ref(), &candidate.exit, address);
-        let (named, knocked) = tokio::join!(named, client.knock(domain));
+        let inlet = known.test(parts, candidate.node, &candidate.exit, address);
+        let (named, knocked, inlet) = tokio::join!(named, client.knock(domain), inlet);
         let troubles = named.unwrap_or_else(Some).into_iter().chain(knocked.clone().err());
         api::UplinkTested {
             node: candidate.node.0,
             uplink: candidate.exit.uplink,
             hostname: candidate.exit.hostname,
             troubles: troubles.collect(),
+            inbound: inlet.as_ref().map(inbound::shown),
             reached: knocked.ok(),
         }
     });
@@ -337,7 +346,7 @@ pub(crate) async fn test(parts: &Parts, domain: &Domain) -> Result<Vec<api::Upli
 /// What is wrong with the ways to other domains.
 pub(crate) async fn checks(parts: &Parts) -> Vec<api::Check> {
     let all = candidates(parts).await.unwrap_or_default();
-    let mut checks = Vec::new();
+    let mut checks = inbound::Known::read(parts).await.unwrap_or_default().checks();
     for Candidate {
         node, exit, is_blocked, ..
     } in &all

@@ -311,6 +311,7 @@ impl admin::Node for Face {
         checks.extend(uplinks::checks(parts));
         checks.extend(exits::checks(parts).await);
         checks.extend(parts.certificate.checks(now));
+        checks.extend(parts.health.floating.check());
         Ok(Status {
             health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),
             node: parts.identity.node().0,

@@ -16,6 +16,7 @@ mod face;
 mod failpoints;
 mod fence;
 mod files;
+mod floating;
 mod follow;
 mod listen;
 mod lives;

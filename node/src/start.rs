@@ -160,6 +160,7 @@ impl Node {
             node.listeners
                 .spawn(async move { while early.join_next().await.is_some() {} });
         }
+        node.tasks.spawn(crate::floating::run(Arc::clone(&node.parts)));
         tracing::info!(node = %node.parts.identity.node(), "serving");
         Ok(node)
     }

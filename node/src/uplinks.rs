@@ -52,6 +52,7 @@ pub(crate) async fn of_all(parts: &Parts) -> Result<Vec<api::NodeUplinks>, Admin
         .directory()
         .query(|reader| Ok((reader.nodes()?, reader.sites()?, reader.uplinks()?)));
     let (nodes, sites, uplinks) = read.await?;
+    let inbound = crate::exits::inbound::Known::read(parts).await?;
     let has_others = nodes
         .iter()
         .any(|row| nodes.first().is_some_and(|first| first.site != row.site));
@@ -80,6 +81,7 @@ pub(crate) async fn of_all(parts: &Parts) -> Result<Vec<api::NodeUplinks>, Admin
             name: uplink.name.clone(),
             address: uplink.address.clone(),
             metered: uplink.is_metered,
+            inbound: inbound.of(row.node, &uplink.name),
             state: match &ways {
                 Some(_) if rests.contains(&uplink.name) => "rests",
                 Some(ways) => state_of(uplink, ways, has_others),

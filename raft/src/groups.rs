@@ -77,7 +77,7 @@ pub(crate) struct Inner {
     groups: Mutex<BTreeMap<GroupId, Group>>,
     /// Later lives of groups than those that are open.
     pub(crate) heard: Arc<Heard>,
-    far_snapshots: Arc<tokio::sync::Semaphore>,
+    pub(crate) far_snapshots: Arc<tokio::sync::Semaphore>,
     pub(crate) tree: Arc<Tree>,
     /// What outlives replicas whose groups' lives have ended, until the next life is followed.
     pub(crate) left_behind: Mutex<BTreeMap<GroupId, Behind>>,

@@ -186,6 +186,7 @@ impl Inner {
             timeout: self.config.rpc_timeout,
             pool: Arc::clone(&self.dependencies.pool),
             heard: Arc::clone(&self.heard),
+            far_snapshots: Arc::clone(&self.far_snapshots),
             tree: Arc::clone(&self.tree),
             metrics: Arc::default(),
         };

@@ -166,7 +166,7 @@ pub enum Cluster {
 pub enum Uplink {
     /// List the uplinks of all nodes, and whether each works.
     List,
-    /// Test the uplinks that have a host name: their names in DNS, and whether port 25 is open. No mail is sent.
+    /// Test the uplinks that have a host name: their names in DNS, and whether port 25 is open, out and in. No mail is sent.
     Test {
         /// A domain of somebody else, whose mail server is connected to.
         domain: String,

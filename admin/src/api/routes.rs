@@ -54,4 +54,17 @@ pub struct UplinkTested {
     pub reached: Option<String>,
     /// What is wrong with its names in DNS, and why there was no connection; nothing where it is good.
     pub troubles: Vec<String>,
+    /// Whether mail gets in by it; nothing where no other site can tell.
+    pub inbound: Option<Inbound>,
+}
+
+/// Port 25 of an uplink, as another site sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inbound {
+    /// Whether a mail server greets there.
+    pub open: bool,
+    /// The uplink's public address.
+    pub address: String,
+    /// The node that connected.
+    pub seen_by: u64,
 }

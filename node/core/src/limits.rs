@@ -185,6 +185,12 @@ pub const EXITS_PER_ATTEMPT_MAX: usize = 3;
 pub const EXIT_ATTEMPTS_MAX: usize = 32;
 /// Connections that a node holds for others; a further one is refused. Cost: a socket and up to 128 KiB each.
 pub const EXIT_TUNNELS_MAX: usize = 1024;
+/// Nodes or exits of other sites that try whether mail gets in by an uplink, when the first one did not get in: its own line may be at fault.
+pub const INBOUND_TESTERS_MAX: usize = 4;
+/// Uplinks that are tested for that at a time; each takes some requests between sites.
+pub const INBOUND_TESTS_MAX: usize = 32;
+/// ARP packets that a node with a floating address reads four times a second: a flood must not keep it from renewing the address.
+pub const FLOATING_PACKETS_MAX: usize = 1024;
 /// Replicas of one group; a slot is given to each. A site takes so many nodes; a further one is refused.
 pub const SLOTS_MAX: u8 = 31;
 /// How long a voter may leave a put unanswered before it is skipped.

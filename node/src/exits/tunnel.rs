@@ -21,6 +21,8 @@ use tokio::time::{Instant, sleep, timeout};
 use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
 use wire::BoxStream;
 
+use super::inbound::{Knocked, knock};
+
 #[derive(Serialize, Deserialize)]
 enum Request {
     MailExchangers(Domain),
@@ -29,6 +31,7 @@ enum Request {
     Write { id: u128, offset: u64, bytes: Bytes },
     Read { id: u128, offset: u64 },
     Close { id: u128 },
+    Knock { uplink: String, to: SocketAddr },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -41,6 +44,7 @@ enum Answer {
     Octets(Bytes),
     /// The server is slow: ask again.
     NotYet,
+    Knocked(Knocked),
 }
 
 /// An exit of another node.
@@ -60,6 +64,15 @@ impl Through {
             .rpc
             .call(self.node, Class::Blob, ServiceId::EXIT, bytes.into(), PATIENCE);
         codec::decode(VERSION, &asked.await?, MESSAGE_BYTES_MAX).map_err(malformed)
+    }
+
+    /// Has the node try whether a mail server greets; nothing where it does not say.
+    pub(super) async fn knock(&self, to: SocketAddr) -> Option<Knocked> {
+        let uplink = self.uplink.clone();
+        match self.ask(&Request::Knock { uplink, to }).await {
+            Ok(Answer::Knocked(knocked)) => Some(knocked),
+            _ => None,
+        }
     }
 
     /// Asks until it is done, or the node has not been heard for long: a connection that ends behind the final dot has a message sent twice.
@@ -239,6 +252,7 @@ impl Tunnels {
                     .await
                     .unwrap_or_else(slow)
             }
+            Request::Knock { uplink, to } => knock(self.way(&uplink, to)?.as_ref(), to).await.map(Answer::Knocked),
             Request::Close { id } => {
                 let closed = self.locked().remove(&(from, id));
                 // A read that waits holds it open for a while.
@@ -250,14 +264,18 @@ impl Tunnels {
         }
     }
 
-    async fn open(&self, key: (NodeId, u128), uplink: &str, to: SocketAddr) -> io::Result<Answer> {
+    fn way(&self, uplink: &str, to: SocketAddr) -> io::Result<Arc<dyn Outbound>> {
         if to.port() != self.port {
             return Err(io::Error::other(format!(
                 "that node connects to port {} only",
                 self.port
             )));
         }
-        let outbound = (self.by)(uplink).ok_or_else(|| io::Error::other(format!("uplink {uplink} is out of use")))?;
+        (self.by)(uplink).ok_or_else(|| io::Error::other(format!("uplink {uplink} is out of use")))
+    }
+
+    async fn open(&self, key: (NodeId, u128), uplink: &str, to: SocketAddr) -> io::Result<Answer> {
+        let outbound = self.way(uplink, to)?;
         let tunnel = {
             let mut open = self.locked();
             if open.len() >= EXIT_TUNNELS_MAX && !open.contains_key(&key) {

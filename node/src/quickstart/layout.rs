@@ -347,6 +347,7 @@ impl Layout {
                 pop3: at(110)?,
                 pop3s: at(995)?,
                 metrics: at(80)?,
+                floating: None,
             },
             tls: Some(TlsFiles {
                 certificate: self.dir.join("tls").join("mail.pem"),

@@ -1,6 +1,7 @@
 """Mail to other domains leaves by an uplink that passes its tests, under that uplink's name and address; also that of a site that has none.
 
-Two sites of one node. Node 2 has the uplinks; their public addresses (192.0.2.0/24) stand in DNS only, as behind a router.
+Two sites of one node. Node 2 has the uplinks; their public addresses (192.0.2.0/24) are not their own, as behind a router. Port 25 is
+open at that of `fibre` only.
 """
 
 import contextlib
@@ -8,6 +9,7 @@ import json
 import re
 import time
 
+from machines import ip, own_network
 from outside import NameServer, OutsideSite, Sink
 from testsite import Run, message, wait_for
 
@@ -24,6 +26,7 @@ class Story:
         names = {address: f"{name}.test" for name, address in PUBLIC.items()} | {PUBLIC["nameless"]: "pool-1.isp.test"}
         stack.enter_context(NameServer(site, records, names))
         self.sink = stack.enter_context(Sink(site, SERVER))
+        stack.enter_context(Sink(site, PUBLIC["fibre"]))
 
     def submit(self, node, size=1500):
         self.count += 1
@@ -58,6 +61,20 @@ class Story:
         found = {one["uplink"]: (bool(one["reached"]), len(one["troubles"])) for one in json.JSONDecoder().raw_decode(said)[0]}
         assert code == 1 and found == {"nameless": (True, 1), "dead": (False, 1), "fibre": (True, 0), "dsl": (True, 0)}, said
 
+    def mail_gets_in(self):
+        found = {name: {"open": name == "fibre", "address": address, "seen_by": 1} for name, address in PUBLIC.items()}
+        listed = lambda: json.loads(self.site.ask(2, "--json", "uplink", "list"))[1]["uplinks"]
+        wait_for("the findings", lambda: {one["name"]: one["inbound"] for one in listed()} == found | {"sites": None}, 60, 0.3)
+        assert f"closed at {PUBLIC['dsl']} to node 1" in self.site.ask(2, "uplink", "list")
+        closed = self.told(2, "INBOUND_CLOSED")
+        assert len(closed) == 3 and not any("fibre" in text for text in closed), closed
+        # A test is made now, and by the other site, wherever it is asked for.
+        with Sink(self.site, PUBLIC["dsl"]):
+            found["dsl"]["open"] = True
+            for node in (1, 2):
+                said = self.site.ask(node, "--json", "uplink", "test", "other.test", check=False)[1]
+                assert {one["uplink"]: one["inbound"] for one in json.JSONDecoder().raw_decode(said)[0]} == found, said
+
     def by_the_first_good_one(self):
         self.submit(2)
         self.arrives("fibre")
@@ -89,13 +106,18 @@ class Story:
 
 
 def main():
+    # The nodes connect to the public addresses.
+    own_network()
+    ip("link", "set", "lo", "up")
+    for address in PUBLIC.values():
+        ip("address", "add", f"{address}/32", "dev", "lo")
     run = Run(__doc__)
     run.parse()
     with contextlib.ExitStack() as stack:
         site = stack.enter_context(run.site(OutsideSite, sites=2, nodes=1, users=2))
         story = site and run.case("the outside starts", Story, site, stack)
         if story:
-            for test in (story.names_are_tested, story.by_the_first_good_one, story.through_another_site, story.one_is_drained, story.none_is_left):
+            for test in (story.names_are_tested, story.mail_gets_in, story.by_the_first_good_one, story.through_another_site, story.one_is_drained, story.none_is_left):
                 run.case(test.__name__.replace("_", " "), test)
     run.finish()
 

@@ -12,6 +12,7 @@ import math
 import re
 import threading
 import time
+import urllib.request
 
 from machines import own_network
 from survivor import tolerance
@@ -195,6 +196,8 @@ class Story:
         # Connections from before the uplinks were known are given up after half a minute.
         ways = lambda: [way for node in self.site.uplinks() if node["node"] in GATEWAYS for way in node["ways"] if way["node"] in GATEWAYS]
         wait_for("everything to go by the uplinks", lambda: all(way["uplink"] for way in ways() if way["state"] == "used"), 60, 1)
+        told = self.site.everpost("status", "--wan")
+        assert re.search(r"^site-1 +- +[A-Z]+ +[A-Z]+$", told, re.M) and re.search(r" ms +\d+\.\d % +\d+$", told, re.M), told
 
     def local_stays(self):
         """What leaves is encrypted, so it is its size that tells: none of these messages can be packed into less than 480,000 octets."""
@@ -230,9 +233,23 @@ class Story:
                     self.measure(what, lambda: cut(isps), seconds, has_link)
             if not has_link:
                 self.witness_decides()
+            if not has_link and kind == "dead":
+                self.seen_isolated()
             healed = time.monotonic()
             self.measure("healed", lambda: (self.heal(), self.site.wait_connected()), 0.5, has_link, ELECTION if "gateway" in order else LOCAL)
         print(f"        all uplinks work and all mail is there {time.monotonic() - healed:.1f} s after the healing", flush=True)
+
+    def seen_isolated(self):
+        """The first site says that it does not reach the second one, and that mail waits for it."""
+        def is_told():
+            told = self.site.everpost("status", "--wan")
+            return re.search(r"^site-1 +- +DOWN ", told, re.M) and re.search(r"^site-1 +site-2 +- +- +- +[1-9]\d*$", told, re.M)
+
+        wait_for("the matrix to show it", is_told, 30, 0.5)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{self.site.host(1)}:9100/metrics") as answer:
+            metrics = answer.read().decode()
+        values = lambda name: [int(value) for value in re.findall(rf"^everpost_{name}{{.*}} (\d+)$", metrics, re.M)]
+        assert len(values("uplink_up")) == 2 and 4 in values("link_state") and sum(values("site_waiting_recipients")) > 0, metrics
 
     def witness_decides(self):
         """With the witness the first site has the directory's majority."""

@@ -52,7 +52,7 @@ class Wan(Machines):
         self.isps.defaults[self.host(number)] = self.lines[site_of(number)][0]
 
     def settings(self, number):
-        text = ""
+        text = 'metrics = "0.0.0.0:9100"\n'
         for port, isp in enumerate(self.lines[site_of(number)] if number in GATEWAYS else [], 7434):
             public = self.isps.line(isp, (self.host(number), port), 7500 + number)
             known = f":{7500 + number}" if site_of(number) == 2 else public

@@ -47,7 +47,7 @@ impl ServiceId {
     /// The crate `node`: connections to other domains, for nodes that have no way there.
     pub const EXIT: Self = Self(10);
     /// The crate `node`: mirrors, and sites that end.
-    pub const SITES: Self = Self(12);
+    pub const SITES: Self = Self(11);
 }
 
 impl ServiceId {

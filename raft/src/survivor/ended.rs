@@ -449,6 +449,7 @@ const fn is_of_nodes(op: &DirectoryOp) -> bool {
             | DirectoryOp::Site(SiteOp::RemoveMirror { .. } | SiteOp::SwitchOver { .. })
             | DirectoryOp::Site(SiteOp::Close { .. } | SiteOp::Dissolve { .. })
             | DirectoryOp::GroupFounded { .. }
+            | DirectoryOp::SetInlets { .. }
             | DirectoryOp::SetUplinks { .. }
             | DirectoryOp::RotateSealKey { .. }
             | DirectoryOp::SetExits { .. }

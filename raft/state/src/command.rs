@@ -762,6 +762,13 @@ pub enum DirectoryOp {
     },
     /// Mirrors, home sites, and the end of a site.
     Site(SiteOp),
+    /// Says whether mail gets in by the uplinks of a node, in place of what was said before.
+    SetInlets {
+        /// The node.
+        node: NodeId,
+        /// Those of which it is known.
+        inlets: Vec<crate::rows::Inlet>,
+    },
 }
 
 /// What changes of a distribution list.

@@ -65,6 +65,7 @@
 //! | 54 | account (16) | [`crate::rows::RelocationRow`] |
 //! | 55 | version (4) | [`crate::rows::SealKeyRow`] |
 //! | 56 | node (8) | [`crate::rows::ExitsRow`] |
+//! | 57 | node (8) | [`crate::rows::InletsRow`] |
 //! | 58 | group (4) | [`crate::rows::MirrorRow`] |
 //! | 59 | domain | the site at which its new accounts live |
 //!
@@ -141,6 +142,7 @@ pub(crate) enum Space {
     Relocation = 0x54,
     SealKey = 0x55,
     Exits = 0x56,
+    Inlets = 0x57,
     Mirror = 0x58,
     DomainHome = 0x59,
 }
@@ -389,6 +391,10 @@ pub(crate) fn uplinks(node: NodeId) -> Vec<u8> {
 
 pub(crate) fn seal_key(version: u32) -> Vec<u8> {
     Space::SealKey.key(&[&version.to_be_bytes()])
+}
+
+pub(crate) fn inlets(node: NodeId) -> Vec<u8> {
+    Space::Inlets.key(&[&node.0.to_be_bytes()])
 }
 
 pub(crate) fn exits(node: NodeId) -> Vec<u8> {

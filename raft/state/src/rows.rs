@@ -14,7 +14,7 @@ pub use queue_v1::QueueEntryV1;
 pub use recipients::{Forwarding, ListRow, Posting, SentRow, SubmissionRow};
 pub use recovery::{RecoveredGroupRow, RecoveredRow, RecoveryRow};
 pub use relocation::{ArrivingRow, LeavingRow, RelocationRow};
-pub use wan::{Exit, ExitsRow, SealKeyRow, Secret};
+pub use wan::{Exit, ExitsRow, Inlet, InletsRow, SealKeyRow, Secret};
 
 use core_types::{
     AccountId, Address, BlobId, Domain, EmailId, Flags, GroupId, Incarnation, Keyword, MailboxGuid, MailboxName,

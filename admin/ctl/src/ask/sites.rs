@@ -106,6 +106,7 @@ impl Ask {
                 uplink.address.clone().unwrap_or_else(|| "-".to_owned()),
                 if uplink.metered { "metered" } else { "free" }.to_owned(),
                 uplink.state.clone(),
+                mail_in(uplink.inbound.as_ref()),
             ]
         };
         let rows: Vec<_> = nodes
@@ -113,7 +114,7 @@ impl Ask {
             .flat_map(|node| node.uplinks.iter().map(move |uplink| row(node, uplink)))
             .collect();
         output::table(
-            &["SITE", "NODE", "UPLINK", "ADDRESS", "COST", "STATE"],
+            &["SITE", "NODE", "UPLINK", "ADDRESS", "COST", "STATE", "MAIL IN"],
             &rows,
             "no uplinks: the nodes reach other sites by their own sockets",
         );
@@ -132,16 +133,27 @@ impl Ask {
                 (Some(server), []) => format!("good: reaches {server}"),
                 (_, troubles) => troubles.join("; "),
             };
-            vec![one.node.to_string(), one.uplink.clone(), one.hostname.clone(), verdict]
+            vec![
+                one.node.to_string(),
+                one.uplink.clone(),
+                one.hostname.clone(),
+                mail_in(one.inbound.as_ref()),
+                verdict,
+            ]
         };
         if self.json {
             output::json(&tested)?;
         } else {
             let rows: Vec<_> = tested.iter().map(row).collect();
             let none = "no uplink has a host name: mail leaves as each node's system routes it";
-            output::table(&["NODE", "UPLINK", "HOST NAME", "FOUND"], &rows, none);
+            output::table(&["NODE", "UPLINK", "HOST NAME", "MAIL IN", "MAIL OUT"], &rows, none);
         }
-        match tested.iter().filter(|one| !one.troubles.is_empty()).count() {
+        let is_closed = |one: &api::UplinkTested| one.inbound.as_ref().is_some_and(|inbound| !inbound.open);
+        match tested
+            .iter()
+            .filter(|one| !one.troubles.is_empty() || is_closed(one))
+            .count()
+        {
             0 => Ok(()),
             bad => Err(Failure::new(
                 Exit::Failed,
@@ -212,6 +224,14 @@ fn heard(pong: &api::Pong) -> String {
         "{name}: {:.1} ms{way}",
         Duration::from_micros(micros).as_secs_f64() * 1000.0
     )
+}
+
+fn mail_in(inbound: Option<&api::Inbound>) -> String {
+    match inbound {
+        None => "-".to_owned(),
+        Some(inbound) if inbound.open => "open".to_owned(),
+        Some(inbound) => format!("closed at {} to node {}", inbound.address, inbound.seen_by),
+    }
 }
 
 fn named(uplink: &str) -> &str {

@@ -91,6 +91,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &DirectoryOp) -> Result<Outcome, Halt> 
         DirectoryOp::AddSite { name, mailbox_groups } => sites::add(tx, name, *mailbox_groups),
         DirectoryOp::RemoveSite { site } => sites::remove(tx, *site),
         DirectoryOp::GroupFounded { group, by } => sites::founded(tx, *group, *by),
+        DirectoryOp::SetInlets { node, inlets } => uplinks::set_inlets(tx, *node, inlets),
         DirectoryOp::SetUplinks { node, uplinks } => uplinks::set(tx, *node, uplinks),
         DirectoryOp::RelocateAccount { account, to, number } => relocations::begin(tx, *account, *to, *number),
         DirectoryOp::StopRelocation { account } => relocations::stop(tx, *account),

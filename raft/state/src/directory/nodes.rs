@@ -130,6 +130,7 @@ pub(crate) fn remove(tx: &mut Tx<'_>, node: NodeId, forced: bool) -> Result<Outc
     tx.delete(keys::node_duty(node));
     tx.delete(keys::uplinks(node));
     tx.delete(keys::exits(node));
+    tx.delete(keys::inlets(node));
     // The group's time may lag behind after a long silence, and others go by their clocks.
     let removed = tx.time.max(tx.claimed_time);
     tx.put(

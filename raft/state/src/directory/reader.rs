@@ -62,6 +62,11 @@ impl<'a> Reader<'a> {
         store::list(self.view, &Space::Uplinks.range(&[]), usize::MAX)
     }
 
+    /// Whether mail gets in by uplinks, by node.
+    pub fn inlets(&self) -> Result<Vec<crate::rows::InletsRow>, ReadError> {
+        store::list(self.view, &Space::Inlets.range(&[]), usize::MAX)
+    }
+
     /// The exits of all nodes that have any, by node.
     pub fn exits(&self) -> Result<Vec<ExitsRow>, ReadError> {
         store::list(self.view, &Space::Exits.range(&[]), usize::MAX)

@@ -11,7 +11,7 @@ use crate::apply::tx::{Halt, Tx, refuse};
 use crate::directory::apply::{no_such, reader};
 use crate::keys;
 use crate::outcome::{Outcome, Refusal};
-use crate::rows::{Exit, ExitsRow, NodeUplink, UplinksRow};
+use crate::rows::{Exit, ExitsRow, Inlet, InletsRow, NodeUplink, UplinksRow};
 
 /// Octets of an uplink's name.
 const NAME_OCTETS_MAX: usize = 32;
@@ -64,6 +64,25 @@ pub(crate) fn set_exits(tx: &mut Tx<'_>, node: NodeId, exits: &[Exit]) -> Result
     } else {
         let exits = exits.to_vec();
         tx.put(keys::exits(node), &ExitsRow { node, exits })?;
+    }
+    Ok(Outcome::Done)
+}
+
+pub(crate) fn set_inlets(tx: &mut Tx<'_>, node: NodeId, inlets: &[Inlet]) -> Result<Outcome, Halt> {
+    if reader(tx).node(node)?.is_none() {
+        return refuse(no_such("node", &node));
+    }
+    if inlets.len() > UPLINKS_MAX {
+        return refuse(Refusal::Limit("UPLINKS_MAX".to_owned()));
+    }
+    if !inlets.iter().all(|inlet| is_word(&inlet.uplink, NAME_OCTETS_MAX)) {
+        return refuse(Refusal::BadName("the name of an uplink".to_owned()));
+    }
+    if inlets.is_empty() {
+        tx.delete(keys::inlets(node));
+    } else {
+        let inlets = inlets.to_vec();
+        tx.put(keys::inlets(node), &InletsRow { node, inlets })?;
     }
     Ok(Outcome::Done)
 }

@@ -1,5 +1,7 @@
 //! Rows of the directory about what leaves a site: the keys that seal it, and the uplinks that carry mail to other domains.
 
+use std::net::IpAddr;
+
 use core_types::{NodeId, UnixMillis};
 use serde::{Deserialize, Serialize};
 
@@ -46,4 +48,26 @@ pub struct ExitsRow {
     pub node: NodeId,
     /// At least one, the preferred one first.
     pub exits: Vec<Exit>,
+}
+
+/// Whether mail gets in by an uplink, as another site found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inlet {
+    /// The uplink's name.
+    pub uplink: String,
+    /// Its public address.
+    pub address: IpAddr,
+    /// The node that connected to port 25 there.
+    pub seen_by: NodeId,
+    /// Whether a mail server greeted.
+    pub is_open: bool,
+}
+
+/// The same for those uplinks of a node of which it is known.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InletsRow {
+    /// The node.
+    pub node: NodeId,
+    /// At least one.
+    pub inlets: Vec<Inlet>,
 }

@@ -401,6 +401,30 @@ fn a_site_goes_when_nothing_is_there_and_its_numbers_are_not_used_again() {
 }
 
 #[test]
+fn whether_mail_gets_in_is_known_until_the_node_is_removed() {
+    let mut group = with_nodes(4);
+    let inlet = |name: &str| crate::rows::Inlet {
+        uplink: name.to_owned(),
+        address: [192, 0, 2, 1].into(),
+        seen_by: NodeId(1),
+        is_open: true,
+    };
+    let set = |node, name, count| DirectoryOp::SetInlets {
+        node: NodeId(node),
+        inlets: vec![inlet(name); count],
+    };
+    for good in [set(3, "dsl", 1), set(4, "fibre", 1), set(3, "", 0)] {
+        assert_eq!(ask(&mut group, good), Outcome::Done);
+    }
+    for wrong in [set(9, "dsl", 1), set(4, "a b", 1), set(4, "dsl", 17)] {
+        assert!(matches!(ask(&mut group, wrong), Outcome::Refused(_)));
+    }
+    assert_eq!(Reader::new(&group.engine).inlets().unwrap()[0].inlets, [inlet("fibre")]);
+    assert_eq!(ask(&mut group, remove(4, true)), Outcome::Done);
+    assert_eq!(Reader::new(&group.engine).inlets().unwrap(), []);
+}
+
+#[test]
 fn a_node_says_by_which_uplinks_it_is_reached_until_it_is_removed() {
     let mut group = with_nodes(4);
     let uplink = |name: &str, address: Option<&str>| NodeUplink {

@@ -1,0 +1,100 @@
+"""The floating address of three machines: one live node has it, down to the last one, and clients are told where it is.
+
+The test fails only above three times the bounds of docs/sites.md, with `--strict` above the bounds themselves.
+"""
+
+import imaplib
+import time
+from pathlib import Path
+
+from machines import NET, Machines, ip, own_network
+from survivor import tolerance
+from testsite import PASSWORD, Run, run_program, wait_for
+
+ADDRESS = f"{NET}.100"
+
+
+class Floating(Machines):
+    without_rights = False
+
+    def settings(self, number):
+        return f'floating = "{ADDRESS}"\n'
+
+    def found(self, config):
+        super().found(config, "--mailbox-groups", 1)
+
+    def inside(self, number):
+        return super().inside(number) + (["setpriv", "--bounding-set=-net_admin", "--inh-caps=-net_admin"] if self.without_rights else [])
+
+    def holders(self):
+        has = lambda network: f" {ADDRESS}\n" in Path(f"/proc/{network.pid}/net/fib_trie").read_text()
+        return [number for number, network in self.networks.items() if has(network)]
+
+
+class Story:
+    def __init__(self, site, times):
+        self.site, self.times = site, times
+        self.holder = None
+
+    def moves(self, bound):
+        def other():
+            holders = self.site.holders()
+            return len(holders) == 1 and holders != [self.holder] and holders[0]
+
+        begin = time.monotonic()
+        self.holder, before = wait_for("another holder, and no second one", other, self.times * bound), self.holder
+        if before:
+            print(f"        from node {before} to node {self.holder} after {time.monotonic() - begin:.1f} s, the bound is {bound} s", flush=True)
+            # Nothing was sent there meanwhile: only an announcement can have told this machine.
+            mac = run_program(*self.site.inside(self.holder), "ip", "-brief", "link", "show", "eth0").split()[2]
+            wait_for("the announcement", lambda: mac in run_program("ip", "neighbour", "show", ADDRESS), 5)
+        with imaplib.IMAP4(ADDRESS, timeout=60) as client:
+            client.login(self.site.user(1), PASSWORD)
+
+    def told(self, node):
+        return " ".join(check["message"] for check in self.site.status(node)["checks"] if check["code"] == "FLOATING_UNUSABLE")
+
+    def wire_is_pulled(self):
+        pulled = self.holder
+        ip("link", "set", f"port{pulled}", "down")
+        self.moves(3)
+        wait_for("a check", lambda: "no network device" in self.told(pulled), 20, 0.2)
+        ip("link", "set", f"port{pulled}", "up")
+        wait_for("its end", lambda: not self.told(pulled), 20, 0.2)
+
+    def stops(self):
+        stopped = self.holder
+        self.site.processes[stopped].terminate()
+        assert self.site.processes[stopped].wait(60) == 0
+        assert stopped not in self.site.holders()
+        self.moves(3)
+
+    def is_killed(self):
+        self.killed = self.holder
+        self.site.kill(self.killed)
+        self.moves(6)
+
+    def may_not(self):
+        self.site.without_rights = True
+        self.site.restart(self.killed)
+        wait_for("a check", lambda: "not permitted" in self.told(self.killed), 20, 0.2)
+        assert self.site.holders() == [self.holder] and not self.told(self.holder)
+
+
+def main():
+    own_network()
+    run = Run(__doc__)
+    times = tolerance(run)
+    with run.site(Floating, users=1) as site:
+        if site:
+            story = Story(site, times)
+            run.case("one node has the address", story.moves, 3)
+            run.case("its wire is pulled", story.wire_is_pulled)
+            run.case("the next one stops in order", story.stops)
+            run.case("the next one is killed, and one is left", story.is_killed)
+            run.case("a node that may not hold it says so", story.may_not)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
