@@ -16,8 +16,8 @@ pub use self::queue::{
     QueueSearch, QueueState, QueueStatus,
 };
 pub use self::relocations::{NewRelocation, Relocation};
-pub use self::ways::Way;
 pub use self::routes::{Inbound, Route, RouteTest, RouteTested, UplinkTested};
+pub use self::ways::Way;
 
 use serde::{Deserialize, Serialize};
 

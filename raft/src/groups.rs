@@ -618,13 +618,8 @@ impl Inner {
         let raft = Raft::new(node, settings, network.clone(), store, machine)
             .await
             .map_err(|error| failed(replica.closed().unwrap_or_else(|| error.to_string())))?;
-        let opened = Group::new(
-            raft,
-            replica,
-            network,
-            Arc::clone(&self.config),
-            Arc::clone(&self.space),
-        );
+        let (config, space) = (Arc::clone(&self.config), Arc::clone(&self.space));
+        let opened = Group::new(raft, replica, network, config, space);
         tokio::spawn(stop_when_closed(opened.clone()));
         Ok(opened)
     }

@@ -37,7 +37,7 @@ const APPEND_BYTES: usize = 2 * 1024 * 1024;
 /// The same to another site.
 const FAR_APPEND_BYTES: usize = 128 * 1024;
 /// Octets a second with which a request goes to another site at least; each has so much longer. Reason: 16 groups share a line of 256 KiB.
-const FAR_BYTES_PER_SECOND: u64 = 16 * 1024;
+pub(crate) const FAR_BYTES_PER_SECOND: u64 = 16 * 1024;
 /// What an entry takes beside its command, at most.
 const ENTRY_OVERHEAD: usize = 64;
 /// What a membership entry takes, at most: 31 replicas in two configurations.
@@ -78,7 +78,11 @@ pub(crate) async fn exchange(
         request,
     };
     let bytes = frame::encode(&frame).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
-    let on_its_way = if rpc.is_far(to) { bytes.len() as u64 / FAR_BYTES_PER_SECOND } else { 0 };
+    let on_its_way = if rpc.is_far(to) {
+        bytes.len() as u64 / FAR_BYTES_PER_SECOND
+    } else {
+        0
+    };
     let timeout = timeout + Duration::from_secs(on_its_way);
     let answer = rpc.call(to, class, ServiceId::RAFT, bytes, timeout).await?;
     frame::decode(&answer).map_err(|error| CallError::Refused(error.to_string()))

@@ -26,6 +26,8 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Snapshots that a node sends to mirrors at a time: on a slow line each chunk has to come in its time.
 pub(crate) const FAR_TOGETHER: usize = 4;
+/// Octets of a chunk for another site. Reason: the transport reads a request for half a minute at most, and all nodes share the line.
+const FAR_CHUNK_BYTES: usize = 256 * 1024;
 /// Chunks that may be lost one after the other before the transfer is left to openraft's next attempt.
 const RETRIES: u32 = 5;
 
@@ -60,15 +62,15 @@ async fn send_once(
     vote: Vote,
     file: &SnapshotFile,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+    let is_far = network.rpc.is_far(to);
+    let room = if is_far { FAR_CHUNK_BYTES } else { limits::CHUNK_BYTES };
     // A site needs the directory also when only a metered link leads there, which bulk does not take.
-    let is_urgent = network.group == GroupId::DIRECTORY && network.rpc.is_far(to);
+    let is_urgent = network.group == GroupId::DIRECTORY && is_far;
     let class = if is_urgent { Class::Blob } else { Class::Bulk };
     let mut offset = 0;
     let mut failures = 0;
     loop {
-        let length = usize::try_from(file.length - offset)
-            .unwrap_or(usize::MAX)
-            .min(limits::CHUNK_BYTES);
+        let length = usize::try_from(file.length - offset).unwrap_or(usize::MAX).min(room);
         let source = Arc::clone(&file.file);
         let read = blocking::run(&*network.pool, move || {
             let mut bytes = vec![0; length];

@@ -25,7 +25,7 @@ use transport::{CallError, Class, Rpc};
 
 use crate::frame::{self, Answer, Bundle, Carried, Fate, Reply, Request};
 use crate::log::GroupKey;
-use crate::network::exchange;
+use crate::network::{FAR_BYTES_PER_SECOND, exchange};
 use crate::types::TypeConfig;
 use recent::Recent;
 
@@ -125,6 +125,8 @@ impl Tree {
             };
             match fate {
                 Fate::Said(said) => return Ok(said.map(Answer::Append)),
+                // Newer ones are under way, and what an old heartbeat says was acknowledged may be of a replica that has begun anew.
+                _ if class == Class::Control && begun.elapsed() >= self.timeout / 2 => break,
                 Fate::Direct => {
                     let reply = exchange(&*self.rpc, key, to, class, Request::Append(append), self.timeout).await;
                     if matches!(reply, Err(CallError::NoAnswer(_))) {
@@ -132,8 +134,6 @@ impl Tree {
                     }
                     return reply;
                 }
-                // Newer ones are under way, and what an old heartbeat says was acknowledged may be of a replica that has begun anew.
-                Fate::Late | Fate::Again if class == Class::Control && begun.elapsed() >= self.timeout / 2 => break,
                 Fate::Late | Fate::Again => {}
             }
         }
@@ -228,7 +228,7 @@ impl Tree {
         let reply = tokio::select! {
             biased;
             reply = exchange(&*self.rpc, open.key, relay, open.class, bundle, self.timeout + patience) => reply,
-            () = self.until_gone(site, relay) => Err(CallError::NoAnswer(relay)),
+            () = self.until_gone(site, relay, bytes) => Err(CallError::NoAnswer(relay)),
         };
         self.at(site, |site| match reply {
             Ok(Ok(Answer::Gathered { fates, took })) => {
@@ -262,9 +262,11 @@ impl Tree {
         })
     }
 
-    /// Returns when the transport, or another bundle, has found that the relay is gone.
-    async fn until_gone(&self, site: SiteId, relay: NodeId) {
-        while self.rpc.is_reachable(relay) && self.at(site, |site| site.relay == Some(relay)) {
+    /// Returns when the transport, or another bundle, has found that the relay is gone. A large one goes by the transport alone: it may be
+    /// what has made the other one late.
+    async fn until_gone(&self, site: SiteId, relay: NodeId, bytes: u64) {
+        let is_large = bytes >= FAR_BYTES_PER_SECOND;
+        while self.rpc.is_reachable(relay) && (is_large || self.at(site, |site| site.relay == Some(relay))) {
             sleep(LOOK).await;
         }
     }

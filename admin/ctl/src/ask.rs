@@ -3,8 +3,8 @@
 mod addresses;
 mod drills;
 mod islands;
-mod mirrors;
 mod matrix;
+mod mirrors;
 mod nodes;
 mod queue;
 mod recovery;

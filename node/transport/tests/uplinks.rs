@@ -419,14 +419,17 @@ async fn each_lane_is_another_link_and_one_that_is_cut_is_shown_until_it_is_trus
             PATIENT,
         )
     };
-    tokio::try_join!(send(0), send(1)).unwrap();
-    assert_eq!(
-        paths(&sites.one, 2)
-            .iter()
-            .filter(|path| path.sent_bytes > BODY)
-            .count(),
-        2
-    );
+    // Where the one in use changes between the two requests, the lanes change places.
+    for round in 1.. {
+        let before = paths(&sites.one, 2);
+        tokio::try_join!(send(0), send(1)).unwrap();
+        let pairs = before.iter().zip(paths(&sites.one, 2));
+        let carried = pairs.filter(|(before, now)| now.sent_bytes > before.sent_bytes + BODY);
+        if carried.count() == 2 {
+            break;
+        }
+        assert!(round < 4, "{:?}", paths(&sites.one, 2));
+    }
     let is = |condition| {
         paths(&sites.one, 2)
             .iter()

@@ -122,7 +122,12 @@ impl Peers for SeenBy {
     }
 
     fn far_site(&self, node: NodeId) -> Option<core_types::SiteId> {
-        self.1.far.read().unwrap().contains_key(&(self.0, node)).then_some(core_types::SiteId(2))
+        self.1
+            .far
+            .read()
+            .unwrap()
+            .contains_key(&(self.0, node))
+            .then_some(core_types::SiteId(2))
     }
 
     fn seal_keys(&self) -> Arc<[SealKey]> {
