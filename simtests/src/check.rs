@@ -72,7 +72,7 @@ pub async fn quiet(site: &Site) -> Result<Duration, String> {
         for (node, answer) in nodes.iter().zip(each(site, asked).await) {
             match answer {
                 Ok(body) => {
-                    let (complaints, entries) = complaints(&body, (nodes.len(), places), voters, site.mirrored());
+                    let (complaints, entries) = complaints(&body, site, nodes.len(), voters);
                     queued = queued.max(entries);
                     for text in complaints {
                         wrong.push_str(&format!("{node}: {text}; "));
@@ -116,14 +116,18 @@ async fn each<T>(site: &Site, works: impl Iterator<Item = impl Future<Output = T
 }
 
 /// What a node's status says that is not as it should be in a quiet site, and how many entries wait in the queues.
-fn complaints(body: &str, (nodes, places): (usize, usize), voters: usize, mirrored: u32) -> (Vec<String>, u64) {
+fn complaints(body: &str, site: &Site, nodes: usize, voters: usize) -> (Vec<String>, u64) {
+    let (places, mirrored) = (site.places(), site.mirrored());
     let status: api::Status = match serde_json::from_str(body) {
         Ok(status) => status,
         Err(error) => return (vec![error.to_string()], 0),
     };
     // That damaged copies were found, and replaced, stays said until the next start.
     // A host has one address here, whatever lines lead to it.
-    let ignored = ["BLOBS_DAMAGED", "UPLINK_NOT_SEPARATED"];
+    // A mirror that took over stays the home until somebody says otherwise (`run::mirror`).
+    let mut ignored = vec!["BLOBS_DAMAGED", "UPLINK_NOT_SEPARATED", "SITE_FAILED_OVER"];
+    // There lines do fail again and again, which is remembered for longer than a run lasts.
+    ignored.extend(site.is_wide().then_some("UPLINK_FLAPPING"));
     let checks = status
         .checks
         .iter()

@@ -75,6 +75,8 @@ struct Inner {
     healed: Option<Duration>,
     led_after_heal: BTreeMap<u32, Duration>,
     settling: Option<Duration>,
+    /// How long after that all replicas were last seen equal.
+    equal_after: Duration,
 }
 
 impl Inspect {
@@ -100,6 +102,7 @@ impl Inspect {
             healed: None,
             led_after_heal: BTreeMap::new(),
             settling: None,
+            equal_after: Duration::ZERO,
         };
         let inspect = Self(Arc::new(Mutex::new(inner)));
         let weak = Arc::downgrade(&inspect.0);
@@ -280,11 +283,13 @@ impl Inner {
         let begin = *self.settling.get_or_insert(now);
         let mut wrong: Vec<(&'static str, String, Duration)> = Vec::new();
         let members = self.members();
-        wrong.extend(
-            replicas::differences(&members)
-                .into_iter()
-                .map(|what| ("I24", what, EQUAL_WITHIN)),
-        );
+        let differences = replicas::differences(&members);
+        // Groups are pruned at rest, too: such an entry may be on its way just when all else is over.
+        if differences.is_empty() {
+            self.equal_after = now - begin;
+        }
+        let equal_within = self.equal_after + EQUAL_WITHIN;
+        wrong.extend(differences.into_iter().map(|what| ("I24", what, equal_within)));
         // Damage at rest is found by the next scrub, and mended then.
         let copies_within = if self.harm.is_any() {
             copies::SCRUBBED_WITHIN
@@ -302,7 +307,7 @@ impl Inner {
         }
         wrong.extend(
             self.leaks
-                .remaining(&self.hosts)
+                .remaining(&self.hosts, &self.site)
                 .into_iter()
                 .map(|what| ("I31", what, LEAKS_WITHIN)),
         );

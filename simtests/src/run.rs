@@ -331,8 +331,9 @@ impl Run {
         let outcome = Slot::default();
         let (result, outside) = (outcome.clone(), self.outside.clone());
         let counted = (self.plan.schedule.knob(atlas::LOCAL_MAIL, 0) > 0).then(|| self.weather.clone());
+        let fails_back = self.plan.schedule.knob(atlas::FAIL_BACK, 0) > 0;
         sim.client("checker", async move {
-            result.set(last_look(&world, &outside, counted).await);
+            result.set(last_look(&world, &outside, counted, fails_back).await);
             Ok(())
         });
         self.step_until(sim, hosts, check::QUEUES_EMPTY_WITHIN + check::QUIET_WITHIN, || {

@@ -608,11 +608,13 @@ impl Inner {
     pub(crate) fn relay_for(&self, class: Class, to: NodeId, except: &BTreeSet<NodeId>) -> Option<Arc<Link>> {
         let usable =
             |peer: Arc<Peer>| (peer.node != to && !except.contains(&peer.node)).then(|| peer.usable_for(class))?;
+        // What passes within a site is not sealed, and never leaves it.
+        let may_carry = |link: &Link| link.far.is_none() || self.peers_source.is_far(to);
         let links = self
             .all_peers()
             .into_iter()
             .filter_map(usable)
-            .filter(|link| link.reaches(to));
+            .filter(|link| link.reaches(to) && may_carry(link));
         links.min_by_key(|link| (link.connection.rtt(), link.node))
     }
 

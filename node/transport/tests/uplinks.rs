@@ -469,3 +469,19 @@ async fn spare_connections_rest_and_one_takes_over_when_all_others_die() {
     );
     assert_eq!(used(&sites.one, 2).unwrap().0, spare);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cut_within_a_site_is_not_bridged_through_another_site() {
+    let net = Net::new();
+    let ((one, at_one), (two, at_two)) = (net.start(1), net.start(2));
+    let (far, at_far) = net.start_with_uplinks(3, &FREE[..1]);
+    far.register(ASKED, echo());
+    two.register(ASKED, echo());
+    net.wires.cut(at_one, at_two);
+    for (number, node) in [(2, &two), (1, &one)] {
+        net.directory.set_far(number, 3, remote(&FREE[..1], &at_far), &[]);
+        ask(node, 3).await.unwrap();
+    }
+    let asked = one.call(NodeId(2), Class::Store, ASKED, Bytes::new(), 2 * SECOND).await;
+    assert_eq!(asked, Err(CallError::Unreachable(NodeId(2))));
+}

@@ -9,6 +9,7 @@ use oracle::Violation;
 use oracle::time::Time;
 
 use crate::host::Host;
+use crate::site::Site;
 
 /// Tasks that may have come since the cluster was founded: sessions and requests between nodes that last a moment, connections that
 /// were made anew.
@@ -77,14 +78,16 @@ impl Leaks {
 
     /// What running nodes hold that they should not when their clients are gone.
     #[must_use]
-    pub fn remaining(&self, hosts: &[Host]) -> Vec<String> {
+    pub fn remaining(&self, hosts: &[Host], site: &Site) -> Vec<String> {
+        // Who leads the directory has tasks for every node, and paths to lines whose addresses change come only after the founding.
+        let more = TASKS_MORE * if site.is_wide() { site.places() } else { 1 };
         let mut found = Vec::new();
         for host in hosts {
             let Some(running) = host.running() else { continue };
             let tasks = running.runtime.metrics().num_alive_tasks();
             // A machine that joined later is held to the busiest of the first ones.
             let founded = self.tasks.get(&host.number()).or_else(|| self.tasks.values().max());
-            let most = founded.copied().unwrap_or(0) + TASKS_MORE;
+            let most = founded.copied().unwrap_or(0) + more;
             found.extend(too_many_tasks(&host.name(), tasks, most));
             found.extend(open_in_vain(&host.name(), &host.disk().open_files()));
         }

@@ -136,6 +136,9 @@ pub(super) const FAIL_OVER: &str = "fail_over";
 /// The fewest that nodes take.
 pub(super) const FAIL_OVER_MIN: u64 = 10;
 
+/// The knob: after the last fault the first site gets back what its mirror has taken over.
+pub(super) const FAIL_BACK: &str = "fail_back";
+
 /// The knob: milliseconds that a datagram takes longer to the other site.
 pub(super) const DISTANCE: &str = "distance";
 /// Half of the way around the world and back, once.

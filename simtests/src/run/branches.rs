@@ -165,6 +165,7 @@ const OF_WIDE: &[&str] = &[
 const OF_MIRRORS: &[&str] = &[
     "branch.failed_over",
     "branch.failed_over_again",
+    "admin.fail-back.done",
     "branch.snapshot_installed",
     "branch.voters_changed",
     "look.abroad",

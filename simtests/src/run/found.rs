@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use core_types::GroupId;
 use futures_util::future::try_join_all;
 
 use super::{NODES, administrator, mirror};
@@ -12,6 +13,7 @@ use crate::client::{Answer, admin};
 use crate::host::Host;
 use crate::net::Weather;
 use crate::outside::Outside;
+use crate::workload::look::in_state;
 use crate::workload::renew;
 use crate::workload::world::World;
 use crate::workload::{PASSWORD, SENDER, address};
@@ -91,11 +93,25 @@ async fn placed(hosts: &[Host]) {
     }
 }
 
+/// Returns when the directory at a machine knows of uplinks: a token that is made before names only addresses of the LAN.
+async fn published(host: &Host) {
+    loop {
+        let rows = in_state(host, GroupId::DIRECTORY, |view| {
+            state::directory::Reader::new(view).uplinks()
+        });
+        if rows.await.is_some_and(|rows| !rows.is_empty()) {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
 /// The first site, and then all others side by side; each begins a moment after the one before.
 async fn join_wide(world: &World, hosts: &[Host]) -> Answer<()> {
     let (first, others) = hosts.split_at(NODES);
     join(world, &first[1..]).await?;
     placed(first).await;
+    published(&first[0]).await;
     let sites = (0..).zip(others.chunks(NODES)).map(|(place, hosts)| async move {
         tokio::time::sleep(Duration::from_millis(200) * place).await;
         join(world, hosts).await
@@ -150,14 +166,19 @@ pub(super) async fn patient(node: IpAddr, method: &str, path: &str, body: &str) 
 }
 
 /// `counted` is the network, where what leaves the sites is to be counted.
-pub(super) async fn last_look(world: &World, outside: &Outside, counted: Option<Weather>) -> Result<(), String> {
+pub(super) async fn last_look(
+    world: &World,
+    outside: &Outside,
+    counted: Option<Weather>,
+    fails_back: bool,
+) -> Result<(), String> {
     let nodes = &world.site.members();
     check::quiet(&world.site).await.map_err(|wrong| {
         // Bytes that no node has are lost, and not late.
         let id = if wrong.contains("BLOBS_MISSING") { "I03" } else { "I32" };
         format!("{id}: still wrong after the last fault: {wrong}")
     })?;
-    mirror::current(&world.site)
+    mirror::at_rest(world, fails_back)
         .await
         .map_err(|wrong| format!("I32: {wrong}"))?;
     check::everything(world, outside)

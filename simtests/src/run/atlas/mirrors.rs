@@ -7,7 +7,7 @@ use oracle::schedule::{Atlas, ClientRole, Event, Fault, FaultKind, Schedule};
 use oracle::time::Time;
 
 use super::wide::{self, add_client, add_if_borne, lines_at, machines_at};
-use super::{FAIL_OVER, FAIL_OVER_MIN, LINES_APART, MIRROR, NOT_FOR_SURVIVORS, SURVIVOR_AFTER};
+use super::{FAIL_BACK, FAIL_OVER, FAIL_OVER_MIN, LINES_APART, MIRROR, NOT_FOR_SURVIVORS, SURVIVOR_AFTER};
 
 const SECOND: Duration = Duration::from_secs(1);
 const SITES: u64 = 3;
@@ -23,6 +23,7 @@ pub(super) fn schedule(seed: u64, seconds: u64) -> Schedule {
     let mut schedule = atlas.schedule(seed);
     let after = rng.between(FAIL_OVER_MIN, FAIL_OVER_MIN + 3);
     let mut knobs = vec![(MIRROR, 1), (LINES_APART, 1), ("groups", rng.between(1, 2))];
+    knobs.extend(rng.chance(500).then_some((FAIL_BACK, 1)));
     knobs.extend(rng.chance(875).then_some((FAIL_OVER, after)));
     knobs.extend(rng.chance(500).then(|| (SURVIVOR_AFTER, rng.between(5, 8))));
     schedule
