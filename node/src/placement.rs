@@ -527,7 +527,7 @@ mod tests {
     fn the_slots_of_a_removed_node_are_kept_for_as_long_as_deliveries_are_remembered() {
         let row = RemovedNodeRow {
             node: NodeId(2),
-            site: core_types::SiteId(1),
+            site: SiteId(1),
             name: String::new(),
             key: [0; 32],
             removed: UnixMillis(1000),

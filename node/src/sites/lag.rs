@@ -33,13 +33,16 @@ pub(super) struct Held {
     pub(super) lacking: u64,
 }
 
-pub(super) async fn held(parts: &Parts, known: &Known) -> Vec<Held> {
+/// Without the directory: that may just be recovered.
+pub(super) async fn held(parts: &Parts) -> Vec<Held> {
     let mut all = Vec::new();
-    for (_, row) in &known.mirrors {
-        let group = row.group;
-        let Some(replica) = parts.groups.group(group) else {
-            continue;
-        };
+    for replica in parts
+        .groups
+        .list()
+        .iter()
+        .filter(|one| one.group() != GroupId::DIRECTORY)
+    {
+        let group = replica.group();
         let (status, mirror) = (replica.status(), replica.mirror());
         let Some(applied) = status.applied.filter(|_| status.closed.is_none()) else {
             continue;

@@ -13,6 +13,7 @@ use admin::{AdminError, Kind};
 use core_types::{GroupId, SiteId};
 use state::rows::GroupRow;
 use state::{DirectoryOp, Outcome, SiteOp};
+use tokio::time::Instant;
 use transport::Rpc;
 
 use super::lag::{self, Held};
@@ -67,6 +68,11 @@ async fn hand_to(parts: &Parts, row: &GroupRow, best: Held) -> Result<(), String
 
 /// Has a group go on from the replica of this node.
 pub(super) async fn here(parts: &Arc<Parts>, group: GroupId) -> Result<(), String> {
+    // It may have been recovered by another node a moment ago, and be on its way here.
+    let begun = Instant::now();
+    while parts.store.directory().confirm().await.is_err() && begun.elapsed() < DIRECTORY_PATIENCE {
+        tokio::time::sleep(super::LOOK).await;
+    }
     lives::recover(parts, group).await.map_err(|error| error.to_string())?;
     tracing::warn!(%group, "the mirror has taken over");
     Ok(())
@@ -135,6 +141,8 @@ fn agree(missed: &[Option<Duration>], after: Duration) -> bool {
 
 /// Messages whose bytes a mirror may lack and take over by itself. Reason: some minutes of a busy group.
 const LACKING_MAX: u64 = 1000;
+/// Reason: half of what the command line waits for.
+const DIRECTORY_PATIENCE: Duration = Duration::from_secs(30);
 /// Reason: large groups take minutes.
 const NEXT_NODE_AFTER: Duration = Duration::from_secs(600);
 

@@ -13,12 +13,13 @@ use serde::{Deserialize, Serialize};
 use transport::{Class, Refused, Rpc, Service, ServiceId};
 
 use super::{ending, lag, takeover};
+use crate::placement::Known;
 use crate::start::Parts;
 
 /// Each with what is answered.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Question {
-    /// Its replicas of groups that have a mirror: a list of [`lag::Held`].
+    /// Its replicas of mailbox groups: a list of [`lag::Held`].
     Held,
     /// For how long it has reached no node of a site: a duration, if it reaches none.
     Missed(SiteId),
@@ -36,10 +37,11 @@ impl Service for Answering {
         let parts = &self.0;
         let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
         let question = codec::decode(VERSION, &request, QUESTION_BYTES_MAX).map_err(|error| refused(&error))?;
-        let known = super::known(parts).await.map_err(|error| refused(&error))?;
         let answer = match question {
-            Question::Held => encode(&lag::held(parts, &known).await),
-            Question::Missed(site) => encode(&takeover::missed(parts, &known, site)),
+            Question::Held => encode(&lag::held(parts).await),
+            Question::Missed(site) => Known::read(parts)
+                .await
+                .and_then(|known| encode(&takeover::missed(parts, &known, site))),
             Question::TakeOver(group) => takeover::here(parts, group).await.and_then(|()| encode(&())),
             Question::Queues => encode(&ending::queues(parts).await),
         };

@@ -121,13 +121,13 @@ impl Peers for SeenBy {
         Some(far.unwrap_or_else(|| Whereabouts::near(address)))
     }
 
-    fn far_site(&self, node: NodeId) -> Option<core_types::SiteId> {
+    fn far_site(&self, node: NodeId) -> Option<SiteId> {
         self.1
             .far
             .read()
             .unwrap()
             .contains_key(&(self.0, node))
-            .then_some(core_types::SiteId(2))
+            .then_some(SiteId(2))
     }
 
     fn seal_keys(&self) -> Arc<[SealKey]> {
