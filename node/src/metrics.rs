@@ -85,7 +85,10 @@ async fn ready(State(parts): State<Arc<Parts>>) -> (StatusCode, String) {
 
 async fn metrics(State(parts): State<Arc<Parts>>) -> (StatusCode, String) {
     match Face(Arc::clone(&parts)).status().await {
-        Ok(status) => (StatusCode::OK, render(&status) + &crate::uplinks::metrics(&parts).await),
+        Ok(status) => (
+            StatusCode::OK,
+            render(&status) + &crate::uplinks::metrics(&parts).await + &parts.health.mirrors.metrics(),
+        ),
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("# {error}\n")),
     }
 }

@@ -11,10 +11,10 @@ pub(crate) use ending::{closure, mirror_waits};
 pub(crate) use lag::{mirrors, until_mirrored};
 pub(crate) use takeover::fail_over;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin::api::Check;
+use admin::api::{Check, Mirror};
 use admin::{AdminError, Kind};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -29,21 +29,38 @@ pub(crate) struct Mirrors {
     /// For fetching their bytes: that takes long, and the groups of this site do not wait for it.
     pub(crate) turns: Semaphore,
     /// As of the last look: `status` waits for no other site.
-    checks: Mutex<Vec<Check>>,
+    seen: Mutex<(Vec<Mirror>, Vec<Check>)>,
 }
 
 impl Default for Mirrors {
     fn default() -> Self {
         Self {
             turns: Semaphore::new(TURNS),
-            checks: Mutex::default(),
+            seen: Mutex::default(),
         }
     }
 }
 
 impl Mirrors {
+    fn seen(&self) -> MutexGuard<'_, (Vec<Mirror>, Vec<Check>)> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn checks(&self) -> Vec<Check> {
-        self.checks.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.seen().1.clone()
+    }
+
+    /// In Prometheus's text format.
+    pub(crate) fn metrics(&self) -> String {
+        let name = "everpost_mirror_lag_seconds";
+        let mut text = format!("# HELP {name} How long ago a mirror had all changes and bytes.\n# TYPE {name} gauge\n");
+        for mirror in &self.seen().0 {
+            let lag = mirror
+                .lag_seconds
+                .map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
+            text += &format!("{name}{{group=\"{}\"}} {lag}\n", mirror.group);
+        }
+        text
     }
 }
 
@@ -69,15 +86,9 @@ async fn look(parts: &Arc<Parts>) -> Result<(), AdminError> {
         .mirrors
         .retain(|(mirror, _)| mirror.concerns(parts.identity.site()));
     takeover::where_due(parts, &known).await;
-    let checks = lag::checks(&lag::of(parts, &known).await?, |group| {
-        takeover::has_witness(&known, group)
-    });
-    *parts
-        .health
-        .mirrors
-        .checks
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner) = checks;
+    let mirrors = lag::of(parts, &known).await?;
+    let checks = lag::checks(&mirrors, |group| takeover::has_witness(&known, group));
+    *parts.health.mirrors.seen() = (mirrors, checks);
     ending::let_go(parts, &known).await.map_err(failed)
 }
 
