@@ -30,6 +30,11 @@ release-check seeds="3000":
     for family in "" --outbound --survivors --followers --sites; do
         target/release/sim $family --fresh "$(git rev-parse HEAD)" --seeds {{seeds}} --jobs 2 || failed+=" seeds$family"
     done
+    # These take a minute or more each.
+    for family in --mirrors --wide=4; do
+        target/release/sim $family --fresh "$(git rev-parse HEAD)" --seeds $(({{seeds}} / 30 + 1)) --jobs 2 || failed+=" seeds$family"
+    done
+    python3 node/tests/e2e/uplinks.py --binary target/debug/everpost-optimised --every-order || failed+=" cuts"
     echo "failed:${failed:- nothing}"
     [ -z "$failed" ]
 

@@ -78,7 +78,7 @@ class Story:
         self.site.without_rights = True
         self.site.restart(self.killed)
         wait_for("a check", lambda: "not permitted" in self.told(self.killed), 20, 0.2)
-        assert self.site.holders() == [self.holder] and not self.told(self.holder)
+        wait_for("the same holder", lambda: self.site.holders() == [self.holder] and not self.told(self.holder), 20, 0.2)
 
 
 def main():

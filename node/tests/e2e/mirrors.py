@@ -54,13 +54,13 @@ class Story:
 
     def inbox(self, node, user):
         """UIDs by name; None while it cannot be read."""
-        with self.site.imap(node, user) as client:
-            try:
+        try:
+            with self.site.imap(node, user) as client:
                 ok(client.select("INBOX", readonly=True))
                 found = fetch_all(client)
-            except (AssertionError, imaplib.IMAP4.error):
-                return None
-            validity = client.response("UIDVALIDITY")[1]
+                validity = client.response("UIDVALIDITY")[1]
+        except (AssertionError, imaplib.IMAP4.error, OSError):
+            return None
         assert self.validity.setdefault(user, validity) == validity
         uids = {}
         for uid, stored in found:
@@ -96,7 +96,7 @@ class Story:
         self.send(5, 1, "by-the-mirror")
         self.before = self.has_all(5, 1)
         for group in (1, 2):
-            self.until(1, group, state="current")
+            self.until(1, group, late_nodes=[])
         wait_for("all bytes everywhere", lambda: all(len(self.site.blob_files(node)) == 3 for node in range(1, 7)), 60, 0.5)
         wait_for("a voter at each site", lambda: len({(node + 2) // 3 for node in self.voters(1, 0)}) == 3, 60, 0.5)
         self.refused(4, "not gone", "site", "fail-over", "site-1", "--yes")
@@ -158,15 +158,18 @@ class Story:
             self.ask(4, "site", "fail-back", "site-1")
             print(f"        the group is at home after {time.monotonic() - begin:.1f} s", flush=True)
             self.send(1, 1, "home-again")
+            self.has_all(1, 1)
             for client in (home, away):
                 ok(client.noop())
                 assert len(fetch_all(client)) == len(before) + 1
-        assert self.voters(1, 1) == NODES[1] and before.items() <= self.has_all(1, 1).items()
+        wait_for("voters at home", lambda: self.voters(1, 1) == NODES[1], 60, 0.5)
+        assert before.items() <= self.has_all(1, 1).items()
 
     def witness_removed(self):
         self.refused(7, "ask one of a site that stays", "site", "remove", "site-3", "--yes")
         self.ask(7, "mirror", "remove", "--site", "site-2", "--yes")
-        wait_for("the end of the mirror", lambda: [row["group"] for row in self.site.status(2)["groups"]] == [0, 1], 30, 0.5)
+        groups = lambda node: [row["group"] for row in self.site.status(node)["groups"]]
+        wait_for("the end of the mirror", lambda: all(groups(node) == [0, 1] for node in NODES[1]), 30, 0.5)
         self.ask(7, "mirror", "set", "--site", "site-2", "--at", "site-1")
         self.send(7, 2, "last-of-the-witness")
         self.ask(1, "site", "remove", "site-3", "--yes")
@@ -178,7 +181,7 @@ class Story:
         """The one that has the directory's majority."""
         lost = 1 if sum(node in NODES[1] for node in self.voters(1, 0)) > 1 else 2
         left = NODES[3 - lost]
-        self.until(1, lost, state="current")
+        self.until(1, lost, late_nodes=[])
         count = len(self.sent[1]) + len(self.sent[2])
         wait_for("all bytes", lambda: len(self.site.blob_files(left[0])) == count, 60, 0.5)
         self.site.kill(*NODES[lost])
