@@ -42,7 +42,8 @@ struct Session {
     shutdown: Shutdown,
     /// Who is logged in.
     account: Option<Account>,
-    maildrop: Option<MaildropSource>,
+    /// Boxed: `run` holds the session more than once.
+    maildrop: Option<Box<MaildropSource>>,
     /// Opened for RETR or TOP, until it is sent.
     message: Option<OpenMessage>,
     /// Counts the connection.
@@ -221,7 +222,7 @@ impl Session {
         };
         Step::verdict(opened.map(|(source, entries)| {
             tracing::info!(peer = %self.peer, account = %account.address, messages = entries.len(), "POP3 login");
-            self.maildrop = Some(source);
+            self.maildrop = Some(Box::new(source));
             Verdict::Maildrop(entries)
         }))
     }
