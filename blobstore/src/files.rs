@@ -185,14 +185,15 @@ impl Files {
         })
     }
 
-    /// A temporary file that holds the encoded blob already, synced here; or its plain form.
+    /// A temporary file that holds the encoded blob already, verified and synced here; or its plain form.
     pub(crate) fn prepare_temp(&self, stored: &Stored, temp: &Arc<TempFile>) -> Result<Prepared, BlobError> {
         if !self.compress {
             return self.prepare(stored);
         }
-        // One that has its name already, and is put again, is not at that name any more. Where it was set aside, its bytes are wrong here too.
+        // It has lain on the disk while the rest came and groups were waited for, and may become the only copy.
+        stored.verify()?;
+        // One that has its name already, and is put again, is not at that name any more.
         if temp.placed.load(Ordering::Acquire) {
-            stored.verify()?;
             return self.prepare(stored);
         }
         temp.file.sync_data()?;

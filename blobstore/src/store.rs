@@ -150,7 +150,7 @@ impl BlobStore {
     ///
     /// # Errors
     /// [`BlobError::Full`], which may pass; [`BlobError::SyncFailed`], after which the node has to stop; [`BlobError::Corrupt`] where a
-    /// large message was put before, and the one file that held it has been spoilt since.
+    /// message is large, and the one file that held it has been spoilt since it came.
     pub async fn put(&self, sealed: &Sealed) -> Result<(), BlobError> {
         let id = sealed.id();
         self.0.journal.check()?;

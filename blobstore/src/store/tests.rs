@@ -370,6 +370,17 @@ async fn a_large_blob_is_not_made_anew_from_its_own_spoilt_file() {
     assert!(!store.has(sealed.id()).await.unwrap());
 }
 
+#[tokio::test]
+async fn a_large_blob_that_was_spoilt_before_its_first_put_is_refused() {
+    let disk = FaultyDisk::new();
+    let store = open(&disk).await;
+    let sealed = seal(&store, &message(MIB + 50, 1)).await.unwrap();
+    let waiting = disk.paths().into_iter().find(|path| path.starts_with("tmp/"));
+    disk.flip_bit(&waiting.unwrap(), 1000, 1);
+    assert!(matches!(store.put(&sealed).await, Err(BlobError::Corrupt(_))));
+    assert!(!store.has(sealed.id()).await.unwrap());
+}
+
 /// smtp-disk-full-data: the store's side of it.
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_puts_and_takes_them_again_when_there_is_space() {

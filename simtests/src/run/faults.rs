@@ -272,7 +272,7 @@ impl Run {
                 begun = Begun::if_done(asked.is_some_and(|(leader, to)| leader.control(order(to))));
             }
             Fault::PowerOffAt { node, what, op } => {
-                host(node).set_trap(prefix(*what), classes(*op));
+                host(node).set_trap(called(*what, *op), classes(*op));
                 begun = Begun::Waits;
             }
             Fault::KillLeader {
@@ -341,7 +341,9 @@ impl Run {
             }
             Fault::Misdirected { what, .. } => {
                 // The disk counts it, at the next write there.
-                let rule = FaultRule::always(Effect::Misdirected).under(prefix(*what)).times(1);
+                let rule = FaultRule::always(Effect::Misdirected)
+                    .under(called(*what, DiskOp::Write))
+                    .times(1);
                 return (Begun::Waits, Some(disk.add_rule(rule)));
             }
             // It stands still, alone or with its machine.
@@ -432,6 +434,14 @@ fn prefix(what: Stored) -> &'static str {
     match what {
         Stored::Any => "blobs/",
         other => other.path_prefix(),
+    }
+}
+
+/// Where such calls for such data go: the file of a blob has its name only when it is whole.
+fn called(what: Stored, op: DiskOp) -> &'static str {
+    match (what, op) {
+        (Stored::Any | Stored::Blob, DiskOp::Write) => "tmp/blobs/",
+        _ => prefix(what),
     }
 }
 
