@@ -181,6 +181,10 @@ impl Rpc for GatedRpc {
         self.rpc.far_site(node)
     }
 
+    fn repeat_count(&self, to: NodeId) -> u64 {
+        self.rpc.repeat_count(to)
+    }
+
     fn admits(&self, node: NodeId) -> bool {
         self.fence.has_heard(node)
     }

@@ -257,7 +257,7 @@ impl MailStore {
                 // Only this node has it.
                 return Err(last);
             }
-            for node in nodes {
+            for node in nodes.iter().copied() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
                     break;
@@ -269,7 +269,15 @@ impl MailStore {
                     _ => (left / 2).min(ONE_NODE_PATIENCE),
                 };
                 request.patience = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-                match self.ask_one(node, &request, left).await {
+                let repeats = self.inner.rpc.repeat_count(node);
+                // Bytes that are on their way would have to begin anew at another node.
+                let may_leave = on_its_way.is_zero() && self.inner.rpc.is_far(node);
+                let asked = tokio::select! {
+                    biased;
+                    asked = self.ask_one(node, &request, left) => asked,
+                    gone = self.until_gone(node, &nodes), if may_leave => Err(gone),
+                };
+                match asked {
                     Ok(answer) => {
                         if !is_wait {
                             self.inner.asking.locked().answered.insert(site, node);
@@ -280,7 +288,8 @@ impl MailStore {
                     Err(Asked::Told(error @ (StoreError::Refused(_) | StoreError::TooLarge(_)))) => return Err(error),
                     // That one may be ill: its disk is full, or it has not got the message's bytes.
                     Err(Asked::Told(error)) => {
-                        *may_be_done |= matches!(error, StoreError::Unknown);
+                        let was_repeated = self.inner.rpc.repeat_count(node) != repeats;
+                        *may_be_done |= was_repeated || matches!(error, StoreError::Unknown);
                         last = error;
                     }
                     Err(Asked::NotSent(error)) => {
@@ -298,6 +307,20 @@ impl MailStore {
             let is_full = is_delivery && matches!(last, StoreError::Full);
             if is_full || Instant::now() + PAUSE + on_its_way >= deadline {
                 return Err(last);
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+
+    /// Returns when a node is not reached any more, and another one of these is: it has died, and its connection ends only seconds later.
+    async fn until_gone(&self, node: NodeId, holders: &[NodeId]) -> Asked {
+        let rpc = &self.inner.rpc;
+        let mut was_reached = false;
+        loop {
+            if rpc.is_reachable(node) {
+                was_reached = true;
+            } else if was_reached && holders.iter().any(|other| rpc.is_reachable(*other)) {
+                return Asked::InDoubt(StoreError::Unavailable(format!("node {node} fell silent")));
             }
             tokio::time::sleep(PAUSE).await;
         }
@@ -365,7 +388,7 @@ const WAY_BACK: Duration = Duration::from_secs(1);
 const FAILURE_MEMORY: Duration = Duration::from_secs(300);
 /// How long a group that did not answer is not asked again for mail that waits.
 const SILENCE_MEMORY: Duration = Duration::from_secs(10);
-/// Between two rounds through the nodes.
+/// Between two rounds through the nodes, and two looks whether the one that is asked is still reached.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Octets a second with which a message goes to another site at least; each takes so much longer.
 const BYTES_PER_SECOND_LEAST: u64 = 128 * 1024;

@@ -9,6 +9,7 @@
 )]
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -45,8 +46,14 @@ pub struct TestStore {
     pub clock: Arc<ManualClock>,
     /// The accounts: `user1@example.test`, `user2@example.test`, ...
     pub accounts: Vec<Account>,
+    /// What its transport says of all other nodes: [`Rpc::repeat_count`].
+    pub repeat_count: Arc<AtomicU64>,
     others: Others,
+    far: Far,
 }
+
+/// Nodes at another site, and whether each is reached.
+type Far = Arc<Mutex<BTreeMap<NodeId, bool>>>;
 
 /// What other nodes answer.
 type Others = Arc<Mutex<BTreeMap<(NodeId, ServiceId), Arc<dyn Service>>>>;
@@ -55,13 +62,23 @@ type Others = Arc<Mutex<BTreeMap<(NodeId, ServiceId), Arc<dyn Service>>>>;
 struct Peer {
     node: NodeId,
     blobs: Option<BlobService>,
+    repeat_count: Arc<AtomicU64>,
     others: Others,
+    far: Far,
 }
 
 #[async_trait]
 impl Rpc for Peer {
     fn node(&self) -> NodeId {
         self.node
+    }
+
+    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+        self.far.lock().unwrap().contains_key(&node).then_some(SiteId(2))
+    }
+
+    fn repeat_count(&self, _: NodeId) -> u64 {
+        self.repeat_count.load(Ordering::Acquire)
     }
 
     async fn call(
@@ -88,7 +105,7 @@ impl Rpc for Peer {
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {
-        to == self.node || (to == PEER && self.blobs.is_some())
+        to == self.node || (to == PEER && self.blobs.is_some()) || self.far.lock().unwrap().get(&to) == Some(&true)
     }
 }
 
@@ -112,6 +129,11 @@ impl TestStore {
     /// From now on a node answers so.
     pub fn answer(&self, node: NodeId, service: ServiceId, answers: Arc<dyn Service>) {
         self.others.lock().unwrap().insert((node, service), answers);
+    }
+
+    /// From now on the transport says that a node stands at another site, and whether it is reached.
+    pub fn set_far(&self, node: NodeId, is_reached: bool) {
+        self.far.lock().unwrap().insert(node, is_reached);
     }
 
     /// With a founded directory and this many accounts.
@@ -145,11 +167,13 @@ impl TestStore {
             true => Some(BlobService::new(open_blobs(&peer_disk, &entropy).await)),
             false => None,
         };
-        let others = Others::default();
+        let (others, far, repeat_count) = (Others::default(), Far::default(), Arc::default());
         let rpc: Arc<dyn Rpc> = Arc::new(Peer {
             node,
             blobs: peer_blobs,
+            repeat_count: Arc::clone(&repeat_count),
             others: Arc::clone(&others),
+            far: Arc::clone(&far),
         });
         let spool = Spool::open(Arc::new(disk.clone()), Arc::new(InlinePool)).await;
         let store = MailStore::new(Dependencies {
@@ -175,7 +199,9 @@ impl TestStore {
             peer_disk,
             clock,
             accounts: Vec::new(),
+            repeat_count,
             others,
+            far,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Accounts whose group is on other nodes: what a node makes of them that has no replica.
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "tests")]
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -130,6 +131,21 @@ impl Service for Unheard {
     }
 }
 
+/// Does what it is asked for. Its answer is lost, the transport asks again, and by then the group has no majority.
+struct AskedAgain(HomeService, Arc<LocalGroups>, Arc<AtomicU64>);
+
+#[async_trait]
+impl Service for AskedAgain {
+    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
+        if self.2.load(Ordering::SeqCst) == 0 {
+            let _lost = self.0.serve(from, request.clone()).await;
+            self.1.set_available(HOME, false);
+            self.2.fetch_add(1, Ordering::SeqCst);
+        }
+        self.0.serve(from, request).await
+    }
+}
+
 /// Takes what it is asked for, and never answers.
 struct Still;
 
@@ -166,6 +182,26 @@ impl Service for Far {
         tokio::time::sleep(THERE_AND_BACK).await;
         self.0.serve(from, request).await
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_node_is_asked_as_soon_as_the_first_one_is_not_reached_any_more() {
+    let sites = Sites::new().await;
+    sites.here.answer(FIRST, ServiceId::STORE, Arc::new(Still));
+    for node in [FIRST, SECOND] {
+        sites.here.set_far(node, true);
+    }
+    let (mail, begun) = (sites.here.store.account(&sites.eva), tokio::time::Instant::now());
+    let dies = async {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        sites.here.set_far(FIRST, false);
+    };
+    tokio::join!(mail.sync(), dies).0.unwrap();
+    assert!(
+        (1000..1500).contains(&begun.elapsed().as_millis()),
+        "{:?}",
+        begun.elapsed()
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -294,6 +330,23 @@ async fn what_may_have_been_done_is_done_once_and_not_told_as_failed() {
         matches!(mail.mailboxes().await, Err(StoreError::Unavailable(_))),
         "a look does nothing"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_was_done_before_the_transport_asked_again_is_not_told_as_failed() {
+    let sites = Sites::new().await;
+    let mail = sites.here.store.account(&sites.eva);
+    let inbox = mail.mailbox_by_name(&MailboxName::inbox()).await.unwrap().unwrap();
+    let message = sites.here.ingest(MESSAGE).await;
+    for (node, test) in [(FIRST, &sites.first), (SECOND, &sites.second)] {
+        let repeats = Arc::clone(&sites.here.repeat_count);
+        let service = AskedAgain(HomeService(test.store.clone()), Arc::clone(&test.groups), repeats);
+        sites.here.answer(node, ServiceId::STORE, Arc::new(service));
+    }
+    let appended = mail.append(inbox.guid, &message, Flags::default(), None).await;
+    assert!(matches!(appended, Err(StoreError::Unknown)), "{appended:?}");
+    sites.second.set_available(HOME, true);
+    assert_eq!(sites.at_home().await, 1);
 }
 
 #[tokio::test(start_paused = true)]

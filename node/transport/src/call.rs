@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,6 +10,7 @@ use core_types::NodeId;
 use core_types::limits::FRAME_BYTES_MAX;
 use tokio::time::{Instant, sleep};
 
+use crate::far;
 use crate::frame::{Request, Route, Status};
 use crate::link::{AskError, Link, Stage};
 use crate::peer::Peer;
@@ -79,7 +81,8 @@ impl Call<'_> {
         let mut changes = self.inner.changes.subscribe();
         let attempts = self.peer.dial().attempts;
         let patience = Instant::now() + DIRECT_PATIENCE;
-        let mut failed_relays = BTreeSet::new();
+        let (mut failed_relays, mut given_up) = (BTreeSet::new(), 0);
+        let may_repeat = service == ServiceId::SEALED && self.service.may_repeat();
         loop {
             changes.mark_unchanged();
             match self.way(attempts, patience, &failed_relays) {
@@ -95,13 +98,14 @@ impl Call<'_> {
                 }
                 Way::Over(link) => {
                     let relayed = link.node != to;
-                    let asked = link.ask(self.header(&link, service), request.clone(), self.stage);
+                    let header = self.header(&link, service);
+                    let asked = far::ask(self.inner, &link, header, request.clone(), self.stage);
                     let answer = tokio::select! {
                         biased;
                         answer = asked => answer,
                         // What becomes of this one is not waited for: it is asked again, another way.
-                        () = self.until_another_way(&link, &failed_relays), if self.may_repeat(&link) => {
-                            self.stage.repeat();
+                        () = self.until_another_way(&link, &failed_relays), if may_repeat => {
+                            self.repeat();
                             continue;
                         }
                     };
@@ -109,6 +113,11 @@ impl Call<'_> {
                         Ok((Status::Unreachable, _)) if relayed => {
                             failed_relays.insert(link.node);
                             self.stage.reset();
+                        }
+                        // The relay's own way there has died.
+                        Ok((Status::NoAnswer, _)) if relayed && may_repeat && given_up < RELAY_REPEATS_MAX => {
+                            given_up += 1;
+                            self.repeat();
                         }
                         Ok((status, body)) => return answered(to, status, body),
                         Err(AskError::Unsent) => {
@@ -119,8 +128,8 @@ impl Call<'_> {
                             // The link is closed: let its owner notice.
                             tokio::task::yield_now().await;
                         }
-                        Err(AskError::Lost) if self.may_repeat(&link) && !link.is_open() => {
-                            self.stage.repeat();
+                        Err(AskError::Lost) if may_repeat && !link.is_open() => {
+                            self.repeat();
                             tokio::task::yield_now().await;
                         }
                         Err(AskError::Lost) => return Err(CallError::NoAnswer(to)),
@@ -131,18 +140,22 @@ impl Call<'_> {
         }
     }
 
-    fn may_repeat(&self, link: &Link) -> bool {
-        link.far.is_some() && self.service.may_repeat()
+    fn repeat(&self) {
+        self.peer.repeat_count.fetch_add(1, Ordering::AcqRel);
+        self.stage.repeat();
     }
 
-    /// Returns when the connection is silent, and there is one that is not.
+    /// Returns when the way over this connection has failed and there is another one, or is late and there is one that is not.
     async fn until_another_way(&self, link: &Link, failed_relays: &BTreeSet<NodeId>) {
         let mut changes = self.inner.changes.subscribe();
         loop {
             changes.mark_unchanged();
-            if !link.is_usable() {
-                let other = self.peer.usable_for(self.class).or_else(|| self.relay(failed_relays));
-                if other.is_some_and(|other| other.serial != link.serial) {
+            let has_failed = !link.is_usable() || (link.node != self.peer.node && !link.reaches(self.peer.node));
+            if has_failed || link.is_late() {
+                let is_better = |other: Arc<Link>| other.serial != link.serial && (has_failed || !other.is_late());
+                if self.peer.usable_for(self.class).is_some_and(is_better)
+                    || self.relay(failed_relays).is_some_and(is_better)
+                {
                     return;
                 }
             }
@@ -185,8 +198,8 @@ impl Call<'_> {
                 .far
                 .as_ref()
                 .is_some_and(|far| far.is_surplus() && far.is_metered());
-            let relay = costs.then(|| self.relay(failed_relays)).flatten();
-            return Way::Over(relay.unwrap_or(link));
+            let relay = (costs || link.is_late()).then(|| self.relay(failed_relays)).flatten();
+            return Way::Over(relay.filter(|relay| !relay.is_late()).unwrap_or(link));
         }
         let dial = self.peer.dial();
         let there = self.inner.peers_source.whereabouts(self.peer.node).unwrap_or_default();
@@ -231,3 +244,5 @@ pub(crate) fn answered(to: NodeId, status: Status, body: Bytes) -> Result<Bytes,
 
 /// How long a request waits for the first dial before it takes a hop through another node.
 const DIRECT_PATIENCE: Duration = Duration::from_millis(200);
+/// How often a request is asked again that a relay has given up. Reason: a node that is overloaded says the same.
+const RELAY_REPEATS_MAX: u32 = 2;

@@ -1,9 +1,9 @@
 //! Which of several connections to a node at another site carries its requests.
 //!
-//! One that is silent is left at once. One that loses much, or that was silent lately, is used only where there is nothing
-//! better; the more often it was, the longer. Between equals the one in use stays, unless another one is clearly faster: a change
-//! costs more than a few milliseconds, and what goes back and forth serves nobody. So one that took over lately stays for a while even
-//! then, unless the other one takes less than half its time.
+//! One that is silent or late is left at once, for the standby where none is better. One that loses much, or that was silent lately, is
+//! used only where there is nothing better; the more often it was, the longer. Between equals the one in use stays, unless another one is
+//! clearly faster: a change costs more than a few milliseconds, and what goes back and forth serves nobody. So one that took over lately
+//! stays for a while even then, unless the other one takes less than half its time.
 //!
 //! Pure: time comes in.
 
@@ -17,6 +17,8 @@ pub(crate) struct Candidate {
     pub(crate) serial: u64,
     /// Nothing was acknowledged for a while.
     pub(crate) is_silent: bool,
+    /// An acknowledgement is overdue.
+    pub(crate) is_late: bool,
     /// Many datagrams are lost on the way.
     pub(crate) is_lossy: bool,
     /// Its path has worked for long enough since it last did not.
@@ -35,9 +37,10 @@ impl Candidate {
     }
 
     /// The less, the better.
-    fn class(&self) -> [bool; 5] {
+    fn class(&self) -> [bool; 6] {
         [
             self.is_silent,
+            self.is_late,
             self.is_lossy,
             !self.is_trusted,
             self.is_metered,
@@ -57,6 +60,24 @@ pub(crate) fn choose(candidates: &[Candidate], current: Option<(u64, Duration)>)
             .filter(|used| !is_clearly_faster(fastest.rtt, used.rtt, time))
     });
     Some(stays.unwrap_or(fastest).serial)
+}
+
+/// The same, where a standby was kept ready. When the one in use has failed, that one comes before faster ones: those rest, and may have
+/// failed with it.
+pub(crate) fn choose_or_take_over(
+    candidates: &[Candidate],
+    current: Option<(u64, Duration)>,
+    standby: Option<u64>,
+) -> Option<u64> {
+    let class = candidates.iter().map(Candidate::class).min()?;
+    let find = |serial: u64| candidates.iter().find(|candidate| candidate.serial == serial);
+    let has_failed = current.is_some_and(|(serial, _)| find(serial).is_none_or(|used| used.is_silent || used.is_late));
+    let stays = current.is_some_and(|(serial, _)| find(serial).is_some_and(|used| used.class() == class));
+    let ready = standby.and_then(find).filter(|standby| standby.class() == class);
+    match ready {
+        Some(standby) if has_failed && !stays => choose(candidates, Some((standby.serial, Duration::ZERO))),
+        _ => choose(candidates, current),
+    }
 }
 
 /// The one to keep ready beside the one in use: of the best of the others one that shares fewest uplinks with it. Each comes with that number.
@@ -145,6 +166,7 @@ mod tests {
         Candidate {
             serial,
             is_silent: false,
+            is_late: false,
             is_lossy: false,
             is_trusted: true,
             is_metered: false,
@@ -164,6 +186,22 @@ mod tests {
             Some(2)
         );
         assert_eq!(standby(&[], Some(2)), None);
+    }
+
+    #[test]
+    fn the_standby_takes_over_before_one_that_rests() {
+        let late = Candidate {
+            is_late: true,
+            ..candidate(1, 50)
+        };
+        let (used, standby) = (Some((1, SETTLED)), Some(3));
+        let (spare, ready) = (candidate(2, 60), candidate(3, 90));
+        assert_eq!(choose_or_take_over(&[late, spare, ready], used, standby), Some(3));
+        assert_eq!(choose_or_take_over(&[spare, ready], used, standby), Some(3));
+        let well = candidate(1, 50);
+        assert_eq!(choose_or_take_over(&[well, spare, ready], used, standby), Some(1));
+        let ready = Candidate { is_late: true, ..ready };
+        assert_eq!(choose_or_take_over(&[late, spare, ready], used, standby), Some(2));
     }
 
     #[test]
@@ -196,6 +234,10 @@ mod tests {
         for bad in [
             Candidate {
                 is_silent: true,
+                ..candidate(1, 1)
+            },
+            Candidate {
+                is_late: true,
                 ..candidate(1, 1)
             },
             Candidate {

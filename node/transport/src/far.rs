@@ -1,7 +1,9 @@
 //! Connections to nodes at other sites: how well each works, and what its two ends tell each other of it.
 //!
 //! Each end tells the other every half second by which of its uplinks the connection goes, and where it sees the other. What is
-//! acknowledged of that shows that the way is open in both directions; where nothing is, requests go another way within a second.
+//! acknowledged of that shows that the way is open in both directions; where nothing is for about a second, it is *silent*, and its path is not
+//! trusted for a while. Requests do not wait for that: as soon as a word or a request is overdue it is *late*, and they go another way if there
+//! is one. That is over with the next acknowledgement.
 //!
 //! That is for the best two connections to a node, and for those that are at work or in trouble. The others rest between two words, a metered
 //! one longest. As soon as a word is late on any, all that rest are tried: when that one is given up, it is known which are left.
@@ -12,13 +14,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::frame::Sight;
-use crate::link::{CloseCode, Link};
+use crate::frame::{Request, Sight, Status};
+use crate::link::{AskError, CloseCode, Link, Stage};
 use crate::paths::{End, Path};
 use crate::transport::Inner;
 
@@ -33,6 +36,8 @@ pub(crate) struct Far {
     /// No path of its kind is needed just now.
     is_surplus: AtomicBool,
     silent_since: Mutex<Option<Instant>>,
+    /// How far it had come when it was last found late.
+    late_at: Mutex<Option<Progress>>,
     /// Packets of a thousand that were lost lately.
     loss: AtomicU64,
     /// It is one of the best two to its node.
@@ -42,6 +47,9 @@ pub(crate) struct Far {
     /// Ends a rest.
     pub(crate) wake: Notify,
 }
+
+/// Changes when anything is acknowledged for the first time: see [`Counts`].
+type Progress = (u64, Duration);
 
 /// What the other end told.
 #[derive(Clone, Debug, Default)]
@@ -65,6 +73,7 @@ impl Far {
             is_lossy: AtomicBool::new(false),
             is_surplus: AtomicBool::new(false),
             silent_since: Mutex::new(None),
+            late_at: Mutex::new(None),
             loss: AtomicU64::new(0),
             is_hot: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
@@ -141,6 +150,16 @@ impl Far {
         *since = is_silent.then(|| since.unwrap_or_else(Instant::now));
     }
 
+    fn progress(&self, link: &Link) -> Progress {
+        (self.words.load(Ordering::Acquire), link.connection.rtt())
+    }
+
+    /// Whether nothing has been acknowledged since something was found overdue.
+    pub(crate) fn is_late(&self, link: &Link) -> bool {
+        let late_at = *self.late_at.lock().unwrap_or_else(PoisonError::into_inner);
+        late_at.is_some_and(|progress| progress == self.progress(link))
+    }
+
     /// Takes what the other end tells; `theirs` is its uplink as the directory has it, if it does. Says whether the path is news.
     pub(crate) fn hear(&self, sight: Sight, theirs: Option<End>) -> bool {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
@@ -152,6 +171,43 @@ impl Far {
         }
         news
     }
+}
+
+/// [`Link::ask`]. Between sites a request is a probe as well, so that the first one after a cut finds it.
+pub(crate) async fn ask(
+    inner: &Inner,
+    link: &Link,
+    request: Request,
+    body: Bytes,
+    stage: &Stage,
+) -> Result<(Status, Bytes), AskError> {
+    let is_probe = body.len() <= PROBE_BYTES_MAX;
+    let asked = link.ask(request, body, stage);
+    let Some(far) = link.far.as_ref().filter(|_| is_probe) else {
+        return asked.await;
+    };
+    tokio::pin!(asked);
+    let before = far.progress(link);
+    if let Ok(answer) = timeout(overdue_after(link.connection.rtt()), &mut asked).await {
+        return answer;
+    }
+    if !stage.has_arrived() && far.progress(link) == before {
+        find_late(inner, far, before);
+    }
+    asked.await
+}
+
+/// Something is overdue, and nothing was acknowledged after `progress`.
+fn find_late(inner: &Inner, far: &Far, progress: Progress) {
+    let before = (far.late_at.lock().unwrap_or_else(PoisonError::into_inner)).replace(progress);
+    if before != Some(progress) {
+        inner.bump();
+    }
+}
+
+/// How long an acknowledgement may take: one loss, and what QUIC waits before it sends again.
+fn overdue_after(rtt: Duration) -> Duration {
+    (rtt * 2 + OVERDUE_SLACK).max(OVERDUE_MIN)
 }
 
 /// Tells the other end what is seen of it, and finds out how well that gets there, until the connection ends.
@@ -224,7 +280,11 @@ fn counts(link: &Link, far: &Far) -> Counts {
 /// Looks once at what was acknowledged, and tells whom that concerns.
 fn judge(inner: &Inner, link: &Link, far: &Far, health: &mut Health) {
     let (now, was_late) = (Instant::now(), health.is_late);
-    let (is_silent, is_lossy) = health.look(now, counts(link, far));
+    let counts = counts(link, far);
+    let (is_silent, is_lossy) = health.look(now, counts);
+    if health.is_overdue(now) {
+        find_late(inner, far, (counts.words, counts.rtt));
+    }
     if health.is_late
         && !was_late
         && let Some(peer) = inner.known_peer(link.node)
@@ -291,6 +351,11 @@ impl Health {
         (self.acknowledged, self.last, self.is_doubted) = (now, counts, is_doubted);
     }
 
+    /// Whether a word is: one was sent a look after the last acknowledgement was seen, at the latest.
+    fn is_overdue(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.acknowledged) >= LOOK + overdue_after(self.last.rtt)
+    }
+
     /// Whether the way is silent, and whether it loses much.
     fn look(&mut self, now: Instant, counts: Counts) -> (bool, bool) {
         if (counts.words, counts.rtt) != (self.last.words, self.last.rtt) {
@@ -327,6 +392,12 @@ const SPARE_REST: Duration = Duration::from_secs(5);
 const METERED_REST: Duration = Duration::from_secs(25);
 /// Two looks in a row that find nothing acknowledged.
 const LATE_AFTER: Duration = Duration::from_millis(400);
+/// Beside two round trips: twice what the other end may hold an acknowledgement back, and what round trips vary by.
+const OVERDUE_SLACK: Duration = Duration::from_millis(100);
+/// Reason: a machine that is busy stands still for nearly as long now and then.
+const OVERDUE_MIN: Duration = Duration::from_millis(200);
+/// A larger request takes more than one round trip on a connection that has been quiet.
+const PROBE_BYTES_MAX: usize = 8 * 1024;
 /// How long a connection may be silent before it is closed.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(9);
 /// Between two looks at what was acknowledged.
@@ -390,6 +461,29 @@ mod tests {
         assert!(is_silent(true, 0));
         assert!(!is_silent(true, 1));
         assert!(!is_silent(false, 0), "without a reason for doubt a word may be late");
+    }
+
+    #[test]
+    fn a_word_is_overdue_long_before_its_way_is_silent_and_later_on_a_long_way() {
+        let overdue_at = |rtt: Duration| {
+            let (start, counts) = (
+                Instant::now(),
+                Counts {
+                    rtt,
+                    ..Counts::default()
+                },
+            );
+            let mut health = Health::new(start);
+            let is_overdue = |step: &u32| {
+                assert!(!health.look(start + LOOK * *step, counts).0, "it is silent");
+                health.is_overdue(start + LOOK * *step)
+            };
+            (0..).find(is_overdue).unwrap()
+        };
+        assert_eq!(
+            [1, 60, 120, 400].map(Duration::from_millis).map(overdue_at),
+            [2, 2, 3, 5]
+        );
     }
 
     #[test]

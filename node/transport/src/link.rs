@@ -159,6 +159,7 @@ pub(crate) struct Stage(AtomicU8, AtomicBool);
 impl Stage {
     const WAITING: u8 = 1;
     const SENT: u8 = 2;
+    const ARRIVED: u8 = 3;
 
     /// It waits for its share of the connection.
     pub(crate) fn is_waiting(&self) -> bool {
@@ -167,7 +168,12 @@ impl Stage {
 
     /// Some of it may have been sent.
     pub(crate) fn is_sent(&self) -> bool {
-        self.0.load(Ordering::Acquire) == Self::SENT || self.is_uncertain()
+        self.0.load(Ordering::Acquire) >= Self::SENT || self.is_uncertain()
+    }
+
+    /// The other end has acknowledged all of it.
+    pub(crate) fn has_arrived(&self) -> bool {
+        self.0.load(Ordering::Acquire) == Self::ARRIVED
     }
 
     /// It may have been carried out by an earlier attempt.
@@ -252,6 +258,11 @@ impl Link {
     /// Whether requests should go over it.
     pub(crate) fn is_usable(&self) -> bool {
         self.is_open() && !self.suspect.load(Ordering::Acquire)
+    }
+
+    /// Whether it leads to another site, and an acknowledgement is overdue: any other way is better, though nothing is held against it yet.
+    pub(crate) fn is_late(&self) -> bool {
+        self.far.as_ref().is_some_and(|far| far.is_late(self))
     }
 
     /// Whether what crosses it is paid for.
@@ -350,6 +361,7 @@ impl Link {
             // The peer has it all: others may send while it thinks.
             _ = acknowledged => drop(octets),
         }
+        stage.set(Stage::ARRIVED);
         answer.await
     }
 

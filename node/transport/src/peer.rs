@@ -4,7 +4,7 @@
 //! that the lower id dialled is used by both sides, the other one still answers what is under way and is closed soon after.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicU32;
+use std::sync::atomic::{AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -31,6 +31,8 @@ pub(crate) struct Peer {
     ways: Mutex<Ways>,
     /// This node's requests to the peer that are under way.
     pub(crate) calls: PerClass<AtomicU32>,
+    /// See [`crate::Rpc::repeat_count`].
+    pub(crate) repeat_count: AtomicU64,
     pub(crate) keys: TheirKeys,
 }
 
@@ -51,6 +53,7 @@ impl Ways {
         Candidate {
             serial: link.serial,
             is_silent: !link.is_usable(),
+            is_late: link.is_late(),
             is_lossy: link.far.as_ref().is_some_and(|far| far.is_lossy()),
             // One of which nobody knows yet where it leads waits until that is told.
             is_trusted: link.path().is_some_and(|path| self.is_trusted(&path, now)),
@@ -131,6 +134,7 @@ impl Peer {
             ways: Mutex::default(),
             keys: TheirKeys::default(),
             calls: PerClass::default(),
+            repeat_count: AtomicU64::new(0),
         }
     }
 
@@ -271,7 +275,7 @@ impl Peer {
             .used
             .as_ref()
             .map(|used| (used.serial, now.saturating_duration_since(used.since)));
-        let serial = choice::choose(&candidates, current)?;
+        let serial = choice::choose_or_take_over(&candidates, current, ways.standby)?;
         let chosen = Arc::clone(links.iter().find(|link| link.serial == serial)?);
         ways.heat(&links, &candidates, &chosen);
         if used != Some(serial) {
@@ -405,6 +409,7 @@ fn reason(candidates: &[Candidate], before: u64, now: u64) -> &'static str {
     match (find(before), find(now)) {
         (None, _) => "the connection ended",
         (Some(before), _) if before.is_silent => "it is silent",
+        (Some(before), _) if before.is_late => "it did not answer in time",
         (Some(before), _) if before.is_lossy => "it loses much",
         (Some(before), Some(now)) if before.is_metered && !now.is_metered => "one that costs nothing works again",
         (Some(before), Some(now)) if !before.is_trusted && now.is_trusted => "a better one works again",

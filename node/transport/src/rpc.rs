@@ -64,6 +64,12 @@ pub trait Rpc: Send + Sync + 'static {
     /// This node.
     fn node(&self) -> NodeId;
 
+    /// How often a request to a node was asked again though it may have been carried out ([`ServiceId::may_repeat`]). Where this rises
+    /// during a call, an answer that says "not done" may speak of the second time alone.
+    fn repeat_count(&self, _to: NodeId) -> u64 {
+        0
+    }
+
     /// The site of a node, where that is known to be another one than this node's.
     fn far_site(&self, _node: NodeId) -> Option<SiteId> {
         None

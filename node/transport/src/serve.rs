@@ -16,6 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::far;
 use crate::frame::{self, Frame, FrameError, Reach, ReadError, Request, Route, Sight, Status};
 use crate::link::{AskError, CloseCode, GARBAGE, Link, SILENCE_TICK, Stage, enter, hold, write_frame};
+use crate::peer::Peer;
 use crate::rpc::{Class, ServiceId};
 use crate::seal::{self, Exchange, Unopened};
 use crate::transport::Inner;
@@ -169,7 +170,8 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
         }
     };
     let Some(_held) = hold(&load.answer_bytes, body.len() as u64, PEER_CLASS_BYTES_MAX) else {
-        return link.answer(send, request.class, Status::Busy, Bytes::new()).await;
+        // Not `Busy`: it has been carried out.
+        return link.answer(send, request.class, Status::NoAnswer, Bytes::new()).await;
     };
     // The asker waits no longer than its time-out; a peer that never reads does not keep its answers here.
     let patience = request.timeout.clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX);
@@ -252,12 +254,30 @@ async fn hand_on(inner: &Arc<Inner>, from: NodeId, to: NodeId, request: Request,
         route: Route::Relayed(from),
         ..request
     };
-    match timeout(request.timeout, link.ask(relayed, body, &stage)).await {
+    let asked = async {
+        tokio::select! {
+            biased;
+            answer = far::ask(inner, &link, relayed, body, &stage) => answer,
+            // Whether it may be asked again is sealed, and known to the asker alone.
+            () = until_replaced(inner, &peer, &link, request.class), if link.far.is_some() => Err(AskError::Lost),
+        }
+    };
+    match timeout(request.timeout, asked).await {
         Ok(Ok(answer)) => answer,
         Ok(Err(AskError::Unsent)) => (Status::Unreachable, Bytes::new()),
         Ok(Err(AskError::TooLarge(bytes))) => (Status::TooLarge, Bytes::copy_from_slice(&bytes.to_le_bytes())),
         Err(_) if stage.is_waiting() => (Status::Busy, Bytes::new()),
         Ok(Err(AskError::Lost)) | Err(_) => (Status::NoAnswer, Bytes::new()),
+    }
+}
+
+/// Returns when a connection is silent, and another one to its node is not.
+async fn until_replaced(inner: &Inner, peer: &Peer, link: &Link, class: Class) {
+    let mut changes = inner.changes.subscribe();
+    while link.is_usable() || peer.usable_for(class).is_none() {
+        if changes.changed().await.is_err() {
+            pending::<()>().await;
+        }
     }
 }
 

@@ -140,7 +140,7 @@ fn of_paths(peer: &Peer) -> Vec<PathStatus> {
         let used = used.as_ref().filter(|(serial, _)| *serial == link.serial);
         let condition = match far.silent_since() {
             Some(since) if since.elapsed() >= DEAD_AFTER => Condition::Down,
-            _ if !link.is_usable() => Condition::Suspect,
+            _ if !link.is_usable() || link.is_late() => Condition::Suspect,
             _ if far.is_lossy() => Condition::Degraded,
             _ if !peer.is_trusted(&path) => Condition::Probation,
             _ => Condition::Up,

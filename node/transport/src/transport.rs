@@ -286,6 +286,11 @@ impl Rpc for Transport {
         self.inner.node
     }
 
+    fn repeat_count(&self, to: NodeId) -> u64 {
+        let peer = self.inner.known_peer(to);
+        peer.map_or(0, |peer| peer.repeat_count.load(Ordering::Acquire))
+    }
+
     fn far_site(&self, node: NodeId) -> Option<SiteId> {
         self.inner.peers_source.far_site(node)
     }
@@ -599,7 +604,7 @@ impl Inner {
         self.changes.send_modify(|count| *count = count.wrapping_add(1));
     }
 
-    /// The connection to a node that says that it reaches `to`; of several the one with the shortest round trip.
+    /// The connection to a node that says that it reaches `to`; of several that are not late the one with the shortest round trip.
     pub(crate) fn relay(&self, to: NodeId, except: &BTreeSet<NodeId>) -> Option<Arc<Link>> {
         self.relay_for(Class::Control, to, except)
     }
@@ -615,7 +620,7 @@ impl Inner {
             .into_iter()
             .filter_map(usable)
             .filter(|link| link.reaches(to) && may_carry(link));
-        links.min_by_key(|link| (link.connection.rtt(), link.node))
+        links.min_by_key(|link| (link.is_late(), link.connection.rtt(), link.node))
     }
 
     pub(crate) fn want(self: &Arc<Self>, node: NodeId) -> Option<Arc<Peer>> {

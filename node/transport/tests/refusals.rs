@@ -317,15 +317,16 @@ async fn quic_slow_peer() {
         let asked = tokio::time::timeout(SECOND, raw_ask(&connection, &request(class, ECHO), 2, b"ok")).await;
         assert_eq!(asked.unwrap().unwrap().0, Status::Done);
     }
-    // What one peer's answers may hold here is bounded: the rest was refused, or given up when it was not read.
+    // What one peer's answers may hold here is bounded: the rest was dropped, or given up when it was not read. They were carried out, so
+    // they are not told as refused.
     let held = (PEER_CLASS_BYTES_MAX / FRAME_BYTES_MAX) as usize;
-    let mut refused = 0;
+    let mut dropped = 0;
     for mut recv in unread.into_iter().rev() {
-        if let Some((Status::Busy, _)) = raw_read(&mut recv).await {
-            refused += 1;
+        if let Some((Status::NoAnswer, _)) = raw_read(&mut recv).await {
+            dropped += 1;
         }
     }
-    assert!(refused >= 40 - 2 * held, "{refused}");
+    assert!(dropped >= 40 - 2 * held, "{dropped}");
 }
 
 #[tokio::test]

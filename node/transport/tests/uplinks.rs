@@ -160,6 +160,33 @@ async fn requests_go_on_by_another_uplink_when_theirs_is_cut_and_those_under_way
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_waits_behind_a_gateway_is_asked_again_when_the_uplink_there_is_cut() {
+    let sites = sites(FREE);
+    let (hidden, at_hidden) = sites.net.start(3);
+    sites.net.directory.set_far(3, 2, remote(FREE, &sites.at_two), &[]);
+    sites.net.directory.set_far(2, 3, Vec::new(), &[1]);
+    sites.cut_uplink(at_hidden);
+    ask(&sites.one, 2).await.unwrap();
+    ask(&hidden, 1).await.unwrap();
+    until("both paths", || paths(&sites.one, 2).len() >= 2).await;
+    // The first request cuts the way of its own answer.
+    let count = Arc::new(AtomicUsize::new(0));
+    let (served, wires) = (Arc::clone(&count), Arc::clone(&sites.net.wires));
+    let (gateway, here, there) = (Arc::clone(&sites.one), sites.at_one.clone(), sites.at_two.clone());
+    let cuts = Answers(move |_, request| {
+        if served.fetch_add(1, Ordering::SeqCst) == 0 {
+            let uplink = here[usize::from(used(&gateway, 2).unwrap().0 == FREE[1].0)];
+            there.iter().for_each(|there| wires.cut(uplink, *there));
+        }
+        Ok(request)
+    });
+    sites.two.register(ASKED, Arc::new(cuts));
+    assert_eq!(ask(&hidden, 2).await.unwrap(), "hello");
+    assert_eq!(count.load(Ordering::SeqCst), 2);
+    assert!(hidden.repeat_count(NodeId(2)) > 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_uplink_that_only_lets_in_is_left_too() {
     let sites = sites(FREE);
     ask(&sites.one, 2).await.unwrap();
