@@ -307,7 +307,12 @@ async fn collect(parts: Arc<Parts>) {
         // A node that is cut off knows neither what was committed nor what will be: it may not remove anything.
         let mut well = well;
         // But for mirrors: they give no receipts, and fetch again what they lack.
-        for group in groups.iter().filter(|group| group.mirror().is_none()) {
+        let mut own: Vec<&Group> = groups.iter().filter(|group| group.mirror().is_none()).collect();
+        // The directory refers to no blob, and a site may be without it for weeks. It stands for the others where there are none.
+        if own.len() > 1 {
+            own.retain(|group| group.group() != GroupId::DIRECTORY);
+        }
+        for group in own {
             well = well && group.read_barrier(BARRIER_PATIENCE).await.is_ok();
         }
         let placed = crate::follow::placed_here(&parts).await;

@@ -4,7 +4,8 @@
 //! leader of each group *reconciles* ([`steps`]): it adds learners, waits until they have caught up and verified their blobs
 //! (`CaughtUp` in the log), and exchanges voters one at a time. Who was removed from the cluster leaves its groups.
 //!
-//! Invariant: whoever acts has first made sure that it knows the newest plan.
+//! Invariant: whoever acts has first made sure that it knows the newest plan. But a site that is cut off from the directory gives a voter
+//! that was repaired its place back by the plan that it has ([`steps::only_restores`]).
 
 pub(crate) mod closed;
 pub(crate) mod plan;
@@ -352,7 +353,7 @@ async fn reconcile(
     let membership = group.membership();
     let members: BTreeSet<NodeId> = membership.voters.union(&membership.learners).copied().collect();
     let wanted: BTreeSet<NodeId> = row.voters.iter().chain(&row.learners).copied().collect();
-    let new: Vec<NodeId> = wanted.difference(&members).copied().collect();
+    let mut new: Vec<NodeId> = wanted.difference(&members).copied().collect();
     let replicas = Replicas::read(parts, id, &wanted.union(&members).copied().collect()).await?;
     let step = next_step(parts, group, known, row, &membership, &replicas, asked).await;
     if let Step::Wait(why) = &step {
@@ -362,13 +363,24 @@ async fn reconcile(
     }
     let was_mirror = |node: &NodeId| row.site.is_some() && parts.transport.is_far(*node) && !wanted.contains(node);
     let learners = membership.learners.iter().copied();
-    let gone: BTreeSet<NodeId> = learners
+    let mut gone: BTreeSet<NodeId> = learners
         .filter(|node| known.removed.contains(node) || was_mirror(node))
         .collect();
     let is_quiet = matches!(step, Step::Rest | Step::Wait(_)) && new.is_empty() && gone.is_empty();
-    if !is_quiet && Known::read_newest(parts).await?.group(id) != Some(row) {
-        // The plan is another one by now.
-        return Ok(());
+    if !is_quiet {
+        match Known::read_newest(parts).await {
+            Ok(newest) if newest.group(id) == Some(row) => {}
+            // The plan is another one by now.
+            Ok(_) => return Ok(()),
+            Err(_) if row.site.is_some() && steps::only_restores(&step, &membership.voters, &row.voters) => {
+                if matches!(step, Step::Voters(_)) {
+                    tracing::info!(group = %id, "a voter gets its place back, though the directory does not answer");
+                }
+                new.retain(|node| row.voters.contains(node));
+                gone.clear();
+            }
+            Err(error) => return Err(error),
+        }
     }
     let text = |error: raft::GroupError| error.to_string();
     for node in new {

@@ -46,6 +46,7 @@ scenarios! {
     "node_replaced",
     "paused_leader",
     "replaced_by_a_spare",
+    "site_cut_off_for_a_month",
     "two_nodes_one_after_the_other",
 }
 

@@ -61,7 +61,9 @@ fn nor_does_one_with_survivors_or_sites() {
     // In this one a cut leaves a node alone for longer than `survivor_after`, and ends.
     let survivors = (Family::Survivors, 16, 13);
     let sites = (Family::Sites, 7, 10);
-    for (family, seed, seconds) in [survivors, sites] {
+    // Behind routers.
+    let mirrors = (Family::Mirrors, 1, 5);
+    for (family, seed, seconds) in [survivors, sites, mirrors] {
         let one = run(Plan {
             schedule: family.schedule(seed, seconds),
             keep_trace: false,

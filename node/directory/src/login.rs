@@ -60,25 +60,31 @@ impl Directory {
             // Refused before it is hashed: length must not buy work.
             Err(LoginError::Wrong)
         } else {
-            self.check(name, password).await
+            let address = Address::parse(name.trim()).ok();
+            let row = self.login_row(address.as_ref()).await?;
+            self.check(address, row, password).await
         };
         match &result {
             Ok(account) => throttle.record_success(account.id, peer),
-            Err(LoginError::Wrong) => {
+            // Also a "no" that nobody confirms tells who guesses what he wants to know.
+            Err(_) => {
                 if let Some(account) = known {
                     throttle.record_known_failure(account, peer);
                 }
                 let delay = throttle.record_failure(peer);
                 tokio::time::sleep(delay).await;
             }
-            Err(_) => {}
         }
         result
     }
 
-    async fn check(&self, name: &str, password: &[u8]) -> Result<Account, LoginError> {
-        let address = Address::parse(name.trim()).ok();
-        let tried = self.login_row(address.as_ref()).await?;
+    /// Fails only where the password does not fit `tried`, which is what this replica has.
+    async fn check(
+        &self,
+        address: Option<Address>,
+        tried: Option<DirectoryAccountRow>,
+        password: &[u8],
+    ) -> Result<Account, LoginError> {
         if let Some(row) = &tried
             && self.inner.logins.knows(row, password)
         {

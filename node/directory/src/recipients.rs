@@ -42,7 +42,7 @@ pub struct List {
     pub accounts: Vec<Account>,
     /// Addresses of other domains, each once.
     pub foreign: Vec<Address>,
-    /// Members behind whom there is nobody any more, confirmed at the majority.
+    /// Members behind whom there is nobody any more; confirmed at the majority, where that can be reached.
     pub gone: Vec<Address>,
 }
 
@@ -67,18 +67,23 @@ impl Directory {
     /// As [`Directory::recipient`].
     pub async fn recipient_without(&self, address: &Address, closed: &[Address]) -> Result<Recipient, LookupError> {
         let found = self.query(|reader| reader.resolve_without(address, closed)).await?;
-        let settled = match &found {
-            Resolution::Recipients(recipients) => {
-                all_active(recipients) && recipients.lists.iter().all(|list| list.gone.is_empty())
-            }
-            Resolution::TooMany => true,
-            Resolution::Unknown | Resolution::Unattended | Resolution::NotLocal => false,
+        let (is_positive, has_gone) = match &found {
+            Resolution::Recipients(recipients) => (
+                all_active(recipients),
+                recipients.lists.iter().any(|list| !list.gone.is_empty()),
+            ),
+            Resolution::TooMany => (true, false),
+            Resolution::Unknown | Resolution::Unattended | Resolution::NotLocal => (false, false),
         };
-        let found = if settled {
+        let found = if is_positive && !has_gone {
             found
         } else {
-            self.confirm().await?;
-            self.query(|reader| reader.resolve_without(address, closed)).await?
+            match self.confirm().await {
+                Ok(()) => self.query(|reader| reader.resolve_without(address, closed)).await?,
+                // A member that is gone does not keep a list's mail from the others for as long as a site is cut off.
+                Err(_) if is_positive => found,
+                Err(error) => return Err(error),
+            }
         };
         Ok(match found {
             Resolution::Recipients(recipients) => {

@@ -408,3 +408,14 @@ async fn login_takes_the_right_password_and_confirms_every_no() {
     let no = login("user1@example.test", b"wrong").await;
     assert!(matches!(no, Err(directory::LoginError::Unavailable(_))), "{no:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn passwords_cannot_be_guessed_without_end_while_the_directory_has_no_majority() {
+    let test = TestStore::new(1).await;
+    test.set_available(core_types::GroupId::DIRECTORY, false);
+    let (directory, peer) = (test.store.directory(), "192.0.2.1".parse().unwrap());
+    let guesses = (0..120).map(|_| directory.authenticate("user1@example.test", b"wrong", peer));
+    futures_util::future::join_all(guesses).await;
+    let right = directory.authenticate("user1@example.test", b"secret", peer).await;
+    assert_eq!(right, Err(directory::LoginError::TooMany));
+}

@@ -55,6 +55,18 @@ pub(crate) fn next(scene: &Scene) -> Step {
     }
 }
 
+/// Whether voters are missing from a group that is as planned otherwise, and the step takes nobody's vote. That does no harm under a plan
+/// that is out of date.
+pub(crate) fn only_restores(step: &Step, voting: &BTreeSet<NodeId>, planned: &[NodeId]) -> bool {
+    let are_missing = voting.len() < planned.len().min(VOTERS) && voting.iter().all(|node| planned.contains(node));
+    are_missing
+        && match step {
+            Step::Rest | Step::Wait(_) => true,
+            Step::Voters(voters) => voters.is_superset(voting),
+            Step::HandOver(_) => false,
+        }
+}
+
 fn has_majority(scene: &Scene, voters: &BTreeSet<NodeId>) -> bool {
     let there = voters
         .iter()
@@ -288,5 +300,19 @@ mod tests {
             }
             assert_eq!(scene.voting, wanted);
         }
+    }
+
+    #[test]
+    fn without_the_newest_plan_only_a_missing_voter_comes_back() {
+        let nodes = |numbers: &[u64]| -> BTreeSet<NodeId> { numbers.iter().copied().map(NodeId).collect() };
+        let may = |step: Step, voting: &[u64]| only_restores(&step, &nodes(voting), &[1, 2, 3].map(NodeId));
+        assert!(may(Step::Wait(String::new()), &[1, 2]));
+        assert!(may(Step::Voters(nodes(&[1, 2, 3])), &[1, 2]));
+        assert!(!may(Step::Voters(nodes(&[1, 3])), &[1, 2]));
+        assert!(
+            !may(Step::Voters(nodes(&[1, 2, 4])), &[1, 4]),
+            "it follows another plan"
+        );
+        assert!(!may(Step::Wait(String::new()), &[1, 2, 3]));
     }
 }

@@ -21,6 +21,11 @@ const BRANCHES: &[(&str, &str, &str)] = &[
     ),
     ("node::repair", "the replica is begun anew", "branch.replica_begun_anew"),
     ("raft::groups", "caught up with what took it out", "branch.replica_back"),
+    (
+        "node::placement",
+        "though the directory does not answer",
+        "branch.restored_when_cut_off",
+    ),
     ("raft::groups", "replica opened again", "branch.replica_opened_again"),
     (
         "raft::network",

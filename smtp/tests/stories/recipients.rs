@@ -153,6 +153,28 @@ async fn what_a_list_sends_out_comes_from_its_owner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_list_with_a_member_that_is_gone_is_served_while_the_directory_has_no_majority() {
+    let test = TestStore::new(1).await;
+    test.add_account("owner@example.test", None).await;
+    let members = ["user1@example.test", "gone@example.test"];
+    add_list(&test, "all@example.test", Posting::Anyone, &members).await;
+    test.set_available(GroupId::DIRECTORY, false);
+    let mut client = Setup::new(&test, Role::Relay).greeted().await;
+    client
+        .script(&[
+            ("MAIL FROM:<a@b.example>", "250"),
+            ("RCPT TO:<gone@example.test>", "450"),
+            ("RCPT TO:<all@example.test>", "250"),
+            ("DATA", "354"),
+        ])
+        .await;
+    client.send(format!("{MESSAGE}\r\n.\r\n")).await;
+    let reply = client.reply().await;
+    assert!(reply.starts_with("250 "), "{reply}");
+    assert_eq!(inbox(&test, &test.accounts[0]).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_list_is_served_once_beside_who_was_named_too() {
     let test = TestStore::new(2).await;
     add_list(
