@@ -308,7 +308,7 @@ impl admin::Node for Face {
         checks.extend(checks::queue::all(&queue, &routes, &parts.config.hostname));
         checks.extend(parts.health.mirrors.checks());
         checks.extend(checks::addresses::all(parts).await);
-        checks.extend(uplinks::checks(parts));
+        checks.extend(uplinks::checks(parts).await);
         checks.extend(exits::checks(parts).await);
         checks.extend(parts.certificate.checks(now));
         checks.extend(parts.health.floating.check());

@@ -2,9 +2,11 @@
 //!
 //! Not here: which of them carries what (`transport`); how other nodes are reached (`members`).
 
+mod checks;
 mod links;
 mod rests;
 
+pub(crate) use checks::checks;
 pub(crate) use links::{Link, Waiting, Way, links, metrics, waiting, ways};
 pub(crate) use rests::Rests;
 
@@ -14,14 +16,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::AdminError;
-use admin::api::{self, Health};
+use admin::api;
 use core_types::{NodeId, SiteId};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};
 use tokio::time::Instant;
-use transport::{PathStatus, Peers, Rpc};
+use transport::{PathStatus, Rpc};
 
-use crate::checks::check;
 use crate::config::Config;
 use crate::machine::Network;
 use crate::start::{Parts, advertised};
@@ -152,111 +153,16 @@ pub(crate) fn resting(parts: &Parts) -> Vec<String> {
 fn state_of(uplink: &NodeUplink, ways: &[Way], has_others: bool) -> &'static str {
     if ways.iter().any(|way| way.uplink == uplink.name && !way.is_silent) {
         "works"
-    } else if has_others && !uplink.is_metered {
+    } else if has_others && is_needed(uplink.is_metered, ways) {
         "down"
     } else {
         "idle"
     }
 }
 
-/// What is wrong with this node's ways to other sites.
-pub(crate) fn checks(parts: &Parts) -> Vec<api::Check> {
-    let ways = ways(parts);
-    let mut checks = Vec::new();
-    let has_others = !parts.members.doors().is_empty();
-    let peers = parts.transport.peers_status();
-    let mut far = peers.iter().filter(|peer| parts.members.is_far(peer.node));
-    // A node that leaves the other sites to others of its own may have had nothing to do with them.
-    if has_others && keeps_open(parts) && !far.any(|peer| peer.connected || peer.via_relay.is_some()) {
-        checks.push(check(
-            "SITE_ISOLATED",
-            Health::Error,
-            "no other site can be reached from here.".to_owned(),
-            "Look at the uplinks: `everpost uplink list`. This site goes on by itself; mail for the others waits.",
-        ));
-        return checks;
-    }
-    for (name, left) in parts.rests.all() {
-        checks.push(check(
-            "UPLINK_RESTS",
-            Health::Warning,
-            format!(
-                "uplink {name} is out of use for another {} s, as an administrator wants.",
-                left.as_secs() + 1
-            ),
-            "It comes back by itself; `everpost uplink drain --undo` puts it back now.",
-        ));
-    }
-    let uplinks = uplinks_of(&parts.config, &BTreeMap::new(), &[]);
-    let is_down = |uplink: &&NodeUplink| state_of(uplink, &ways, has_others) == "down";
-    for uplink in uplinks
-        .iter()
-        .filter(|uplink| parts.rests.left(&uplink.name).is_none())
-        .filter(is_down)
-    {
-        checks.push(check(
-            "UPLINK_DOWN",
-            Health::Warning,
-            format!("no other site can be reached by uplink {}.", uplink.name),
-            "Look at its router and its ISP. Everything goes by the other uplinks meanwhile.",
-        ));
-    }
-    for uplink in flapping(peers.iter().flat_map(|peer| &peer.paths)) {
-        checks.push(check(
-            "UPLINK_FLAPPING",
-            Health::Warning,
-            format!("uplink {uplink} works and fails again and again."),
-            "Ask its ISP, or take it out of use for a while: `everpost uplink drain`. It is used only where no other one works.",
-        ));
-    }
-    for (one, other) in not_separated(&ways) {
-        checks.push(check(
-            "UPLINK_NOT_SEPARATED",
-            Health::Warning,
-            format!("uplinks {one} and {other} leave by the same address: what takes one down may take both."),
-            "Name the network device of each (`device`), or give each a source address that the router sends its own way.",
-        ));
-    }
-    checks
-}
-
-/// Uplinks of this node whose ways work now, and have all failed again and again lately.
-fn flapping<'a>(paths: impl Iterator<Item = &'a PathStatus>) -> Vec<String> {
-    let mut steady: BTreeMap<&str, bool> = BTreeMap::new();
-    for path in paths {
-        let is_steady = path.is_silent || path.failures < FLAPPING;
-        *steady.entry(&path.uplink).or_default() |= is_steady;
-    }
-    let flapping = steady
-        .into_iter()
-        .filter(|(uplink, is_steady)| !is_steady && !uplink.is_empty());
-    flapping.map(|(uplink, _)| uplink.to_owned()).collect()
-}
-
-/// Pairs of uplinks that other sites see at one address.
-fn not_separated(ways: &[Way]) -> Vec<(String, String)> {
-    let mut seen: BTreeMap<IpAddr, String> = BTreeMap::new();
-    let mut pairs = Vec::new();
-    for way in ways.iter().filter(|way| !way.is_silent && !way.uplink.is_empty()) {
-        let Some(address) = way
-            .observed
-            .parse::<SocketAddr>()
-            .ok()
-            .map(|address| address.ip().to_canonical())
-        else {
-            continue;
-        };
-        // On one machine all are.
-        if address.is_loopback() {
-            continue;
-        }
-        let first = seen.entry(address).or_insert_with(|| way.uplink.clone());
-        let pair = (first.clone(), way.uplink.clone());
-        if pair.0 != pair.1 && !pairs.contains(&pair) {
-            pairs.push(pair);
-        }
-    }
-    pairs
+/// Whether an uplink should lead anywhere, by all ways of its node: a metered one is dialled only where nothing else does.
+fn is_needed(is_metered: bool, ways: &[Way]) -> bool {
+    !is_metered || ways.iter().all(|way| way.is_silent)
 }
 
 /// Looks after the ways to other sites for ever.
@@ -300,10 +206,10 @@ fn close_dead(parts: &Parts, worked: &mut BTreeMap<String, Instant>) -> bool {
         return false;
     }
     let (ways, now, mut closed) = (ways(parts), Instant::now(), false);
-    for uplink in parts.config.uplinks.iter().filter(|uplink| !uplink.metered) {
+    for uplink in &parts.config.uplinks {
         let since = worked.entry(uplink.name.clone()).or_insert(now);
         let is_used = ways.iter().any(|way| way.uplink == uplink.name && !way.is_silent);
-        if is_used || parts.rests.left(&uplink.name).is_some() {
+        if is_used || !is_needed(uplink.metered, &ways) || parts.rests.left(&uplink.name).is_some() {
             *since = now;
         } else if now.duration_since(*since) >= DEAD_AFTER {
             parts.transport.remove_uplink(&uplink.name);
@@ -447,8 +353,6 @@ fn learn<'a>(sightings: &mut BTreeMap<String, Sighting>, paths: impl Iterator<It
 
 /// How long nothing may be reached by an uplink before its socket is opened anew.
 const DEAD_AFTER: Duration = Duration::from_secs(180);
-/// So many failures in a row, each soon after the last one, are no accident.
-const FLAPPING: u32 = 3;
 /// Between two attempts to open an uplink.
 const OPEN_AGAIN: Duration = Duration::from_secs(30);
 /// Between two looks at how this node is reached; well within the time for which a connection is kept up.
@@ -460,7 +364,7 @@ const DOORS: usize = 2;
 mod tests {
     use super::*;
 
-    fn path(uplink: &str, observed: &str) -> PathStatus {
+    pub(super) fn path(uplink: &str, observed: &str) -> PathStatus {
         PathStatus {
             uplink: uplink.to_owned(),
             to: String::new(),
@@ -477,21 +381,6 @@ mod tests {
             received_bytes: 0,
             used: None,
         }
-    }
-
-    #[test]
-    fn an_uplink_flaps_when_all_that_goes_over_it_does() {
-        let failing = |uplink: &str, failures: u32, is_silent: bool| PathStatus {
-            failures,
-            is_silent,
-            ..path(uplink, "")
-        };
-        let told = |paths: &[PathStatus]| flapping(paths.iter());
-        assert_eq!(told(&[failing("dsl", 3, false), failing("fibre", 2, false)]), ["dsl"]);
-        // The other end of one of them is what flaps.
-        assert!(told(&[failing("dsl", 9, false), failing("dsl", 0, false)]).is_empty());
-        assert!(told(&[failing("dsl", 9, true)]).is_empty(), "that is told already");
-        assert!(told(&[failing("", 9, false)]).is_empty(), "no uplink is named");
     }
 
     #[test]

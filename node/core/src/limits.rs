@@ -175,6 +175,8 @@ pub const HANDSHAKES_MAX: usize = 1024;
 pub const SITES_MAX: usize = 16;
 /// Uplinks of one node. Reason: it is designed for so many, and each is a connection to each node of another site.
 pub const UPLINKS_MAX: usize = 16;
+/// How long an administrator may have an uplink rest at a time. Reason: one that is forgotten comes back.
+pub const UPLINK_REST_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Keys for what crosses sites that are kept: the first, and the newest. Reason: five years of them, and a node that joins is told all.
 pub const SEAL_KEYS_MAX: usize = 64;
 /// After so long such a key is followed by another. Reason: one that gets out is soon of no use to who has not listened ever since.

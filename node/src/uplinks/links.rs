@@ -86,7 +86,7 @@ impl Link {
     }
 }
 
-fn link(node: NodeId, path: PathStatus) -> Link {
+pub(super) fn link(node: NodeId, path: PathStatus) -> Link {
     let way = Way {
         node,
         uplink: path.uplink,

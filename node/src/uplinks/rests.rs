@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use core_types::limits::UPLINK_REST_MAX;
 use tokio::time::Instant;
 
 /// See the module.
@@ -17,9 +18,10 @@ impl Rests {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Has an uplink rest for so long from now on; no time puts it back.
+    /// Has an uplink rest for so long from now on, [`UPLINK_REST_MAX`] at most; no time puts it back.
     pub(super) fn set(&self, uplink: &str, time: Duration) {
-        self.locked().insert(uplink.to_owned(), Instant::now() + time);
+        let until = Instant::now() + time.min(UPLINK_REST_MAX);
+        self.locked().insert(uplink.to_owned(), until);
     }
 
     /// For how long an uplink rests still.
@@ -62,5 +64,12 @@ mod tests {
         rests.set("dsl", Duration::from_secs(60));
         rests.set("dsl", Duration::ZERO);
         assert!(rests.left("dsl").is_none() && rests.take_over());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn no_node_can_have_an_uplink_rest_for_ever() {
+        let rests = Rests::default();
+        rests.set("dsl", Duration::MAX);
+        assert_eq!(rests.left("dsl"), Some(UPLINK_REST_MAX));
     }
 }

@@ -231,6 +231,8 @@ class Story:
                 else:
                     isps = [self.site.busiest(at)] if what == "line" else self.site.lines[at]
                     self.measure(what, lambda: cut(isps), seconds, has_link)
+                    if has_link and kind == "dead":
+                        wait_for("the check at a node without uplinks", lambda: "UPLINK_DOWN" in self.codes(SITES[at][-1]), 30, 0.5)
             if not has_link:
                 self.witness_decides()
             if not has_link and kind == "dead":
@@ -246,10 +248,14 @@ class Story:
             return re.search(r"^site-1 +- +DOWN ", told, re.M) and re.search(r"^site-1 +site-2 +- +- +- +[1-9]\d*$", told, re.M)
 
         wait_for("the matrix to show it", is_told, 30, 0.5)
+        wait_for("the check at a node without uplinks", lambda: "SITE_ISOLATED" in self.codes(SITES[2][-1]), 30, 0.5)
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{self.site.host(1)}:9100/metrics") as answer:
             metrics = answer.read().decode()
         values = lambda name: [int(value) for value in re.findall(rf"^everpost_{name}{{.*}} (\d+)$", metrics, re.M)]
         assert len(values("uplink_up")) == 2 and 4 in values("link_state") and sum(values("site_waiting_recipients")) > 0, metrics
+
+    def codes(self, node):
+        return [check["code"] for check in self.site.status(node)["checks"]]
 
     def witness_decides(self):
         """With the witness the first site has the directory's majority."""
