@@ -227,6 +227,24 @@ pub(crate) async fn remove_account(State(context): State<Context>, Path(address)
     change(&context, DirectoryOp::RemoveAccount { account: row.account }).await
 }
 
+/// The entry alone, of an account whose group is lost with its site: the address is free again, and the site can be removed.
+pub(crate) async fn abandon_account(State(context): State<Context>, Path(address): Path<String>) -> Answer<()> {
+    let directory = context.store.directory();
+    directory.confirm().await?;
+    let row = find_account(&context, &parse_address(&address)?).await?;
+    if context.store.is_shown(row.group).await {
+        return remove_account(State(context), Path(address)).await;
+    }
+    let account = row.account;
+    if let Some(moving) = directory.query(|reader| reader.relocation(account)).await? {
+        // It would never end. What has come to the other group is cleared away there, as of any move that nobody knows of.
+        let number = moving.number;
+        let Json(()) = change(&context, DirectoryOp::RelocationEnded { account, number }).await?;
+    }
+    tracing::warn!(%address, group = %row.group, "an account is given up without its group");
+    change(&context, DirectoryOp::RemoveAccount { account }).await
+}
+
 pub(crate) async fn list_aliases(State(context): State<Context>) -> Answer<Vec<api::Alias>> {
     let alias = |row: state::rows::AliasRow| api::Alias {
         address: row.address.to_string(),

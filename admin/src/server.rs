@@ -153,6 +153,7 @@ pub(crate) fn router(context: Context) -> Router {
         .route("/v1/domains/{domain}/site", put(sites::set_domain_home))
         .route("/v1/accounts", get(handlers::list_accounts).post(handlers::add_account))
         .route("/v1/accounts/{address}", delete(handlers::remove_account))
+        .route("/v1/accounts/{address}/abandon", post(handlers::abandon_account))
         .route("/v1/accounts/{address}/password", put(handlers::set_password))
         .route("/v1/accounts/{address}/quota", put(handlers::set_quota))
         .route("/v1/accounts/{address}/forwarding", put(addresses::set_forwarding))

@@ -5,6 +5,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
+use core_types::limits::UPLINK_REST_MAX;
 use core_types::{Domain, GroupId, SiteId};
 use state::rows::{Secret, SiteRow};
 use state::{DirectoryOp, SiteOp};
@@ -72,16 +73,13 @@ pub(crate) async fn rotate_key(State(context): State<Context>) -> Answer<()> {
 
 pub(crate) async fn rest_uplink(State(context): State<Context>, body: Bytes) -> Answer<()> {
     let api::Rest { node, uplink, seconds } = parse(&body)?;
-    if seconds > REST_SECONDS_MAX {
-        let text = format!("an uplink may rest for {REST_SECONDS_MAX} seconds at a time");
+    let time = Duration::from_secs(seconds);
+    if time > UPLINK_REST_MAX {
+        let text = format!("an uplink may rest for {} seconds at a time", UPLINK_REST_MAX.as_secs());
         return Err(AdminError::new(Kind::Usage, text));
     }
-    let time = Duration::from_secs(seconds);
     context.node.rest_uplink(node, uplink, time).await.map(Json)
 }
-
-/// A week. Reason: one that is forgotten comes back.
-const REST_SECONDS_MAX: u64 = 7 * 24 * 3600;
 
 pub(crate) async fn add(State(context): State<Context>, body: Bytes) -> Answer<()> {
     let request: api::NewSite = parse(&body)?;
@@ -113,6 +111,9 @@ pub(crate) async fn close(
         return Err(AdminError::new(Kind::NotAllowed, text));
     }
     if !directory.query(|reader| reader.is_closing(site)).await? {
+        if force {
+            abandon_moves_to(&context, site).await?;
+        }
         let Json(()) = change(&context, DirectoryOp::Site(SiteOp::Close { site })).await?;
     }
     let mut closure = context.node.closure(site).await?;
@@ -121,6 +122,21 @@ pub(crate) async fn close(
         closure.removed = true;
     }
     Ok(Json(closure))
+}
+
+/// Ends the moves to a lost site that were stopped: nobody is there who would.
+async fn abandon_moves_to(context: &Context, site: SiteId) -> Result<(), AdminError> {
+    let store = &context.store;
+    let read = store
+        .directory()
+        .query(|reader| Ok((reader.groups_of(site)?, reader.relocations()?)));
+    let (groups, moves) = read.await?;
+    for row in moves.iter().filter(|row| row.is_stopped && !row.is_there) {
+        if groups.iter().any(|there| there.group == row.to) && !store.is_shown(row.to).await {
+            store.abandon_relocation(row).await?;
+        }
+    }
+    Ok(())
 }
 
 pub(crate) async fn set_domain_home(

@@ -413,7 +413,17 @@ impl Ask {
                         .await
                 }
             },
-            Account::Remove { address, dry_run, yes } => self.remove::<api::Account>(&address, dry_run, yes).await,
+            Account::Remove {
+                address,
+                force,
+                consent,
+            } => match force {
+                true => self.abandon_account(&address, consent).await,
+                false => {
+                    self.remove::<api::Account>(&address, consent.dry_run, consent.yes)
+                        .await
+                }
+            },
             Account::List => {
                 let accounts: Vec<api::Account> = self.client.get("/v1/accounts").await?;
                 if self.json {

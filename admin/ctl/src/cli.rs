@@ -474,12 +474,12 @@ pub enum Account {
     Remove {
         /// The address.
         address: String,
-        /// Show what would be removed, and remove nothing.
+        /// Also where its mailbox group does not answer: for a site that is lost for good, and has no mirror.
         #[arg(long)]
-        dry_run: bool,
-        /// Do not ask.
-        #[arg(long)]
-        yes: bool,
+        force: bool,
+        /// Whether it is done, or only shown.
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 

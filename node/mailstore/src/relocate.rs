@@ -100,6 +100,21 @@ impl MailStore {
         Ok(true)
     }
 
+    /// Ends a move that was stopped, without the group to which the account was to go: that one is lost. An account that had left for it
+    /// already counts as living there.
+    ///
+    /// # Errors
+    /// [`StoreError`]; then it is to be done later.
+    pub async fn abandon_relocation(&self, row: &RelocationRow) -> Result<(), StoreError> {
+        let mover = self.mover(row).await?;
+        if let (_, true) = mover.hold(None).await? {
+            let RelocationRow { account, number, .. } = *row;
+            return mover.tell(DirectoryOp::AccountRelocated { account, number }).await;
+        }
+        mover.release(mover.turn).await?;
+        mover.end().await
+    }
+
     /// Lets go of what is left of an account where it does not live any more. That is a whole copy of it: not before all nodes have what
     /// [`Self::relocate`] did.
     ///

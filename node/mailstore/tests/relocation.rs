@@ -167,6 +167,21 @@ async fn an_account_that_is_to_stay_leaves_nothing_elsewhere() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_account_stays_when_the_group_to_which_it_was_to_go_is_lost() {
+    let test = TestStore::new(2).await;
+    let (ann, bob) = (test.accounts[0].clone(), test.accounts[1].clone());
+    test.deliver(&ann, &message(1)).await;
+    let row = relocation(&test, &ann, bob.group).await;
+    test.set_available(bob.group, false);
+    test.directory_op(DirectoryOp::StopRelocation { account: ann.id }).await;
+    test.store.abandon_relocation(&row).await.unwrap();
+    let left = test.store.directory().query(|reader| reader.relocations()).await;
+    assert_eq!(left.unwrap(), []);
+    test.deliver(&ann, &message(2)).await;
+    assert_eq!(inbox(&test.store.account(&ann)).await.1.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
 async fn what_an_account_left_behind_does_not_come_to_life_again() {
     let test = TestStore::new(2).await;
     let (ann, bob) = (test.accounts[0].clone(), test.accounts[1].clone());

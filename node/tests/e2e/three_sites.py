@@ -77,8 +77,24 @@ class Story:
         keys = lambda node: (Path(self.site.node(node)["dir"]) / "seal.keys").read_bytes()
         wait_for("the new key there", lambda: keys(self.lost[0]) == keys(self.left), 10, 0.2)
 
-    def count(self, user):
-        with self.site.imap(2 * user - 1, user) as client:
+    def lost_for_good(self):
+        """The third site, without a mirror: user 3 lives there, and user 1 was to go there."""
+        self.site.kill(5, 6)
+        ask = lambda *words: self.site.ask(1, *words, check=False, timeout=120)
+        stays, lost = self.site.user(1), self.site.user(3)
+        wait_for("the directory", lambda: ask("account", "move", stays, "--site", "site-3", "--no-wait")[0] == 0, 60, 0.5)
+        assert ask("account", "move", stays, "--stop", "--no-wait")[0] == 0
+        assert ask("site", "remove", "site-3", "--force", "--yes")[0] != 0, "somebody lives there"
+        for words in (("account", "remove", lost), ("site", "remove", "site-3")):
+            code, _, told = ask(*words, "--force", "--yes")
+            assert code == 0, told
+        self.site.ask(1, "account", "add", lost, "--password", PASSWORD)
+        self.site.deliver(3, [1, 3], message("afterwards"))
+        wait_for("the mail of user 1", lambda: self.count(1) == 4, 60, 0.5)
+        wait_for("the mail of user 3", lambda: self.count(3, 1) == 1, 60, 0.5)
+
+    def count(self, user, node=None):
+        with self.site.imap(node or 2 * user - 1, user) as client:
             return int(ok(client.select("INBOX"))[0])
 
 
@@ -91,6 +107,7 @@ def main():
             run.case("the directory stands at all sites", story.stands_everywhere)
             run.case("the site that leads it is lost", story.a_site_is_lost)
             run.case("it comes back", story.it_comes_back)
+            run.case("a site without a mirror is lost for good, and removed", story.lost_for_good)
     run.finish()
 
 

@@ -162,7 +162,7 @@ impl Ask {
                 "site {name} will be removed with nodes {nodes} and its mirrors: mail that only they have is lost for good"
             ),
             (accounts, _) => format!(
-                "{accounts} accounts live at site {name}: its removal is refused until they are moved or removed"
+                "{accounts} accounts live at site {name}: its removal is refused until they are moved or removed (`account remove --force`, if the site is lost)"
             ),
         };
         if !self.may_go_on(&plan, consent, name)? {
@@ -192,6 +192,23 @@ impl Ask {
             }
             tokio::time::sleep(LOOK).await;
         }
+    }
+
+    /// Removes an account whose site may be lost.
+    pub(super) async fn abandon_account(&self, address: &str, consent: Consent) -> Result<(), Failure> {
+        let accounts: Vec<api::Account> = self.client.get("/v1/accounts").await?;
+        let account = accounts.iter().find(|row| row.address.eq_ignore_ascii_case(address));
+        let api::Account { address, site, .. } =
+            account.ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no account {address}")))?;
+        let plan = format!(
+            "account {address} will be removed whether site {site} answers or not: nobody gets at its mail again, neither there nor at a mirror"
+        );
+        if !self.may_go_on(&plan, consent, address)? {
+            return Ok(());
+        }
+        let path = format!("/v1/accounts/{}/abandon", escape(address));
+        self.change(Method::POST, &path, None::<&()>, &format!("account {address} removed"))
+            .await
     }
 
     async fn site_named(&self, name: &str) -> Result<api::Site, Failure> {
