@@ -236,10 +236,22 @@ pub(crate) async fn abandon_account(State(context): State<Context>, Path(address
         return remove_account(State(context), Path(address)).await;
     }
     let account = row.account;
+    let has_moved = || {
+        let text = format!("account {address} has moved to another group, with all its mail: nothing was removed");
+        AdminError::new(Kind::NotAllowed, text)
+    };
+    directory.confirm().await?;
     if let Some(moving) = directory.query(|reader| reader.relocation(account)).await? {
-        // It would never end. What has come to the other group is cleared away there, as of any move that nobody knows of.
+        let may_be_there = moving.to != row.group && context.store.is_shown(moving.to).await;
+        if may_be_there && context.store.settle_arrival(&moving).await? {
+            return Err(has_moved());
+        }
+        // It would never end. A part that has come to the other group is cleared away there; a whole copy that it left behind stays.
         let number = moving.number;
         let Json(()) = change(&context, DirectoryOp::RelocationEnded { account, number }).await?;
+    }
+    if find_account(&context, &row.address).await?.group != row.group {
+        return Err(has_moved());
     }
     tracing::warn!(%address, group = %row.group, "an account is given up without its group");
     change(&context, DirectoryOp::RemoveAccount { account }).await

@@ -132,8 +132,14 @@ async fn abandon_moves_to(context: &Context, site: SiteId) -> Result<(), AdminEr
         .query(|reader| Ok((reader.groups_of(site)?, reader.relocations()?)));
     let (groups, moves) = read.await?;
     for row in moves.iter().filter(|row| row.is_stopped && !row.is_there) {
-        if groups.iter().any(|there| there.group == row.to) && !store.is_shown(row.to).await {
-            store.abandon_relocation(row).await?;
+        let is_lost = groups.iter().any(|there| there.group == row.to) && !store.is_shown(row.to).await;
+        if is_lost && store.abandon_relocation(row).await? {
+            let text = format!(
+                "account {} had left for that site already, and counts as living there. The nodes of group {} have its mail of that time: \
+                 save it with `everpost recover mail --from-blobs` before `account remove --force`",
+                row.account, row.from
+            );
+            return Err(AdminError::new(Kind::NotAllowed, text));
         }
     }
     Ok(())

@@ -93,26 +93,37 @@ impl MailStore {
             }
         }
         if !row.is_there {
-            let RelocationRow { account, number, .. } = *row;
-            mover.tell(DirectoryOp::AccountRelocated { account, number }).await?;
-            tracing::info!(%account, from = %row.from, to = %row.to, "an account lives in another group now");
+            mover.tell_arrived().await?;
         }
         Ok(true)
     }
 
-    /// Ends a move that was stopped, without the group to which the account was to go: that one is lost. An account that had left for it
-    /// already counts as living there.
+    /// Ends a move that was stopped, without the group to which the account was to go: that one is lost. Whether the account had left for it
+    /// already: then it counts as living there, and what it left behind stays.
     ///
     /// # Errors
     /// [`StoreError`]; then it is to be done later.
-    pub async fn abandon_relocation(&self, row: &RelocationRow) -> Result<(), StoreError> {
+    pub async fn abandon_relocation(&self, row: &RelocationRow) -> Result<bool, StoreError> {
         let mover = self.mover(row).await?;
-        if let (_, true) = mover.hold(None).await? {
-            let RelocationRow { account, number, .. } = *row;
-            return mover.tell(DirectoryOp::AccountRelocated { account, number }).await;
+        match mover.hold(None).await {
+            Ok((_, true)) => return mover.tell_arrived().await.map(|()| true),
+            Ok((_, false)) | Err(StoreError::Refused(Refusal::NoSuchAccount)) => {}
+            Err(error) => return Err(error),
         }
         mover.release(mover.turn).await?;
-        mover.end().await
+        mover.end().await.map(|()| false)
+    }
+
+    /// Whether an account has come to where it was to go, though the group that it left is lost. If so, the directory is told.
+    ///
+    /// # Errors
+    /// [`StoreError`], also where the group to which it was to go does not answer.
+    pub async fn settle_arrival(&self, row: &RelocationRow) -> Result<bool, StoreError> {
+        let mover = self.mover(row).await?;
+        if mover.prepare().await? {
+            return Ok(false);
+        }
+        mover.tell_arrived().await.map(|()| true)
     }
 
     /// Lets go of what is left of an account where it does not live any more. That is a whole copy of it: not before all nodes have what
@@ -579,6 +590,13 @@ impl Mover<'_> {
     async fn release(&self, beat: u64) -> Result<(), StoreError> {
         let account = self.account;
         self.step(self.from, Step::Release { account, beat }).await.map(drop)
+    }
+
+    async fn tell_arrived(&self) -> Result<(), StoreError> {
+        let (account, number) = (self.account, self.number);
+        self.tell(DirectoryOp::AccountRelocated { account, number }).await?;
+        tracing::info!(%account, from = %self.from, to = %self.to, "an account lives in another group now");
+        Ok(())
     }
 
     /// Nothing of the move is left.

@@ -172,13 +172,25 @@ async fn an_account_stays_when_the_group_to_which_it_was_to_go_is_lost() {
     let (ann, bob) = (test.accounts[0].clone(), test.accounts[1].clone());
     test.deliver(&ann, &message(1)).await;
     let row = relocation(&test, &ann, bob.group).await;
+    assert!(!test.store.settle_arrival(&row).await.unwrap());
     test.set_available(bob.group, false);
     test.directory_op(DirectoryOp::StopRelocation { account: ann.id }).await;
-    test.store.abandon_relocation(&row).await.unwrap();
+    assert!(!test.store.abandon_relocation(&row).await.unwrap());
     let left = test.store.directory().query(|reader| reader.relocations()).await;
     assert_eq!(left.unwrap(), []);
     test.deliver(&ann, &message(2)).await;
     assert_eq!(inbox(&test.store.account(&ann)).await.1.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_account_that_has_arrived_is_found_there_when_its_old_group_is_lost() {
+    let test = TestStore::new(2).await;
+    let (ann, bob) = (test.accounts[0].clone(), test.accounts[1].clone());
+    test.deliver(&ann, &message(1)).await;
+    let row = relocation(&test, &ann, bob.group).await;
+    assert!(test.store.relocate(&row).await.unwrap());
+    test.set_available(ann.group, false);
+    assert!(test.store.settle_arrival(&row).await.unwrap());
 }
 
 #[tokio::test(start_paused = true)]

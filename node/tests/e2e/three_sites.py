@@ -84,7 +84,8 @@ class Story:
         stays, lost = self.site.user(1), self.site.user(3)
         wait_for("the directory", lambda: ask("account", "move", stays, "--site", "site-3", "--no-wait")[0] == 0, 60, 0.5)
         assert ask("account", "move", stays, "--stop", "--no-wait")[0] == 0
-        assert ask("site", "remove", "site-3", "--force", "--yes")[0] != 0, "somebody lives there"
+        code, _, told = ask("site", "remove", "site-3", "--force", "--yes")
+        assert code != 0 and "1 accounts live there" in told, told
         for words in (("account", "remove", lost), ("site", "remove", "site-3")):
             code, _, told = ask(*words, "--force", "--yes")
             assert code == 0, told

@@ -81,7 +81,7 @@ impl Call<'_> {
         let mut changes = self.inner.changes.subscribe();
         let attempts = self.peer.dial().attempts;
         let patience = Instant::now() + DIRECT_PATIENCE;
-        let (mut failed_relays, mut given_up) = (BTreeSet::new(), 0);
+        let (mut failed_relays, mut hedges) = (BTreeSet::new(), 0);
         let may_repeat = service == ServiceId::SEALED && self.service.may_repeat();
         loop {
             changes.mark_unchanged();
@@ -104,7 +104,8 @@ impl Call<'_> {
                         biased;
                         answer = asked => answer,
                         // What becomes of this one is not waited for: it is asked again, another way.
-                        () = self.until_another_way(&link, &failed_relays), if may_repeat => {
+                        () = self.until_another_way(&link, &failed_relays, hedges < HEDGES_MAX), if may_repeat => {
+                            hedges += 1;
                             self.repeat();
                             continue;
                         }
@@ -115,8 +116,8 @@ impl Call<'_> {
                             self.stage.reset();
                         }
                         // The relay's own way there has died.
-                        Ok((Status::NoAnswer, _)) if relayed && may_repeat && given_up < RELAY_REPEATS_MAX => {
-                            given_up += 1;
+                        Ok((Status::NoAnswer, _)) if relayed && may_repeat && hedges < HEDGES_MAX => {
+                            hedges += 1;
                             self.repeat();
                         }
                         Ok((status, body)) => return answered(to, status, body),
@@ -145,13 +146,13 @@ impl Call<'_> {
         self.stage.repeat();
     }
 
-    /// Returns when the way over this connection has failed and there is another one, or is late and there is one that is not.
-    async fn until_another_way(&self, link: &Link, failed_relays: &BTreeSet<NodeId>) {
+    /// Returns when the way over this connection has failed and there is another one, or, if `is_hasty`, is late and there is one that is not.
+    async fn until_another_way(&self, link: &Link, failed_relays: &BTreeSet<NodeId>, is_hasty: bool) {
         let mut changes = self.inner.changes.subscribe();
         loop {
             changes.mark_unchanged();
             let has_failed = !link.is_usable() || (link.node != self.peer.node && !link.reaches(self.peer.node));
-            if has_failed || link.is_late() {
+            if has_failed || (is_hasty && link.is_late()) {
                 let is_better = |other: Arc<Link>| other.serial != link.serial && (has_failed || !other.is_late());
                 if self.peer.usable_for(self.class).is_some_and(is_better)
                     || self.relay(failed_relays).is_some_and(is_better)
@@ -244,5 +245,6 @@ pub(crate) fn answered(to: NodeId, status: Status, body: Bytes) -> Result<Bytes,
 
 /// How long a request waits for the first dial before it takes a hop through another node.
 const DIRECT_PATIENCE: Duration = Duration::from_millis(200);
-/// How often a request is asked again that a relay has given up. Reason: a node that is overloaded says the same.
-const RELAY_REPEATS_MAX: u32 = 2;
+/// A request that was asked again so often is not for lateness, or on a relay's word. Reason: lines that are full are late in turn, and a
+/// node that is overloaded says what a relay says that has lost its way.
+const HEDGES_MAX: u32 = 4;
