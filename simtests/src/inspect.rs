@@ -299,11 +299,14 @@ impl Inner {
         let look = self.disks.whole(&members);
         wrong.extend(look.lacking.into_iter().map(|what| ("I03", what, copies_within)));
         if is_patient(self.seed) {
-            wrong.extend(
-                look.orphans
-                    .into_iter()
-                    .map(|what| ("I39", what, copies::COLLECTED_WITHIN)),
-            );
+            // One that is mended is put again, and has its grace time anew.
+            let mended_within = if self.harm.is_any() {
+                copies_within
+            } else {
+                Duration::ZERO
+            };
+            let collected_within = mended_within + copies::COLLECTED_WITHIN;
+            wrong.extend(look.orphans.into_iter().map(|what| ("I39", what, collected_within)));
         }
         wrong.extend(
             self.leaks
