@@ -114,7 +114,9 @@ impl Smtp {
         };
         let mut said = Vec::new();
         for _ in 0..replies {
-            said.push(match self.reply().await {
+            let reply = self.reply().await;
+            let is_over = reply.is_err();
+            said.push(match reply {
                 Ok((250, line)) if line.contains("delivered") => Ok(Taken::Delivered),
                 Ok((250, _)) => Ok(Taken::Queued),
                 // A majority that did not answer in time may still do what it was asked.
@@ -122,6 +124,10 @@ impl Smtp {
                 Ok((_, line)) => Err(Failure::Refused(line)),
                 Err(failure) => Err(failure),
             });
+            // What comes now may be the reply that was waited for in vain, and not the next recipient's.
+            if is_over {
+                break;
+            }
         }
         let mut said = said.into_iter();
         let mut last = Ok(Taken::Queued);

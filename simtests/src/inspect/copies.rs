@@ -188,6 +188,8 @@ impl Durable {
             entries.is_damaged = true;
             return entries;
         };
+        // Of a log that is lost as a whole no group is known that could say so.
+        entries.is_damaged = log.is_lost();
         for key in log.groups() {
             let Some(state) = log.state(key) else { continue };
             let first = state.purged.map_or(0, |mark| mark.index + 1);
