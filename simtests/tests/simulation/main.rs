@@ -1,0 +1,7 @@
+//! The tests that run whole simulated clusters, in one executable: `cargo sim-test`.
+
+mod determinism;
+mod judged;
+mod liveness;
+mod mutants;
+mod scenarios;
