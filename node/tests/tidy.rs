@@ -59,8 +59,8 @@ const LONG_FILES: &[&str] = &[];
 const LONG_FUNCTIONS: &[&str] = &[
     "node/tests/support/site.rs boot",
     // One arm for each op.
-    "raft/state/src/apply.rs apply_mailbox_op",
-    "raft/state/src/apply/tests/model.rs try_apply",
+    "store/state/src/apply.rs apply_mailbox_op",
+    "store/state/src/apply/tests/model.rs try_apply",
 ];
 
 /// Public limits that stand outside of `core_types::limits`, since they follow from a format or another limit.
@@ -75,7 +75,7 @@ const MISSING_TESTS: &[&str] = &[];
 /// Where the operating system may be used directly: what stands behind the interfaces, programs, sled's own files, and what
 /// simulates all of it.
 const SYSTEM_ALLOWED: &[&str] = &[
-    "node/platform/",
+    "base/platform/",
     "node/src/",
     "admin/ctl/",
     "bench/",
@@ -88,7 +88,7 @@ const SYSTEM_ALLOWED: &[&str] = &[
 
 /// Where the clocks of the operating system may be asked: behind the interface, and in programs that no simulation runs.
 const CLOCKS_ALLOWED: &[&str] = &[
-    "node/platform/src/system.rs",
+    "base/platform/src/system.rs",
     // The command line, which tells how old is what a group would be recovered from.
     "admin/ctl/",
     "bench/",
@@ -197,7 +197,7 @@ fn state_counts_in_whole_numbers() {
     let mut problems = Vec::new();
     for source in sources()
         .iter()
-        .filter(|source| source.path.starts_with("raft/state/src/"))
+        .filter(|source| source.path.starts_with("store/state/src/"))
     {
         find(source, &["f32", "f64"], &mut problems);
     }
@@ -325,7 +325,7 @@ fn select_is_biased() {
 fn public_limits_stand_in_one_place() {
     let mut elsewhere = BTreeSet::new();
     for source in sources() {
-        if source.path == "node/core/src/limits.rs" || source.is_test() {
+        if source.path == "base/core/src/limits.rs" || source.is_test() {
             continue;
         }
         for line in source.text.lines() {
@@ -346,7 +346,7 @@ fn public_limits_stand_in_one_place() {
 
 #[test]
 fn every_limit_is_in_the_table_of_limits() {
-    let limits = read("node/core/src/limits.rs");
+    let limits = read("base/core/src/limits.rs");
     let table = read("docs/limits.md");
     let mut problems = Vec::new();
     let mut names = BTreeSet::new();
