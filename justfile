@@ -1,40 +1,40 @@
-# `just verify` never writes; `just fix` does what can be done by itself.
+# `just verify` changes no source file; `just fix` applies the automatic fixes.
 
-# Everything that must hold, without the end-to-end tests.
+# Format, lints and tests, without the end-to-end programs and the simulation.
 verify:
     .ci/run quick
 
-# Everything, as in CI.
+# The gate, as in CI.
 ci:
     .ci/run
 
-# What formats and lints mend by themselves.
+# The tests outside the gate, all or some: `just full mutants seeds`.
+full *parts:
+    .ci/full {{parts}}
+
+# Apply the fixes of rustfmt and clippy.
 fix:
+    cargo clippy --workspace --all-targets --features node/failpoints,simtests/simulation --locked \
+        --fix --allow-dirty --allow-staged
     cargo fmt --all
-    cargo clippy --workspace --all-targets --locked --fix --allow-dirty --allow-staged
 
-# One end-to-end program: `just e2e kill_nine --rounds 20`.
+# The tests of one crate, on the incremental debug build: `just t imap idle`.
+t crate *options:
+    cargo test --locked -p {{crate}} {{options}}
+
+# One end-to-end program, on the incremental debug build: `just e2e kill_nine --rounds 20`.
 e2e name *options:
-    cargo build --release --workspace --locked
-    python3 node/tests/e2e/{{name}}.py --binary target/release/everpost {{options}}
+    cargo build --workspace --locked --features node/failpoints --bin everpost --bin everpost-bench
+    python3 node/tests/e2e/{{name}}.py --binary target/debug/everpost {{options}}
 
-# What a release has to pass; it goes on after a failure, and ends with what failed. Two cores take some fifteen hours: three for CI with more
-# of everything, the rest for so many seeds of each family of the simulation.
+# What a release must pass: both scripts at larger sizes and a seed campaign. About fifteen hours on two cores.
 release-check seeds="3000":
     #!/usr/bin/env bash
-    set -u
+    export KILL_ROUNDS=20 KILL_POINTS=100 KILL_ALONE=13 SURVIVOR_SECONDS=60 SURVIVOR_STRICT=1 DAMAGE_CASES=1000
+    export MANY_MESSAGES=50000 CAMPAIGN_SEEDS={{seeds}}
     failed=""
-    KILL_ROUNDS=20 KILL_POINTS=100 KILL_ALONE=13 SURVIVOR_SECONDS=60 SURVIVOR_STRICT=1 DAMAGE_CASES=1000 MANY_MESSAGES=50000 .ci/run || failed+=" CI"
-    cargo build --release --locked --config simtests/.cargo/config.toml --manifest-path simtests/Cargo.toml --target-dir target --bin sim \
-        || failed+=" build"
-    for family in "" --outbound --survivors --followers --sites; do
-        target/release/sim $family --fresh "$(git rev-parse HEAD)" --seeds {{seeds}} --jobs 2 || failed+=" seeds$family"
-    done
-    # These take a minute or more each.
-    for family in --mirrors --wide=4; do
-        target/release/sim $family --fresh "$(git rev-parse HEAD)" --seeds $(({{seeds}} / 30 + 1)) --jobs 2 || failed+=" seeds$family"
-    done
-    python3 node/tests/e2e/uplinks.py --binary target/debug/everpost-optimised --every-order || failed+=" cuts"
+    TIMEOUT_FACTOR=3 .ci/run || failed+=" run"
+    TIMEOUT_FACTOR=12 .ci/full default campaign cuts || failed+=" full"
     echo "failed:${failed:- nothing}"
     [ -z "$failed" ]
 

@@ -1,0 +1,172 @@
+# shellcheck shell=bash
+# Shared by .ci/run and .ci/full: timed steps, parallel lanes, the summary, and the builds that both need.
+#
+# A step is a program or a shell function. It runs in a process of its own, so a function sees only exported variables.
+# TIMEOUT_FACTOR multiplies every timeout, for slow machines and for larger test sizes.
+
+set -uo pipefail
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$PWD/target CI=1 PYTHONDONTWRITEBYTECODE=1
+export OUT=target/ci/${0##*/}
+# Programs run from copies, because a later build may relink the originals.
+export DEBUG=$OUT/debug/everpost OPTIMISED=$OUT/optimised/everpost SIM=$OUT/optimised/sim
+TIMEOUT_FACTOR=${TIMEOUT_FACTOR:-1}
+lanes=()
+
+# Empties the output directory. Called once, before the first step.
+begin() {
+    rm -rf "$OUT"
+    mkdir -p "$OUT/debug" "$OUT/optimised"
+    : >"$OUT/results"
+    # shellcheck disable=SC2046
+    export -f $(compgen -A function)
+    trap 'stop_steps; exit 130' INT TERM HUP
+    rustc --version
+    cargo --version
+}
+
+# Steps have process groups of their own, which a Ctrl-C at the terminal does not reach.
+stop_steps() {
+    trap '' INT TERM HUP
+    local steps pid
+    steps=$(cat "$OUT"/*.pid 2>/dev/null)
+    # Lanes end first, so that they start no further step.
+    for pid in $(jobs -p); do
+        grep -qx "$pid" <<<"$steps" || kill "$pid" 2>/dev/null
+    done
+    for pid in $steps; do
+        kill -INT "$pid" 2>/dev/null
+    done
+}
+
+# step NAME MINUTES COMMAND...: runs the command with a timeout, records the result and returns its status.
+# The output goes to $OUT/NAME.log. It is shown as it comes; in a lane, in one piece at the end.
+step() {
+    local name=$1 limit=$(($2 * 60 * TIMEOUT_FACTOR)) log=$OUT/$1.log start=$SECONDS pid status result
+    shift 2
+    printf '\n=== %s: %s\n' "$name" "$*" >"$log"
+    # SIGINT first: an end-to-end program then stops its nodes.
+    timeout --signal=INT --kill-after=60 "$limit" bash -uo pipefail -c '"$@"' "$name" "$@" >>"$log" 2>&1 </dev/null &
+    pid=$!
+    echo "$pid" >"$OUT/$name.pid"
+    [ -n "${IN_LANE:-}" ] || tail -n +1 -f -s 0.1 --pid "$pid" "$log" &
+    wait "$pid"
+    status=$?
+    wait $!
+    rm "$OUT/$name.pid"
+    local took=$((SECONDS - start))
+    if [ "$status" -eq 0 ]; then
+        result=ok
+    elif [ "$took" -ge "$limit" ]; then
+        result=TIMEOUT
+    else
+        result=FAILED
+    fi
+    echo "$result $took $name" >>"$OUT/results"
+    echo "=== $result: $name ($took s)" >>"$log"
+    if [ -n "${IN_LANE:-}" ]; then
+        flock "$OUT/results" cat "$log"
+    else
+        tail -n 1 "$log"
+    fi
+    return "$status"
+}
+
+# passed NAME: whether that step has run and succeeded.
+passed() {
+    grep -qx "ok [0-9]* $1" "$OUT/results"
+}
+
+# lane FUNCTION: runs the function's steps in parallel with other lanes, until wait_for_lanes.
+lane() {
+    IN_LANE=1 "$@" &
+    lanes+=($!)
+}
+
+wait_for_lanes() {
+    wait "${lanes[@]}"
+    lanes=()
+}
+
+# idle COMMAND...: runs a program or function only on CPU time that nothing else wants.
+idle() {
+    chrt --idle --pid 0 $$ || renice -n 19 $$
+    "$@"
+}
+
+# e2e BINARY MINUTES NAME [OPTION...]: a step that runs node/tests/e2e/NAME.py.
+e2e() {
+    step "e2e-$3" "$2" python3 "node/tests/e2e/$3.py" --binary "$1" "${@:4}"
+}
+
+# finish [MINUTES]: prints the times and the counts, with a warning if the run took longer than MINUTES, and exits.
+finish() {
+    local result took name good=0 bad=0
+    printf '\n%-28s %6s  %s\n' step time result
+    while read -r result took name; do
+        printf '%-28s %3d:%02d  %s\n' "$name" $((took / 60)) $((took % 60)) "$result"
+        if [ "$result" = ok ]; then
+            good=$((good + 1))
+        else
+            bad=$((bad + 1))
+            echo "    log: $OUT/$name.log"
+            # The simulation prints a command that reproduces each failing seed.
+            sed -n 's/^ *\(cargo sim .*\)/    reproduce: \1/p' "$OUT/$name.log"
+        fi
+    done <"$OUT/results"
+    printf '%-28s %3d:%02d\n' "total (wall clock)" $((SECONDS / 60)) $((SECONDS % 60))
+    if [ $# -gt 0 ] && [ "$SECONDS" -gt $(($1 * 60)) ]; then
+        echo "warning: the run took more than $1 minutes; speed up a slow step or move it to .ci/full"
+    fi
+    echo "$good passed, $bad failed"
+    exit $((bad > 0))
+}
+
+# The Debian packages that are not installed, each recognised by one of its programs or modules.
+missing_packages() {
+    local pair
+    for pair in swaks:swaks isync:mbsync mpop:mpop fetchmail:fetchmail curl:curl zstd:zstd python3:python3 \
+        openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip; do
+        command -v "${pair#*:}" >/dev/null || echo "${pair%%:*}"
+    done
+    # swaks needs it for TLS.
+    perl -MNet::SSLeay -e 1 2>/dev/null || echo libnet-ssleay-perl
+}
+
+# packages PACKAGE...: a step that installs these Debian packages, if any.
+packages() {
+    [ $# -gt 0 ] || return 0
+    local root=()
+    if [ "$(id -u)" -ne 0 ]; then
+        # A step cannot ask for a password.
+        sudo true
+        root=(sudo -n)
+    fi
+    step "install-$1" 10 "${root[@]}" .ci/install-packages "$@"
+}
+
+# The README's test command. With failpoints, a node kills itself at the points that an end-to-end program names.
+cargo_test() {
+    cargo test --workspace --locked --features node/failpoints --quiet "$@"
+}
+
+# Programs with heavy loads look for the load generator beside the binary.
+build_debug() {
+    cargo_test --no-run &&
+        cp target/debug/everpost "$DEBUG" &&
+        cp target/debug/everpost-bench "$OUT/optimised/"
+}
+
+build_simulation() {
+    cargo sim-test --locked --quiet --no-run &&
+        cp target/debug/sim "$SIM" &&
+        cp target/debug/everpost-optimised "$OPTIMISED"
+}
+
+# simulation_tests FILTER...: the tests of `cargo sim-test` that the filter selects. Selecting none is a failure.
+simulation_tests() {
+    cargo sim-test --locked --quiet -- --list "$@" | grep ': test$' >/dev/null || {
+        echo "no simulation test matches: $*"
+        return 1
+    }
+    cargo sim-test --locked --quiet -- "$@"
+}
