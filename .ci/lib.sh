@@ -125,11 +125,12 @@ finish() {
 missing_packages() {
     local pair
     for pair in swaks:swaks isync:mbsync mpop:mpop fetchmail:fetchmail curl:curl zstd:zstd python3:python3 \
-        openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip; do
+        openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip xz-utils:xz; do
         command -v "${pair#*:}" >/dev/null || echo "${pair%%:*}"
     done
     # swaks needs it for TLS.
     perl -MNet::SSLeay -e 1 2>/dev/null || echo libnet-ssleay-perl
+    compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime
 }
 
 # packages PACKAGE...: a step that installs these Debian packages, if any.
