@@ -1,0 +1,155 @@
+"""Writes the fixture of released_data.py: data.tar.xz, and in data.json what clients saw of it.
+
+Not a test. Needs the binary of a release, built with the feature `failpoints`. Node 1 is stopped in order, node 2 is
+killed and has small log segments and snapshots, and node 3 goes on in survivor mode before it is killed too. Then
+node 1 runs without a quorum, and spools a message.
+"""
+
+import json
+import signal
+from pathlib import Path
+
+from cluster import read_queue, run_steps
+from released_data import FIXTURE_TIME, FixtureCluster
+from testsite import DOMAIN, PASSWORD, Run, message, ok, run_program, wait_for
+
+PASSWORDS = {f"user1@{DOMAIN}": PASSWORD, f"user2@{DOMAIN}": "the second one", "carol@other.test": "c4r0l!"}
+USER1, USER2, CAROL = PASSWORDS
+
+
+def text(ident, size=500):
+    """A message with the fixture's date."""
+    lines = message(ident, size).split(b"\r\n")
+    return b"\r\n".join(b"Date: Sun, 15 Jun 2025 15:00:00 +0000" if line[:5] == b"Date:" else line for line in lines)
+
+
+def send(cluster, node, recipients, ident, size=500):
+    with cluster.smtp(node) as client:
+        assert not client.sendmail("sender@outside.test", recipients, text(ident, size))
+
+
+def relay(cluster, expected, node, name):
+    """Queues a message that its server defers."""
+    address = f"{name}@busy.test"
+    expected["relayed"][address] = text(name).decode()
+    cluster.submit(1, [address], text(name), node=node)
+
+    def is_deferred():
+        entries = cluster.json("queue", "list", "--recipient", address, node=node)["entries"]
+        return [entry["state"] for entry in entries] == ["deferred"]
+
+    wait_for(f"an attempt for {address}", is_deferred, 60, 0.3)
+
+
+def write_directory(cluster, expected):
+    cluster.set_clock(FIXTURE_TIME)
+    cluster.start_outside()
+    for _ in range(3):
+        cluster.add_node()
+    cluster.wait_clean()
+    cluster.end(2, signal.SIGTERM)
+    cluster.start(2, FAILPOINTS_SCALE="small")
+    cluster.wait_for_leaders(2)
+    for command in [
+        ("domain", "add", DOMAIN),
+        ("domain", "add", "other.test"),
+        ("account", "add", USER1, "--password", PASSWORD),
+        ("account", "add", USER2, "--password", PASSWORD, "--quota-bytes", 5_000_000),
+        ("account", "passwd", USER2, "--password", PASSWORDS[USER2]),
+        ("account", "add", CAROL, "--password", PASSWORDS[CAROL]),
+        ("account", "forward", CAROL, "--to", USER2, "--keep-copy"),
+        ("domain", "set", "other.test", "--catch-all", CAROL),
+        ("alias", "set", f"postmaster@{DOMAIN}", USER1, USER2),
+        ("list", "add", f"all@{DOMAIN}", USER1, USER2, "--owner", USER1, "--post", "anyone"),
+        ("route", "set", "busy.test", "mx:"),
+        ("setting", "set", "submission.recipients_per_5min", 500),
+    ]:
+        cluster.everpost(*command)
+    expected["replaced_password"] = [USER2, PASSWORD]
+    expected["directory"] = cluster.read_directory()
+
+
+def write_mail(cluster, expected):
+    for number in range(4):
+        send(cluster, 1 + number % 3, [USER1, USER2], f"both-{number}")
+    send(cluster, 1, [f"postmaster@{DOMAIN}"], "by-alias", 8000)
+    send(cluster, 2, ["anybody@other.test"], "by-catch-all")
+    with cluster.login(1, USER1, PASSWORD) as client:
+        for name in ("Projects", "Projects/Old", "Entw&APw-rfe", "Deleted"):
+            ok(client.create(name))
+        ok(client.append("Projects/Old", r"(\Seen \Draft work)", '"01-Feb-2003 04:05:06 +0100"', text("appended")))
+        ok(client.rename("Projects/Old", "Projects/New"))
+        ok(client.subscribe("Projects/New"))
+        ok(client.delete("Deleted"))
+        ok(client.select("INBOX"))
+        uids = ok(client.uid("SEARCH", "ALL"))[0].decode().split()
+        # Enough log entries for a snapshot on node 2.
+        for number in range(300):
+            ok(client.uid("STORE", uids[0], "-+"[number % 2] + "FLAGS", r"(\Seen \Answered $Forwarded)"))
+        ok(client.uid("STORE", uids[1], "+FLAGS", r"(\Flagged $Label1 later)"))
+        ok(client.uid("COPY", uids[1], "Entw&APw-rfe"))
+        ok(client.uid("STORE", uids[2], "+FLAGS", r"(\Deleted)"))
+        ok(client.expunge())
+    relay(cluster, expected, 1, "deferred")
+    relay(cluster, expected, 2, "held")
+    cluster.everpost("queue", "hold", "--recipient", "held@busy.test")
+    cluster.wait_clean()
+
+
+def write_island(cluster, expected):
+    cluster.end(1, signal.SIGTERM)
+    cluster.end(2, signal.SIGKILL)
+    cluster.wait_status(3, "survivor mode", lambda status: all("alone" in group for group in status["groups"][1:]))
+    send(cluster, 3, [USER1], "island-delivered")
+    with cluster.login(3, USER1, PASSWORD) as client:
+        ok(client.create("Island"))
+        ok(client.append("Island", r"(\Flagged offline)", None, text("island-appended")))
+        ok(client.select("INBOX"))
+        ok(client.store("2", "-FLAGS", "(later)"))
+        ok(client.store("2", "+FLAGS", r"(\Seen urgent)"))
+        ok(client.copy("1", "Island"))
+        ok(client.store("3", "+FLAGS", r"(\Deleted)"))
+        ok(client.expunge())
+    relay(cluster, expected, 3, "island")
+    expected["queue"] = read_queue(cluster, 3)
+    expected["accounts"] = {
+        address: {"password": password, "mailboxes": cluster.read_mail(3, address, password)}
+        for address, password in PASSWORDS.items()
+    }
+    cluster.end(3, signal.SIGKILL)
+
+
+def write_spool(cluster, expected):
+    cluster.start(1)
+    cluster.wait_status(1, "a status", lambda status: status["groups"])
+    send(cluster, 1, [USER2], "spooled")
+    expected["spooled"] = {"to": USER2, "text": text("spooled").decode()}
+    assert cluster.status(1)["spool"] == 1
+    cluster.end(1, signal.SIGTERM)
+
+
+def write_files(cluster, expected, out):
+    for path in cluster.dir.glob("node-?/**/*"):
+        assert not path.is_file() or str(cluster.dir).encode() not in path.read_bytes(), f"{path} holds a local path"
+    # The POSIX format keeps the exact modification times, by which node 1 knows that its index was closed in order.
+    options = ["--format=posix", "--owner=0", "--group=0", "--numeric-owner", "--sort=name", "--exclude=admin.sock"]
+    run_program("tar", "-C", cluster.dir, *options, "-cJf", out.resolve() / "data.tar.xz", "node-1", "node-2", "node-3")
+    (out / "data.json").write_text(json.dumps(expected, indent=1, sort_keys=True) + "\n")
+
+
+def main():
+    run = Run(__doc__)
+    run.parser.add_argument("--out", type=Path, required=True, help="the directory that gets the two files")
+    out = run.parse().out
+    expected = {"relayed": {}}
+    with run.site(FixtureCluster) as cluster:
+        steps = [
+            (step.__name__, step, cluster, expected)
+            for step in (write_directory, write_mail, write_island, write_spool)
+        ]
+        run_steps(run, [*steps, ("write_files", write_files, cluster, expected, out)])
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
