@@ -1,0 +1,345 @@
+"""What scripts and monitoring use of the released version is still there: additions pass, removals and renames fail.
+
+The lists in node/fixtures/v1/interface/ hold one fact a line: commands and flags, exit codes, `--json` keys, admin
+routes, metrics and health codes. No wording of help or messages is compared. `--write` adds what the binary shows to
+the lists; routes.txt, health.txt and everpost.toml come from the sources.
+"""
+
+import http.client
+import json
+import os
+import re
+import shlex
+import signal
+import socket
+import string
+import subprocess
+import tempfile
+from pathlib import Path
+
+from cluster import FIXTURES, Cluster, run_steps
+from testsite import DOMAIN, Run, Site, message, wait_for
+
+# Each is run with `--json` on a healthy cluster, in this order. The words before `|` name the command in the lists.
+COMMANDS = """
+domain add | other.test
+domain add | other.test
+domain set | other.test --catch-all user1@example.test
+domain set | other.test --site site-1
+domain list |
+account add | spare@example.test --password secret --quota-bytes 100000
+account add | spare@example.test --password secret
+account add | nobody@unknown.test --password secret
+account passwd | spare@example.test --password changed
+account passwd | nobody@example.test --password changed
+account quota | spare@example.test --unlimited
+account forward | spare@example.test --to user1@example.test --keep-copy
+account list |
+account move | spare@example.test --site site-2 --no-wait
+account remove | user3@example.test --dry-run
+account remove | user3@example.test
+account remove | user3@example.test --yes
+alias set | info@example.test user1@example.test
+alias list |
+alias remove | info@example.test --dry-run
+alias remove | info@example.test --yes
+alias remove | info@example.test --yes
+list add | all@example.test user1@example.test --owner user1@example.test
+list set | all@example.test --post anyone
+list members | all@example.test --add user2@example.test
+list list |
+list remove | all@example.test --dry-run
+list remove | all@example.test --yes
+domain remove | example.test --yes
+domain remove | other.test --dry-run
+domain remove | other.test --yes
+setting set | survivor_after 5
+setting set | survivor_after soon
+setting set | no_such_setting 1
+setting set | replace_after 86400
+setting set | postmaster user1@example.test
+setting set | submission.recipients_per_5min 100
+setting set | submission.recipients_per_5min.user1@example.test 100
+setting clear | replace_after
+setting list |
+route set | world.test mx:
+route list |
+route test | somebody@world.test
+route test | somebody@busy.test
+route remove | world.test --dry-run
+route remove | world.test --yes
+queue list |
+queue show | $entry
+queue hold | $entry
+queue release | $entry
+queue drop | $entry --dry-run
+queue drop | $entry --yes
+queue show | $entry
+queue retry | --all
+status |
+status --wan |
+node list |
+node add | mx9
+node drain | 3 --dry-run
+node drain | 99 --dry-run
+node replace | 3
+node remove | 3 --dry-run
+group list |
+group pin | --group 1
+group unpin | --group 1
+group move | --group 99 --from 1 --to 2
+group recover | --group 1 --yes
+site list |
+site token | site-2 mx8
+site ping | site-2 --count 1
+site rotate-key |
+site fail-over | site-1 --dry-run
+site fail-back | site-1
+site remove | site-2 --dry-run
+site add | site-3 --mailbox-groups 1
+mirror set | --site site-1 --at site-2
+mirror list |
+mirror remove | --site site-1 --dry-run
+uplink list |
+uplink test | world.test
+uplink drain | --node 1 wan --undo
+"""
+# Objects that do not exist, so that a request changes nothing.
+PLACEHOLDERS = {"domain": "none.test", "address": "none@none.test", "site": "none", "group": "99", "node": "99"}
+
+
+def key_paths(value, path=""):
+    """The path of every key in a JSON value; the elements of an array share `[]`."""
+    if isinstance(value, dict):
+        for key, member in value.items():
+            # The names of sites are data, not keys of the interface.
+            if not key.startswith("site-"):
+                yield f"{path}.{key}"
+                yield from key_paths(member, f"{path}.{key}")
+    elif isinstance(value, list):
+        for element in value:
+            yield from key_paths(element, f"{path}[]")
+
+
+def options_in(text):
+    """The options in a help text: `--flag`, `--flag=` if it takes a value, and `--flag=value` for each choice."""
+    for block in re.split(r"(?m)^(?= {2,6}-[-\w])", text)[1:]:
+        short, name, value = re.match(r" +(?:(-\w), )?(--[\w-]+)( <)?", block).groups()
+        yield from filter(None, [short, name + ("=" if value else "")])
+        listed = re.search(r"\[possible values: (.*?)\]", block, re.S)
+        choices = re.findall(r"[\w-]+", listed[1]) if listed else re.findall(r"(?m)^ +- ([\w-]+)(?::|$)", block)
+        yield from (f"{name}={choice}" for choice in choices)
+
+
+def request(connection, method, path):
+    try:
+        connection.request(method, path)
+        response = connection.getresponse()
+        return response.status, response.read()
+    finally:
+        connection.close()
+
+
+class Interface:
+    def __init__(self, cluster, lists, write):
+        self.cluster, self.lists, self.write = cluster, lists, write
+        self.seen = {name: set() for name in ("commands", "exits", "json", "metrics", "routes", "health")}
+
+    def pinned(self, name):
+        return set((self.lists / f"{name}.txt").read_text().splitlines())
+
+    def compare(self, name):
+        if self.write and name not in ("routes", "health"):
+            (self.lists / f"{name}.txt").touch()
+            lines = sorted(self.pinned(name) | self.seen[name])
+            (self.lists / f"{name}.txt").write_text("".join(f"{line}\n" for line in lines))
+        assert self.pinned(name), f"{name}.txt is empty"
+        missing = sorted(self.pinned(name) - self.seen[name])
+        assert not missing, "released, and not there any more:\n  " + "\n  ".join(missing)
+
+    def commands(self):
+        """Reads the help of every released command; with `--write`, of every command that a help text lists."""
+        released = [[]] if self.write else [line.split()[1:] for line in self.pinned("commands") if " -" not in line]
+        while released:
+            words = released.pop()
+            done = subprocess.run([self.cluster.binary, *words, "--help"], capture_output=True, text=True, timeout=30)
+            if done.returncode == 0:
+                name = " ".join(["everpost", *words])
+                self.seen["commands"] |= {name, *(f"{name} {option}" for option in options_in(done.stdout))}
+            if self.write and (listed := re.search(r"(?s)\nCommands:(.*?)\n\n", done.stdout)):
+                released += [[*words, verb] for verb in re.findall(r"(?m)^  (\S+)", listed[1]) if verb != "help"]
+        self.compare("commands")
+
+    def configuration(self):
+        template = string.Template((self.lists / "everpost.toml").read_text())
+        text = template.substitute(dns_port=self.cluster.dns_port, relay_port=self.cluster.relay_port)
+
+        def init(text, **environment):
+            with tempfile.TemporaryDirectory() as directory:
+                Path(directory, "everpost.toml").write_text(text)
+                command = [self.cluster.binary, "cluster", "init", "--config", "everpost.toml"]
+                environment = {**os.environ, **environment}
+                return subprocess.run(command, cwd=directory, env=environment, capture_output=True, timeout=30)
+
+        for environment in ({}, {"EVERPOST_PLAIN_LOGIN": "loopback"}, {"EVERPOST_PLAIN_LOGIN": "always"}):
+            done = init(text, **environment)
+            assert done.returncode == 0, done.stderr
+        # A key or a variable that is merely ignored would pass above.
+        assert init(f"no_such_key = 1\n{text}").returncode == 78
+        assert init(text, EVERPOST_PASSWORD__PASSES="0").returncode == 78
+
+    def run(self, line, node=1, state="", **values):
+        """Runs a line of `COMMANDS`, and notes its exit code and its keys."""
+        name, arguments = (part.strip() for part in line.split("|"))
+        words = shlex.split(string.Template(f"{name} {arguments}").substitute(values))
+        code, out, err = self.cluster.ask(node, "--json", *words, check=False, timeout=60)
+        label = f"{state}{name} {arguments}".strip()
+        if any(known.startswith(f"{label}: ") for known in self.seen["exits"]):
+            label += " (again)"
+        self.seen["exits"].add(f"{label}: {code}")
+        self.note(f"{name} --dry-run" if "--dry-run" in words else name, out if out.strip() else err)
+
+    def note(self, name, printed):
+        """Notes the keys of all JSON documents that a command printed."""
+        decoder = json.JSONDecoder()
+        while (printed := printed.lstrip())[:1] in ("{", "["):
+            value, end = decoder.raw_decode(printed)
+            self.seen["json"] |= {f"{name}: {path}" for path in key_paths(value)}
+            printed = printed[end:]
+
+    def scrape(self, node):
+        """Notes the metrics of a node: the type of each, and each of its labels."""
+        status, body = request(http.client.HTTPConnection(*self.cluster.address(node, "metrics")), "GET", "/metrics")
+        assert status == 200, body
+        text = body.decode()
+        found = {f"{name} {kind}" for name, kind in re.findall(r"(?m)^# TYPE (\S+) (\S+)", text)}
+        # OpenMetrics names a counter's family without the suffix of its samples.
+        found |= {line.replace(" ", "_total ") for line in found if re.search(r"(?<!_total) counter$", line)}
+        for name, labels in re.findall(r"(?m)^(\w+)(?:\{(.*)\})? ", text):
+            found.add(name)
+            for label, value in re.findall(r'(\w+)="([^"]*)"', labels):
+                found.add(f"{name}{{{label}={value}}}" if label in ("state", "outcome") else f"{name}{{{label}}}")
+        self.seen["metrics"] |= found
+        return found
+
+    def set_up(self):
+        cluster = self.cluster
+        cluster.start_outside()
+        for node in (1, 2, 3, 4):
+            if node == 4:
+                cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
+            address = f"{cluster.host(node)}:{cluster.cluster_port + 1}"
+            uplink = f'[[uplink]]\nname = "wan"\nlisten = "{address}"\nadvertised = "{address}"\n'
+            cluster.add_node(f"site-{(node + 2) // 3}", 1, uplink)
+        cluster.everpost("domain", "add", DOMAIN)
+        cluster.add_users([1, 3], "--site", "site-1")
+        cluster.add_users([2], "--site", "site-2")
+        cluster.submit(1, ["somebody@busy.test"], message("deferred"))
+        wait_for("an attempt", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"], 60, 0.2)
+        wait_for("three voters", lambda: len(cluster.json("group", "list")[1]["voters"]) == 3, 60, 0.2)
+        wait_for("a check with exit 0", lambda: cluster.everpost("check", check=False)[0] == 0, 60, 0.2)
+
+    def healthy(self):
+        cluster = self.cluster
+        self.run("check |")
+        entry = cluster.queue()[0]["id"]
+        for line in COMMANDS.strip().splitlines():
+            self.run(line, entry=entry)
+        self.run("status | --no-such-flag")
+        for path in ("/livez", "/readyz"):
+            assert request(http.client.HTTPConnection(*cluster.address(1, "metrics")), "GET", path)[0] == 200, path
+        wait_for(
+            "a mirror's lag", lambda: "everpost_mirror_lag_seconds{group}" in self.scrape(1) | self.scrape(4), 60, 0.2
+        )
+        cluster.everpost("mirror", "remove", "--site", "site-1", "--force", "--yes")
+
+    def admin(self, method, path):
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        connection.sock.settimeout(60)
+        connection.sock.connect(f"{self.cluster.node(1)['dir']}/admin.sock")
+        return request(connection, method, path)
+
+    def routes(self):
+        """A route is there if its answer is not what the router says to an unknown path or method."""
+        for route in self.pinned("routes"):
+            method, path = route.format(**PLACEHOLDERS).split()
+            # The router's answers may quote the request.
+            unknown = [
+                (status, body.replace(other.encode(), method.encode()).replace(where.encode(), path.encode()))
+                for other, where in ((method, "/v1/no-such-path"), ("TRACE", path))
+                for status, body in [self.admin(other, where)]
+            ]
+            answer = self.admin(method, path)
+            if answer[0] != 405 and answer not in unknown:
+                self.seen["routes"].add(route)
+        self.compare("routes")
+
+    def degraded(self):
+        """Mail waits for a site that is down; then node 3 is a survivor, and merges."""
+        cluster = self.cluster
+        cluster.end(4, signal.SIGTERM)
+        cluster.deliver(3, [2], message("waits"))
+        wait_for("waiting mail", lambda: "everpost_site_waiting_recipients{site}" in self.scrape(3), 60, 0.2)
+        cluster.kill(1, 2)
+        self.run("status |", state="node down: ")
+        cluster.wait_status(3, "survivor mode", lambda status: "alone" in status["groups"][1])
+        cluster.deliver(3, [1], message("island"))
+        self.run("status |", node=3, state="survivor: ")
+        self.run("cluster recover | --dry-run", node=3, state="survivor: ")
+        self.run("group recover | --all --dry-run", node=3, state="survivor: ")
+        codes = {check["code"] for check in cluster.status(3)["checks"]}
+        assert {"GROUP_ALONE", "NODE_UNREACHABLE"} <= codes, codes
+        cluster.start(1)
+        cluster.start(2)
+        cluster.wait_status(3, "the merge", lambda status: "merged" in status["groups"][1])
+        self.note("status", cluster.ask(3, "--json", "status", check=False)[1])
+        cluster.end(3, signal.SIGTERM)
+        self.run("recover mail | --from-blobs $data --to $out", data=cluster.node(3)["dir"], out=cluster.dir / "mail")
+
+    def quickstart(self):
+        site = Site(self.cluster.binary, nodes=1, users=1)
+        try:
+            self.note("quickstart.json", json.dumps(site.info))
+        finally:
+            site.stop()
+            site.close(False)
+
+    def health(self):
+        """Most codes take a fault that other programs provoke; here each has to be a string in the binary."""
+        program = self.cluster.binary.read_bytes()
+        codes = self.pinned("health")
+        for code in codes:
+            # Strings stand side by side, so only a longer released code can be told from this one.
+            longer = sum(program.count(other.encode()) for other in codes if other != code and code in other)
+            if program.count(code.encode()) > longer if longer else code.encode() in program:
+                self.seen["health"].add(code)
+        self.compare("health")
+
+
+def main():
+    run = Run(__doc__)
+    run.parser.add_argument("--fixtures", type=Path, default=FIXTURES, help="the directory with interface/")
+    run.parser.add_argument("--write", action="store_true", help="add what the binary shows to the lists")
+    args = run.parse()
+    with run.site(Cluster) as cluster:
+        interface = Interface(cluster, args.fixtures / "interface", args.write)
+        steps = [
+            ("two sites start", interface.set_up),
+            ("commands run on a healthy cluster", interface.healthy),
+            ("admin routes", interface.routes),
+            ("commands run on a degraded cluster", interface.degraded),
+            ("a quickstart runs", interface.quickstart),
+        ]
+        run_steps(run, steps)
+        if not run.failed:
+            for name, title in (("exits", "exit codes"), ("json", "JSON keys"), ("metrics", "metrics")):
+                run.case(title, interface.compare, name)
+        run.case("commands and flags", interface.commands)
+        run.case("configuration keys", interface.configuration)
+        run.case("health codes", interface.health)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
