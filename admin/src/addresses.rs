@@ -14,7 +14,8 @@ use state::rows::{Forwarding, ListRow, Posting};
 
 use crate::handlers::{Answer, change, find_account, parse, parse_address, parse_domain};
 use crate::server::Context;
-use crate::{AdminError, Kind, api};
+use crate::{AdminError, Kind};
+use admin_api as api;
 
 pub(crate) async fn set_forwarding(
     State(context): State<Context>,

@@ -3,12 +3,12 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use consensus::ProposeError;
 use directory::{LookupError, PasswordError};
 use mailstore::StoreError;
-use raft::consensus::ProposeError;
 use state::Refusal;
 
-use crate::api::{Failure, FailureDetail};
+use admin_api::{Failure, FailureDetail};
 
 /// Why a request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,9 +14,9 @@ use serde::de::DeserializeOwned;
 use state::rows::{Credential, DirectoryAccountRow};
 use state::{DirectoryOp, MailboxOp, Outcome, ReadError};
 
-use crate::api;
 use crate::server::Context;
 use crate::{AdminError, Kind, sites};
+use admin_api as api;
 
 pub(crate) type Answer<T> = Result<Json<T>, AdminError>;
 

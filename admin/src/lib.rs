@@ -1,13 +1,12 @@
 //! The admin API: what the command line asks a node, over HTTP on the unix socket in its data directory.
 //!
 //! The socket's permissions are the authority: whoever may open it is the node's administrator. Every answer is JSON; its
-//! shapes ([`api`]) are documented and tested. Health is a list of coded checks, each with one sentence that says what to
+//! shapes ([`admin_api`]) are documented and tested. Health is a list of coded checks, each with one sentence that says what to
 //! do.
 //!
 //! Not here: a way around `mailstore` and `directory`; HTTPS and tokens for remote administration.
 
 mod addresses;
-pub mod api;
 mod error;
 mod handlers;
 mod mirrors;

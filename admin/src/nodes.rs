@@ -10,7 +10,8 @@ use state::rows::NodeDuty;
 use crate::handlers::{Answer, change, parse};
 use crate::routes::shown_setting;
 use crate::server::Context;
-use crate::{AdminError, Kind, api};
+use crate::{AdminError, Kind};
+use admin_api as api;
 
 pub(crate) async fn departure(State(context): State<Context>, Path(node): Path<String>) -> Answer<api::Departure> {
     context.node.departure(number(&node, "node")?).await.map(Json)

@@ -11,13 +11,13 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::State;
+use consensus::QueryError;
 use core_types::{GroupId, QueueId, UnixMillis};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream;
 use mailstore::StoreError;
 use queue::{Seen, Standing};
-use raft::consensus::QueryError;
 use state::command::QueueAction;
 use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
@@ -25,7 +25,8 @@ use state::{MailboxOp, ReadError, Refusal};
 
 use crate::handlers::{Answer, parse};
 use crate::server::Context;
-use crate::{AdminError, Kind, api};
+use crate::{AdminError, Kind};
+use admin_api as api;
 
 use filter::Filter;
 

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 
 use crate::handlers::{Answer, change, parse, parse_address, parse_domain};
 use crate::server::Context;
-use crate::{AdminError, Kind, api};
+use crate::{AdminError, Kind};
+use admin_api as api;
 
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Route>> {
     let routes = Routes::read(context.store.directory()).await?;

@@ -12,8 +12,8 @@ use core_types::{Domain, GroupId, SiteId};
 use mailstore::MailStore;
 use relay::Relay;
 
-use crate::api::{self, Status};
 use crate::{AdminError, addresses, handlers, mirrors, nodes, queues, relocations, routes, sites};
+use admin_api::{self as api, Status};
 
 /// What only the node as a whole can answer.
 #[async_trait]

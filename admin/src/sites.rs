@@ -12,7 +12,8 @@ use state::{DirectoryOp, SiteOp};
 
 use crate::handlers::{Answer, change, parse, parse_domain};
 use crate::server::Context;
-use crate::{AdminError, Kind, api};
+use crate::{AdminError, Kind};
+use admin_api as api;
 
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Site>> {
     let read = context.store.directory().query(|reader| {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use core_types::limits::IMAP_READ_AHEAD_BYTES_MAX;
 use core_types::{Flags, Uid};
 use imap_proto::{Code, Encoder, FetchEncoder, Tag};
+use listener::{BoxStream, Output, Shutdown};
 use tokio::io::AsyncReadExt;
 use tokio::time::Instant;
-use wire::{BoxStream, Output, Shutdown};
 
 use crate::errors::{Answer, End};
 

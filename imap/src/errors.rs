@@ -4,9 +4,9 @@ use std::fmt;
 
 use directory::LoginError;
 use imap_proto::{Code, Status};
+use listener::OutputError;
 use mailstore::StoreError;
 use state::Refusal;
-use wire::OutputError;
 
 /// What the tagged response says.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -54,11 +54,11 @@ impl Context {
     }
 }
 
-/// What a client is told for whom there is no room: see [`wire::serve_listener`].
+/// What a client is told for whom there is no room: see [`listener::serve_listener`].
 pub const BUSY: &[u8] = b"* BYE [UNAVAILABLE] Too many connections, try again later\r\n";
 
 /// Serves one connection until it ends.
-pub async fn serve(connection: wire::Connection, context: Context) {
+pub async fn serve(connection: listener::Connection, context: Context) {
     let peer = connection.peer;
     let end = session::Session::new(connection, context).run().await;
     tracing::debug!(%peer, %end, "IMAP session over");

@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use core_types::limits::{IMAP_ERRORS_BEFORE_LOGIN_MAX, IMAP_IDLE_TIMEOUT, IMAP_LOGIN_TIME_MAX, IMAP_LOGIN_TIMEOUT};
 use imap_proto::{Code, CommandReader, Event, Status, Tag};
+use listener::{Connection, Permit, ServerTls};
 use mailstore::AccountMail;
 use tokio::time::Instant;
-use wire::{Connection, Permit, ServerTls};
 
 use crate::Context;
 use crate::append::Appending;

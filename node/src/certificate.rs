@@ -5,10 +5,10 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin::api::{Check, Health};
+use admin_api::{Check, Health};
 use core_types::UnixMillis;
+use listener::ServerTls;
 use tokio::sync::Notify;
-use wire::ServerTls;
 
 use crate::checks::check;
 use crate::config::TlsFiles;

@@ -7,7 +7,7 @@ pub(crate) mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::api::{BlobStatus, Check, DiskStatus, GroupStatus, Health, NodeStatus};
+use admin_api::{BlobStatus, Check, DiskStatus, GroupStatus, Health, NodeStatus};
 use core_types::limits::BLOB_COPIES;
 use core_types::{NodeId, SiteId};
 use mailstore::SpoolStatus;

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin::api;
+use admin_api as api;
 use core_types::{GroupId, NodeId};
 use state::rows::{GroupRow, NodeDuty, NodeRow};
 

@@ -16,7 +16,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin::api::{self, Health};
+use admin_api::{self as api, Health};
 use async_trait::async_trait;
 use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
 use core_types::{Domain, Entropy, NodeId};

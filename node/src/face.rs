@@ -6,12 +6,15 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{self, BlobStatus, DiskStatus, GroupStatus, Health, NodeStatus, QueueCounts, QueueStatus, Status};
 use admin::{AdminError, Kind};
+use admin_api::{
+    self as api, BlobStatus, DiskStatus, GroupStatus, Health, NodeStatus, QueueCounts, QueueStatus, Status,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::codec;
 use core_types::{Domain, GroupId, NodeId, SiteId, UnixMillis};
+use listener::{BoxStream, Listener as _};
 use queue::{Counts, Routes, Standing, Survey};
 use raft::Role;
 use raft::survivor::{Lonely, Merge};
@@ -22,7 +25,6 @@ use state::{DirectoryOp, Outcome, Refusal};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 use transport::{Authority, JoinService, JoinToken, Refused, Validity};
-use wire::{BoxStream, Listener as _};
 
 use crate::files::Places;
 use crate::listen::ListenError;

@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use admin::api::{Check, Health};
+use admin_api::{Check, Health};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 

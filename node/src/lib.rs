@@ -9,7 +9,6 @@ mod checks;
 pub mod commands;
 pub mod config;
 mod departure;
-mod dns;
 mod exits;
 mod face;
 #[cfg(feature = "failpoints")]

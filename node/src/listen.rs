@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
+use listener::{Connection, Limiter, Listening, ServerTls, serve_listener};
 use rustix::process::{Resource, getrlimit};
 use smtp::Role;
 use tokio::task::JoinSet;
-use wire::{Connection, Limiter, Listening, ServerTls, serve_listener};
 
 use crate::config::PlainLogin;
 use crate::start::Parts;
@@ -121,9 +121,9 @@ impl Binding {
             })?;
         tracing::debug!(service, %address, "listening");
         let plain_login = match self.parts.config.plain_login {
-            PlainLogin::Loopback => wire::PlainLogin::Loopback,
-            PlainLogin::Never => wire::PlainLogin::Never,
-            PlainLogin::Always => wire::PlainLogin::Always,
+            PlainLogin::Loopback => listener::PlainLogin::Loopback,
+            PlainLogin::Never => listener::PlainLogin::Never,
+            PlainLogin::Always => listener::PlainLogin::Always,
         };
         let listening = Listening {
             tls: Some(Arc::clone(&self.tls)),

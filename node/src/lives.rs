@@ -7,7 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::{AdminError, Kind, api};
+use admin::{AdminError, Kind};
+use admin_api as api;
 use core_types::GroupId;
 use raft::log::GroupKey;
 use raft::survivor::{RecoverError, Remains};

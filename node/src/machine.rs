@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::start::StartError;
 
 /// A listener of any network.
-pub type AnyListener = Box<dyn wire::Listener>;
+pub type AnyListener = Box<dyn listener::Listener>;
 
 /// Sockets for the other nodes and for mail programs.
 #[async_trait]
@@ -107,7 +107,7 @@ impl Network for SystemNetwork {
     }
 
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
-        Ok(Arc::new(crate::dns::Resolver::new(servers)?))
+        Ok(Arc::new(dns::Resolver::new(servers)?))
     }
 }
 
@@ -126,7 +126,7 @@ fn bind_to_device(_: &socket2::Socket, _: &str) -> io::Result<()> {
 
 #[async_trait]
 impl Outbound for SystemNetwork {
-    async fn connect(&self, address: SocketAddr) -> io::Result<wire::BoxStream> {
+    async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
         let stream = tokio::net::TcpStream::connect(address).await?;
         // Commands are small and each waits for its reply.
         stream.set_nodelay(true)?;
@@ -142,7 +142,7 @@ struct Bound {
 
 #[async_trait]
 impl Outbound for Bound {
-    async fn connect(&self, address: SocketAddr) -> io::Result<wire::BoxStream> {
+    async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
         let socket = match self.source {
             IpAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
             IpAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,

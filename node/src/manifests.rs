@@ -12,10 +12,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use blobstore::{BlobError, Manifest, ManifestLine};
+use consensus::Consensus;
 use core_types::limits::PROPOSE_RESERVE_BYTES;
 use core_types::{GroupId, Incarnation};
 use raft::Group;
-use raft::consensus::Consensus;
 use state::manifest::{self, Line, Place};
 use state::{Effect, MachineKind};
 use tokio::sync::broadcast::Receiver;

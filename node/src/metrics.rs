@@ -6,7 +6,7 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use admin::Node;
-use admin::api::{Health, QueueCounts, QueueStatus, Status};
+use admin_api::{Health, QueueCounts, QueueStatus, Status};
 use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -153,7 +153,7 @@ fn render(status: &Status) -> String {
 }
 
 fn group_gauges(status: &Status, gauge: &mut impl FnMut(&str, &str, &[(String, u64)])) {
-    let per_group = |value: fn(&admin::api::GroupStatus) -> u64| -> Vec<(String, u64)> {
+    let per_group = |value: fn(&admin_api::GroupStatus) -> u64| -> Vec<(String, u64)> {
         status
             .groups
             .iter()

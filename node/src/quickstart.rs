@@ -12,7 +12,7 @@ mod ready;
 use std::path::Path;
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use core_types::Entropy;
 use ctl::cli::{Quickstart, QuickstartCommand};
 use ctl::client::Client;

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use consensus::Consensus as _;
 use core_types::{GroupId, NodeId};
-use raft::consensus::Consensus as _;
 use raft::{Ailing, Group, RepairError};
 use tokio::task::JoinSet;
 

@@ -14,8 +14,8 @@ pub(crate) use takeover::fail_over;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin::api::{Check, Mirror};
 use admin::{AdminError, Kind};
+use admin_api::{Check, Mirror};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use transport::ServiceId;

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{BlobConfig, BlobService, BlobStore, Fetcher, Manifest, Replicator};
+use consensus::Consensus;
 use core_types::{
     BlockingPool, Clock, Disk, DiskError, Entropy, GroupId, Incarnation, KvEngine, NodeId, WatchedDisk, limits,
 };
 use directory::{Directory, OpIds, PasswordCost};
+use listener::{Shutdown, Stopper};
 use mailstore::{HomeService, MailStore, Spool, SpoolService};
 use platform::LockError;
-use raft::consensus::Consensus;
 use raft::log::{LogConfig, SharedLog};
 use raft::survivor::Survivors;
 use raft::{Ailing, Group, Groups, OpenError};
@@ -21,7 +22,6 @@ use state::{DirectoryOp, MachineKind, Outcome, Refusal};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use transport::{NodeIdentity, Rpc, ServiceId, Transport};
-use wire::{Shutdown, Stopper};
 
 use crate::config::{Config, Role};
 use crate::fence::{Fence, GatedRpc, GatedService};

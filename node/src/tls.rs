@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use core_types::{Disk, DiskError};
+use listener::ServerTls;
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
-use wire::ServerTls;
 
 use crate::config::{Config, TlsFiles};
 use crate::files;
@@ -17,7 +17,7 @@ pub enum CertificateError {
     Read(std::path::PathBuf, std::io::Error),
     /// It cannot be used.
     #[error(transparent)]
-    Tls(#[from] wire::TlsError),
+    Tls(#[from] listener::TlsError),
     /// The node's own disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),

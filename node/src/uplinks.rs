@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin::AdminError;
-use admin::api;
+use admin_api as api;
 use core_types::{NodeId, SiteId};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};

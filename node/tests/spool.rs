@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use core_types::{GroupId, MailboxName};
+use listener::{Connection, Limiter, Shutdown};
 use mailstore::SpoolStatus;
 use platform::SeededEntropy;
 use queue::testing::FakeRelay;
@@ -24,7 +25,6 @@ use state::{DirectoryOp, Outcome};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::time::Instant;
 use transport::ServiceId;
-use wire::{Connection, Limiter, Shutdown};
 
 const PASSWORD: &str = "secret";
 

@@ -10,11 +10,11 @@ mod site;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use listener::{Connection, Limiter, Shutdown};
 use site::Site;
 use state::DirectoryOp;
 use state::rows::Credential;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
-use wire::{Connection, Limiter, Shutdown};
 
 struct Client {
     stream: BufReader<DuplexStream>,

@@ -31,7 +31,7 @@ use core_types::{Batch, BlockingPool, GroupId, Incarnation, KvEngine, KvError, K
 use tokio::sync::RwLock;
 
 use crate::blocking;
-use crate::consensus::ReadFn;
+use consensus::ReadFn;
 
 const KEY_VERSION: u8 = 1;
 const SPACE_META: u8 = 0x00;

@@ -28,7 +28,6 @@ use tokio::time::{Instant, timeout_at};
 use transport::{CallError, Class};
 
 use crate::config::{BarrierError, Config, GroupError, Proposed};
-use crate::consensus::ReadFn;
 use crate::frame::{Answer, Attempt, Change, Request};
 use crate::machine::Machine;
 use crate::network::Network;
@@ -36,6 +35,7 @@ use crate::replica::Replica;
 use crate::space::Space;
 use crate::transfer::Incoming;
 use crate::types::{EncodedCommand, TypeConfig};
+use consensus::ReadFn;
 
 pub use status::{GroupStatus, MembershipStatus, Role};
 

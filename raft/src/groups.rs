@@ -28,7 +28,6 @@ use transport::{Refused, Rpc, Service};
 
 use crate::blocking;
 use crate::config::{Config, GroupError, OpenError, Timers};
-use crate::consensus::{Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 use crate::frame::{self, Frame, Rejection, Reply};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
@@ -41,6 +40,7 @@ use crate::replica::{ApplyFn, Failed, Replica, Ties};
 use crate::snapshot;
 use crate::space::Space;
 use crate::tree::Tree;
+use consensus::{Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 
 /// What is wrong with a replica that the log should know and does not.
 const LOG_LOST: &str = "the log has lost this replica and the votes that it gave";

@@ -9,7 +9,6 @@
 
 mod blocking;
 mod config;
-pub mod consensus;
 mod frame;
 pub mod fuzzing;
 mod generation;
@@ -17,7 +16,6 @@ mod group;
 mod groups;
 pub mod index;
 mod lives;
-pub mod local;
 pub mod log;
 mod log_store;
 mod machine;

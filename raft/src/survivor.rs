@@ -36,8 +36,8 @@ use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::consensus::{Alone, Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 use crate::{Groups, blocking, receipts, space};
+use consensus::{Alone, Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 use copies::Copies;
 use doubt::Doubts;
 use follower::{Follower, RETRY_PAUSE};

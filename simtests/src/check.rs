@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use core_types::limits::{QUEUE_ATTEMPT_TIME, RELAY_ATTEMPT_TIME};
 use futures_util::future::{join_all, try_join_all};
 use oracle::history::{Action, MailboxKey, Outcome, Seen};

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use blobstore::BlobConfig;
+use consensus::Consensus;
 use core_types::limits::RELAY_END_OF_DATA_TIMEOUT;
 use core_types::{Clock, Disk, Entropy, GroupId, KvEngine, KvRead, NodeId, OpenMode, UnixMillis};
 use futures_util::FutureExt;
@@ -20,7 +21,6 @@ use node::config::{Config, Listen, PasswordHash, PlainLogin, Uplink};
 use node::machine::{Machine, Network, Rhythm, Scale};
 use oracle::schedule::Stored;
 use platform::{CallClass, CallEvent, FaultyDisk, SeededEntropy};
-use raft::consensus::Consensus;
 use raft::survivor::Survivors;
 use raft::{Groups, outside};
 use state::KeptEngine;

@@ -19,6 +19,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::Entropy;
 use futures_util::FutureExt;
+use listener::BoxStream;
 use node::machine::{AnyListener, Network};
 use oracle::schedule::{Fault, Link};
 use platform::SeededEntropy;
@@ -27,7 +28,6 @@ use quinn::{AsyncUdpSocket, UdpPoller};
 use relay::{Dns, Outbound};
 use tokio::sync::mpsc;
 use transport::{Resolver, Socket, Tuning};
-use wire::BoxStream;
 
 use crate::outside::{Outside, Way};
 use crate::trace::Trace;
@@ -274,7 +274,7 @@ impl Resolver for Literal {
 struct SimListener(turmoil::net::TcpListener, Connections);
 
 #[async_trait]
-impl wire::Listener for SimListener {
+impl listener::Listener for SimListener {
     async fn accept(&mut self) -> io::Result<(BoxStream, SocketAddr)> {
         let (stream, peer) = self.0.accept().await?;
         Ok((Box::new(self.1.keep(stream)), peer))

@@ -13,11 +13,11 @@ use core_types::limits::{
     SMTP_LINGER, SMTP_READ_BYTES_MAX,
 };
 use directory::Account;
+use listener::{BoxStream, Connection, Output, OutputError, ServerTls, Shutdown, TlsError};
 use mailstore::MailStore;
 use smtp_proto::{Action, Config, Input, Machine, Phase, ReversePath, Role, Tls, Verdict};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Duration, Instant};
-use wire::{BoxStream, Connection, Output, OutputError, ServerTls, Shutdown, TlsError};
 
 use crate::message::Message;
 use crate::policy::Resolved;
@@ -77,7 +77,7 @@ struct Session {
     /// When the command that is awaited has to be complete.
     command_deadline: Instant,
     rate: Rate,
-    _permit: wire::Permit,
+    _permit: listener::Permit,
 }
 
 impl Session {
@@ -382,7 +382,7 @@ impl Rate {
     }
 }
 
-/// What a client is told for whom there is no room (`busy` of [`wire::serve_listener`]).
+/// What a client is told for whom there is no room (`busy` of [`listener::serve_listener`]).
 pub const BUSY: &[u8] = b"421 4.7.0 Too many connections, try again later\r\n";
 
 /// Octets that are read at once outside messages. Cost: this much per idle session.

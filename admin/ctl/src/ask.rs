@@ -15,7 +15,7 @@ mod sites;
 use std::io::{BufRead, IsTerminal, Write};
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 
 use crate::cli::{Account, Alias, Cli, Cluster, Command, Domain, Local, Node, Password, Recover, Uplink};

@@ -6,7 +6,8 @@ use state::rows::{Destination, QueueEntry};
 
 use super::{LOCAL, state_of};
 use crate::handlers::{parse_address, parse_domain};
-use crate::{AdminError, Kind, api};
+use crate::{AdminError, Kind};
+use admin_api as api;
 
 /// An [`api::QueueFilter`] that makes sense.
 #[derive(Clone, Debug)]

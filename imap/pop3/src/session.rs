@@ -13,9 +13,9 @@ use std::time::Duration;
 
 use core_types::limits::POP3_IDLE_TIMEOUT;
 use directory::Account;
+use listener::{BoxStream, Connection, Output, OutputError, Permit, ServerTls, Shutdown, TlsError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
-use wire::{BoxStream, Connection, Output, OutputError, Permit, ServerTls, Shutdown, TlsError};
 
 use self::maildrop::{MaildropSource, OpenMessage, PIECE_BYTES};
 use crate::Context;

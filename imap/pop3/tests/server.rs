@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use core_types::limits::{POP3_IDLE_TIMEOUT, POP3_JUNK_COMMANDS_MAX, SESSIONS_PER_ACCOUNT_MAX, WRITE_TIMEOUT};
 use core_types::{GroupId, MailboxName};
+use listener::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
 use mailstore::testing::TestStore;
 use pop3::{Context, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
-use wire::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
 
 const MESSAGE: &[u8] = b"From: a@example.org\r\nSubject: hello\r\n\r\none\r\ntwo\r\nthree\r\n";
 
@@ -547,7 +547,7 @@ async fn a_client_that_does_not_read_is_closed() {
 #[tokio::test]
 async fn the_end_of_the_node_ends_sessions_without_update() {
     let (_test, context) = store_with(1).await;
-    let (stopper, shutdown) = wire::Stopper::new();
+    let (stopper, shutdown) = listener::Stopper::new();
     let setup = Setup {
         shutdown,
         ..Setup::default()

@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use imap::Context;
+use listener::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
 use mailstore::testing::TestStore;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream};
-use wire::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
 
 pub struct Server {
     pub store: TestStore,
@@ -106,7 +106,7 @@ impl Server {
 }
 
 impl Client {
-    pub fn new(stream: impl wire::Stream) -> Self {
+    pub fn new(stream: impl listener::Stream) -> Self {
         Self {
             stream: BufReader::new(Box::new(stream)),
             tag: 0,

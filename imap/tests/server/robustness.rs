@@ -149,13 +149,13 @@ async fn an_idle_session_is_small() {
     let server = Server::new().await;
     let (_ours, theirs) = tokio::io::duplex(64);
     let peer = "127.0.0.1:1".parse().unwrap();
-    let connection = wire::Connection {
+    let connection = listener::Connection {
         stream: Box::new(theirs),
         peer,
         secure: false,
         tls: None,
         plain_login: true,
-        shutdown: wire::Shutdown::never(),
+        shutdown: listener::Shutdown::never(),
         permit: server.limiter.admit(peer.ip()).unwrap(),
     };
     let session = imap::serve(connection, server.context.clone());

@@ -1,7 +1,7 @@
 //! Checks of the addresses that have to lead to somebody: `postmaster` and `abuse` of each domain (RFC 5321 4.5.1, RFC
 //! 2142), and the owners of lists, who get the reports about members.
 
-use admin::api::{Check, Health, POSTMASTER_MISSING};
+use admin_api::{Check, Health, POSTMASTER_MISSING};
 use core_types::{Address, Domain};
 use state::ReadError;
 use state::directory::{Reader, Resolution};

@@ -3,7 +3,7 @@
 //! One domain that does not answer is that domain's trouble, and there are always some. Mail for mailboxes here that waits is ours,
 //! and so is mail for many domains at once.
 
-use admin::api::{Check, Health};
+use admin_api::{Check, Health};
 use queue::{MANY_DOMAINS, Routes, Survey};
 
 use super::check;

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::api::{self, Health};
+use admin_api::{self as api, Health};
 use core_types::limits::{INBOUND_TESTERS_MAX, INBOUND_TESTS_MAX, RELAY_CONNECT_TIMEOUT};
 use core_types::{GroupId, NodeId, SiteId};
 use directory::LookupError;
@@ -367,7 +367,7 @@ mod tests {
 
     #[async_trait::async_trait]
     impl Outbound for Server {
-        async fn connect(&self, _: SocketAddr) -> io::Result<wire::BoxStream> {
+        async fn connect(&self, _: SocketAddr) -> io::Result<listener::BoxStream> {
             let (near, mut far) = tokio::io::duplex(64);
             far.write_all(self.0?.as_bytes()).await?;
             tokio::spawn(async move { far.read_u8().await });

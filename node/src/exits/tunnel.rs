@@ -13,13 +13,13 @@ use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use core_types::limits::{EXIT_TUNNELS_MAX, RELAY_BLOCK_TIMEOUT, RELAY_CONNECT_TIMEOUT};
 use core_types::{Domain, Entropy, NodeId, codec};
+use listener::BoxStream;
 use relay::{Addresses, Dns, DnsError, MailExchanger, Outbound};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep, timeout};
 use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
-use wire::BoxStream;
 
 use super::inbound::{Knocked, knock};
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::{AdminError, Kind, api};
+use admin::{AdminError, Kind};
+use admin_api as api;
 use core_types::{Address, Domain, GroupId, NodeId};
 use queue::{ALL_DOMAINS, PACE_PREFIX, ROUTE_PREFIX};
 use state::digest::MailboxDigest;

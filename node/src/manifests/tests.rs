@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use consensus::{Membership, ProposeError, ReadFn, Unavailable};
 use core_types::{AccountId, BlobId, Disk, MailboxGuid, MessageGuid, OpenMode, Uid};
 use directory::Account;
 use mailstore::testing::TestStore;
 use platform::{
     CallClass, DiskCall, Effect as Fault, FaultRule, FaultyDisk, InlinePool, SystemClock, SystemEntropy, TokioPool,
 };
-use raft::consensus::{Membership, ProposeError, ReadFn, Unavailable};
 use state::manifest::Replay;
 use state::{Command, MemoryEngine, Outcome};
 

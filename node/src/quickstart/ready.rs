@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin::api::Status;
+use admin_api::Status;
 use ctl::{Exit, Failure, output};
 use tokio::time::Instant;
 

@@ -6,7 +6,8 @@
 
 use std::time::Duration;
 
-use admin::{AdminError, api};
+use admin::AdminError;
+use admin_api as api;
 use core_types::{GroupId, NodeId, SiteId};
 use futures_util::future::join_all;
 use raft::log::GroupKey;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::AdminError;
-use admin::api::{self, Check, Health, MirrorState};
+use admin_api::{self as api, Check, Health, MirrorState};
 use core_types::{GroupId, Incarnation, NodeId, SiteId, UnixMillis};
 use serde::{Deserialize, Serialize};
 use state::rows::NodeDuty;

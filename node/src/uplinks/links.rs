@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use core_types::{GroupId, NodeId, SiteId};
 use queue::Routes;
 use serde::{Deserialize, Serialize};

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use blobstore::{BlobConfig, BlobService, BlobStore, Fetcher, Replicator};
 use bytes::Bytes;
+use consensus::Consensus;
 use core_types::{
     AccountId, Address, BlockingPool, Clock, Disk, Domain, Entropy, GroupId, Incarnation, KvEngine, NodeId, SiteId,
     UnixMillis,
@@ -17,7 +18,6 @@ use core_types::{
 use directory::{Account, Directory, OpIds, PasswordCost};
 use mailstore::{MailStore, Spool, SpoolService};
 use platform::{FaultyDisk, InlinePool, SeededEntropy, TokioPool};
-use raft::consensus::Consensus;
 use raft::log::{LogConfig, SharedLog};
 use raft::{Groups, Timers};
 use state::rows::Credential;

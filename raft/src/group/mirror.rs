@@ -9,7 +9,7 @@ use core_types::{GroupId, NodeId};
 use openraft::async_runtime::WatchReceiver;
 
 use super::{Group, Inner};
-use crate::consensus::Mirror;
+use consensus::Mirror;
 
 impl Group {
     /// How this replica follows another site; `None` when the group votes at this one, or it is not known yet where.

@@ -23,8 +23,8 @@ use super::lonely::LOOK;
 use super::wire::{Answer, Request};
 use super::{Standing, Survivors};
 use crate::blocking;
-use crate::consensus::{Consensus, Unavailable};
 use crate::group::Group;
+use consensus::{Consensus, Unavailable};
 
 /// How long a merge is waited for before people are shown what is there. Reason: one of 100,000 changes takes 22 s.
 pub(super) const MERGE_AWAITED: Duration = Duration::from_secs(30);

@@ -21,13 +21,13 @@ use tokio::time::Instant;
 use super::island::Island;
 use super::{Survivors, journal, own_ops};
 use crate::blocking;
-use crate::consensus::Consensus;
 use crate::group::Group;
 use crate::groups;
 use crate::lives::kind_of;
 use crate::log::GroupKey;
 use crate::recovery::{Left, Logged, apply_all};
 use crate::replica::Ties;
+use consensus::Consensus;
 
 /// So much of an address is in the one that takes its place. Reason: with the rest it stays within 64 octets.
 const NAME_CHARS: usize = 40;

@@ -26,10 +26,10 @@ use super::shown::{Look, Shown};
 use super::wire::{self, Alone, Answer, Request, Through};
 use super::{Standing, Survivors};
 use crate::blocking;
-use crate::consensus::{ProposeError, ReadFn, Unavailable};
 use crate::generation::{GroupRows, Pin};
 use crate::group::Group;
 use crate::types::EncodedCommand;
+use consensus::{ProposeError, ReadFn, Unavailable};
 
 /// Between two attempts to reach a survivor that does not answer, or takes no changes now.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);

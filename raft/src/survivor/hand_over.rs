@@ -12,7 +12,7 @@ use super::Survivors;
 use super::doubt::MERGE_AWAITED;
 use super::island::Island;
 use super::lonely::hears_majority;
-use crate::consensus::Consensus;
+use consensus::Consensus;
 
 /// How long the group may take for one piece of what is merged.
 pub(super) const MERGE_PATIENCE: Duration = Duration::from_secs(5);

@@ -29,8 +29,8 @@ use super::lonely::LOOK;
 use super::wire::{self, Answer, Has, Request};
 use super::{Merge, Survivors, own_ops};
 use crate::blocking;
-use crate::consensus::Consensus;
 use crate::group::Group;
+use consensus::Consensus;
 
 /// Survivors that are not back, and the majority is.
 pub(super) type Awaited = BTreeMap<IslandId, Wait>;

@@ -26,9 +26,9 @@ use tokio::time::Instant;
 use super::feeds::Feeds;
 use super::journal::{Durable, Header, Journal, Record, Row};
 use super::shown::{Look, Shown, Unnoted};
-use crate::consensus::ReadFn;
 use crate::generation::{GroupRows, Pin};
 use crate::replica::Failed;
+use consensus::ReadFn;
 
 /// Why an op was not done on an island.
 #[derive(Debug, thiserror::Error)]

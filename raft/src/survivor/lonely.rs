@@ -32,11 +32,11 @@ use super::island::Island;
 use super::journal::{self, Header, Record};
 use super::{Merge, Standing, Survivors, own_ops};
 use crate::blocking;
-use crate::consensus::Consensus;
 use crate::frame::Request;
 use crate::group::Group;
 use crate::log::{GroupKey, LogError};
 use crate::recovery::Logged;
+use consensus::Consensus;
 
 /// How it is decided who is alone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,9 @@ use super::island::{Island, IslandError};
 use super::journal::Header;
 use super::wire::{self, Alone, Answer, Request, Through};
 use super::{Standing, Survivors};
-use crate::consensus::{ProposeError, Unavailable};
 use crate::log::GroupKey;
 use crate::types::EncodedCommand;
+use consensus::{ProposeError, Unavailable};
 
 #[async_trait]
 impl Service for Survivors {

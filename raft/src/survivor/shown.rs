@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::Survivors;
 use super::lonely::LOOK;
-use crate::consensus::{Consensus, ReadFn, Unavailable};
+use consensus::{Consensus, ReadFn, Unavailable};
 
 /// After so long a look is noted once more where there are copies of the journal: one may have been merged meanwhile, and only an island that
 /// has more is merged again. Reason: nobody takes a survivor's place so soon.

@@ -8,8 +8,8 @@ use state::{Effect, MailboxOp, Outcome};
 
 use super::*;
 use crate::config::BarrierError;
-use crate::consensus::{Consensus, ProposeError};
 use crate::group::Role;
+use consensus::{Consensus, ProposeError};
 
 #[tokio::test(start_paused = true)]
 async fn a_command_from_any_replica_is_shown_by_all() {

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::survivors::{AFTER, MAIL, Site};
 use super::*;
-use crate::consensus::{Consensus, ProposeError};
+use consensus::{Consensus, ProposeError};
 
 impl Site {
     /// Delivers as the mail store does: when the bytes are in the wrong places, they are stored again.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::survivors::{ANN, INBOX, MAIL, Site};
 use super::*;
-use crate::consensus::{Consensus, ProposeError};
+use consensus::{Consensus, ProposeError};
 
 impl Site {
     /// Waits until a node serves the group through the survivor.

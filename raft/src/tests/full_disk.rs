@@ -8,7 +8,7 @@ use platform::{CallClass, Effect, FaultRule};
 use state::MemoryEngine;
 
 use super::*;
-use crate::consensus::{Consensus, ProposeError};
+use consensus::{Consensus, ProposeError};
 
 const RESERVE: u64 = 3 << 20;
 

@@ -7,8 +7,8 @@ use state::mailbox::Reader;
 
 use super::survivors::{AFTER, ANN, INBOX, MAIL, Site};
 use super::*;
-use crate::consensus::Consensus;
 use crate::frame::{self, Frame, Request};
+use consensus::Consensus;
 
 /// A site of which node 3 is left, and has taken message 2 alone.
 async fn alone() -> Site {

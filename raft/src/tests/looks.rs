@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use super::survivors::{AFTER, ANN, INBOX, MAIL, Site};
 use super::*;
-use crate::consensus::{Consensus, Unavailable};
 use crate::frame::{self, Frame, Request};
+use consensus::{Consensus, Unavailable};
 
 /// Fetches what lies above all that it has seen, and forgets what is gone.
 #[derive(Default)]

@@ -8,7 +8,7 @@ use state::{MailboxOp, Outcome};
 
 use super::survivors::{AFTER, ANN, MAIL, Site};
 use super::*;
-use crate::consensus::{Consensus, ProposeError};
+use consensus::{Consensus, ProposeError};
 
 fn id(number: u8) -> QueueId {
     QueueId([number; 16])

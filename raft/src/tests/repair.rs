@@ -7,10 +7,10 @@ use openraft::raft::VoteRequest;
 use super::*;
 use crate::Ailing;
 use crate::config::{OpenError, RepairError};
-use crate::consensus::Consensus;
 use crate::frame::{self, Answer, Frame, Rejection, Reply, Request};
 use crate::log::GroupKey;
 use crate::types::{TypeConfig, Vote, log_id};
+use consensus::Consensus;
 
 const KEY: GroupKey = GroupKey {
     group: GROUP,

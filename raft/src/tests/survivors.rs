@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::consensus::{Consensus, ProposeError};
 use crate::survivor::{Settings, Survivors};
+use consensus::{Consensus, ProposeError};
 
 pub(super) const MAIL: GroupId = GroupId(7);
 pub(super) const ANN: AccountId = AccountId([1; 16]);

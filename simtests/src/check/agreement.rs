@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use futures_util::future::join_all;
 
 use crate::book::Book;

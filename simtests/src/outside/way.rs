@@ -9,9 +9,9 @@ use std::task::{Context, Poll, Waker, ready};
 
 use async_trait::async_trait;
 use core_types::Domain;
+use listener::BoxStream;
 use relay::{Addresses, Dns, DnsError, MailExchanger, Outbound};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use wire::BoxStream;
 
 use super::session::Step;
 use super::{DOMAINS, OUTSIDE, Outside};

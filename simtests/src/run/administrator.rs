@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use oracle::schedule::Change;
 
 use super::found::Slot;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin::api::{Mirror, MirrorState};
+use admin_api::{Mirror, MirrorState};
 use core_types::GroupId;
 use oracle::judge::Judge;
 use serde_json::json;

@@ -16,7 +16,8 @@ mod task;
 mod tls;
 
 pub use client::{RelayClient, Settings, Way};
-pub use network::{Addresses, Dns, DnsError, MailExchanger, Outbound};
+pub use dns::{Addresses, Dns, DnsError, MailExchanger};
+pub use network::Outbound;
 pub use reach::is_public;
 pub use task::{Body, Envelope, Fate, Login, Outcome, Permission, Recipient, Route, RouteTls, SmartHost, Status, Task};
 pub use tls::ClientTls;

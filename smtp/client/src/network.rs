@@ -1,11 +1,10 @@
-//! What the relay client needs of the world: connections to other servers, and DNS.
+//! Outbound connections to other mail servers.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 
 use async_trait::async_trait;
-use core_types::Domain;
-use wire::BoxStream;
+use listener::BoxStream;
 
 /// Connections to other servers.
 #[async_trait]
@@ -15,63 +14,4 @@ pub trait Outbound: Send + Sync {
     /// # Errors
     /// As the system reports them.
     async fn connect(&self, address: SocketAddr) -> io::Result<BoxStream>;
-}
-
-/// DNS as far as mail to other domains needs it.
-#[async_trait]
-pub trait Dns: Send + Sync {
-    /// The MX records of a domain, in any order; empty when the domain exists and has none.
-    ///
-    /// # Errors
-    /// [`DnsError`].
-    async fn mail_exchangers(&self, domain: &Domain) -> Result<Vec<MailExchanger>, DnsError>;
-
-    /// The addresses of a host (A and AAAA); none when the name exists and has none.
-    ///
-    /// # Errors
-    /// [`DnsError`].
-    async fn addresses(&self, host: &str) -> Result<Addresses, DnsError>;
-
-    /// The names of an address (PTR), in lower case and without the dot at their end.
-    ///
-    /// # Errors
-    /// [`DnsError`]; always, of who does not ask for them.
-    async fn names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
-        Err(DnsError::Unavailable(format!(
-            "nobody is asked for the name of {address}"
-        )))
-    }
-}
-
-/// Where a host is.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Addresses {
-    /// In any order.
-    pub known: Vec<IpAddr>,
-    /// Why it may have others as well: DNS had no answer for one of the two kinds. Some servers never have one.
-    pub missing: Option<String>,
-}
-
-impl From<Vec<IpAddr>> for Addresses {
-    fn from(known: Vec<IpAddr>) -> Self {
-        Self { known, missing: None }
-    }
-}
-
-/// An MX record (RFC 5321 5.1).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MailExchanger {
-    /// Lower ones are tried first.
-    pub preference: u16,
-    /// The host's name without the dot at its end; empty for the null MX (RFC 7505).
-    pub host: String,
-}
-
-/// Why DNS has no answer.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DnsError {
-    /// The name does not exist (NXDOMAIN): an answer for good.
-    NoSuchName,
-    /// No answer, or a server's failure; why. Try again.
-    Unavailable(String),
 }

@@ -13,10 +13,10 @@ use bytes::Bytes;
 use core_types::limits::{
     RELAY_BLOCK_TIMEOUT, RELAY_DATA_TIMEOUT, RELAY_END_OF_DATA_TIMEOUT, RELAY_REPLY_TIMEOUT, SMTP_REPLY_LINE_BYTES_MAX,
 };
+use listener::{BoxStream, TlsError};
 use smtp_proto::client::{Action, Client, Config, End, Envelope, Extensions, Input, Phase, Verdict};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::time::Instant;
-use wire::{BoxStream, TlsError};
 
 use crate::tls::Certificate;
 use crate::{Body, ClientTls, Permission, Task};

@@ -6,13 +6,13 @@ use std::io;
 use std::sync::Arc;
 
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
+use listener::{BoxStream, TlsError};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
-use wire::{BoxStream, TlsError};
 
 /// Shakes hands with other servers. Clones share what they know of earlier sessions.
 #[derive(Clone)]

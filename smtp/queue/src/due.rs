@@ -12,9 +12,9 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use consensus::{Alone, QueryError};
 use core_types::limits::QUEUE_ATTEMPT_TIME;
 use core_types::{GroupId, KvRead, QueueId, SiteId, UnixMillis};
-use raft::consensus::{Alone, QueryError};
 use state::ReadError;
 use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry};

@@ -8,9 +8,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use consensus::{Consensus, QueryError};
 use core_types::limits::QUEUE_DELAY_REPORT;
 use core_types::{AccountId, Domain, GroupId, QueueId, UnixMillis};
-use raft::consensus::{Consensus, QueryError};
 use relay::Route;
 use state::ReadError;
 use state::mailbox::Reader;

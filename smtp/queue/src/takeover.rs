@@ -4,9 +4,9 @@
 //! worked at once. All others may have them too, and may be working them behind a cut: they are left to them for [`QUEUE_TAKEOVER`]. After
 //! that somebody has to do it, and where the others are alive a recipient in another domain can get the message twice.
 
+use consensus::{Alone, Consensus};
 use core_types::limits::QUEUE_TAKEOVER;
 use core_types::{GroupId, KvRead, QueueId};
-use raft::consensus::{Alone, Consensus};
 use state::ReadError;
 use state::mailbox::Reader;
 use tokio::time::Instant;

@@ -13,6 +13,7 @@ use std::time::Duration;
 use core_types::limits::{QUEUE_POSTPONED_MAX, RELAY_ATTEMPT_TIME};
 use core_types::{GroupId, NodeId, QueueId};
 use futures_util::FutureExt;
+use listener::Shutdown;
 use mailstore::{MailStore, StoreError};
 use relay::Relay;
 use state::MailboxOp;
@@ -20,7 +21,6 @@ use state::mailbox::Reader;
 use state::rows::RemovedNodeRow;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::Instant;
-use wire::Shutdown;
 
 use crate::attempt;
 use crate::counters::Counters;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use core_types::limits::{SMTP_COMMAND_TIMEOUT, SMTP_DATA_RATE_WINDOW};
+use listener::{Limiter, Listening, PlainLogin};
 use mailstore::testing::TestStore;
 use smtp::Role;
 use tokio::time::Instant;
-use wire::{Limiter, Listening, PlainLogin};
 
 use super::support::{Client, Setup, inbox};
 use super::tls::listen_with;
@@ -217,7 +217,7 @@ async fn an_idle_session_is_small() {
     let setup = Setup::new(&test, Role::Relay);
     let context = setup.context();
     let (_near, far) = tokio::io::duplex(16);
-    let connection = wire::Connection {
+    let connection = listener::Connection {
         stream: Box::new(far),
         peer: "192.0.2.1:1".parse().unwrap(),
         secure: false,

@@ -1,9 +1,9 @@
 //! Mail from other servers.
 
 use core_types::{Address, Domain};
+use listener::Stopper;
 use smtp::Role;
 use state::DirectoryOp;
-use wire::Stopper;
 
 use super::support::{Setup, inbox, without_trace};
 use mailstore::testing::TestStore;

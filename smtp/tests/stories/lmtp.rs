@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::Consensus;
 use core_types::{GroupId, MailboxName, NodeId};
+use listener::Shutdown;
 use mailstore::testing::TestStore;
-use raft::consensus::Consensus;
 use smtp::Role;
 use state::Outcome;
 use state::rows::QueueEntry;
 use tokio::time::Instant;
-use wire::Shutdown;
 
 use super::support::{Setup, inbox};
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use core_types::MailboxName;
 use directory::Account;
+use listener::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
 use mailstore::testing::TestStore;
 use smtp::{Context, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
-use wire::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
 
 /// How a connection is made.
 pub(crate) struct Setup<'a> {

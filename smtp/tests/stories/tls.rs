@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
+use listener::{BoxStream, Limiter, Listener, Listening, PlainLogin, ServerTls, Shutdown, serve_listener};
 use mailstore::testing::TestStore;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use smtp::Role;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
-use wire::{BoxStream, Limiter, Listener, Listening, PlainLogin, ServerTls, Shutdown, serve_listener};
 
 use super::support::{Client, Setup, inbox, plain};
 

@@ -19,8 +19,8 @@ pub use recipients::{List, LookupError, Recipient};
 use std::sync::Arc;
 use std::time::Duration;
 
+use consensus::Consensus;
 use core_types::{BlockingPool, Clock, Entropy, GroupId};
-use raft::consensus::Consensus;
 use state::{Command, DirectoryOp, Op, Outcome};
 
 /// The directory group's face on this node. Clones share everything.
@@ -88,8 +88,8 @@ impl Directory {
     /// Has the directory group carry out an op and returns its outcome.
     ///
     /// # Errors
-    /// [`raft::consensus::ProposeError`].
-    pub async fn propose(&self, op: DirectoryOp) -> Result<Outcome, raft::consensus::ProposeError> {
+    /// [`consensus::ProposeError`].
+    pub async fn propose(&self, op: DirectoryOp) -> Result<Outcome, consensus::ProposeError> {
         let ticket = self.inner.op_ids.next(GroupId::DIRECTORY);
         let command = Command {
             op_id: ticket.op_id(),

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use consensus::QueryError;
 use core_types::{AccountId, Address, Domain, GroupId};
-use raft::consensus::QueryError;
 use state::ReadError;
 use state::directory::{ListRecipients, Reader, Recipients, Resolution};
 use state::rows::{AliasRow, DirectoryAccountRow, DomainRow, ListRow};

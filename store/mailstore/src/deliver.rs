@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use consensus::ProposeError;
 use core_types::limits::SMTP_RECIPIENTS_MAX;
 use core_types::{AccountId, Address, EmailId, Flags, GroupId, MessageGuid, NodeId, QueueId, UnixMillis};
 use directory::Account;
-use raft::consensus::ProposeError;
 use state::command::{Delivery, DeliveryTarget, NewMessage, Receipts};
 use state::outcome::Placed;
 use state::rows::{QueuedRecipient, RecipientState};

@@ -2,8 +2,8 @@
 //! table each.
 
 use blobstore::BlobError;
+use consensus::{ProposeError, QueryError, Unavailable};
 use core_types::{BlobId, DiskError, DiskErrorKind, KvError};
-use raft::consensus::{ProposeError, QueryError, Unavailable};
 use state::{Outcome, ReadError, Refusal};
 
 /// See the variants; who is at fault differs.

@@ -39,9 +39,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{BlobStore, Fetcher, Replicator};
+use consensus::Consensus;
 use core_types::{Clock, Entropy, GroupId, MessageGuid, UnixMillis};
 use directory::{Account, Directory, OpIds};
-use raft::consensus::Consensus;
 use state::{Command, Effect, GroupOp, MailboxOp, Op, Outcome, Refusal};
 use tokio::sync::broadcast::error::RecvError;
 use transport::Rpc;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use blobstore::{BlobError, IsReferenced, References, ReferencesOf};
+use consensus::{Consensus, QueryError};
 use core_types::mutants::{self, Mutant};
 use core_types::{BlobId, GroupId};
-use raft::consensus::{Consensus, QueryError};
 use state::mailbox::Reader;
 
 use crate::Spool;

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use consensus::Consensus as _;
 use core_types::{Flags, GroupId, MailboxGuid, MailboxName, Uid};
 use directory::Account;
 use mailstore::testing::TestStore;
 use mailstore::{AccountMail, StoreError};
-use raft::consensus::Consensus as _;
 use state::command::FlagChange;
 use state::mailbox::Reader;
 use state::rows::{MessageRow, RelocationRow};

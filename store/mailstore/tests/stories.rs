@@ -1,11 +1,11 @@
 //! What the mail store promises to the front ends, told on one node.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs)]
 
+use consensus::Consensus;
 use core_types::limits::SMTP_RECIPIENTS_MAX;
 use core_types::{Flags, MailboxName, ModSeq, NodeId, Uid};
 use mailstore::testing::TestStore;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, StoreError};
-use raft::consensus::Consensus;
 use state::Refusal;
 use state::command::FlagChange;
 

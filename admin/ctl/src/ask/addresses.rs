@@ -1,6 +1,6 @@
 //! Who gets mail: forwarding, distribution lists, catch-all addresses.
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 
 use super::{Ask, Removable, escape};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 
 use super::Ask;

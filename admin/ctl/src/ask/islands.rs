@@ -1,6 +1,6 @@
 //! What `everpost status` says of groups that go on, or went on, at one node without the others.
 
-use admin::api;
+use admin_api as api;
 
 use super::queue::duration;
 

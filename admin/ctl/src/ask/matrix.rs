@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 
 use crate::output;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin::api::{self, MirrorState};
+use admin_api::{self as api, MirrorState};
 use hyper::Method;
 use serde_json::json;
 

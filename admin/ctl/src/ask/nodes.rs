@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 use serde_json::json;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 use tokio::time::Instant;
 

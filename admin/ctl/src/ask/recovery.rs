@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 use serde_json::json;
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 
 use super::addresses::named;

@@ -1,6 +1,6 @@
 //! `everpost route`: how mail for other domains leaves.
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 
 use super::{Ask, Removable, read_password};

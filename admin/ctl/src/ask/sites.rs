@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin::api;
+use admin_api as api;
 use hyper::Method;
 
 use super::{Ask, escape, matrix, numbers};

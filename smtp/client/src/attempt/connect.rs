@@ -4,8 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 
 use core_types::limits::RELAY_CONNECT_TIMEOUT;
+use listener::TlsError;
 use smtp_proto::client::{self, Config, End, Stage, Tls};
-use wire::TlsError;
 
 use super::Attempt;
 use crate::servers::{Security, Server};

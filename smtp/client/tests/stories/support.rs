@@ -12,6 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Address, Domain};
+use listener::{BoxStream, ServerTls};
 use platform::SeededEntropy;
 use relay::{
     Addresses, Body, ClientTls, Dns, DnsError, Envelope, Fate, MailExchanger, Outbound, Outcome, Permission, Recipient,
@@ -19,7 +20,6 @@ use relay::{
 };
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf};
 use tokio::time::{Instant, Sleep};
-use wire::{BoxStream, ServerTls};
 
 /// What a server does in place of answering.
 pub(crate) const CLOSE: &str = "<close>";

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use listener::ServerTls;
 use relay::{ClientTls, Fate, Login, Outcome, RelayClient, Route, RouteTls, SmartHost, Status};
-use wire::ServerTls;
 
 use super::support::{SENT, Server, World, envelope, expect, send_by, settings};
 

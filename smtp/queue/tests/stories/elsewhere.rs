@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use core_types::limits::{QUEUE_DELAY_REPORT, QUEUE_EXPIRY, RELAY_ATTEMPT_TIME};
 use core_types::{Address, Batch, Domain, GroupId, NodeId, QueueId, SiteId};
+use listener::Stopper;
 use mailstore::testing::TestStore;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom};
 use queue::testing::{FakeRelay, deferred, refused, sent, silent};
@@ -14,7 +15,6 @@ use queue::{Counts, Worker};
 use state::command::QueueAction;
 use state::rows::{QueuedRecipient, RecipientState};
 use state::{DirectoryOp, MailboxOp, Outcome};
-use wire::Stopper;
 
 use crate::support::{MESSAGE, entries, from, inbox, jump, live, pass, start, worker};
 

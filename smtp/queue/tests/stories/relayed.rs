@@ -9,13 +9,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::Domain;
 use core_types::limits::{QUEUE_DELAY_REPORT, RELAY_DOMAIN_REST_MAX};
+use listener::BoxStream;
 use mailstore::testing::TestStore;
 use platform::SeededEntropy;
 use queue::Worker;
 use relay::{Addresses, ClientTls, Dns, DnsError, MailExchanger, Outbound, RelayClient, Settings};
 use state::rows::QueuedRecipient;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
-use wire::BoxStream;
 
 use crate::elsewhere::{message_to, sent_to, submitted};
 use crate::support::{entries, inbox, pass, start, worker};

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use consensus::local::LocalGroups;
 use core_types::GroupId;
+use listener::Shutdown;
 use mailstore::testing::TestStore;
 use queue::testing::{FakeRelay, refused, sent};
-use raft::local::LocalGroups;
 use tokio::task::JoinHandle;
-use wire::Shutdown;
 
 use crate::elsewhere::{ALL, sent_to, submitted, worker_with};
 use crate::support::{entries, inbox, pass, start};

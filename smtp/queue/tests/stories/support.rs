@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use core_types::{Address, GroupId, MailboxName, NodeId, QueueId};
 use directory::Account;
+use listener::Shutdown;
 use mailstore::testing::TestStore;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom};
 use queue::Worker;
 use queue::testing::FakeRelay;
 use state::MailboxOp;
 use state::rows::QueueEntry;
-use wire::Shutdown;
 
 pub(crate) const MESSAGE: &[u8] = b"Return-Path: <x@y.example>\r\nSubject: hello\r\n\r\nbody\r\n";
 

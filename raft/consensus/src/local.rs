@@ -15,7 +15,7 @@ use state::{Command, Effect, MachineKind, MemoryEngine, Outcome};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
-use crate::consensus::{Alone, Consensus, Membership, ProposeError, ReadFn, Unavailable};
+use crate::{Alone, Consensus, Membership, ProposeError, ReadFn, Unavailable};
 
 /// See the module.
 pub struct LocalGroups {

@@ -17,10 +17,11 @@ use hickory_resolver::net::{DnsError as Answer, NetError, NoRecords};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use hickory_resolver::{TokioResolver, system_conf};
-use relay::{Addresses, Dns, DnsError, MailExchanger};
+
+use crate::{Addresses, Dns, DnsError, MailExchanger};
 
 /// See the module.
-pub(crate) struct Resolver {
+pub struct Resolver {
     servers: Arc<Mutex<Servers>>,
     /// Not there where the configuration names the servers.
     system: Option<System>,
@@ -41,7 +42,7 @@ impl Resolver {
     ///
     /// # Errors
     /// What hickory finds wrong with its settings.
-    pub(crate) fn new(servers: &[SocketAddr]) -> io::Result<Self> {
+    pub fn new(servers: &[SocketAddr]) -> io::Result<Self> {
         if servers.is_empty() {
             return Self::of_system(Arc::new(system_conf::read_system_conf));
         }

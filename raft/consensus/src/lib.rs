@@ -2,6 +2,8 @@
 //!
 //! [`crate::local::LocalGroups`] is the same without replication, for tests of what stands above.
 
+pub mod local;
+
 use std::sync::Arc;
 use std::time::Duration;
 
