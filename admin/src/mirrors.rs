@@ -10,7 +10,8 @@ use state::{DirectoryOp, SiteOp};
 
 use crate::handlers::{Answer, change, find_account, parse, parse_address, parse_domain};
 use crate::server::Context;
-use crate::{AdminError, Kind, api, nodes, sites};
+use crate::{AdminError, Kind, nodes, sites};
+use admin_api as api;
 
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Mirror>> {
     context.node.mirrors().await.map(Json)

@@ -8,7 +8,8 @@ use state::DirectoryOp;
 
 use crate::handlers::{Answer, change, find_account, parse, parse_address};
 use crate::server::Context;
-use crate::{AdminError, Kind, api, sites};
+use crate::{AdminError, Kind, sites};
+use admin_api as api;
 
 pub(crate) async fn begin(State(context): State<Context>, Path(address): Path<String>, body: Bytes) -> Answer<()> {
     let request: api::NewRelocation = parse(&body)?;

@@ -10,10 +10,9 @@ use core_types::UnixMillis;
 use listener::ServerTls;
 use tokio::sync::Notify;
 
-use crate::checks::check;
-use crate::config::TlsFiles;
-use crate::start::{Node, Parts};
 use crate::tls::{CertificateError, read};
+use admin_api::check;
+use config::TlsFiles;
 
 /// What was found last.
 #[derive(Debug, Default)]
@@ -34,6 +33,11 @@ struct Found {
 impl Certificate {
     fn lock(&self) -> MutexGuard<'_, Found> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads the files now instead of within a minute.
+    pub(crate) fn reload(&self) {
+        self.renewed.notify_one();
     }
 
     /// What an administrator should know of it.
@@ -101,21 +105,14 @@ impl Certificate {
     }
 }
 
-impl Node {
-    /// Looks at the files of the certificate now, and not within a minute.
-    pub(crate) fn renew_certificate(&self) {
-        self.parts.certificate.renewed.notify_one();
-    }
-}
-
 /// Uses the certificate in these files, whenever they change.
-pub(crate) async fn follow(parts: Arc<Parts>, files: TlsFiles, tls: Arc<ServerTls>) {
+pub(crate) async fn follow(certificate: Arc<Certificate>, files: TlsFiles, tls: Arc<ServerTls>) {
     let mut last = None;
     loop {
-        parts.certificate.look(&files, &tls, &mut last).await;
+        certificate.look(&files, &tls, &mut last).await;
         tokio::select! {
             biased;
-            () = parts.certificate.renewed.notified() => {}
+            () = certificate.renewed.notified() => {}
             () = tokio::time::sleep(LOOK_EVERY) => {}
         }
     }

@@ -12,15 +12,17 @@ use ctl::{Exit, Failure};
 use platform::{RealDisk, SystemClock, SystemEntropy};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use state::Refusal;
-use transport::{Authority, JoinError, JoinToken, Joiner, NodeIdentity, NodeKey, Socket};
+use transport::{Authority, JoinError, JoinToken, Joiner, NodeIdentity, NodeKey, Socket, Validity};
 
-use crate::config::{Config, ConfigError};
-use crate::face::{
-    IS_MEMBER, JOIN_MESSAGE_BYTES_MAX, JOIN_VERSION, JOINED_VERSION, JoinAnswer, JoinRequest, RETURN_VERSION, validity,
+use crate::start::Node;
+use crate::system::SystemNetwork;
+use cluster::StartError;
+use cluster::environment::Network;
+use cluster::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};
+use cluster::membership::join::{
+    IS_MEMBER, JOIN_MESSAGE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinAnswer, JoinRequest, RETURN_VERSION,
 };
-use crate::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};
-use crate::machine::{Network, SystemNetwork};
-use crate::start::{Node, StartError, advertised};
+use config::{Config, ConfigError};
 
 /// Reads a configuration with the process's environment over it.
 ///
@@ -106,10 +108,10 @@ impl Newborn<'_> {
         let now = self.clock.now();
         let cluster = u128::from_le_bytes(entropy.bytes());
         let (node, site) = (NodeId(1), SiteId(1));
-        let authority = Authority::create(cluster, validity(now), entropy).map_err(failed)?;
+        let authority = Authority::create(cluster, Validity::usual(now), entropy).map_err(failed)?;
         let key = NodeKey::generate(entropy).map_err(failed)?;
         let certificate = authority
-            .issue_node_certificate(&key.public(), site, node, validity(now), entropy)
+            .issue_node_certificate(&key.public(), site, node, Validity::usual(now), entropy)
             .map_err(failed)?;
         let founding = Founding {
             cluster,
@@ -148,7 +150,7 @@ impl Newborn<'_> {
             node_key: key.public(),
             address: self.address.clone(),
         };
-        let request = codec::encode(version, &request, JOIN_MESSAGE_BYTES_MAX).map_err(failed)?;
+        let request = codec::encode(version, &request, JOIN_MESSAGE_BYTES).map_err(failed)?;
         let joiner = Joiner {
             token,
             socket,
@@ -159,7 +161,7 @@ impl Newborn<'_> {
         let answer = transport::join(joiner, request.into(), JOIN_PATIENCE)
             .await
             .map_err(|error| self.not_joined(&error))?;
-        let answer: JoinAnswer = codec::decode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES_MAX).map_err(failed)?;
+        let answer: JoinAnswer = codec::decode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES).map_err(failed)?;
         let identity = NodeIdentity::new(key, &answer.certificate, &answer.authority).map_err(failed)?;
         if let Some(former) = &former {
             if former.node() != identity.node() {
@@ -262,7 +264,7 @@ pub async fn run(config: Config) -> Result<(), Failure> {
                 break None;
             }
             // Whoever renewed the certificate says so in this way.
-            _ = hangup.recv() => node.renew_certificate(),
+            _ = hangup.recv() => node.certificate.reload(),
         }
     };
     if let Some(reason) = failure {
@@ -324,7 +326,9 @@ fn check_empty(disk: &dyn Disk, config: &Config) -> Result<(), Failure> {
 
 fn address_of(config: &Config) -> Result<String, Failure> {
     let lacking = "listen.cluster names no address: other nodes could not reach this one";
-    advertised(config).ok_or_else(|| Failure::new(Exit::Configuration, lacking))
+    config
+        .advertised()
+        .ok_or_else(|| Failure::new(Exit::Configuration, lacking))
 }
 
 /// The key of an attempt to join that is not finished.

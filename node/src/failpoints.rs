@@ -22,8 +22,8 @@ use std::time::Duration;
 use blobstore::BlobConfig;
 use core_types::{Batch, Disk, DiskError, File, KvEngine, KvError, KvRead, OpenMode};
 
-use crate::machine::{Machine, Rhythm, Scale};
-use crate::start::StartError;
+use cluster::StartError;
+use cluster::environment::{Machine, Rhythm, Scale};
 
 /// The variable that names the points.
 const VARIABLE: &str = "FAILPOINTS";

@@ -1,39 +1,16 @@
-//! Composition: configuration, start order, listeners, signals, health.
+//! Composition: start order, listeners, signals and the commands that run on this machine.
 //!
-//! The only crate that builds the whole. Not here: a rule of mail, of Raft, or of a protocol.
+//! The only crate that builds the whole. Not here: a rule of mail, of Raft, of the cluster or of a protocol.
 
-mod agreement;
-mod care;
+mod admin_listeners;
 mod certificate;
-mod checks;
 pub mod commands;
-pub mod config;
-mod departure;
-mod exits;
-mod face;
 #[cfg(feature = "failpoints")]
 mod failpoints;
-mod fence;
-mod files;
-mod floating;
-mod follow;
 mod listen;
-mod lives;
-pub mod machine;
-mod manifests;
-mod members;
-mod metrics;
-mod placement;
 pub mod quickstart;
-pub mod recover;
-pub mod relaying;
-mod repair;
-mod report;
-mod seal_keys;
-mod sites;
 mod start;
-mod survival;
+pub mod system;
 mod tls;
-mod uplinks;
 
-pub use start::{Node, StartError};
+pub use start::Node;

@@ -9,45 +9,24 @@ use rustix::process::{Resource, getrlimit};
 use smtp::Role;
 use tokio::task::JoinSet;
 
-use crate::config::PlainLogin;
-use crate::start::Parts;
-
-/// Why a listener was not started.
-#[derive(Debug, thiserror::Error)]
-pub enum ListenError {
-    /// The address cannot be bound.
-    #[error("{service}: {address}: {error}")]
-    Bind {
-        /// Which service.
-        service: &'static str,
-        /// Where.
-        address: SocketAddr,
-        /// Why.
-        error: std::io::Error,
-    },
-    /// There is no certificate.
-    #[error("certificate: {0}")]
-    Certificate(#[from] crate::tls::CertificateError),
-    /// The admin socket cannot be made.
-    #[error("admin socket: {0}")]
-    AdminSocket(std::io::Error),
-}
+use cluster::{Cluster, StartError};
+use config::PlainLogin;
 
 const POP3_BUSY: &[u8] = b"-ERR [SYS/TEMP] Too many connections, try again later\r\n";
 
 /// Binds everything that the configuration names.
 pub(crate) async fn bind_all(
-    parts: &Arc<Parts>,
+    cluster: &Arc<Cluster>,
     tls: &Arc<ServerTls>,
     listeners: &mut JoinSet<()>,
-) -> Result<(), ListenError> {
+) -> Result<(), StartError> {
     let bind = Binding {
-        parts: Arc::clone(parts),
+        cluster: Arc::clone(cluster),
         tls: Arc::clone(tls),
         limiter: Limiter::new(connections_max(), CONNECTIONS_PER_ADDRESS_MAX),
     };
-    let listen = &parts.config.listen;
-    let hostname: Arc<str> = parts.config.hostname.as_str().into();
+    let listen = &cluster.config.listen;
+    let hostname: Arc<str> = cluster.config.hostname.as_str().into();
     let roles = [
         ("smtp", listen.smtp, false, Role::Relay),
         ("submission", listen.submission, false, Role::Submission),
@@ -56,7 +35,7 @@ pub(crate) async fn bind_all(
     ];
     for (service, address, implicit_tls, role) in roles {
         let context = smtp::Context {
-            store: parts.store.clone(),
+            store: cluster.store.clone(),
             hostname: Arc::clone(&hostname),
             role,
         };
@@ -64,14 +43,14 @@ pub(crate) async fn bind_all(
         bind.serve(service, address, implicit_tls, smtp::BUSY, serve, listeners)
             .await?;
     }
-    let imap = imap::Context::new(parts.store.clone());
+    let imap = imap::Context::new(cluster.store.clone());
     for (service, address, implicit_tls) in [("imap", listen.imap, false), ("imaps", listen.imaps, true)] {
         let context = imap.clone();
         let serve = move |connection: Connection| imap::serve(connection, context.clone());
         bind.serve(service, address, implicit_tls, imap::BUSY, serve, listeners)
             .await?;
     }
-    let pop3 = pop3::Context::new(parts.store.clone(), &parts.config.hostname);
+    let pop3 = pop3::Context::new(cluster.store.clone(), &cluster.config.hostname);
     for (service, address, implicit_tls) in [("pop3", listen.pop3, false), ("pop3s", listen.pop3s, true)] {
         let context = pop3.clone();
         let serve = move |connection: Connection| pop3::serve(connection, context.clone());
@@ -93,7 +72,7 @@ fn connections_max() -> usize {
 const FILES_KEPT: usize = 1500;
 
 struct Binding {
-    parts: Arc<Parts>,
+    cluster: Arc<Cluster>,
     tls: Arc<ServerTls>,
     limiter: Limiter,
 }
@@ -107,20 +86,20 @@ impl Binding {
         busy: &'static [u8],
         serve: impl Fn(Connection) -> F + Send + Sync + 'static,
         listeners: &mut JoinSet<()>,
-    ) -> Result<(), ListenError> {
+    ) -> Result<(), StartError> {
         let Some(address) = address else { return Ok(()) };
         let listener = self
-            .parts
+            .cluster
             .network
             .listen(address)
             .await
-            .map_err(|error| ListenError::Bind {
+            .map_err(|error| StartError::Bind {
                 service,
                 address,
                 error,
             })?;
         tracing::debug!(service, %address, "listening");
-        let plain_login = match self.parts.config.plain_login {
+        let plain_login = match self.cluster.config.plain_login {
             PlainLogin::Loopback => listener::PlainLogin::Loopback,
             PlainLogin::Never => listener::PlainLogin::Never,
             PlainLogin::Always => listener::PlainLogin::Always,
@@ -135,7 +114,7 @@ impl Binding {
             listening,
             self.limiter.listener(),
             busy,
-            self.parts.shutdown.clone(),
+            self.cluster.shutdown.clone(),
             serve,
         ));
         Ok(())

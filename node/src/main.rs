@@ -3,10 +3,11 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use backup::recover;
 use clap::Parser;
+use config::{Config, Log};
 use ctl::{Cli, Exit, Failure, Local, output};
-use node::config::{Config, Log};
-use node::{commands, quickstart, recover};
+use node::{commands, quickstart};
 use tracing_subscriber::EnvFilter;
 
 fn main() -> ExitCode {

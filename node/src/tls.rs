@@ -6,12 +6,12 @@ use core_types::{Disk, DiskError};
 use listener::ServerTls;
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 
-use crate::config::{Config, TlsFiles};
-use crate::files;
+use cluster::files;
+use config::{Config, TlsFiles};
 
 /// Why there is no certificate.
 #[derive(Debug, thiserror::Error)]
-pub enum CertificateError {
+pub(crate) enum CertificateError {
     /// A file cannot be read.
     #[error("{0}: {1}")]
     Read(std::path::PathBuf, std::io::Error),

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use config::{Config, Listen, Log, PasswordHash, PlainLogin, Relay, Role};
 use core_types::{Address, GroupId};
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom};
-use node::config::{Config, Listen, Log, PasswordHash, PlainLogin, Relay, Role};
 use node::{Node, commands};
 use state::{DirectoryOp, Outcome};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

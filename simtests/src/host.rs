@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use blobstore::BlobConfig;
+use cluster::environment::{Machine, Network, Rhythm, Scale};
+use config::{Config, Listen, PasswordHash, PlainLogin, Uplink};
 use consensus::Consensus;
 use core_types::limits::RELAY_END_OF_DATA_TIMEOUT;
 use core_types::{Clock, Disk, Entropy, GroupId, KvEngine, KvRead, NodeId, OpenMode, UnixMillis};
@@ -17,8 +19,6 @@ use futures_util::FutureExt;
 use mailstore::MailStore;
 use node::Node;
 use node::commands::Newborn;
-use node::config::{Config, Listen, PasswordHash, PlainLogin, Uplink};
-use node::machine::{Machine, Network, Rhythm, Scale};
 use oracle::schedule::Stored;
 use platform::{CallClass, CallEvent, FaultyDisk, SeededEntropy};
 use raft::survivor::Survivors;
@@ -667,7 +667,7 @@ impl Host {
         Config {
             data_dir: format!("/{}", self.name()).into(),
             hostname: format!("{}.example.test", self.name()),
-            roles: vec![node::config::Role::Store, node::config::Role::Front],
+            roles: vec![config::Role::Store, config::Role::Front],
             listen: Listen {
                 cluster: on(port::CLUSTER),
                 cluster_advertised: Some(SocketAddr::new(self.0.address, port::CLUSTER).to_string()),
@@ -680,16 +680,16 @@ impl Host {
             },
             tls: None,
             plain_login: PlainLogin::Always,
-            log: node::config::Log::default(),
+            log: config::Log::default(),
             index_cache_mib: 1,
             password: PasswordHash {
                 memory_kib: 8,
                 passes: 1,
             },
-            relay: node::config::Relay {
+            relay: config::Relay {
                 // All addresses of the simulation are.
                 allow_private: true,
-                ..node::config::Relay::default()
+                ..config::Relay::default()
             },
             uplinks: self.uplinks(),
         }

@@ -17,10 +17,10 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use cluster::environment::{AnyListener, Network};
 use core_types::Entropy;
 use futures_util::FutureExt;
 use listener::BoxStream;
-use node::machine::{AnyListener, Network};
 use oracle::schedule::{Fault, Link};
 use platform::SeededEntropy;
 use quinn::udp::{RecvMeta, Transmit};

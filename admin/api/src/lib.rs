@@ -2,6 +2,7 @@
 
 mod addresses;
 mod groups;
+mod health;
 mod mirrors;
 mod queue;
 mod relocations;
@@ -10,6 +11,7 @@ mod ways;
 
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting};
 pub use self::groups::{Alone, GroupStatus, Merged};
+pub use self::health::check;
 pub use self::mirrors::{CloseSite, Closure, DomainHome, Mirror, MirrorChange, MirrorState};
 pub use self::queue::{
     QueueAction, QueueControl, QueueControlled, QueueCounts, QueueEntry, QueueFilter, QueuePage, QueueRecipient,

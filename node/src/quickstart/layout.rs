@@ -12,8 +12,8 @@ use ctl::client::Client;
 use ctl::{Exit, Failure};
 use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, Listen, Log, PasswordHash, PlainLogin, Relay, Role, TlsFiles};
 use crate::tls::private_authority;
+use config::{Config, Listen, Log, PasswordHash, PlainLogin, Relay, Role, TlsFiles};
 
 /// `quickstart.json`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,0 +1,3 @@
+//! Getting mail out of a data directory.
+
+pub mod recover;

@@ -1,0 +1,90 @@
+//! Bootstrap: the first start of a new cluster's first node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use core_types::{GroupId, Incarnation};
+use state::{DirectoryOp, MachineKind, Outcome, Refusal};
+use tokio::task::JoinSet;
+
+use crate::files::{self, FOUNDING, Founding};
+use crate::survival::{SURVIVOR_AFTER_AT_FIRST, SURVIVOR_AFTER_SETTING};
+use crate::{Cluster, StartError};
+
+impl Cluster {
+    /// What the first node does at its first start. Every step can be repeated.
+    pub(crate) async fn bootstrap(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        let founding: Option<Founding> =
+            files::read_value(self.disk.as_ref(), FOUNDING).map_err(|error| StartError::File(error.to_string()))?;
+        let Some(founding) = founding else { return Ok(()) };
+        let failed = |error: String| StartError::Storage("founding the cluster", error);
+        let node = self.identity.node();
+        let alone = BTreeSet::from([node]);
+        let directory = self
+            .groups
+            .group(GroupId::DIRECTORY)
+            .ok_or_else(|| failed("no directory".to_owned()))?;
+        directory
+            .initialize(&alone)
+            .await
+            .map_err(|error| failed(error.to_string()))?;
+        let ops = [
+            DirectoryOp::FoundCluster {
+                cluster: founding.cluster,
+                ca_certificate: founding.ca_certificate,
+                ca_key: founding.ca_key,
+                site: founding.site,
+                site_name: founding.site_name,
+                mailbox_groups: founding.mailbox_groups,
+            },
+            DirectoryOp::AddFirstNode {
+                site: founding.site,
+                name: founding.node_name,
+                node_key: founding.node_key,
+                address: founding.address,
+            },
+        ];
+        for op in ops {
+            self.bootstrap_op(op).await?;
+        }
+        self.bootstrap_op(DirectoryOp::SetSetting {
+            name: SURVIVOR_AFTER_SETTING.to_owned(),
+            value: Some(SURVIVOR_AFTER_AT_FIRST.to_owned()),
+        })
+        .await?;
+        for group in 0..=founding.mailbox_groups {
+            let group = GroupId(group);
+            if group != GroupId::DIRECTORY {
+                let opened = match self.groups.group(group) {
+                    Some(opened) => opened,
+                    None => {
+                        self.open_group(group, Incarnation(1), MachineKind::Mailbox, tasks)
+                            .await?
+                    }
+                };
+                opened
+                    .initialize(&alone)
+                    .await
+                    .map_err(|error| failed(error.to_string()))?;
+            }
+            self.bootstrap_op(DirectoryOp::SetPlacement {
+                group,
+                voters: vec![node],
+                learners: Vec::new(),
+            })
+            .await?;
+        }
+        files::remove(self.disk.as_ref(), FOUNDING).map_err(|error| failed(error.to_string()))?;
+        tracing::info!("cluster founded");
+        Ok(())
+    }
+
+    async fn bootstrap_op(&self, op: DirectoryOp) -> Result<(), StartError> {
+        match self.store.directory().propose(op).await {
+            Ok(Outcome::Refused(Refusal::AlreadyExists)) => Ok(()),
+            Ok(Outcome::Refused(refusal)) => Err(StartError::Storage("founding the cluster", refusal.to_string())),
+            Ok(_) => Ok(()),
+            Err(error) => Err(StartError::Storage("founding the cluster", error.to_string())),
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The control plane of a node: membership, placement, repair, maintenance, consistency checks, sites and uplinks.
+//!
+//! [`Cluster::open`] wires the layers below together and [`Cluster::start`] runs them. Not here: client protocols,
+//! outbound mail, the admin server, signals.
+
+mod bootstrap;
+mod consistency;
+pub mod environment;
+mod error;
+pub mod files;
+mod lifecycle;
+pub mod maintenance;
+pub mod membership;
+mod open;
+mod placement;
+pub mod repair;
+pub mod report;
+pub mod sites;
+pub mod survey;
+mod survival;
+pub mod uplinks;
+
+use std::sync::Arc;
+
+use blobstore::{Fetcher, Manifest};
+use config::Config;
+use core_types::{Clock, Disk, Entropy, GroupId, KvEngine};
+use listener::Shutdown;
+use mailstore::MailStore;
+use raft::Groups;
+use raft::log::SharedLog;
+use raft::survivor::Survivors;
+use tokio::sync::{Semaphore, watch};
+use transport::{NodeIdentity, Transport};
+
+use crate::environment::{Network, Rhythm};
+use crate::maintenance::manifests::Manifests;
+use crate::membership::fence::Fence;
+use crate::membership::members::Members;
+
+pub use error::StartError;
+pub use open::ShutdownGuard;
+
+/// This node as a member of its cluster: the state that the control plane's tasks share.
+pub struct Cluster {
+    /// The node's configuration.
+    pub config: Config,
+    /// Its id, site and keys.
+    pub identity: NodeIdentity,
+    /// The data directory.
+    pub disk: Arc<dyn Disk>,
+    /// The index.
+    pub engine: Arc<dyn KvEngine>,
+    /// The other nodes.
+    pub members: Arc<Members>,
+    /// Connections to them.
+    pub transport: Arc<Transport>,
+    /// The local replicas.
+    pub groups: Groups,
+    /// The same groups as clients see them: with a quorum, or in survivor mode.
+    pub survivors: Survivors,
+    /// The mail store.
+    pub store: MailStore,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
+    /// Randomness.
+    pub entropy: Arc<dyn Entropy>,
+    /// Sockets.
+    pub network: Arc<dyn Network>,
+    /// Intervals of background work.
+    pub rhythm: Rhythm,
+    /// The latest findings of the background tasks.
+    pub health: maintenance::Health,
+    /// Replicas that need repair.
+    pub ailments: repair::Ailments,
+    /// Fires when the node begins to stop.
+    pub shutdown: Shutdown,
+    /// The Raft log of all groups.
+    pub log: SharedLog,
+    fetcher: Fetcher,
+    /// Counts the events after which blobs are checked again.
+    moves: watch::Sender<u64>,
+    /// Uplinks that are drained for a while.
+    rests: uplinks::Rests,
+    repair_turns: Semaphore,
+    manifest: Manifest,
+    manifests: Manifests,
+    fence: Arc<Fence>,
+    /// The first failed sync of the data directory.
+    sync_failure: watch::Sender<Option<String>>,
+}
+
+/// Whether this node leads the group.
+#[must_use]
+pub fn leads(groups: &Groups, group: GroupId) -> bool {
+    groups.group(group).is_some_and(|group| group.is_leader())
+}

@@ -1,0 +1,174 @@
+//! Start and stop order of a node's replicas and background tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{GroupId, Incarnation, limits};
+use raft::{Ailing, Group, OpenError};
+use state::MachineKind;
+use tokio::task::JoinSet;
+use transport::{Rpc as _, ServiceId};
+
+use crate::maintenance::{self, manifests};
+use crate::membership::{fence, join, watch};
+use crate::repair::{self, incarnations};
+use crate::{Cluster, StartError, placement, report, survival, uplinks};
+
+impl Cluster {
+    /// Opens this node's replicas and spawns the background tasks into `tasks`. May wait for other nodes indefinitely.
+    ///
+    /// # Errors
+    /// [`StartError`].
+    pub async fn start(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        // No group votes here before this node has heard whether it was further than its disk says.
+        fence::first_round(self).await;
+        tasks.spawn(fence::run(Arc::clone(self)));
+        self.open_directory(tasks).await?;
+        self.bootstrap(tasks).await?;
+        tasks.spawn(repair::run(Arc::clone(self)));
+        watch::come_back(self).await.map_err(StartError::File)?;
+        watch::renew_members(self).await;
+        if let Some(reason) = self.health.removal.reason() {
+            return Err(StartError::Removed(reason));
+        }
+        self.transport.register_join(Arc::new(join::Joining(Arc::clone(self))));
+        let placed = watch::placed_here(self).await;
+        for (group, incarnation) in placed {
+            if self.groups.group(group).is_some() {
+                continue;
+            }
+            // One group that cannot be opened here does not keep the others, nor the front ends, from working.
+            if let Err(error) = self.open_group(group, incarnation, MachineKind::Mailbox, tasks).await {
+                self.not_opened(group, &error);
+            }
+        }
+        tasks.spawn(watch::follow_directory(Arc::clone(self)));
+        tasks.spawn(watch::watch_membership(Arc::clone(self)));
+        tasks.spawn(uplinks::run(Arc::clone(self)));
+        tasks.spawn(placement::run(Arc::clone(self)));
+        maintenance::spawn_all(self, tasks);
+        // Nobody is shown anything before what was done here without the others is known again.
+        self.survivors.resume_all().await;
+        // Nor does it say before that what it has: it might be removed with it.
+        self.transport
+            .register(ServiceId::REPORT, Arc::new(report::Reporting(Arc::clone(self))));
+        self.transport
+            .register(ServiceId::ISLAND, Arc::new(self.survivors.clone()));
+        tasks.spawn(survival::run(Arc::clone(self)));
+        tasks.spawn(incarnations::run(Arc::clone(self)));
+        crate::sites::offer(self, tasks);
+        watch::heed_duty(self).await;
+        Ok(())
+    }
+
+    /// Transfers leaderships, ends `tasks`, syncs everything and closes the transport.
+    pub async fn stop(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
+        self.hand_over().await;
+        let close = async {
+            tasks.shutdown().await;
+            if let Err(error) = self.groups.checkpoint().await {
+                tracing::warn!(%error, "the index was not synced; it will be brought up from the log");
+            }
+            let replicas = self.groups.list();
+            self.groups.shutdown().await;
+            replicas
+        };
+        let Ok(replicas) = tokio::time::timeout(INDEX_PATIENCE, close).await else {
+            // Nothing was acknowledged on it: the next start finds what a crash would have left.
+            tracing::error!("the index does not come to an end; the node stops without it");
+            return;
+        };
+        let _ = tokio::time::timeout(STOP_PATIENCE, self.store.blobs().flush()).await;
+        manifests::finish(self, &replicas).await;
+        self.transport.shutdown().await;
+        tracing::info!("stopped");
+    }
+
+    /// Opens the replica of a group and everything that goes with it.
+    pub(crate) async fn open_group(
+        self: &Arc<Self>,
+        group: GroupId,
+        incarnation: Incarnation,
+        kind: MachineKind,
+        tasks: &mut JoinSet<()>,
+    ) -> Result<Group, StartError> {
+        match self.groups.open_group(group, incarnation, kind).await {
+            Ok(opened) => {
+                self.health.opened(group);
+                self.attend(&opened, kind, tasks);
+                Ok(opened)
+            }
+            Err(error) => {
+                if let OpenError::NeedsRepair { reason, .. } = &error {
+                    let ailing = Ailing {
+                        group,
+                        incarnation,
+                        kind,
+                        reason: reason.clone(),
+                    };
+                    self.ailments.found(ailing, false);
+                }
+                Err(StartError::Storage("group", error.to_string()))
+            }
+        }
+    }
+
+    /// Starts what goes with a replica for as long as it is here.
+    pub(crate) fn attend(self: &Arc<Self>, opened: &Group, kind: MachineKind, tasks: &mut JoinSet<()>) {
+        let (group, incarnation, store) = (opened.group(), opened.incarnation(), self.store.clone());
+        tasks.spawn(async move { store.follow(group).await });
+        tasks.spawn(manifests::write(Arc::clone(self), group, incarnation, kind));
+        tasks.spawn(maintenance::copies::run(Arc::clone(self), group));
+    }
+
+    /// One group that is not open here does not keep the others from working.
+    pub(crate) fn not_opened(&self, group: GroupId, error: &StartError) {
+        // One that is repaired was told of.
+        if !self.ailments.contains(group) && self.health.not_opened(group, error.to_string()) {
+            tracing::error!(%group, %error, "the group was not opened; it is tried again");
+        }
+    }
+
+    /// Opens the directory, without which there is nothing to do, and has it repaired first where it needs that.
+    async fn open_directory(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        let (group, kind) = (GroupId::DIRECTORY, MachineKind::Directory);
+        let life = self.groups.latest(group);
+        match self.open_group(group, life, kind, tasks).await {
+            Ok(_) => Ok(()),
+            Err(_) if self.ailments.contains(group) => {
+                if let Some(opened) = repair::until_open(self, group).await {
+                    self.attend(&opened, kind, tasks);
+                    repair::until_current(self, group).await;
+                }
+                Ok(())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Hands every group that this node leads to another live voter, so that nobody has to wait for an election.
+    async fn hand_over(&self) {
+        let handing = self
+            .groups
+            .list()
+            .into_iter()
+            .filter(Group::is_leader)
+            .map(|group| async move {
+                let voters = group.membership().voters;
+                let to = voters
+                    .into_iter()
+                    .find(|node| *node != self.identity.node() && self.transport.is_reachable(*node));
+                if let Some(to) = to {
+                    let _ = tokio::time::timeout(HAND_OVER_PATIENCE, group.transfer_leader(to)).await;
+                }
+            });
+        futures_util::future::join_all(handing).await;
+    }
+}
+
+/// How long the blob journal may take to become files when the node stops. What is left is taken up at the next start.
+const STOP_PATIENCE: Duration = Duration::from_secs(3);
+/// How long a node that stops waits for its index, which may hang: long enough for one write that is only slow, and one more.
+const INDEX_PATIENCE: Duration = Duration::from_secs(2 * limits::INDEX_WRITE_TIME_MAX.as_secs());
+/// How long a leader may take to hand over.
+const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);

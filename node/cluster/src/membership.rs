@@ -1,0 +1,7 @@
+//! Cluster membership: who the members are, and how nodes join, are fenced and leave.
+
+pub(crate) mod decommission;
+pub(crate) mod fence;
+pub mod join;
+pub mod members;
+pub mod watch;

@@ -1,0 +1,158 @@
+//! The join service: exchanges a join token for a node id and a certificate.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use core_types::{NodeId, SiteId, codec};
+use serde::{Deserialize, Serialize};
+use state::rows::{JoinTokenRow, NodeDuty, NodeRow, SealKeyRow};
+use state::{DirectoryOp, Outcome, Refusal};
+use transport::{Authority, JoinService, Refused, Validity};
+
+use crate::Cluster;
+use crate::files::Places;
+
+/// What a node that joins says.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct JoinRequest {
+    /// Its public key.
+    pub node_key: [u8; 32],
+    /// Where its cluster port is reached, `host:port`.
+    pub address: String,
+}
+
+/// What it is told.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct JoinAnswer {
+    /// The id of the new node.
+    pub node: NodeId,
+    /// Its site.
+    pub site: SiteId,
+    /// DER.
+    pub certificate: Vec<u8>,
+    /// DER.
+    pub authority: Vec<u8>,
+    /// The members: id, address and public key.
+    pub nodes: Vec<(NodeId, String, [u8; 32])>,
+    /// Their sites and uplinks.
+    pub places: Places,
+    /// Where there are several sites: the directory may have to come from another one.
+    pub seal_keys: Vec<SealKeyRow>,
+}
+
+/// Version byte of a request by a new node.
+pub const JOIN_VERSION: u8 = 2;
+/// Of a request by a machine that was a node of the cluster, and has its data still.
+pub const RETURN_VERSION: u8 = 3;
+/// Of the answer to either.
+pub const JOINED_VERSION: u8 = 4;
+/// Octets of a request or answer.
+pub const JOIN_MESSAGE_BYTES: u64 = 60 * 1024;
+
+/// What a machine is told that was never removed.
+pub const IS_MEMBER: &str = "this machine is a member of the cluster already";
+const IS_UNKNOWN: &str = "no removed node has this machine's key; a new node begins with an empty data directory";
+const IS_NOT_TAKEN_BACK: &str = "it was removed too long ago, or from another site, or the token's name is taken";
+
+/// Lets nodes join, and those that were removed join again.
+pub(crate) struct Joining(pub(crate) Arc<Cluster>);
+
+impl Joining {
+    /// Refuses whoever must not get the id that its key has: data goes with the id under which it was written, and with no other.
+    async fn check(&self, token_key: [u8; 32], key: [u8; 32], is_back: bool) -> Result<(), String> {
+        let directory = self.0.store.directory();
+        if is_back {
+            directory.confirm().await.map_err(|error| error.to_string())?;
+        }
+        let read = directory.query(|reader| {
+            let was_removed = reader.removed_nodes()?.iter().any(|row| row.key == key);
+            let member = reader.nodes()?.into_iter().find(|row| row.key == key);
+            let groups = reader.groups()?;
+            let votes = |row: &NodeRow| groups.iter().any(|group| group.voters.contains(&row.node));
+            // One that was taken back votes nowhere.
+            let has_returned = match &member {
+                Some(row) => !votes(row) && reader.duty(row.node)? != NodeDuty::Active,
+                None => false,
+            };
+            // The answer may have been lost, and an administrator have decided otherwise since.
+            let spent_by =
+                |row: &JoinTokenRow| row.token_key == token_key && row.spent.is_some_and(|(by, _)| by == key);
+            let has_answer = reader.join_tokens()?.iter().any(spent_by);
+            Ok((was_removed, member.map(|_| has_returned || has_answer)))
+        });
+        let refusal = match read.await.map_err(|error| error.to_string())? {
+            (_, Some(false)) if is_back => IS_MEMBER.to_owned(),
+            (false, None) if is_back => IS_UNKNOWN.to_owned(),
+            (true, _) if !is_back => Refusal::AlreadyExists.to_string(),
+            _ => return Ok(()),
+        };
+        Err(refusal)
+    }
+}
+
+#[async_trait]
+impl JoinService for Joining {
+    async fn join(&self, token_key: [u8; 32], request: Bytes) -> Result<Bytes, Refused> {
+        let cluster = &self.0;
+        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
+        let is_back = codec::version_of(&request) == Some(RETURN_VERSION);
+        let version = if is_back { RETURN_VERSION } else { JOIN_VERSION };
+        let request: JoinRequest =
+            codec::decode(version, &request, JOIN_MESSAGE_BYTES).map_err(|error| refused(&error))?;
+        self.check(token_key, request.node_key, is_back)
+            .await
+            .map_err(Refused)?;
+        let directory = cluster.store.directory();
+        let op = DirectoryOp::JoinNode {
+            token_key,
+            node_key: request.node_key,
+            address: request.address,
+        };
+        let node = match directory.propose(op).await.map_err(|error| refused(&error))? {
+            Outcome::NodeAdded { node } => node,
+            Outcome::Refused(Refusal::AlreadyExists) if is_back => return Err(Refused(IS_NOT_TAKEN_BACK.to_owned())),
+            Outcome::Refused(refusal) => return Err(refused(&refusal)),
+            outcome => return Err(Refused(format!("unexpected outcome {outcome:?}"))),
+        };
+        let read = directory.query(|reader| {
+            let (cluster_row, row) = (reader.cluster()?, reader.node(node)?);
+            let seal_keys = match reader.sites()?.len() {
+                0 | 1 => Vec::new(),
+                _ => reader.seal_keys()?,
+            };
+            Ok((cluster_row, row, reader.nodes()?, reader.uplinks()?, seal_keys))
+        });
+        let (cluster_row, row, nodes, uplinks, seal_keys) = read.await.map_err(|error| refused(&error))?;
+        let (Some(cluster_row), Some(row)) = (cluster_row, row) else {
+            return Err(Refused("the directory here is not up to date, try again".to_owned()));
+        };
+        let authority =
+            Authority::load(&cluster_row.ca_certificate, &cluster_row.ca_key).map_err(|error| refused(&error))?;
+        let certificate = authority
+            .issue_node_certificate(
+                &row.key,
+                row.site,
+                node,
+                Validity::usual(cluster.clock.now()),
+                cluster.entropy.as_ref(),
+            )
+            .map_err(|error| refused(&error))?;
+        tracing::info!(%node, name = row.name, address = row.address, "a node joined");
+        let places = Places {
+            sites: nodes.iter().map(|row| (row.node, row.site)).collect(),
+            uplinks,
+        };
+        let answer = JoinAnswer {
+            node,
+            site: row.site,
+            certificate,
+            authority: cluster_row.ca_certificate,
+            nodes: nodes.into_iter().map(|row| (row.node, row.address, row.key)).collect(),
+            places,
+            seal_keys,
+        };
+        let bytes = codec::encode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES).map_err(|error| refused(&error))?;
+        Ok(bytes.into())
+    }
+}

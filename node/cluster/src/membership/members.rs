@@ -1,0 +1,377 @@
+//! The members of the cluster as the transport asks for them: a snapshot in memory, renewed when the directory changes.
+//!
+//! Who is a member, at which address, is taken back only on the word of the directory's majority. Where nodes stand, and by which uplinks
+//! they are reached, is taken as the directory here has it: a site that is cut off has to find the others by what it knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+
+use core_types::{NodeId, SiteId, UnixMillis};
+use state::rows::{JoinTokenRow, NodeRow};
+use transport::{Peers, RemoteUplink, SealKey, Whereabouts};
+
+use crate::files::{self, Seed};
+use crate::sites::seal_keys::Keyring;
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Members(RwLock<Snapshot>, Keyring);
+
+/// Addresses and public keys.
+type Nodes = BTreeMap<NodeId, (String, [u8; 32])>;
+
+#[derive(Debug, Default)]
+struct Snapshot {
+    nodes: Nodes,
+    tokens: BTreeSet<[u8; 32]>,
+    places: Places,
+    /// The same as it was told.
+    told: files::Places,
+}
+
+/// Where nodes stand, and how they are reached from other sites.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Places {
+    this: NodeId,
+    sites: BTreeMap<NodeId, SiteId>,
+    uplinks: BTreeMap<NodeId, Vec<RemoteUplink>>,
+}
+
+impl Places {
+    fn new(this: NodeId, places: &files::Places) -> Self {
+        let uplinks = places.uplinks.iter().map(|row| {
+            let known = row.uplinks.iter().map(|uplink| RemoteUplink {
+                name: uplink.name.clone(),
+                address: uplink.address.clone(),
+                is_metered: uplink.is_metered,
+            });
+            (row.node, known.collect())
+        });
+        Self {
+            this,
+            sites: places.sites.iter().copied().collect(),
+            uplinks: uplinks.collect(),
+        }
+    }
+
+    /// This node's site.
+    fn own(&self) -> Option<SiteId> {
+        self.sites.get(&self.this).copied()
+    }
+
+    /// The site of a node, where that is another one than this node's.
+    fn far(&self, node: NodeId) -> Option<SiteId> {
+        let own = self.own()?;
+        self.sites.get(&node).copied().filter(|site| *site != own)
+    }
+
+    /// Whether other sites get in by an uplink of the node.
+    fn lets_in(&self, node: NodeId) -> bool {
+        let uplinks = self.uplinks.get(&node);
+        uplinks.is_some_and(|uplinks| uplinks.iter().any(|uplink| uplink.address.is_some()))
+    }
+
+    fn at(&self, site: SiteId) -> impl Iterator<Item = NodeId> {
+        self.sites
+            .iter()
+            .filter(move |(_, at)| **at == site)
+            .map(|(node, _)| *node)
+    }
+
+    fn whereabouts(&self, node: NodeId, address: &str) -> Whereabouts {
+        let direct = Whereabouts::near(address.to_owned());
+        let Some(site) = self.far(node) else { return direct };
+        let neighbours: Vec<NodeId> = self.at(site).filter(|other| *other != node).collect();
+        // Where nobody says anything of uplinks there is a VPN, or everybody reaches all addresses. Elsewhere those of a LAN lead nowhere,
+        // or to other machines.
+        if !self.at(site).any(|node| self.uplinks.contains_key(&node)) {
+            return Whereabouts {
+                is_far: true,
+                neighbours,
+                ..direct
+            };
+        }
+        let gateways = neighbours.iter().copied().filter(|other| self.lets_in(*other));
+        Whereabouts {
+            is_far: true,
+            uplinks: self.uplinks.get(&node).cloned().unwrap_or_default(),
+            gateways: if self.lets_in(node) {
+                Vec::new()
+            } else {
+                gateways.collect()
+            },
+            neighbours,
+        }
+    }
+}
+
+impl Members {
+    /// What a node knows before it has the directory.
+    pub(crate) fn of_seed(this: NodeId, seed: &Seed, places: &files::Places) -> Self {
+        let nodes = seed
+            .nodes
+            .iter()
+            .map(|(node, address, key)| (*node, (address.clone(), *key)))
+            .collect();
+        Self(
+            RwLock::new(Snapshot {
+                nodes,
+                places: Places::new(this, places),
+                told: places.clone(),
+                ..Snapshot::default()
+            }),
+            Keyring::default(),
+        )
+    }
+
+    /// The keys for what crosses sites.
+    pub(crate) const fn keyring(&self) -> &Keyring {
+        &self.1
+    }
+
+    /// Takes over where the nodes stand, and by which uplinks they are reached. What an old directory says, as while its log is read from
+    /// the beginning, only adds. Returns everything when anything changed.
+    pub(crate) fn place(&self, mut places: files::Places, is_present: bool) -> Option<files::Places> {
+        let mut snapshot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        if !is_present {
+            let known = snapshot.told.clone();
+            places
+                .sites
+                .retain(|(node, _)| known.sites.iter().all(|(known, _)| known != node));
+            places
+                .uplinks
+                .retain(|row| known.uplinks.iter().all(|known| known.node != row.node));
+            places.sites.extend(known.sites);
+            places.uplinks.extend(known.uplinks);
+        }
+        places.sites.sort();
+        places.uplinks.sort_by_key(|row| row.node);
+        if snapshot.told == places {
+            return None;
+        }
+        snapshot.places = Places::new(snapshot.places.this, &places);
+        snapshot.told = places.clone();
+        Some(places)
+    }
+
+    /// Whether other sites get in by an uplink of any node of this site.
+    pub(crate) fn has_gateway(&self) -> bool {
+        let places = &self.read().places;
+        places
+            .own()
+            .is_some_and(|own| places.at(own).any(|node| places.lets_in(node)))
+    }
+
+    /// The nodes of each other site by which it is reached best: those that let others in, where there are any.
+    pub fn doors(&self) -> Vec<Vec<NodeId>> {
+        let places = &self.read().places;
+        let others: BTreeSet<SiteId> = places
+            .sites
+            .values()
+            .copied()
+            .filter(|site| Some(*site) != places.own())
+            .collect();
+        let doors = |site: SiteId| {
+            let (mut open, closed): (Vec<NodeId>, Vec<NodeId>) =
+                places.at(site).partition(|node| places.lets_in(*node));
+            if open.is_empty() {
+                open = closed;
+            }
+            open
+        };
+        others.into_iter().map(doors).collect()
+    }
+
+    /// Takes over what the directory says. Returns whether a node or its address changed. An empty directory says
+    /// nothing: this node is still to be told.
+    pub(crate) fn renew(&self, nodes: &[NodeRow], tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
+        if nodes.is_empty() {
+            return false;
+        }
+        self.replace(by_node(nodes), tokens, now)
+    }
+
+    /// Takes over what a directory says that may be an old one, as while its log is read from the beginning: it adds members,
+    /// but takes back nothing that is known.
+    pub(crate) fn add(&self, nodes: &[NodeRow], tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
+        let mut all = by_node(nodes);
+        all.extend(self.read().nodes.clone());
+        self.replace(all, tokens, now)
+    }
+
+    /// Whether the directory lacks a member that is known here, or says something else of one.
+    pub(crate) fn differ(&self, nodes: &[NodeRow]) -> bool {
+        let said = by_node(nodes);
+        let known = self.read();
+        known.nodes.iter().any(|(node, known)| said.get(node) != Some(known))
+    }
+
+    fn replace(&self, nodes: Nodes, tokens: &[JoinTokenRow], now: UnixMillis) -> bool {
+        // A spent token stays good for its holder until it expires: its answer may have been lost.
+        let tokens = tokens
+            .iter()
+            .filter(|row| row.expires > now)
+            .map(|row| row.token_key)
+            .collect();
+        let mut snapshot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let changed = snapshot.nodes != nodes;
+        (snapshot.nodes, snapshot.tokens) = (nodes, tokens);
+        changed
+    }
+
+    fn read(&self) -> RwLockReadGuard<'_, Snapshot> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// All members.
+    pub(crate) fn seed(&self) -> Seed {
+        let snapshot = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        Seed {
+            nodes: snapshot
+                .nodes
+                .iter()
+                .map(|(node, (address, key))| (*node, address.clone(), *key))
+                .collect(),
+        }
+    }
+}
+
+fn by_node(nodes: &[NodeRow]) -> Nodes {
+    nodes
+        .iter()
+        .map(|row| (row.node, (row.address.clone(), row.key)))
+        .collect()
+}
+
+impl Peers for Members {
+    fn whereabouts(&self, node: NodeId) -> Option<Whereabouts> {
+        let snapshot = self.read();
+        let (address, _) = snapshot.nodes.get(&node)?;
+        Some(snapshot.places.whereabouts(node, address))
+    }
+
+    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+        self.read().places.far(node)
+    }
+
+    fn seal_keys(&self) -> Arc<[SealKey]> {
+        self.keyring().keys()
+    }
+
+    fn own_uplinks(&self) -> Vec<RemoteUplink> {
+        let places = &self.read().places;
+        places.uplinks.get(&places.this).cloned().unwrap_or_default()
+    }
+
+    fn member_key(&self, node: NodeId) -> Option<[u8; 32]> {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .nodes
+            .get(&node)
+            .map(|(_, key)| *key)
+    }
+
+    fn is_pending_token(&self, key: &[u8; 32]) -> bool {
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .tokens
+            .contains(key)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use state::rows::{NodeUplink, UplinksRow};
+
+    fn row(node: u64, address: &str) -> NodeRow {
+        NodeRow {
+            node: NodeId(node),
+            site: SiteId(1),
+            name: String::new(),
+            key: [1; 32],
+            address: address.to_owned(),
+        }
+    }
+
+    fn address(members: &Members, node: u64) -> Option<String> {
+        members.whereabouts(NodeId(node))?.uplinks.first()?.address.clone()
+    }
+
+    #[test]
+    fn a_node_of_another_site_is_reached_by_its_uplinks_or_through_those_of_others() {
+        let nodes: Vec<NodeRow> = (1..=6).map(|node| row(node, "lan")).collect();
+        let sites = [1, 1, 2, 2, 2, 3].map(SiteId);
+        let places = |uplinks: &[UplinksRow]| files::Places {
+            sites: nodes.iter().map(|row| row.node).zip(sites).collect(),
+            uplinks: uplinks.to_vec(),
+        };
+        let uplinks = |node: u64, address: Option<&str>| UplinksRow {
+            node: NodeId(node),
+            uplinks: vec![NodeUplink {
+                name: "fibre".to_owned(),
+                address: address.map(str::to_owned),
+                is_metered: false,
+            }],
+        };
+        let members = Members::of_seed(NodeId(1), &Seed { nodes: Vec::new() }, &files::Places::default());
+        members.renew(&nodes, &[], UnixMillis(1));
+        let seen = |node: u64| {
+            let there = members.whereabouts(NodeId(node)).unwrap();
+            let gateways: Vec<u64> = there.gateways.iter().map(|node| node.0).collect();
+            let addresses: Vec<Option<String>> = there.uplinks.into_iter().map(|uplink| uplink.address).collect();
+            (there.is_far, addresses, gateways)
+        };
+        let lan = || vec![Some("lan".to_owned())];
+        assert_eq!(seen(3), (false, lan(), vec![]), "nobody knows yet where it stands");
+        assert!(members.place(places(&[]), true).is_some());
+        assert_eq!((seen(2), seen(3)), ((false, lan(), vec![]), (true, lan(), vec![])));
+        assert_eq!(
+            members.doors(),
+            [vec![NodeId(3), NodeId(4), NodeId(5)], vec![NodeId(6)]]
+        );
+        let known = places(&[uplinks(2, Some("out2")), uplinks(3, Some("out3")), uplinks(4, None)]);
+        assert_eq!(members.place(known.clone(), true), Some(known.clone()));
+        assert_eq!(members.place(known.clone(), true), None);
+        let old = files::Places {
+            sites: vec![(NodeId(1), SiteId(1)), (NodeId(7), SiteId(2))],
+            uplinks: vec![uplinks(3, Some("old"))],
+        };
+        assert_eq!(members.place(old, false).unwrap().sites.len(), 7, "it only adds");
+        assert_eq!(seen(2), (false, lan(), vec![]), "within a site no uplink is used");
+        assert_eq!(seen(3), (true, vec![Some("out3".to_owned())], vec![]));
+        assert_eq!(
+            (seen(4), seen(5)),
+            ((true, vec![None], vec![3]), (true, vec![], vec![3]))
+        );
+        assert_eq!(seen(6), (true, lan(), vec![]));
+        assert_eq!(members.doors(), [vec![NodeId(3)], vec![NodeId(6)]]);
+        assert!(members.is_far(NodeId(3)) && !members.is_far(NodeId(2)));
+        assert!(members.far_site(NodeId(3)).is_some() && members.far_site(NodeId(2)).is_none());
+        members.place(places(&[uplinks(6, None)]), true);
+        assert_eq!(
+            seen(6),
+            (true, vec![None], vec![]),
+            "a LAN's address leads nowhere from here"
+        );
+    }
+
+    #[test]
+    fn an_old_directory_takes_back_no_member_and_a_present_one_does() {
+        let members = Members::default();
+        let now = UnixMillis(1);
+        assert!(members.renew(&[row(1, "a"), row(2, "b")], &[], now));
+        assert!(!members.differ(&[row(1, "a"), row(2, "b"), row(3, "c")]));
+        let old = [row(1, "old"), row(4, "d")];
+        assert!(members.differ(&old));
+        assert!(members.add(&old, &[], now));
+        assert_eq!(address(&members, 1).as_deref(), Some("a"));
+        assert_eq!(address(&members, 2).as_deref(), Some("b"));
+        assert_eq!(address(&members, 4).as_deref(), Some("d"));
+        assert!(members.renew(&[row(1, "new")], &[], now));
+        assert_eq!(address(&members, 2), None);
+        assert!(!members.renew(&[], &[], now));
+    }
+}

@@ -1,0 +1,327 @@
+//! Following the directory: who the members are, which groups have a replica here, and whether this node is a member at all.
+//!
+//! A node that was removed hears it from the directory, if it still gets that entry, or from all others, who call it a stranger. When it
+//! joins again, the directory here says so still until it has caught up.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{GroupId, Incarnation};
+use raft::log::GroupKey;
+use state::rows::{JoinTokenRow, NodeRow, UplinksRow};
+use state::{DirectoryOp, Effect, MachineKind, Outcome};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+use crate::Cluster;
+use crate::files::{self, PLACES, Places, RETURNED, SEED};
+use crate::sites::seal_keys;
+
+/// Between two looks at what the others say.
+const MEMBERSHIP_LOOK: Duration = Duration::from_secs(1);
+/// How long most others have to call this node a stranger.
+const STRANGER_PATIENCE: Duration = Duration::from_secs(10);
+/// What somebody can do who reads that a node was removed.
+const WAY_BACK: &str = "To hand in what only it has, let it join again as it is: see `everpost node join --help`";
+
+/// Whether this node is no member of its cluster any more, and why.
+#[derive(Debug, Default)]
+pub struct Removal(watch::Sender<Option<String>>);
+
+impl Removal {
+    fn tell(&self, reason: &str) {
+        self.0.send_if_modified(|told| {
+            let is_first = told.is_none();
+            if is_first {
+                let reason = format!("{reason}. {WAY_BACK}");
+                tracing::error!(reason, "the node serves no more");
+                *told = Some(reason);
+            }
+            is_first
+        });
+    }
+
+    pub(crate) fn reason(&self) -> Option<String> {
+        self.0.borrow().clone()
+    }
+
+    /// Returns, with the reason, once the node is no member.
+    pub async fn told(&self) -> String {
+        let mut told = self.0.subscribe();
+        let reason = told
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|reason| reason.clone());
+        match reason {
+            Some(reason) => reason,
+            // It is not told any more.
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// Hears from the other nodes that this one is a stranger. One that has just joined is a stranger for a moment to those that
+/// do not know it yet, and a lone one to nobody: only most others, for a while, while nobody is connected, are believed.
+pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
+    let mut since = None;
+    loop {
+        tokio::time::sleep(MEMBERSHIP_LOOK).await;
+        let this = cluster.identity.node();
+        let others = cluster
+            .members
+            .seed()
+            .nodes
+            .iter()
+            .filter(|(node, ..)| *node != this)
+            .count();
+        let peers = cluster.transport.peers_status();
+        let refusing = peers.iter().filter(|peer| peer.refuses_as_stranger).count();
+        if others == 0 || refusing * 2 <= others || peers.iter().any(|peer| peer.connected) {
+            since = None;
+            continue;
+        }
+        if since.get_or_insert_with(Instant::now).elapsed() >= STRANGER_PATIENCE {
+            cluster.health.removal.tell(&format!(
+                "node {this} is no member of the cluster any more: {refusing} of {others} other nodes say so"
+            ));
+        }
+    }
+}
+
+/// At the start of a node that was removed and has joined again: returns once the directory here is known to be the present one. Until then
+/// it may speak of the removal, or place no group here, and the node would end, or pass for one that has nothing to hand in.
+///
+/// # Errors
+/// Why the log or a file failed.
+pub(crate) async fn come_back(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let mark = files::read(cluster.disk.as_ref(), RETURNED).map_err(|error| error.to_string())?;
+    if mark.is_none() {
+        return Ok(());
+    }
+    seal_keys::renew(cluster).await;
+    tracing::info!("the node was removed and has joined again; it waits until a majority confirms its directory");
+    let confirmed = async {
+        loop {
+            if let Some(directory) = cluster.groups.group(GroupId::DIRECTORY)
+                && directory.read_barrier(CONFIRM_PATIENCE).await.is_ok()
+            {
+                // That it was recovered without those that answer is heard of within a moment.
+                let life = directory.incarnation();
+                tokio::time::sleep(2 * AGAIN).await;
+                let now = cluster.groups.group(GroupId::DIRECTORY);
+                if now.is_some_and(|now| now.incarnation() == life) {
+                    break life;
+                }
+            }
+            tokio::time::sleep(AGAIN).await;
+        }
+    };
+    let incarnation = tokio::select! {
+        biased;
+        // It was removed once more before it was started.
+        _ = cluster.health.removal.told() => return Ok(()),
+        () = watch_membership(Arc::clone(cluster)) => return Ok(()),
+        incarnation = confirmed => incarnation,
+    };
+    // What was decided is known here without a sync of its own. The next start has no mark any more, and must not find less.
+    let group = GroupId::DIRECTORY;
+    let written = cluster.log.write(GroupKey { group, incarnation }, Vec::new()).await;
+    written.map_err(|error| error.to_string())?;
+    files::remove(cluster.disk.as_ref(), RETURNED).map_err(|error| error.to_string())
+}
+
+/// Does what the directory says of this node: one that is to leave accepts nothing more that only it would have. It may be removed as soon
+/// as it has said so, and hear of that much later.
+pub(crate) async fn heed_duty(cluster: &Cluster) {
+    let (this, site) = (cluster.identity.node(), cluster.identity.site());
+    let read = cluster.store.directory().query(|reader| {
+        let is_gone = reader.removed_sites()?.iter().any(|row| row.site == site);
+        Ok((reader.is_leaving(this)?, is_gone || reader.is_closing(site)?))
+    });
+    match read.await {
+        Ok((is_leaving, is_closing)) => {
+            cluster.store.spool().close(is_leaving);
+            cluster.store.intake().close(is_closing);
+        }
+        Err(error) => tracing::warn!(%error, "whether this node is to leave could not be read"),
+    }
+}
+
+/// Takes over the members from the directory, and remembers them for the next start. Returns whether that has to be tried
+/// again: a member is taken back only when it is known that the directory here is not an old one.
+pub(crate) async fn renew_members(cluster: &Arc<Cluster>) -> bool {
+    let this = cluster.identity.node();
+    let removed = cluster
+        .store
+        .directory()
+        .query(|reader| reader.removed_node(this))
+        .await;
+    if let Ok(Some(row)) = removed {
+        let reason = format!("node {this} ({}) was removed from the cluster", row.name);
+        cluster.health.removal.tell(&reason);
+        // Whom it knows, it goes on knowing: it may have to hand in what it accepted while it was cut off.
+        return false;
+    }
+    seal_keys::renew(cluster).await;
+    let Some(mut read) = read_members(cluster).await else {
+        return true;
+    };
+    let mut is_open = false;
+    if !read.0.is_empty() && cluster.members.differ(&read.0) {
+        match confirmed_members(cluster).await {
+            Some(confirmed) => read = confirmed,
+            None => is_open = true,
+        }
+    }
+    let ((nodes, tokens, uplinks), now) = (read, cluster.clock.now());
+    // First: what goes to a member at another site is sealed from the moment in which it is one.
+    let sites = nodes.iter().map(|row| (row.node, row.site)).collect();
+    let places = (!nodes.is_empty()).then_some(Places { sites, uplinks });
+    let moved = places.and_then(|places| cluster.members.place(places, !is_open));
+    let changed = if is_open {
+        cluster.members.add(&nodes, &tokens, now)
+    } else {
+        cluster.members.renew(&nodes, &tokens, now)
+    };
+    if changed || moved.is_some() {
+        cluster.transport.peers_changed();
+    }
+    if let Some(places) = moved
+        && let Err(error) = files::write_value(cluster.disk.as_ref(), PLACES, &places)
+    {
+        tracing::warn!(%error, "where the nodes stand was not written down");
+    }
+    if changed && let Err(error) = files::write_value(cluster.disk.as_ref(), SEED, &cluster.members.seed()) {
+        tracing::warn!(%error, "the members were not written down");
+    }
+    is_open
+}
+
+type MemberRows = (Vec<NodeRow>, Vec<JoinTokenRow>, Vec<UplinksRow>);
+
+async fn read_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
+    let read = cluster
+        .store
+        .directory()
+        .query(|reader| Ok((reader.nodes()?, reader.join_tokens()?, reader.uplinks()?)))
+        .await;
+    read.inspect_err(|error| tracing::warn!(%error, "the members could not be read"))
+        .ok()
+}
+
+/// The members as of now, confirmed by the directory's majority.
+async fn confirmed_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
+    let directory = cluster.groups.group(GroupId::DIRECTORY)?;
+    directory.read_barrier(CONFIRM_PATIENCE).await.ok()?;
+    read_members(cluster).await
+}
+
+/// The mailbox groups of which this node is to hold a replica.
+pub(crate) async fn placed_here(cluster: &Arc<Cluster>) -> Vec<(GroupId, Incarnation)> {
+    let node = cluster.identity.node();
+    let rows = cluster
+        .store
+        .directory()
+        .query(|reader| reader.groups())
+        .await
+        .unwrap_or_default();
+    rows.iter()
+        .filter(|row| row.group != GroupId::DIRECTORY)
+        .filter(|row| row.voters.contains(&node) || row.learners.contains(&node))
+        // Where a group was recovered here, the directory may still have to hear of it.
+        .map(|row| (row.group, row.incarnation.max(cluster.groups.latest(row.group))))
+        .collect()
+}
+
+/// Begins the mailbox groups of this node's site that the directory wants to be begun here. Every step can be repeated.
+async fn found_groups(cluster: &Arc<Cluster>) -> Result<(), String> {
+    let this = cluster.identity.node();
+    let directory = cluster.store.directory();
+    let read = directory.query(|reader| reader.foundings()).await;
+    let foundings = read.map_err(|error| error.to_string())?;
+    for group in foundings
+        .iter()
+        .filter(|row| row.node == Some(this))
+        .map(|row| row.group)
+    {
+        let opened = cluster
+            .groups
+            .group(group)
+            .ok_or_else(|| format!("group {group} is not open"))?;
+        let begun = opened.initialize(&BTreeSet::from([this])).await;
+        begun.map_err(|error| error.to_string())?;
+        let told = directory.propose(DirectoryOp::GroupFounded { group, by: this }).await;
+        if let Outcome::Refused(refusal) = told.map_err(|error| error.to_string())? {
+            return Err(refusal.to_string());
+        }
+        tracing::info!(%group, "the group begins");
+    }
+    Ok(())
+}
+
+/// Follows the directory for ever, whatever becomes of its replica here.
+pub(crate) async fn follow_directory(cluster: Arc<Cluster>) {
+    // What looks after each group ends with this.
+    let mut tasks = JoinSet::new();
+    loop {
+        if let Ok(effects) = cluster.store.groups().effects(GroupId::DIRECTORY) {
+            follow_replica(&cluster, effects, &mut tasks).await;
+        }
+        tokio::time::sleep(AGAIN).await;
+    }
+}
+
+/// Follows the replica of the directory for as long as it tells its changes.
+async fn follow_replica(cluster: &Arc<Cluster>, mut effects: Receiver<Arc<[Effect]>>, tasks: &mut JoinSet<()>) {
+    loop {
+        heed_duty(cluster).await;
+        let again = renew_members(cluster).await;
+        let mut again_at = again.then(|| Instant::now() + AGAIN);
+        for (group, incarnation) in placed_here(cluster).await {
+            cluster.groups.hear_of(group, incarnation);
+            if cluster.groups.group(group).is_none()
+                && !cluster.ailments.contains(group)
+                && let Err(error) = cluster
+                    .open_group(group, incarnation, MachineKind::Mailbox, tasks)
+                    .await
+            {
+                cluster.not_opened(group, &error);
+                // Room on the disk, for one, comes back without a word.
+                again_at.get_or_insert_with(|| Instant::now() + OPEN_AGAIN);
+            }
+        }
+        if let Err(error) = found_groups(cluster).await {
+            tracing::debug!(error, "groups of this site have not begun yet");
+            again_at.get_or_insert_with(|| Instant::now() + AGAIN);
+        }
+        loop {
+            let next = match again_at {
+                Some(at) => match timeout_at(at, effects.recv()).await {
+                    Ok(next) => next,
+                    Err(_) => break,
+                },
+                None => effects.recv().await,
+            };
+            match next {
+                Ok(changes)
+                    if !changes
+                        .iter()
+                        .any(|effect| matches!(effect, Effect::Directory | Effect::Replaced)) => {}
+                Ok(_) | Err(RecvError::Lagged(_)) => break,
+                Err(RecvError::Closed) => return,
+            }
+        }
+    }
+}
+
+/// How long the confirmation by the directory's majority may take.
+const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
+/// Between two attempts to take over members that were not confirmed.
+const AGAIN: Duration = Duration::from_secs(1);
+/// Between two attempts to open a group that could not be opened.
+const OPEN_AGAIN: Duration = Duration::from_secs(10);

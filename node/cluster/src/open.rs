@@ -1,0 +1,321 @@
+//! Opens the data directory and wires the storage, transport and consensus layers into a [`Cluster`].
+
+use std::path::Path;
+use std::sync::Arc;
+
+use blobstore::{BlobConfig, BlobService, BlobStore, Fetcher, Manifest, Replicator};
+use config::Config;
+use consensus::Consensus;
+use core_types::{BlockingPool, Clock, Disk, DiskError, Entropy, NodeId, WatchedDisk};
+use directory::{Directory, OpIds, PasswordCost};
+use listener::Stopper;
+use mailstore::{HomeService, MailStore, Spool, SpoolService};
+use raft::Groups;
+use raft::log::{LogConfig, SharedLog};
+use raft::survivor::Survivors;
+use tokio::sync::{Semaphore, watch};
+use transport::{NodeIdentity, Rpc, ServiceId, Transport};
+
+use crate::environment::{Machine, Network};
+use crate::files::{self, IDENTITY, PLACES, Places, SEED, Seed};
+use crate::maintenance::manifests::Manifests;
+use crate::membership::fence::{Fence, GatedRpc, GatedService};
+use crate::membership::members::Members;
+use crate::{Cluster, StartError, maintenance, repair, uplinks};
+
+/// Ends the cluster's part of a node. Dropping it without [`Cluster::stop`], also during the start, acts like a killed
+/// process: nothing is flushed or sent, and sockets and memory are freed.
+pub struct ShutdownGuard {
+    /// Triggers [`Cluster::shutdown`].
+    pub stopper: Stopper,
+    transport: Arc<Transport>,
+}
+
+impl Drop for ShutdownGuard {
+    fn drop(&mut self) {
+        // Services hold the transport, and it holds them.
+        self.transport.abandon();
+    }
+}
+
+impl Cluster {
+    /// Opens what the data directory holds. No group takes part in anything yet.
+    ///
+    /// # Errors
+    /// [`StartError`]; nothing runs then.
+    pub async fn open(config: Config, machine: Machine) -> Result<(Arc<Self>, ShutdownGuard), StartError> {
+        let Machine {
+            disk,
+            pool,
+            clock,
+            entropy,
+            engine,
+            network,
+            scale,
+        } = machine;
+        let (disk, sync_failure) = watched(disk);
+        let identity = load_identity(disk.as_ref(), &config.data_dir)?;
+        let node = identity.node();
+        let log = open_log(node, scale.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
+        let members = Arc::new(load_members(node, disk.as_ref())?);
+        let transport = Arc::new(start_transport(
+            &config,
+            &identity,
+            &members,
+            &clock,
+            &entropy,
+            network.as_ref(),
+        )?);
+        let rpc: Arc<dyn Rpc> = Arc::clone(&transport) as Arc<dyn Rpc>;
+        let (stopper, shutdown) = Stopper::new();
+        let guard = ShutdownGuard {
+            stopper,
+            transport: Arc::clone(&transport),
+        };
+
+        let fence = Fence::open(disk.as_ref());
+        let raft = raft::Dependencies {
+            disk: Arc::clone(&disk),
+            pool: Arc::clone(&pool),
+            engine: Arc::clone(&engine),
+            rpc: Arc::clone(&rpc),
+            log: log.clone(),
+        };
+        let groups = open_groups((scale.raft)(node), raft, &transport, &fence);
+        let (blobs, manifest, spool) = open_messages(scale.blobs, &disk, &pool, &entropy).await?;
+
+        let survivors = Survivors::new(groups.clone(), Arc::clone(&clock), entropy.as_ref());
+        let consensus: Arc<dyn Consensus> = Arc::new(survivors.clone());
+        let op_ids = OpIds::new(node, entropy.as_ref());
+        let directory = Directory::new(directory::Dependencies {
+            groups: Arc::clone(&consensus),
+            pool: Arc::clone(&pool),
+            clock: Arc::clone(&clock),
+            entropy: Arc::clone(&entropy),
+            op_ids: Arc::clone(&op_ids),
+            cost: password_cost(&config),
+        });
+        let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
+        let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
+        let store = MailStore::new(mailstore::Dependencies {
+            groups: consensus,
+            directory,
+            blobs: blobs.clone(),
+            replicator: replicator.clone(),
+            fetcher: fetcher.clone(),
+            spool,
+            rpc,
+            clock: Arc::clone(&clock),
+            entropy: Arc::clone(&entropy),
+            op_ids,
+        });
+        answer_for(&store, &transport);
+        let cluster = Arc::new(Self {
+            moves: watch::Sender::new(0),
+            rests: uplinks::Rests::default(),
+            repair_turns: Semaphore::new(maintenance::copies::TURNS),
+            config,
+            identity,
+            disk,
+            engine,
+            log,
+            members,
+            transport,
+            groups,
+            survivors,
+            store,
+            fetcher,
+            manifest,
+            manifests: Manifests::default(),
+            clock,
+            entropy,
+            network,
+            rhythm: scale.care,
+            health: maintenance::Health::default(),
+            sync_failure,
+            ailments: repair::Ailments::default(),
+            fence,
+            shutdown,
+        });
+        Ok((cluster, guard))
+    }
+}
+
+fn password_cost(config: &Config) -> PasswordCost {
+    PasswordCost {
+        memory_kib: config.password.memory_kib,
+        passes: config.password.passes,
+    }
+}
+
+fn load_identity(disk: &dyn Disk, data_dir: &Path) -> Result<NodeIdentity, StartError> {
+    let unusable = |error: String| {
+        StartError::File(format!(
+            "{error}: this node does not know who it is. Put the file `{IDENTITY}` back from a copy, or replace the node by a new one \
+             with an empty data directory"
+        ))
+    };
+    match files::read_sealed(disk, IDENTITY) {
+        Ok(Some(bytes)) => NodeIdentity::from_bytes(&bytes).map_err(|error| unusable(format!("{IDENTITY}: {error}"))),
+        Ok(None) if files::has_data(disk) => Err(unusable(format!("{IDENTITY}: missing, beside the data of a node"))),
+        Ok(None) => Err(StartError::NoIdentity(data_dir.display().to_string())),
+        Err(files::FileError::Disk(error)) => Err(StartError::File(error.to_string())),
+        Err(error) => Err(unusable(error.to_string())),
+    }
+}
+
+/// The nodes that this one was told of. A damaged list is as good as none: the directory's replica has them too, and the list
+/// is written again from it.
+fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
+    let none = Seed { nodes: Vec::new() };
+    match files::read_value(disk, SEED) {
+        Ok(seed) => Ok(seed.unwrap_or(none)),
+        Err(files::FileError::Disk(error)) => Err(StartError::File(error.to_string())),
+        Err(error) => {
+            tracing::error!(%error, "the list of the other nodes is damaged; they are taken from the directory");
+            Ok(none)
+        }
+    }
+}
+
+/// The other nodes, as far as they are known without the directory. Its replica says where they stand, too: of that, what cannot be read
+/// is as good as nothing.
+fn load_members(node: NodeId, disk: &dyn Disk) -> Result<Members, StartError> {
+    let places: Places = files::read_value(disk, PLACES).ok().flatten().unwrap_or_default();
+    let members = Members::of_seed(node, &load_seed(disk)?, &places);
+    members.keyring().load(disk, !members.doors().is_empty());
+    Ok(members)
+}
+
+fn start_transport(
+    config: &Config,
+    identity: &NodeIdentity,
+    members: &Arc<Members>,
+    clock: &Arc<dyn Clock>,
+    entropy: &Arc<dyn Entropy>,
+    network: &dyn Network,
+) -> Result<Transport, StartError> {
+    let address = config
+        .listen
+        .cluster
+        .ok_or_else(|| StartError::Configuration("listen.cluster names no address".to_owned()))?;
+    let socket = network
+        .cluster_socket(address)
+        .map_err(|error| StartError::Cluster(format!("{address}: {error}")))?;
+    let transport = transport::Config {
+        identity: identity.clone(),
+        socket,
+        uplinks: uplinks::open(config, network, &[]),
+        clock: Arc::clone(clock),
+        entropy: Arc::clone(entropy),
+        resolver: network.resolver(),
+        tuning: network.tuning(),
+    };
+    Transport::start(transport, Arc::clone(members) as Arc<dyn transport::Peers>)
+        .map_err(|error| StartError::Cluster(error.to_string()))
+}
+
+fn open_log(
+    node: NodeId,
+    segment_bytes: u64,
+    disk: &Arc<dyn Disk>,
+    pool: &Arc<dyn BlockingPool>,
+    entropy: &dyn Entropy,
+) -> Result<SharedLog, StartError> {
+    let config = LogConfig {
+        segment_bytes,
+        ..LogConfig::new(node)
+    };
+    SharedLog::open(Arc::clone(disk), Arc::clone(pool), entropy, config)
+        .map_err(|error| StartError::Storage("log", error.to_string()))
+}
+
+/// The messages on this node, what is said of them in plain text, and those that no group could take yet.
+async fn open_messages(
+    config: BlobConfig,
+    disk: &Arc<dyn Disk>,
+    pool: &Arc<dyn BlockingPool>,
+    entropy: &Arc<dyn Entropy>,
+) -> Result<(BlobStore, Manifest, Spool), StartError> {
+    let failed = |what, error: &dyn std::fmt::Display| StartError::Storage(what, error.to_string());
+    let blobs = BlobStore::open(config, Arc::clone(disk), Arc::clone(pool), Arc::clone(entropy)).await;
+    let manifest = Manifest::open(Arc::clone(disk), Arc::clone(pool)).await;
+    let spool = Spool::open(Arc::clone(disk), Arc::clone(pool)).await;
+    Ok((
+        blobs.map_err(|error| failed("blobs", &error))?,
+        manifest.map_err(|error| failed("manifest", &error))?,
+        spool.map_err(|error| failed("spool", &error))?,
+    ))
+}
+
+/// The disk, of which no failed sync goes unheard, whoever made the call.
+fn watched(disk: Arc<dyn Disk>) -> (Arc<dyn Disk>, watch::Sender<Option<String>>) {
+    let sync_failure = watch::Sender::new(None);
+    let sender = sync_failure.clone();
+    let tell = move |error: &DiskError| drop(sender.send_replace(Some(error.to_string())));
+    (Arc::new(WatchedDisk::new(disk, Box::new(tell))), sync_failure)
+}
+
+/// Has the mail store answer other nodes.
+fn answer_for(store: &MailStore, transport: &Transport) {
+    let blobs = BlobService::new(store.blobs().clone()).with_references(mailstore::references_of(store.groups()));
+    transport.register(ServiceId::BLOB, Arc::new(blobs));
+    transport.register(ServiceId::SPOOL, Arc::new(SpoolService(store.clone())));
+    transport.register(ServiceId::STORE, Arc::new(HomeService(store.clone())));
+}
+
+/// The groups, none of them open yet. Nothing of theirs passes to or from a node that was not heard.
+fn open_groups(
+    config: raft::Config,
+    dependencies: raft::Dependencies,
+    transport: &Transport,
+    fence: &Arc<Fence>,
+) -> Groups {
+    let rpc: Arc<dyn Rpc> = Arc::new(GatedRpc {
+        rpc: Arc::clone(&dependencies.rpc),
+        fence: Arc::clone(fence),
+    });
+    let groups = Groups::open(config, raft::Dependencies { rpc, ..dependencies });
+    transport.register(ServiceId::FENCE, Arc::clone(fence) as Arc<dyn transport::Service>);
+    let gated = GatedService {
+        service: groups.clone(),
+        fence: Arc::clone(fence),
+    };
+    transport.register(ServiceId::RAFT, Arc::new(gated));
+    groups
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use core_types::OpenMode;
+    use platform::FaultyDisk;
+
+    #[test]
+    fn a_missing_identity_beside_the_data_of_a_node_is_no_new_node() {
+        let disk = FaultyDisk::new();
+        let refused = |disk: &dyn Disk| load_identity(disk, Path::new("/d")).unwrap_err();
+        assert!(matches!(refused(&disk), StartError::NoIdentity(_)));
+        disk.create_dir_all("log").unwrap();
+        disk.open("log/0000000000000001.seg", OpenMode::CreateNew).unwrap();
+        let told = refused(&disk).to_string();
+        assert!(
+            told.starts_with("identity: missing") && told.contains("replace the node"),
+            "{told}"
+        );
+    }
+
+    #[test]
+    fn a_damaged_list_of_nodes_is_as_good_as_none() {
+        let disk = FaultyDisk::new();
+        files::write(&disk, SEED, b"").unwrap();
+        assert!(load_seed(&disk).unwrap().nodes.is_empty());
+        let seed = Seed {
+            nodes: vec![(NodeId(1), "h:1".to_owned(), [1; 32])],
+        };
+        files::write_value(&disk, SEED, &seed).unwrap();
+        assert_eq!(load_seed(&disk).unwrap(), seed);
+        disk.flip_bit(SEED, 20, 3);
+        assert!(load_seed(&disk).unwrap().nodes.is_empty());
+    }
+}

@@ -1,0 +1,108 @@
+//! Which replicas are closed on nodes that are there, and for how long: a disk that goes on refusing calls, a repair that does
+//! not come to its end.
+//!
+//! Every node watches its own and tells whoever asks; the one that plans asks. What was before a process began is not known,
+//! as with nodes that are away (`reach`).
+//!
+//! Not here: what follows from it (`plan`); opening and repairing them again, which goes on all the time.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use core_types::{GroupId, NodeId};
+
+use super::reach::Reach;
+use crate::Cluster;
+use crate::report;
+
+/// The replicas that are closed, here and elsewhere.
+#[derive(Debug, Default)]
+pub(crate) struct Closed {
+    here: Reach<GroupId>,
+    /// What all nodes said when they were asked last; nothing at a node that does not plan.
+    heard: Mutex<Vec<(GroupId, NodeId, Duration)>>,
+}
+
+impl Closed {
+    /// Notes which of this node's replicas are closed now.
+    pub(crate) fn note(&self, closed: &BTreeSet<GroupId>) {
+        let known = self.here.all_away().into_iter().map(|(group, _)| group);
+        for group in known.chain(closed.iter().copied()).collect::<BTreeSet<GroupId>>() {
+            self.here.note(group, !closed.contains(&group));
+        }
+    }
+
+    /// The replicas here that are closed, or open again for moments only; each with for how long.
+    pub(crate) fn here(&self) -> Vec<(GroupId, Duration)> {
+        self.here.all_away()
+    }
+
+    /// The replicas of all nodes that have been closed for so long; none where there is no limit.
+    pub(crate) fn longer_than(&self, limit: Option<Duration>) -> BTreeSet<(GroupId, NodeId)> {
+        let is_long = |time: Duration| limit.is_some_and(|limit| time >= limit);
+        let heard = self.heard();
+        let long = heard.iter().filter(|(.., time)| is_long(*time));
+        long.map(|(group, node, _)| (*group, *node)).collect()
+    }
+
+    fn heard(&self) -> MutexGuard<'_, Vec<(GroupId, NodeId, Duration)>> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Notes the replicas of this node.
+pub(super) fn look(cluster: &Cluster) {
+    let open = cluster.groups.list();
+    let closed = open.iter().filter(|group| group.status().closed.is_some());
+    let closed = closed.map(raft::Group::group);
+    let not_opened = cluster
+        .health
+        .all_not_opened()
+        .into_iter()
+        .chain(cluster.ailments.all());
+    let not_opened = not_opened.map(|(group, _)| group);
+    cluster.health.closed.note(&closed.chain(not_opened).collect());
+}
+
+/// Asks these nodes, if this one is to plan; otherwise forgets what it heard.
+pub(super) async fn hear(cluster: &Cluster, plans: bool, nodes: &[NodeId]) {
+    let heard = match plans {
+        true => report::closed(cluster, nodes).await,
+        false => Vec::new(),
+    };
+    *cluster.health.closed.heard() = heard;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_replica_is_closed_until_it_has_stayed_open() {
+        let closed = Closed::default();
+        let (one, none) = ([GroupId(1)].into(), BTreeSet::new());
+        closed.note(&none);
+        assert_eq!(closed.here(), []);
+        closed.note(&one);
+        tokio::time::advance(Duration::from_secs(50)).await;
+        // Opened again, it closes again.
+        closed.note(&none);
+        closed.note(&one);
+        assert_eq!(closed.here(), [(GroupId(1), Duration::from_secs(50))]);
+        closed.note(&none);
+        tokio::time::advance(Duration::from_secs(20)).await;
+        closed.note(&none);
+        assert_eq!(closed.here(), []);
+    }
+
+    #[test]
+    fn only_those_that_are_closed_for_long_are_to_be_replaced() {
+        let closed = Closed::default();
+        let heard = |group, node, seconds| (GroupId(group), NodeId(node), Duration::from_secs(seconds));
+        *closed.heard() = vec![heard(1, 2, 59), heard(1, 3, 60), heard(2, 3, 5)];
+        let limit = Duration::from_secs(60);
+        assert_eq!(closed.longer_than(Some(limit)), [(GroupId(1), NodeId(3))].into());
+        assert_eq!(closed.longer_than(None), BTreeSet::new());
+    }
+}

@@ -1,0 +1,172 @@
+//! Groups whose majority was lost for good: recovering them from what this node has, and handing in what it had where another one did.
+//!
+//! The directory comes first, here and when something is handed in: it says which accounts there are, and which life each group is in.
+//!
+//! Not here: how a life begins and ends (`raft`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::{AdminError, Kind};
+use admin_api as api;
+use core_types::GroupId;
+use raft::log::GroupKey;
+use raft::survivor::{RecoverError, Remains};
+use raft::{Group, OpenError};
+use state::{DirectoryOp, Outcome, Refusal};
+
+use crate::Cluster;
+
+/// Hands in what ended replicas here had, for ever.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    loop {
+        tokio::time::sleep(PAUSE).await;
+        let ended = cluster.groups.ended();
+        let is_directory = |key: &&GroupKey| key.group == GroupId::DIRECTORY;
+        let first = ended.iter().find(is_directory).map(|key| vec![*key]);
+        for key in first.unwrap_or(ended) {
+            let error = hand_in(&cluster, key).await.err();
+            if cluster.health.handed_in(key.group, error.clone())
+                && let Some(error) = error
+            {
+                tracing::warn!(group = %key.group, error, "what was here before the group's recovery is not handed in yet; it is tried again");
+            }
+        }
+    }
+}
+
+async fn hand_in(cluster: &Cluster, key: GroupKey) -> Result<(), String> {
+    let queue = cluster.survivors.hand_in(key).await?;
+    if !queue.is_empty() {
+        let spooled = cluster.store.spool_left(key.group, queue).await;
+        spooled.map_err(|error| error.to_string())?;
+    }
+    // Everything of it is merged, or durable elsewhere.
+    cluster
+        .groups
+        .forget(key)
+        .await
+        .map_err(|error: OpenError| error.to_string())?;
+    tracing::info!(group = %key.group, life = %key.incarnation, "what was here before the group's recovery is handed in");
+    Ok(())
+}
+
+/// What this node has of each of its groups. Mirrors take over by a command of their own.
+pub async fn remains(cluster: &Cluster) -> Vec<api::Remains> {
+    let own = cluster
+        .groups
+        .list()
+        .into_iter()
+        .filter(|group| group.mirror().is_none());
+    let looks = own.map(|group| async move {
+        let id = group.group();
+        let counts = cluster
+            .store
+            .groups()
+            .query(id, |view| state::mailbox::Reader::new(view).counts());
+        let counts = match id {
+            GroupId::DIRECTORY => None,
+            _ => counts.await.ok(),
+        };
+        let missing = cluster.health.blobs_of(id).map_or(0, |blobs| blobs.lacking_here);
+        let (accounts, messages) = counts.map_or((0, 0), |counts| (counts.accounts, counts.messages));
+        let shown = api::Remains {
+            group: id.0,
+            incarnation: group.incarnation().0,
+            accounts,
+            messages,
+            missing,
+            ..api::Remains::default()
+        };
+        match cluster.survivors.remains(id).await {
+            Ok(remains) => described(shown, &remains),
+            Err(error) => api::Remains {
+                unusable: Some(error.to_string()),
+                ..shown
+            },
+        }
+    });
+    futures_util::future::join_all(looks).await
+}
+
+fn described(shown: api::Remains, remains: &Remains) -> api::Remains {
+    let numbers = |nodes: &[core_types::NodeId]| nodes.iter().map(|node| node.0).collect();
+    api::Remains {
+        has_majority: remains.has_majority(),
+        voters: numbers(&remains.voters),
+        answering: numbers(&remains.answering),
+        applied: remains.applied,
+        uncertain: remains.uncertain,
+        alone: remains.alone,
+        last_change: remains.last_change.map(|time| time.0),
+        ..shown
+    }
+}
+
+/// Has a group go on with what this node has of it. That comes to its end also when whoever asked has gone.
+pub async fn recover(cluster: &Arc<Cluster>, group: GroupId) -> Result<api::Recovered, AdminError> {
+    let cluster = Arc::clone(cluster);
+    let recovered = tokio::spawn(async move { recover_here(&cluster, group).await });
+    let ended = |error: tokio::task::JoinError| AdminError::new(Kind::Failed, error.to_string());
+    recovered.await.map_err(ended)?
+}
+
+async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovered, AdminError> {
+    if group != GroupId::DIRECTORY && cluster.store.directory().confirm().await.is_err() {
+        let text = "the directory has no majority: it is recovered first, with `everpost group recover --group 0`";
+        return Err(AdminError::new(Kind::NotAllowed, text));
+    }
+    let recovered = cluster.survivors.recover(group).await;
+    let (life, row) = recovered.map_err(|error| {
+        let kind = match &error {
+            RecoverError::Unusable(..) | RecoverError::HasMajority(_) => Kind::NotAllowed,
+            RecoverError::Failed(..) => Kind::Failed,
+        };
+        AdminError::new(kind, error.to_string())
+    })?;
+    // Otherwise the group's leader, which is this node, does it within a moment.
+    if let Some(opened) = cluster.groups.group(group)
+        && let Err(error) = note_life(cluster, &opened).await
+    {
+        tracing::warn!(%group, error, "the directory does not say yet that the group was recovered");
+    }
+    Ok(api::Recovered {
+        group: group.0,
+        incarnation: life.0,
+        ended: row.ended.0,
+        applied: row.applied,
+    })
+}
+
+/// Has the directory write down that a group is in a later life than it says.
+pub(crate) async fn note_life(cluster: &Cluster, group: &Group) -> Result<(), String> {
+    let (id, incarnation) = (group.group(), group.incarnation());
+    let read = cluster
+        .store
+        .groups()
+        .query(id, |view| state::group::Reader::new(view).recoveries());
+    let lives = read.await.map_err(|error| error.to_string())?;
+    let Some((_, row)) = lives.into_iter().find(|(life, _)| *life == incarnation) else {
+        return Ok(());
+    };
+    if id == GroupId::DIRECTORY {
+        // Its own state began with that.
+        return Ok(());
+    }
+    let op = DirectoryOp::RecoverGroup {
+        group: id,
+        incarnation,
+        ended: row.ended,
+        by: row.by,
+        applied: row.applied,
+    };
+    match cluster.store.directory().propose(op).await {
+        Ok(Outcome::Refused(Refusal::AlreadyExists)) => Ok(()),
+        Ok(Outcome::Refused(refusal)) => Err(refusal.to_string()),
+        Ok(_) => Ok(()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// Between two looks for lives that have ended.
+const PAUSE: Duration = Duration::from_secs(1);

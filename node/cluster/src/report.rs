@@ -1,0 +1,482 @@
+//! What every node says of its replicas: asked of all, put together for an administrator.
+//!
+//! Not here: what follows from it (`agreement`, `departure`); the shapes that people see (`admin::api`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use core_types::limits::FRAME_BYTES_MAX;
+use core_types::{GroupId, Incarnation, NodeId, codec};
+use raft::{Group, Role};
+use serde::{Deserialize, Serialize};
+use state::digest::{Digest, MailboxDigest};
+use tokio::time::Instant;
+use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
+
+use crate::Cluster;
+use crate::placement::Replicas;
+use crate::uplinks::{self, Link, Waiting, Way};
+
+/// What is asked.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Request {
+    /// Everything; with `afresh`, all blobs are to be looked at once more, in the background.
+    Report { afresh: bool },
+    /// The digest of each mailbox of a group.
+    Mailboxes { group: GroupId },
+    /// The replicas that are closed.
+    Closed,
+    /// What its spool holds.
+    Spool,
+    /// How many files of its spool are damaged and set aside.
+    SetAside,
+    /// How much it did without majorities that is not merged.
+    Alone,
+    /// Whether it knows that it is to leave.
+    Leaving,
+    /// Its connections to other sites.
+    Ways,
+    /// Has one of its uplinks rest for so long.
+    Rest { uplink: String, time: Duration },
+    /// Its uplinks that rest.
+    Resting,
+    /// Its paths to other sites, and how each is.
+    Links,
+    /// The mail for other sites in its queues.
+    Waiting,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum Answer {
+    Report(NodeReport),
+    /// After which entry, when it is known.
+    Mailboxes(Option<u64>, Vec<MailboxDigest>),
+    /// Each with for how long.
+    Closed(Vec<(GroupId, Duration)>),
+    Spool(SpoolReport),
+    SetAside(u64),
+    Alone(u64),
+    Leaving(bool),
+    Ways(Vec<Way>),
+    /// Whether it has that uplink.
+    Rest(bool),
+    Resting(Vec<String>),
+    Links(Vec<Link>),
+    Waiting(Option<Waiting>),
+}
+
+/// Why there is no answer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+enum Unanswered {
+    /// Its program is older than the question.
+    #[error("its program does not know the question: {0}")]
+    Unknown(String),
+    /// It does not answer questions yet.
+    #[error("{}", STARTING)]
+    Starting,
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// What a node says of its replicas.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct NodeReport {
+    pub(crate) node: NodeId,
+    pub(crate) replicas: Vec<ReplicaReport>,
+    /// Replicas that should be here and could not be opened; why.
+    pub(crate) not_opened: Vec<(GroupId, String)>,
+    /// The last look at the blobs of all groups that has ended.
+    pub(crate) last_look: u64,
+    /// The look that was wanted last: once it has ended, what is said of blobs is younger than the question.
+    pub(crate) wanted_look: u64,
+    /// Of the answers to questions of their own; `None` when there were none.
+    #[serde(skip)]
+    pub(crate) spool: Option<SpoolReport>,
+    /// Changes that it made without a majority, and that are not merged; `None` when it does not say.
+    #[serde(skip)]
+    pub(crate) alone: Option<u64>,
+    /// It knows that it is to leave, and accepts nothing more that only it would have.
+    #[serde(skip)]
+    pub(crate) is_leaving: bool,
+}
+
+/// Accepted messages that no group has taken yet.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SpoolReport {
+    pub(crate) messages: u64,
+    /// Those of which no other node holds a copy.
+    pub(crate) alone: u64,
+    /// Files that are damaged and set aside: asked for by itself.
+    #[serde(skip)]
+    pub(crate) damaged: u64,
+}
+
+/// What a replica says of itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ReplicaReport {
+    pub(crate) group: GroupId,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) leads: bool,
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) term: u64,
+    pub(crate) applied: u64,
+    /// The entry of the membership that it knows.
+    pub(crate) membership: u64,
+    pub(crate) voters: BTreeSet<NodeId>,
+    pub(crate) learners: BTreeSet<NodeId>,
+    /// At the leader.
+    pub(crate) lag: Vec<(NodeId, u64)>,
+    /// Up to which entry each replica has verified every blob, as the log says.
+    pub(crate) caught_up: Vec<(NodeId, u64)>,
+    /// Digests with the entries after which they were taken; the last one is after `applied`.
+    pub(crate) digests: Vec<(u64, Digest)>,
+    /// Why it is closed, or what is wrong with its group's copies.
+    pub(crate) closed: Option<String>,
+    /// What its leader waits for before it goes on towards the plan.
+    pub(crate) waits: Option<String>,
+    pub(crate) blobs: Option<BlobReport>,
+}
+
+/// How a group's blobs were when they were looked at last.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct BlobReport {
+    /// Messages in the group's mailboxes.
+    pub(crate) messages: u64,
+    /// Blobs that are not on this node.
+    pub(crate) lacking_here: u64,
+    pub(crate) under_replicated: u64,
+    pub(crate) missing: u64,
+}
+
+/// Answers other nodes.
+pub(crate) struct Reporting(pub(crate) Arc<Cluster>);
+
+#[async_trait]
+impl Service for Reporting {
+    async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
+        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
+        let request: Request = codec::decode(VERSION, &request, REQUEST_BYTES_MAX).map_err(|error| refused(&error))?;
+        let answer = answer(&self.0, request).await;
+        let bytes = codec::encode(VERSION, &answer, FRAME_BYTES_MAX).map_err(|error| refused(&error))?;
+        Ok(Bytes::from(bytes))
+    }
+}
+
+async fn answer(cluster: &Cluster, request: Request) -> Answer {
+    match request {
+        Request::Report { afresh } => Answer::Report(here(cluster, afresh).await),
+        Request::Mailboxes { group } => {
+            let (index, mailboxes) = mailboxes_here(cluster, group).await;
+            Answer::Mailboxes(index, mailboxes)
+        }
+        Request::Closed => Answer::Closed(cluster.health.closed.here()),
+        Request::Spool => {
+            let status = cluster.store.spool().status();
+            Answer::Spool(SpoolReport {
+                messages: status.messages,
+                alone: status.alone,
+                damaged: 0,
+            })
+        }
+        Request::SetAside => Answer::SetAside(cluster.store.spool().status().damaged),
+        Request::Alone => {
+            let lonely: u64 = cluster.survivors.lonely().iter().map(|lonely| lonely.ops).sum();
+            let alone = lonely.saturating_add(cluster.survivors.just_merged().await);
+            // Of a replica that is still to be handed in nobody knows how many there are.
+            let ended = cluster.groups.ended().len() as u64;
+            let held = cluster.survivors.copied().await + cluster.survivors.not_handed_in().await;
+            Answer::Alone(alone.saturating_add(ended).saturating_add(held))
+        }
+        Request::Leaving => Answer::Leaving(cluster.store.spool().is_closed()),
+        Request::Ways => Answer::Ways(uplinks::ways(cluster)),
+        Request::Rest { uplink, time } => Answer::Rest(uplinks::rest(cluster, &uplink, time)),
+        Request::Resting => Answer::Resting(uplinks::resting(cluster)),
+        Request::Links => Answer::Links(uplinks::links(cluster)),
+        Request::Waiting => Answer::Waiting(uplinks::waiting(cluster).await),
+    }
+}
+
+/// What this node says.
+async fn here(cluster: &Cluster, afresh: bool) -> NodeReport {
+    let wanted_look = if afresh {
+        let look = cluster.health.look_again();
+        cluster.moves.send_modify(|count| *count = count.wrapping_add(1));
+        look
+    } else {
+        cluster.health.look()
+    };
+    let looks = cluster.groups.list().into_iter().map(|group| group.group());
+    let looks = looks.filter(|group| *group != GroupId::DIRECTORY);
+    let last_look = looks
+        .map(|group| cluster.health.last_look(group))
+        .min()
+        .unwrap_or(wanted_look);
+    let mut replicas = Vec::new();
+    for group in cluster.groups.list() {
+        replicas.push(replica_report(cluster, &group).await);
+    }
+    NodeReport {
+        node: cluster.identity.node(),
+        replicas,
+        not_opened: cluster
+            .health
+            .all_not_opened()
+            .into_iter()
+            .chain(cluster.ailments.all())
+            .collect(),
+        last_look,
+        wanted_look,
+        spool: None,
+        alone: None,
+        is_leaving: false,
+    }
+}
+
+async fn replica_report(cluster: &Cluster, group: &Group) -> ReplicaReport {
+    let status = group.status();
+    let id = group.group();
+    let members: BTreeSet<NodeId> = status
+        .membership
+        .voters
+        .union(&status.membership.learners)
+        .copied()
+        .collect();
+    let replicas = Replicas::read(cluster, id, &members).await.unwrap_or_default();
+    // A closed replica's rows are not to be trusted.
+    let digests = group.digests().await.unwrap_or_default();
+    ReplicaReport {
+        group: id,
+        incarnation: status.incarnation,
+        leads: status.role == Role::Leader,
+        leader: status.leader,
+        term: status.term,
+        applied: status.applied.unwrap_or(0),
+        membership: status.membership.index,
+        voters: status.membership.voters,
+        learners: status.membership.learners,
+        lag: status.lag.into_iter().collect(),
+        caught_up: members.iter().map(|node| (*node, replicas.caught_up(*node))).collect(),
+        digests,
+        closed: status.closed.or(status.alarm),
+        waits: cluster.health.waiting(id),
+        blobs: blob_report(cluster, id).await,
+    }
+}
+
+async fn blob_report(cluster: &Cluster, group: GroupId) -> Option<BlobReport> {
+    let found = cluster.health.blobs_of(group)?;
+    let counted = cluster
+        .store
+        .groups()
+        .query(group, |view| state::mailbox::Reader::new(view).counts())
+        .await;
+    Some(BlobReport {
+        messages: counted.map_or(0, |counts| counts.messages),
+        lacking_here: found.lacking_here,
+        under_replicated: found.under_replicated,
+        missing: found.missing,
+    })
+}
+
+async fn mailboxes_here(cluster: &Cluster, group: GroupId) -> (Option<u64>, Vec<MailboxDigest>) {
+    let Some(replica) = cluster.groups.group(group) else {
+        return (None, Vec::new());
+    };
+    let before = replica.status().applied;
+    let read = cluster.store.groups().query(group, state::digest::of_mailboxes).await;
+    let is_same = before == replica.status().applied;
+    (before.filter(|_| is_same), read.unwrap_or_default())
+}
+
+/// What all members say; the error of each that does not.
+pub(crate) async fn of_all(
+    cluster: &Cluster,
+    members: &[NodeId],
+    afresh: bool,
+) -> BTreeMap<NodeId, Result<NodeReport, String>> {
+    let asked = members.iter().map(|node| async move {
+        let (answer, leaving, alone) = tokio::join!(
+            ask(cluster, *node, Request::Report { afresh }, PATIENCE),
+            ask(cluster, *node, Request::Leaving, PATIENCE),
+            ask(cluster, *node, Request::Alone, PATIENCE),
+        );
+        // Afterwards: what comes into its spool still was announced by these answers.
+        let (spool, aside) = tokio::join!(
+            ask(cluster, *node, Request::Spool, PATIENCE),
+            ask(cluster, *node, Request::SetAside, PATIENCE),
+        );
+        let spool = spool_of(spool, aside);
+        // A program that does not know the question does not say it either.
+        let is_leaving = matches!(leaving, Ok(Answer::Leaving(true)) | Err(Unanswered::Unknown(_)));
+        let alone = match alone {
+            Ok(Answer::Alone(ops)) => Some(ops),
+            Err(Unanswered::Unknown(_)) => Some(0),
+            _ => None,
+        };
+        let report = match answer {
+            Ok(Answer::Report(report)) => Ok(NodeReport {
+                spool,
+                alone,
+                is_leaving,
+                ..report
+            }),
+            Ok(_) => Err("an answer to another question".to_owned()),
+            Err(error) => Err(error.to_string()),
+        };
+        (*node, report)
+    });
+    futures_util::future::join_all(asked).await.into_iter().collect()
+}
+
+/// What a node says of its spool; `None` when it does not. A program that does not know a question has nothing to tell there.
+fn spool_of(spool: Result<Answer, Unanswered>, aside: Result<Answer, Unanswered>) -> Option<SpoolReport> {
+    let spool = match spool {
+        Ok(Answer::Spool(spool)) => spool,
+        Err(Unanswered::Unknown(_)) => SpoolReport::default(),
+        _ => return None,
+    };
+    let damaged = match aside {
+        Ok(Answer::SetAside(damaged)) => damaged,
+        Err(Unanswered::Unknown(_)) => 0,
+        _ => return None,
+    };
+    Some(SpoolReport { damaged, ..spool })
+}
+
+/// The digest of each mailbox of a group on a node, and after which entry they were taken.
+pub(crate) async fn mailboxes(
+    cluster: &Cluster,
+    node: NodeId,
+    group: GroupId,
+) -> Result<(Option<u64>, Vec<MailboxDigest>), String> {
+    match ask(cluster, node, Request::Mailboxes { group }, MAILBOXES_PATIENCE).await {
+        Ok(Answer::Mailboxes(index, mailboxes)) => Ok((index, mailboxes)),
+        Ok(_) => Err("an answer to another question".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// The mail for other sites in the queues of a node, if it says.
+pub(crate) async fn waiting(cluster: &Cluster, node: NodeId) -> Option<Waiting> {
+    match ask(cluster, node, Request::Waiting, CLOSED_PATIENCE).await {
+        Ok(Answer::Waiting(waiting)) => waiting,
+        _ => None,
+    }
+}
+
+/// The paths of a node to other sites.
+pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, String> {
+    let answer = match ask(cluster, node, Request::Links, CLOSED_PATIENCE).await {
+        Err(Unanswered::Unknown(_)) => ask(cluster, node, Request::Ways, CLOSED_PATIENCE).await,
+        answer => answer,
+    };
+    match answer {
+        Ok(Answer::Links(links)) => Ok(links),
+        Ok(Answer::Ways(ways)) => Ok(ways.into_iter().map(Link::from).collect()),
+        Ok(_) => Err("an answer to another question".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// How long a node takes to answer.
+pub(crate) async fn ping(cluster: &Cluster, node: NodeId) -> Result<Duration, String> {
+    let begun = Instant::now();
+    let answer = ask(cluster, node, Request::Resting, CLOSED_PATIENCE).await;
+    answer.map(|_| begun.elapsed()).map_err(|error| error.to_string())
+}
+
+/// The uplinks of a node that rest; none where it does not say.
+pub(crate) async fn rests(cluster: &Cluster, node: NodeId) -> Vec<String> {
+    match ask(cluster, node, Request::Resting, CLOSED_PATIENCE).await {
+        Ok(Answer::Resting(names)) => names,
+        _ => Vec::new(),
+    }
+}
+
+/// Has an uplink of a node rest for so long; whether it has one of that name.
+pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duration) -> Result<bool, String> {
+    match ask(cluster, node, Request::Rest { uplink, time }, PATIENCE).await {
+        Ok(Answer::Rest(is_known)) => Ok(is_known),
+        Ok(_) => Err("an answer to another question".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+/// The replicas that are closed on these nodes, each with for how long. A node that does not answer says nothing.
+pub(crate) async fn closed(cluster: &Cluster, nodes: &[NodeId]) -> Vec<(GroupId, NodeId, Duration)> {
+    let asked = nodes.iter().map(|node| async move {
+        match ask(cluster, *node, Request::Closed, CLOSED_PATIENCE).await {
+            Ok(Answer::Closed(closed)) => closed.into_iter().map(|(group, time)| (group, *node, time)).collect(),
+            _ => Vec::new(),
+        }
+    });
+    futures_util::future::join_all(asked)
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+async fn ask(cluster: &Cluster, node: NodeId, request: Request, patience: Duration) -> Result<Answer, Unanswered> {
+    let failed = |error: &dyn std::fmt::Display| Unanswered::Failed(error.to_string());
+    if node == cluster.identity.node() {
+        return Ok(answer(cluster, request).await);
+    }
+    let bytes = codec::encode(VERSION, &request, REQUEST_BYTES_MAX).map_err(|error| failed(&error))?;
+    let asked = cluster
+        .transport
+        .call(node, Class::Store, ServiceId::REPORT, Bytes::from(bytes), patience)
+        .await;
+    let bytes = asked.map_err(|error| match error {
+        // What is refused is what cannot be read. A node that starts does not have the service yet, and says so in its own way.
+        CallError::Refused(reason) if reason.starts_with(NO_SERVICE) => Unanswered::Starting,
+        CallError::Refused(reason) => Unanswered::Unknown(reason),
+        error => failed(&error),
+    })?;
+    codec::decode(VERSION, &bytes, FRAME_BYTES_MAX).map_err(|error| failed(&error))
+}
+
+/// Why a node says nothing that starts.
+pub(crate) const STARTING: &str = "it is starting";
+/// How the transport begins to say that a node lacks the service.
+const NO_SERVICE: &str = "unsupported by node";
+
+const VERSION: u8 = 1;
+/// Octets of a question.
+const REQUEST_BYTES_MAX: u64 = 1024;
+/// How long a node may take to answer.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The same for what it knows without looking.
+const CLOSED_PATIENCE: Duration = Duration::from_secs(1);
+/// How long a node may take to read all mailboxes of a group.
+const MAILBOXES_PATIENCE: Duration = Duration::from_secs(30);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_program_that_does_not_know_the_question_has_an_empty_spool_unasked() {
+        let held = SpoolReport {
+            messages: 3,
+            alone: 1,
+            damaged: 0,
+        };
+        let (spool, aside) = (|| Ok(Answer::Spool(held)), || Ok(Answer::SetAside(2)));
+        let unknown = || Err(Unanswered::Unknown("variant 3".to_owned()));
+        let late = || Err(Unanswered::Failed("no answer in time".to_owned()));
+        assert_eq!(spool_of(spool(), aside()), Some(SpoolReport { damaged: 2, ..held }));
+        assert_eq!(spool_of(spool(), unknown()), Some(held));
+        assert_eq!(spool_of(unknown(), unknown()), Some(SpoolReport::default()));
+        for unanswered in [
+            spool_of(late(), aside()),
+            spool_of(spool(), late()),
+            spool_of(aside(), spool()),
+        ] {
+            assert_eq!(unanswered, None);
+        }
+    }
+}

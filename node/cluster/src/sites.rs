@@ -1,0 +1,109 @@
+//! What sites do for each other beyond mail: one mirrors another, takes over when that is gone, and sees it out when it is removed.
+//!
+//! Not here: the ways between them (`uplinks`); which nodes hold replicas (`placement`).
+
+mod ending;
+mod lag;
+pub(crate) mod seal_keys;
+mod takeover;
+mod wire;
+
+pub use ending::{closure, mirror_waits};
+pub use lag::mirrors;
+pub(crate) use lag::until_mirrored;
+pub use takeover::fail_over;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use admin::{AdminError, Kind};
+use admin_api::{Check, Mirror};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use transport::ServiceId;
+
+use crate::Cluster;
+use crate::placement::Known;
+
+/// What a node keeps of mirrors.
+#[derive(Debug)]
+pub struct Mirrors {
+    /// For fetching their bytes: that takes long, and the groups of this site do not wait for it.
+    pub(crate) turns: Semaphore,
+    /// As of the last look: `status` waits for no other site.
+    seen: Mutex<(Vec<Mirror>, Vec<Check>)>,
+}
+
+impl Default for Mirrors {
+    fn default() -> Self {
+        Self {
+            turns: Semaphore::new(TURNS),
+            seen: Mutex::default(),
+        }
+    }
+}
+
+impl Mirrors {
+    fn seen(&self) -> MutexGuard<'_, (Vec<Mirror>, Vec<Check>)> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The health checks of the mirrors.
+    pub fn checks(&self) -> Vec<Check> {
+        self.seen().1.clone()
+    }
+
+    /// In Prometheus's text format.
+    pub fn metrics(&self) -> String {
+        let name = "everpost_mirror_lag_seconds";
+        let mut text = format!("# HELP {name} How long ago a mirror had all changes and bytes.\n# TYPE {name} gauge\n");
+        for mirror in &self.seen().0 {
+            let lag = mirror
+                .lag_seconds
+                .map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
+            text += &format!("{name}{{group=\"{}\"}} {lag}\n", mirror.group);
+        }
+        text
+    }
+}
+
+/// Answers other nodes from now on, and looks after the mirrors that concern this site.
+pub(crate) fn offer(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
+    cluster
+        .transport
+        .register(ServiceId::SITES, Arc::new(wire::Answering(Arc::clone(cluster))));
+    let cluster = Arc::clone(cluster);
+    tasks.spawn(async move {
+        loop {
+            tokio::time::sleep(LOOK).await;
+            if let Err(error) = look(&cluster).await {
+                tracing::debug!(%error, "the mirrors were not looked at now");
+            }
+        }
+    });
+}
+
+async fn look(cluster: &Arc<Cluster>) -> Result<(), AdminError> {
+    let mut known = known(cluster).await?;
+    known
+        .mirrors
+        .retain(|(mirror, _)| mirror.concerns(cluster.identity.site()));
+    takeover::where_due(cluster, &known).await;
+    let mirrors = lag::of(cluster, &known).await?;
+    let checks = lag::checks(&mirrors, |group| takeover::has_witness(&known, group));
+    *cluster.health.mirrors.seen() = (mirrors, checks);
+    ending::let_go(cluster, &known).await.map_err(failed)
+}
+
+async fn known(cluster: &Cluster) -> Result<Known, AdminError> {
+    Known::read(cluster).await.map_err(failed)
+}
+
+fn failed(reason: String) -> AdminError {
+    AdminError::new(Kind::Failed, reason)
+}
+
+/// Between two looks.
+const LOOK: Duration = Duration::from_secs(3);
+/// Mirrors that fetch at a time: one with much to copy does not hold up all others.
+const TURNS: usize = 2;

@@ -1,0 +1,207 @@
+//! What has to be so before a mirror or a whole site ends, and clearing a mirror away afterwards.
+//!
+//! Invariant: whoever does not answer proves nothing.
+//!
+//! Not here: the end of a single node (`departure`).
+
+use std::time::Duration;
+
+use admin::AdminError;
+use admin_api as api;
+use core_types::{GroupId, NodeId, SiteId};
+use futures_util::future::join_all;
+use raft::log::GroupKey;
+use state::rows::GroupRow;
+
+use super::wire::{Question, ask};
+use crate::Cluster;
+use crate::membership::decommission::{Reports, leader_of, replicas_of};
+use crate::placement::Known;
+use crate::report;
+
+/// Why the mirrors of these groups are needed still.
+pub async fn mirror_waits(cluster: &Cluster, groups: &[GroupId]) -> Result<api::Closure, AdminError> {
+    let known = super::known(cluster).await?;
+    let reports = reports(cluster, &known).await;
+    let (mut waits, mut would_lose) = (Vec::new(), Vec::new());
+    for (mirror, row) in known.mirrors.iter().filter(|(_, row)| groups.contains(&row.group)) {
+        let nodes = known.nodes_at(mirror.sides(row).1);
+        waits.extend(votes(&reports, row, &nodes));
+        waits.extend(lives_on(&reports, row, &nodes));
+        would_lose.extend(lacks(&reports, row));
+        // Only a site that once had the group for itself can have more than the other one.
+        if row.incarnation.recoveries() > 0 {
+            waits.extend(nodes.iter().filter_map(|node| keeps(&reports, *node)));
+        }
+    }
+    waits.sort();
+    waits.dedup();
+    Ok(api::Closure {
+        removed: false,
+        waits,
+        would_lose,
+    })
+}
+
+/// Why a site that was closed is needed still.
+pub async fn closure(cluster: &Cluster, site: SiteId) -> Result<api::Closure, AdminError> {
+    let known = super::known(cluster).await?;
+    let nodes = known.nodes_at(site);
+    let mut closure = api::Closure::default();
+    // Twice: mail goes from a spool to a queue, and its report to another one, while they are looked at.
+    for _ in 0..2 {
+        let reports = reports(cluster, &known).await;
+        let followed = |row: &&GroupRow| {
+            row.site != Some(site) && row.voters.iter().chain(&row.learners).any(|node| nodes.contains(node))
+        };
+        for row in known.groups.iter().filter(followed) {
+            closure.waits.extend(votes(&reports, row, &nodes));
+            closure
+                .would_lose
+                .extend(lives_on(&reports, row, &nodes).or_else(|| lacks(&reports, row)));
+        }
+        for node in nodes.clone() {
+            let found = match keeps(&reports, node) {
+                Some(reason) => Ok(vec![reason]),
+                None => ask(cluster, node, Question::Queues).await,
+            };
+            closure
+                .would_lose
+                .extend(found.unwrap_or_else(|error| vec![format!("node {node}: {error}")]));
+        }
+        if closure != api::Closure::default() {
+            break;
+        }
+    }
+    closure.would_lose.sort();
+    closure.would_lose.dedup();
+    Ok(closure)
+}
+
+async fn reports(cluster: &Cluster, known: &Known) -> Reports {
+    let nodes: Vec<NodeId> = known.nodes.iter().map(|row| row.node).collect();
+    report::of_all(cluster, &nodes, false).await
+}
+
+/// That a group may need the votes of these nodes.
+fn votes(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
+    let group = row.group;
+    let Some(leader) = leader_of(reports, group).filter(|leader| leader.incarnation == row.incarnation) else {
+        return Some(format!("group {group}: no leader answers"));
+    };
+    if leader.applied < leader.membership {
+        return Some(format!("group {group}: its members are changing"));
+    }
+    let voter = leader
+        .voters
+        .iter()
+        .chain(&row.voters)
+        .find(|node| nodes.contains(node))?;
+    Some(format!("group {group}: node {voter} still votes"))
+}
+
+/// That one of these nodes is still in an earlier life of a group.
+fn lives_on(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<String> {
+    let mut replicas = replicas_of(reports, row.group);
+    let (node, _) = replicas.find(|(node, replica)| nodes.contains(node) && replica.incarnation != row.incarnation)?;
+    Some(format!(
+        "group {}: node {node} has not handed in what it had",
+        row.group
+    ))
+}
+
+/// That the voters of a mailbox group may lack bytes which others have.
+fn lacks(reports: &Reports, row: &GroupRow) -> Option<String> {
+    let group = row.site.map(|_| row.group)?;
+    row.voters.iter().find_map(|voter| {
+        let replica = replicas_of(reports, group).find(|(node, _)| node == voter);
+        match replica
+            .and_then(|(_, replica)| replica.blobs)
+            .map(|blobs| blobs.lacking_here)
+        {
+            Some(0) => None,
+            Some(count) => Some(format!(
+                "group {group}: node {voter} lacks the bytes of {count} messages"
+            )),
+            None => Some(format!("group {group}: node {voter} does not say what it lacks")),
+        }
+    })
+}
+
+/// That a node may have accepted mail which no group has.
+fn keeps(reports: &Reports, node: NodeId) -> Option<String> {
+    let Some(Ok(report)) = reports.get(&node) else {
+        return Some(format!(
+            "node {node} does not answer: mail may be there and nowhere else"
+        ));
+    };
+    if report.spool.is_none_or(|spool| spool.messages > 0 || spool.damaged > 0) {
+        return Some(format!("node {node} has messages in its spool"));
+    }
+    let is_done = report.alone == Some(0) && report.not_opened.is_empty();
+    (!is_done).then(|| format!("node {node} may have changes that are not merged, or only since a moment"))
+}
+
+/// Why the queues of this site are not empty for good.
+pub(super) async fn queues(cluster: &Cluster) -> Vec<String> {
+    if !cluster.store.intake().has_ended() {
+        return vec![format!("node {} still accepts mail", cluster.identity.node())];
+    }
+    let groups = cluster.store.groups();
+    let looks = groups.groups_at_home().into_iter().map(|group| async move {
+        let confirmed = groups.read_barrier(group, CONFIRM_PATIENCE).await;
+        let first = groups.query(group, |view| state::mailbox::Reader::new(view).queue(None, 1));
+        match (confirmed, first.await) {
+            (Ok(()), Ok(first)) if first.is_empty() => None,
+            (_, Ok(first)) if !first.is_empty() => Some(format!("group {group}: mail waits in its queue")),
+            _ => Some(format!("group {group}: its queue cannot be read now")),
+        }
+    });
+    join_all(looks).await.into_iter().flatten().collect()
+}
+
+/// Removes the replicas here of mirrors that have ended. Their bytes are collected as all are that nothing refers to.
+pub(super) async fn let_go(cluster: &Cluster, known: &Known) -> Result<(), String> {
+    if ended(cluster, known).is_empty() {
+        return Ok(());
+    }
+    for GroupKey { group, incarnation } in ended(cluster, &Known::read_newest(cluster).await?) {
+        let removed = cluster.groups.remove_group(group, incarnation).await;
+        removed.map_err(|error| error.to_string())?;
+        let old = cluster
+            .manifest
+            .begin_file(group)
+            .await
+            .map_err(|error| error.to_string())?;
+        cluster
+            .manifest
+            .remove_files(old)
+            .await
+            .map_err(|error| error.to_string())?;
+        tracing::info!(%group, "its mirror here is removed");
+    }
+    Ok(())
+}
+
+fn ended(cluster: &Cluster, known: &Known) -> Vec<GroupKey> {
+    let (node, site) = (cluster.identity.node(), cluster.identity.site());
+    if !known.nodes_at(site).contains(&node) {
+        return Vec::new();
+    }
+    let is_unwanted = |key: &GroupKey| {
+        known.group(key.group).is_none_or(|row| {
+            let is_placed = row.voters.contains(&node) || row.learners.contains(&node);
+            row.site.is_some_and(|home| home != site) && !is_placed && row.incarnation == key.incarnation
+        })
+    };
+    let is_used = |group: GroupId| {
+        let open = cluster.groups.group(group);
+        cluster.ailments.contains(group) || open.is_some_and(|open| open.membership().voters.contains(&node))
+    };
+    let mut keys = cluster.log.groups();
+    keys.retain(|key| is_unwanted(key) && !is_used(key.group));
+    keys
+}
+
+/// How long a confirmation by the majority may take. Whoever asks waits a little longer.
+const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);

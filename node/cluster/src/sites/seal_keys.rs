@@ -1,0 +1,142 @@
+//! The keys with which what crosses sites is sealed: taken over from the directory, kept for the next start, and followed by new ones.
+//!
+//! Not here: sealing (`transport`).
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, PoisonError, RwLock};
+use std::time::Duration;
+
+use core_types::limits::{SEAL_KEY_AGE, SEAL_KEYS_MAX};
+use core_types::{Disk, GroupId, UnixMillis};
+use state::DirectoryOp;
+use state::rows::{SealKeyRow, Secret};
+use transport::SealKey;
+
+use crate::files::{self, SEAL_KEYS};
+use crate::{Cluster, leads};
+
+/// All keys that this node has heard of. A directory that is read from its beginning, or that is gone and has to come from another site, takes
+/// none of them back.
+#[derive(Debug, Default)]
+pub(crate) struct Keyring(RwLock<Ring>);
+
+#[derive(Debug, Default)]
+struct Ring {
+    rows: Vec<SealKeyRow>,
+    keys: Arc<[SealKey]>,
+    /// The same stand on the disk.
+    is_kept: bool,
+}
+
+impl Keyring {
+    /// The oldest first.
+    pub(crate) fn keys(&self) -> Arc<[SealKey]> {
+        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).keys)
+    }
+
+    /// Takes those of the last start. What cannot be read comes from the directory again.
+    pub(crate) fn load(&self, disk: &dyn Disk, has_other_sites: bool) {
+        if let Ok(Some(rows)) = files::read_value(disk, SEAL_KEYS) {
+            self.add(rows);
+            self.note_kept();
+        } else if has_other_sites {
+            tracing::warn!(
+                file = SEAL_KEYS,
+                "the keys for what crosses sites are taken from the directory; where that is lost as well, copy the file from another node"
+            );
+        }
+    }
+
+    /// Returns all of them, where they are still to be written down.
+    fn add(&self, rows: Vec<SealKeyRow>) -> Option<Vec<SealKeyRow>> {
+        let mut ring = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let all: BTreeSet<SealKeyRow> = ring.rows.iter().copied().chain(rows).collect();
+        let mut all = Vec::from_iter(all);
+        while all.len() > SEAL_KEYS_MAX {
+            // Everybody has the first.
+            all.remove(1);
+        }
+        if all != ring.rows {
+            ring.keys = all.iter().map(|row| SealKey::new(row.secret.0)).collect();
+            (ring.rows, ring.is_kept) = (all, false);
+        }
+        (!ring.is_kept).then(|| ring.rows.clone())
+    }
+
+    fn note_kept(&self) {
+        self.0.write().unwrap_or_else(PoisonError::into_inner).is_kept = true;
+    }
+}
+
+/// Takes over the keys of the directory.
+pub(crate) async fn renew(cluster: &Cluster) {
+    let directory = cluster.store.directory();
+    let read = directory.query(|reader| Ok((reader.seal_keys()?, reader.sites()?.len())));
+    let Ok((rows, sites)) = read.await else { return };
+    let keyring = cluster.members.keyring();
+    if let Some(all) = keyring.add(rows).filter(|_| sites > 1) {
+        match files::write_value(cluster.disk.as_ref(), SEAL_KEYS, &all) {
+            Ok(()) => keyring.note_kept(),
+            Err(error) => tracing::warn!(%error, "the keys for what crosses sites were not written down"),
+        }
+    }
+}
+
+/// Makes another key when it is time, at the node that leads the directory of several sites.
+pub(crate) async fn rotate_if_due(cluster: &Cluster) -> Result<(), String> {
+    if !leads(&cluster.groups, GroupId::DIRECTORY) || cluster.members.doors().is_empty() {
+        return Ok(());
+    }
+    let directory = cluster.store.directory();
+    let read = directory.query(|reader| Ok((reader.seal_keys()?, reader.removed_nodes()?)));
+    let (keys, removed) = read.await.map_err(|error| error.to_string())?;
+    let removals = removed.iter().map(|row| row.removed);
+    if keys
+        .last()
+        .is_some_and(|newest| is_due(newest.made, removals, cluster.clock.now()))
+    {
+        let secret = Secret(cluster.entropy.bytes());
+        let rotated = directory.propose(DirectoryOp::RotateSealKey { secret }).await;
+        rotated.map_err(|error| error.to_string())?;
+        tracing::info!("what crosses sites is sealed with a new key");
+    }
+    Ok(())
+}
+
+/// Whether a key is old, or stands on the disk of a node that was removed.
+fn is_due(made: UnixMillis, mut removals: impl Iterator<Item = UnixMillis>, now: UnixMillis) -> bool {
+    // A removal by a clock that is ahead would be later than each new key.
+    Duration::from_millis(now.0.saturating_sub(made.0)) >= SEAL_KEY_AGE
+        || removals.any(|removed| made < removed && removed <= now)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_followed_by_another_after_a_month_and_after_a_removal() {
+        let day = |number: u64| UnixMillis(number * 86_400_000);
+        let is_due = |removals: &[u64], now| is_due(day(10), removals.iter().copied().map(day), day(now));
+        assert!(!is_due(&[9], 39) && is_due(&[], 40));
+        assert!(is_due(&[9, 11], 12) && !is_due(&[13], 12));
+    }
+
+    #[test]
+    fn an_old_directory_takes_no_key_back_and_the_first_one_stays() {
+        let rows = |versions: std::ops::Range<u8>| -> Vec<SealKeyRow> {
+            let row = |version: u8| SealKeyRow {
+                version: version.into(),
+                made: UnixMillis(0),
+                secret: Secret([version; 32]),
+            };
+            versions.map(row).collect()
+        };
+        let keyring = Keyring::default();
+        assert_eq!(keyring.add(rows(0..3)), Some(rows(0..3)));
+        assert_eq!(keyring.add(rows(0..1)), Some(rows(0..3)), "it was not written yet");
+        keyring.note_kept();
+        assert_eq!(keyring.add(rows(0..1)), None);
+        assert_eq!(keyring.add(rows(3..100)), Some([rows(0..1), rows(37..100)].concat()));
+    }
+}

@@ -1,0 +1,84 @@
+//! What nodes ask each other about mirrors and sites that end.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use core_types::limits::FRAME_BYTES_MAX;
+use core_types::{GroupId, NodeId, SiteId, codec};
+use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use transport::{Class, Refused, Rpc, Service, ServiceId};
+
+use super::{ending, lag, takeover};
+use crate::Cluster;
+use crate::placement::Known;
+
+/// Each with what is answered.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Question {
+    /// Its replicas of mailbox groups: a list of [`lag::Held`].
+    Held,
+    /// For how long it has reached no node of a site: a duration, if it reaches none.
+    Missed(SiteId),
+    /// It is to go on with a group of which it has a mirror: nothing.
+    TakeOver(GroupId),
+    /// Why the queues of its site are needed still: a list of sentences.
+    Queues,
+}
+
+pub(super) struct Answering(pub(super) Arc<Cluster>);
+
+#[async_trait]
+impl Service for Answering {
+    async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
+        let cluster = &self.0;
+        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
+        let question = codec::decode(VERSION, &request, QUESTION_BYTES_MAX).map_err(|error| refused(&error))?;
+        let answer = match question {
+            Question::Held => encode(&lag::held(cluster).await),
+            Question::Missed(site) => Known::read(cluster)
+                .await
+                .and_then(|known| encode(&takeover::missed(cluster, &known, site))),
+            Question::TakeOver(group) => takeover::here(cluster, group).await.and_then(|()| encode(&())),
+            Question::Queues => encode(&ending::queues(cluster).await),
+        };
+        answer.map_err(Refused)
+    }
+}
+
+pub(super) async fn ask<T: DeserializeOwned>(cluster: &Cluster, node: NodeId, question: Question) -> Result<T, String> {
+    let patience = match question {
+        Question::TakeOver(_) => TAKE_OVER_PATIENCE,
+        _ => PATIENCE,
+    };
+    let asked = cluster
+        .transport
+        .call(node, Class::Store, ServiceId::SITES, encode(&question)?, patience);
+    let answer = asked.await.map_err(|error| error.to_string())?;
+    codec::decode(VERSION, &answer, FRAME_BYTES_MAX).map_err(|error| error.to_string())
+}
+
+/// What those of these nodes say that are reached and answer.
+pub(super) async fn ask_all<T: DeserializeOwned>(
+    cluster: &Cluster,
+    mut nodes: Vec<NodeId>,
+    question: Question,
+) -> Vec<T> {
+    nodes.retain(|node| cluster.transport.is_reachable(*node));
+    let answers = join_all(nodes.into_iter().map(|node| ask(cluster, node, question))).await;
+    answers.into_iter().flatten().collect()
+}
+
+fn encode(value: &impl Serialize) -> Result<Bytes, String> {
+    let bytes = codec::encode(VERSION, value, FRAME_BYTES_MAX);
+    bytes.map(Bytes::from).map_err(|error| error.to_string())
+}
+
+const VERSION: u8 = 1;
+const QUESTION_BYTES_MAX: u64 = 64;
+const PATIENCE: Duration = Duration::from_secs(3);
+/// The group's whole state is written anew.
+const TAKE_OVER_PATIENCE: Duration = Duration::from_secs(600);

@@ -1,0 +1,380 @@
+//! The admin API's back end: answers from this node's state and from queries to the other nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::{AdminError, Kind};
+use admin_api::{
+    self as api, BlobStatus, Check, DiskStatus, GroupStatus, Health, NodeStatus, QueueCounts, QueueStatus, Status,
+};
+use async_trait::async_trait;
+use cluster::repair::incarnations;
+use cluster::{Cluster, report, survey, uplinks};
+use core_types::{Domain, GroupId, NodeId, SiteId, UnixMillis};
+use egress::Egress;
+use queue::{Counts, Routes, Standing, Survey};
+use raft::Role;
+use raft::survivor::{Lonely, Merge};
+use relay::Relay;
+use state::rows::{NodeDuty, NodeRow, UplinksRow};
+use transport::{Authority, JoinToken};
+
+use crate::health;
+
+/// How long `status` waits for the digest of one group.
+const DIGEST_PATIENCE: Duration = Duration::from_secs(1);
+
+/// The node as the admin API sees it.
+pub struct Backend {
+    /// The control plane.
+    pub cluster: Arc<Cluster>,
+    /// Outbound routing.
+    pub egress: Arc<Egress>,
+    /// What this node's queue worker has done.
+    pub queue_counters: Arc<queue::Counters>,
+    /// Health checks of what only the binary runs: the certificate for clients and the floating address.
+    pub host_checks: Box<dyn Fn(UnixMillis) -> Vec<Check> + Send + Sync>,
+}
+
+#[async_trait]
+impl admin::Node for Backend {
+    async fn status(&self) -> Result<Status, AdminError> {
+        let cluster = &self.cluster;
+        let read = cluster.store.directory().query(|reader| {
+            let rows = reader.nodes()?;
+            let mut leaving = std::collections::BTreeSet::new();
+            for row in &rows {
+                if reader.duty(row.node)? != NodeDuty::Active {
+                    leaving.insert(row.node);
+                }
+            }
+            Ok((reader.cluster()?, rows, reader.sites()?, leaving, reader.groups()?))
+        });
+        let (cluster_row, rows, sites, leaving, planned) = match read.await {
+            Ok(read) => read,
+            // The rest is worth saying while the directory here is repaired.
+            Err(_) if is_directory_closed(cluster).await => Default::default(),
+            Err(error) => return Err(error.into()),
+        };
+        let site_name = |site: SiteId| {
+            sites
+                .iter()
+                .find(|row| row.site == site)
+                .map_or_else(|| site.to_string(), |row| row.name.clone())
+        };
+        let nodes: Vec<NodeStatus> = rows
+            .iter()
+            .map(|row| self.node_status(row, site_name(row.site), leaving.contains(&row.node)))
+            .collect();
+        let mut groups: Vec<GroupStatus> = Vec::new();
+        for group in cluster.groups.list() {
+            groups.push(group_status(&group).await);
+        }
+        for lonely in cluster.survivors.lonely() {
+            if let Some(group) = groups.iter_mut().find(|group| group.group == lonely.group.0) {
+                group.alone = Some(alone_status(&lonely));
+            }
+        }
+        for (id, survivor) in cluster.survivors.served_through() {
+            if let Some(group) = groups.iter_mut().find(|group| group.group == id.0) {
+                group.through = Some(survivor.0);
+            }
+        }
+        for merge in cluster.survivors.merges() {
+            if let Some(group) = groups.iter_mut().find(|group| group.group == merge.group.0) {
+                group.merged = Some(merge_status(&merge));
+            }
+        }
+        for (group, text) in cluster.ailments.all() {
+            match groups.iter_mut().find(|known| known.group == group.0) {
+                Some(known) => known.closed = Some(text),
+                None => groups.push(closed_status(group, text)),
+            }
+        }
+        let blobs = self.blob_status();
+        let disk = DiskStatus {
+            free_bytes: cluster.disk.free_bytes().unwrap_or(0),
+            index_bytes: cluster.engine.size_bytes().unwrap_or(0),
+        };
+        let routes = Routes::read(cluster.store.directory()).await.unwrap_or_default();
+        let now = cluster.clock.now();
+        let queue = cluster
+            .health
+            .queues
+            .look(cluster.store.groups().as_ref(), now, &routes)
+            .await;
+        let mut checks = health::all(cluster, &nodes, &groups, &blobs, &disk);
+        checks.extend(health::few_voters(&planned, &sites));
+        checks.extend(health::queue::all(&queue, &routes, &cluster.config.hostname));
+        checks.extend(cluster.health.mirrors.checks());
+        checks.extend(health::addresses::all(cluster).await);
+        checks.extend(uplinks::checks(cluster).await);
+        checks.extend(egress::checks(&self.egress).await);
+        checks.extend((self.host_checks)(now));
+        Ok(Status {
+            health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),
+            node: cluster.identity.node().0,
+            cluster: cluster_row.map_or_else(String::new, |row| format!("{:032x}", row.cluster)),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            nodes,
+            groups,
+            blobs,
+            disk,
+            queue: queue.entries(),
+            queue_status: queue_status(&queue, self.queue_counters.counts(), now),
+            spool: cluster.store.spool().status().messages,
+            checks,
+        })
+    }
+
+    async fn groups(&self) -> Result<Vec<api::Group>, AdminError> {
+        survey::groups(&self.cluster).await
+    }
+
+    async fn departure(&self, node: u64) -> Result<api::Departure, AdminError> {
+        survey::departure(&self.cluster, node).await
+    }
+
+    async fn mirrors(&self) -> Result<Vec<api::Mirror>, AdminError> {
+        cluster::sites::mirrors(&self.cluster).await
+    }
+
+    async fn fail_over(&self, group: GroupId) -> Result<(), AdminError> {
+        cluster::sites::fail_over(&self.cluster, group).await
+    }
+
+    async fn mirror_waits(&self, groups: &[GroupId]) -> Result<api::Closure, AdminError> {
+        cluster::sites::mirror_waits(&self.cluster, groups).await
+    }
+
+    async fn closure(&self, site: SiteId) -> Result<api::Closure, AdminError> {
+        cluster::sites::closure(&self.cluster, site).await
+    }
+
+    async fn remains(&self) -> Result<Vec<api::Remains>, AdminError> {
+        Ok(incarnations::remains(&self.cluster).await)
+    }
+
+    async fn recover(&self, group: GroupId) -> Result<api::Recovered, AdminError> {
+        incarnations::recover(&self.cluster, group).await
+    }
+
+    async fn uplinks(&self) -> Result<Vec<api::NodeUplinks>, AdminError> {
+        uplinks::of_all(&self.cluster).await
+    }
+
+    async fn ping(&self, site: SiteId) -> Result<Vec<api::Pong>, AdminError> {
+        uplinks::ping(&self.cluster, site).await
+    }
+
+    async fn test_uplinks(&self, domain: Domain) -> Result<Vec<api::UplinkTested>, AdminError> {
+        Ok(egress::test(&self.egress, &domain).await?)
+    }
+
+    async fn rest_uplink(&self, node: u64, uplink: String, time: Duration) -> Result<(), AdminError> {
+        match report::rest(&self.cluster, NodeId(node), uplink.clone(), time).await {
+            Ok(true) => Ok(()),
+            Ok(false) => Err(AdminError::new(
+                Kind::NoSuchObject,
+                format!("node {node} has no uplink {uplink}"),
+            )),
+            Err(error) => Err(AdminError::new(Kind::Unreachable, format!("node {node}: {error}"))),
+        }
+    }
+
+    async fn agreement(&self) -> Result<api::Agreement, AdminError> {
+        survey::agreement(&self.cluster).await
+    }
+
+    fn check_setting(&self, name: &str, value: Option<&str>) -> Result<(), AdminError> {
+        survey::check_setting(name, value)
+    }
+
+    fn relay(&self) -> Arc<dyn Relay> {
+        Arc::<Egress>::clone(&self.egress)
+    }
+
+    async fn new_join_token(&self, site: SiteId) -> Result<([u8; 32], String), AdminError> {
+        let cluster = &self.cluster;
+        let failed = |error: &dyn std::fmt::Display| AdminError::new(Kind::Failed, error.to_string());
+        let read = cluster
+            .store
+            .directory()
+            .query(|reader| Ok((reader.cluster()?, reader.nodes()?, reader.uplinks()?)));
+        let (cluster_row, nodes, uplinks) = read.await?;
+        let cluster_row = cluster_row.ok_or_else(|| AdminError::new(Kind::Failed, "the cluster is not founded yet"))?;
+        let authority =
+            Authority::load(&cluster_row.ca_certificate, &cluster_row.ca_key).map_err(|error| failed(&error))?;
+        let (this, this_site) = (
+            cluster.identity.node(),
+            nodes.iter().find(|row| row.node == cluster.identity.node()),
+        );
+        let is_far = this_site.is_some_and(|row| row.site != site);
+        let (own, others): (Vec<_>, Vec<_>) = uplinks.into_iter().partition(|of| of.node == this);
+        let doors = |of: Vec<UplinksRow>| {
+            of.into_iter()
+                .flat_map(|of| of.uplinks)
+                .filter_map(|uplink| uplink.address)
+        };
+        // This node first: it is alive, and knows the token. From another site it is reached by its uplinks, where it has any.
+        let mut addresses: Vec<String> = doors(own).filter(|_| is_far).collect();
+        addresses.extend(cluster.config.advertised());
+        addresses.extend(
+            nodes
+                .iter()
+                .filter(|row| row.site == site)
+                .map(|row| row.address.clone()),
+        );
+        addresses.extend(doors(others).filter(|_| is_far));
+        addresses.extend(nodes.into_iter().map(|row| row.address));
+        let mut seen = std::collections::BTreeSet::new();
+        addresses.retain(|address| seen.insert(address.clone()));
+        addresses.truncate(core_types::limits::JOIN_TOKEN_ADDRESSES_MAX);
+        let token = JoinToken::generate(
+            cluster_row.cluster,
+            authority.fingerprint(),
+            addresses,
+            cluster.entropy.as_ref(),
+        )
+        .map_err(|error| failed(&error))?;
+        let key = token.key().map_err(|error| failed(&error))?.public();
+        Ok((key, token.text().map_err(|error| failed(&error))?))
+    }
+}
+
+impl Backend {
+    fn node_status(&self, row: &NodeRow, site: String, leaving: bool) -> NodeStatus {
+        let peers = self.cluster.transport.peers_status();
+        let peer = peers.iter().find(|peer| peer.node == row.node);
+        let state = match peer {
+            _ if row.node == self.cluster.identity.node() => "self",
+            Some(peer) if peer.connected => "connected",
+            Some(peer) if peer.via_relay.is_some() => "relayed",
+            _ => "unreachable",
+        };
+        let rtt = peer
+            .and_then(|peer| peer.rtt)
+            .and_then(|rtt| u64::try_from(rtt.as_micros()).ok());
+        NodeStatus {
+            node: row.node.0,
+            name: row.name.clone(),
+            site,
+            address: row.address.clone(),
+            state: state.to_owned(),
+            rtt_micros: rtt,
+            duty: if leaving { "leaving" } else { "active" }.to_owned(),
+        }
+    }
+
+    fn blob_status(&self) -> BlobStatus {
+        let status = self.cluster.store.blobs().status();
+        let (under_replicated, _) = self.cluster.health.repairs();
+        BlobStatus {
+            count: status.blobs,
+            bytes: status.bytes,
+            under_replicated,
+            corrupt: status.corrupt + status.journal_damage,
+            journal_backlog: status.journal_blobs,
+        }
+    }
+}
+
+/// Whether the directory's replica on this node is closed, whoever knows of it already, or begins anew and shows nothing yet.
+async fn is_directory_closed(cluster: &Cluster) -> bool {
+    let Some(replica) = cluster.groups.group(GroupId::DIRECTORY) else {
+        return true;
+    };
+    cluster.ailments.contains(GroupId::DIRECTORY) || replica.read(&mut |_| ()).await.is_err()
+}
+
+fn queue_status(survey: &Survey, counts: Counts, now: UnixMillis) -> QueueStatus {
+    let count = |standing| survey.counts.get(&standing).copied().unwrap_or(0);
+    QueueStatus {
+        waiting: count(Standing::Waiting),
+        deferred: count(Standing::Deferred),
+        under_way: count(Standing::UnderWay),
+        held: count(Standing::Held),
+        damaged: survey.damaged,
+        oldest_seconds: survey.oldest.map(|oldest| now.0.saturating_sub(oldest.0) / 1000),
+        done: QueueCounts {
+            under_way: counts.under_way,
+            sent: counts.sent,
+            deferred: counts.deferred,
+            bounced: counts.bounced,
+            expired: counts.expired,
+        },
+    }
+}
+
+/// A replica that is not open.
+fn closed_status(group: GroupId, reason: String) -> GroupStatus {
+    GroupStatus {
+        group: group.0,
+        role: "closed".to_owned(),
+        closed: Some(reason),
+        ..GroupStatus::default()
+    }
+}
+
+async fn group_status(group: &raft::Group) -> GroupStatus {
+    let status = group.status();
+    let mut digest = None;
+    // A closed replica's rows are not to be trusted. While a large merge is written they cannot be read for seconds, and the rest is worth saying.
+    let _ = tokio::time::timeout(
+        DIGEST_PATIENCE,
+        group.read(&mut |view| digest = state::digest::stored(view).ok()),
+    )
+    .await;
+    let role = match status.role {
+        _ if status.closed.is_some() => "closed",
+        Role::Leader => "leader",
+        Role::Follower => "follower",
+        Role::Learner => "learner",
+        Role::Candidate => "candidate",
+        _ => "closed",
+    };
+    let digest = digest.map_or_else(String::new, |digest| {
+        digest.iter().map(|word| format!("{word:016x}")).collect()
+    });
+    GroupStatus {
+        group: status.group.0,
+        role: role.to_owned(),
+        leader: status.leader.map(|leader| leader.0),
+        term: status.term,
+        last_log: status.last_log.unwrap_or(0),
+        applied: status.applied.unwrap_or(0),
+        voters: status.membership.voters.iter().map(|node| node.0).collect(),
+        learners: status.membership.learners.iter().map(|node| node.0).collect(),
+        lag: status.lag.iter().map(|(node, lag)| (node.0, *lag)).collect(),
+        digest,
+        closed: status.closed.or(status.alarm),
+        alone: None,
+        through: None,
+        merged: None,
+    }
+}
+
+fn alone_status(lonely: &Lonely) -> api::Alone {
+    let (accounts_merged, accounts) = lonely.merged.unwrap_or_default();
+    api::Alone {
+        since: lonely.begun.map(|time| time.0),
+        changes: lonely.ops,
+        merging: lonely.is_returning,
+        shown: lonely.is_shown,
+        accounts_merged,
+        accounts,
+    }
+}
+
+fn merge_status(merge: &Merge) -> api::Merged {
+    let counts = &merge.counts;
+    api::Merged {
+        node: merge.survivor.0,
+        time: merge.time.0,
+        changes: merge.ops,
+        accounts: merge.accounts,
+        messages: u64::from(counts.brought) + u64::from(counts.brought_anew),
+        renumbered: u64::from(counts.brought_anew) + u64::from(counts.renumbered),
+        rehomed: u64::from(counts.rehomed),
+    }
+}

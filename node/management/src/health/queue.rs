@@ -1,0 +1,163 @@
+//! Checks of the queue: mail that waits for long, routes that cannot be used.
+//!
+//! One domain that does not answer is that domain's trouble, and there are always some. Mail for mailboxes here that waits is ours,
+//! and so is mail for many domains at once.
+
+use admin_api::{Check, Health};
+use queue::{MANY_DOMAINS, Routes, Survey};
+
+use admin_api::check;
+
+pub(crate) fn all(survey: &Survey, routes: &Routes, hostname: &str) -> Vec<Check> {
+    let mut checks = Vec::new();
+    if survey.late_here > 0 {
+        checks.push(check(
+            "MAIL_WAITS_HERE",
+            Health::Warning,
+            format!(
+                "{} messages have waited for over 15 minutes for mailboxes here.",
+                survey.late_here
+            ),
+            "`everpost queue list --destination local` says why; a group without a leader takes no mail.",
+        ));
+    }
+    if survey.late_domains.len() >= MANY_DOMAINS {
+        checks.push(check(
+            "MAIL_WAITS",
+            Health::Warning,
+            format!("mail for {MANY_DOMAINS} domains or more has waited for over 4 hours."),
+            "`everpost queue list --older-than 4h` says why; look at DNS, and whether port 25 is open to the outside.",
+        ));
+    }
+    if survey.deferred_elsewhere > 0 && hostname == UNNAMED {
+        checks.push(check(
+            "HOSTNAME_UNSET",
+            Health::Warning,
+            format!(
+                "mail for other domains waits, and this node calls itself `{UNNAMED}`: many servers refuse who does."
+            ),
+            "Set `hostname` in its everpost.toml to the name that leads to its address, and restart it.",
+        ));
+    }
+    if survey.damaged > 0 {
+        checks.push(check(
+            "QUEUE_DAMAGED",
+            Health::Error,
+            format!(
+                "{} entries of the queue are damaged, and are not tried: {}.",
+                survey.damaged,
+                damaged(survey)
+            ),
+            "`everpost queue list --state damaged` names all. They come back by themselves if other nodes have them whole; else ask the senders.",
+        ));
+    }
+    for saved in &routes.0 {
+        if let Err(error) = &saved.route {
+            checks.push(check(
+                "ROUTE_UNUSABLE",
+                Health::Error,
+                format!(
+                    "the route of {} cannot be used, and its mail waits: {error}.",
+                    saved.domain
+                ),
+                "Set it anew with `everpost route set`, or remove it.",
+            ));
+        }
+    }
+    for (domain, stuck) in &survey.stuck_routes {
+        checks.push(check(
+            "ROUTE_UNUSABLE",
+            Health::Warning,
+            format!(
+                "the route of {domain} did not take {} messages in several attempts; last: {}.",
+                stuck.entries, stuck.reply
+            ),
+            "`everpost route test ADDRESS` shows where it ends.",
+        ));
+    }
+    checks
+}
+
+/// How a node calls itself that was not told its name.
+const UNNAMED: &str = "localhost";
+
+/// The first ones.
+fn damaged(survey: &Survey) -> String {
+    let ids: Vec<String> = survey.damaged_ids.iter().map(ToString::to_string).collect();
+    let more = if survey.damaged > ids.len() as u64 { " ..." } else { "" };
+    ids.join(", ") + more
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use core_types::{Domain, QueueId};
+    use queue::{SavedRoute, StuckRoute, parse_route};
+
+    fn codes(survey: &Survey, routes: &Routes) -> Vec<String> {
+        let checks = all(survey, routes, "mx.example");
+        checks.into_iter().map(|check| check.code).collect()
+    }
+
+    #[test]
+    fn a_node_without_a_name_is_told_so_when_its_mail_waits() {
+        for (deferred_elsewhere, hostname, count) in [(1, "localhost", 1), (1, "mx.example", 0), (0, "localhost", 0)] {
+            let survey = Survey {
+                deferred_elsewhere,
+                ..Survey::default()
+            };
+            assert_eq!(all(&survey, &Routes::default(), hostname).len(), count);
+        }
+    }
+
+    #[test]
+    fn some_silent_domains_are_no_trouble_of_ours_and_many_are() {
+        let domains = |count: usize| Survey {
+            late_domains: (0..count)
+                .map(|number| Domain::parse(&format!("d{number}.example")).unwrap())
+                .collect(),
+            ..Survey::default()
+        };
+        let routes = Routes::default();
+        assert!(codes(&domains(MANY_DOMAINS - 1), &routes).is_empty());
+        assert_eq!(codes(&domains(MANY_DOMAINS), &routes), ["MAIL_WAITS"]);
+        let here = Survey {
+            late_here: 1,
+            ..Survey::default()
+        };
+        assert_eq!(codes(&here, &routes), ["MAIL_WAITS_HERE"]);
+    }
+
+    #[test]
+    fn damaged_entries_are_named() {
+        let survey = Survey {
+            damaged: 3,
+            damaged_ids: vec![QueueId([0xab; 16]), QueueId([0xcd; 16])],
+            ..Survey::default()
+        };
+        let found = all(&survey, &Routes::default(), "mx.example");
+        assert_eq!(found[0].code, "QUEUE_DAMAGED");
+        let ids = format!(": {}, {} ...", "ab".repeat(16), "cd".repeat(16));
+        assert!(found[0].message.contains(&ids), "{}", found[0].message);
+    }
+
+    #[test]
+    fn a_route_that_cannot_be_used_is_told_of_without_its_password() {
+        let routes = Routes(vec![SavedRoute {
+            domain: "b.example".to_owned(),
+            route: parse_route("smtp://me:secret@h"),
+        }]);
+        let stuck = StuckRoute {
+            entries: 2,
+            reply: "535 no".to_owned(),
+        };
+        let survey = Survey {
+            stuck_routes: [("*".to_owned(), stuck)].into(),
+            ..Survey::default()
+        };
+        let found = all(&survey, &routes, "mx.example");
+        assert_eq!(codes(&survey, &routes), ["ROUTE_UNUSABLE", "ROUTE_UNUSABLE"]);
+        assert!(found.iter().all(|check| !check.message.contains("secret")));
+        assert!(found[1].message.contains("535 no"));
+    }
+}

@@ -1,0 +1,9 @@
+//! What administrators and monitoring see of a node: the admin API's back end, health checks and metrics.
+//!
+//! Not here: sockets (the crate `node`), request handling (`admin`).
+
+mod backend;
+mod health;
+pub mod metrics;
+
+pub use backend::Backend;

@@ -1,0 +1,94 @@
+//! The listeners for administration: the admin socket and the metrics port.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::StartError;
+use cluster::environment::AnyListener;
+use listener::{BoxStream, Listener as _};
+use management::Backend;
+use tokio::net::{TcpListener, UnixListener};
+use tokio::task::JoinSet;
+
+/// Opens the metrics listener, if one is configured.
+pub(crate) async fn bind_metrics(backend: &Arc<Backend>, listeners: &mut JoinSet<()>) -> Result<(), StartError> {
+    let Some(address) = backend.cluster.config.listen.metrics else {
+        return Ok(());
+    };
+    let bound = TcpListener::bind(address).await;
+    let listener = bound.map_err(|error| StartError::Bind {
+        service: "metrics",
+        address,
+        error,
+    })?;
+    let router = management::metrics::router(Arc::clone(backend));
+    let shutdown = backend.cluster.shutdown.clone();
+    listeners.spawn(async move {
+        let until = async move { shutdown.stopped().await };
+        if let Err(error) = axum::serve(listener, router).with_graceful_shutdown(until).await {
+            tracing::error!(%error, "the metrics listener failed");
+        }
+    });
+    Ok(())
+}
+
+/// Opens the admin socket in the data directory.
+pub(crate) async fn bind_socket(backend: &Arc<Backend>, listeners: &mut JoinSet<()>) -> Result<(), StartError> {
+    let path = backend.cluster.config.data_dir.join(ctl::client::SOCKET);
+    // The data directory's lock is held: whoever left this socket is gone.
+    match std::fs::remove_file(&path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(StartError::AdminSocket(error)),
+        _ => {}
+    }
+    let listener = UnixListener::bind(&path).map_err(StartError::AdminSocket)?;
+    std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600))
+        .map_err(StartError::AdminSocket)?;
+    serve_admin(backend, listener, listeners);
+    Ok(())
+}
+
+/// Answers the admin API on a listener.
+pub(crate) fn serve_admin<L>(backend: &Arc<Backend>, listener: L, listeners: &mut JoinSet<()>)
+where
+    L: axum::serve::Listener<Addr: std::fmt::Debug>,
+{
+    let node: Arc<dyn admin::Node> = Arc::<Backend>::clone(backend);
+    let (store, shutdown) = (backend.cluster.store.clone(), backend.cluster.shutdown.clone());
+    listeners.spawn(async move {
+        let until = async move { shutdown.stopped().await };
+        if let Err(error) = admin::serve(listener, store, node, until).await {
+            tracing::error!(%error, "the admin socket failed");
+        }
+    });
+}
+
+/// A listener of [`Network`](cluster::environment::Network) as the admin API's server wants it.
+pub(crate) struct AdminListener {
+    pub(crate) listener: AnyListener,
+    pub(crate) address: SocketAddr,
+}
+
+impl axum::serve::Listener for AdminListener {
+    type Io = BoxStream;
+    type Addr = SocketAddr;
+
+    async fn accept(&mut self) -> (BoxStream, SocketAddr) {
+        loop {
+            match self.listener.accept().await {
+                Ok(accepted) => return accepted,
+                Err(error) => {
+                    tracing::warn!(%error, "a connection was not accepted");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn local_addr(&self) -> std::io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+/// The pause after a failed accept.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

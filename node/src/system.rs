@@ -1,0 +1,235 @@
+//! The real environment of a node: the operating system's sockets, the data directory and the sled index.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use core_types::{BlockingPool, KvError, limits};
+use ctl::Exit;
+use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
+use raft::index::{SledEngine, set_aside};
+use relay::{Dns, Outbound};
+use transport::{Resolver, Socket, SystemResolver};
+
+use cluster::StartError;
+use cluster::environment::{AnyListener, Machine, Network, Scale};
+use config::Config;
+
+/// The sockets of the operating system.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SystemNetwork;
+
+#[async_trait]
+impl Network for SystemNetwork {
+    fn cluster_socket(&self, address: SocketAddr) -> io::Result<Socket> {
+        let socket = std::net::UdpSocket::bind(address)?;
+        socket.set_nonblocking(true)?;
+        Ok(Socket::Std(socket))
+    }
+
+    fn uplink_socket(&self, address: SocketAddr, device: Option<&str>) -> io::Result<Socket> {
+        let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::DGRAM, None)?;
+        // First: binding to an address does not decide by which device datagrams leave.
+        if let Some(device) = device {
+            bind_to_device(&socket, device)?;
+        }
+        socket.bind(&address.into())?;
+        socket.set_nonblocking(true)?;
+        Ok(Socket::Std(socket.into()))
+    }
+
+    async fn listen(&self, address: SocketAddr) -> io::Result<AnyListener> {
+        Ok(Box::new(tokio::net::TcpListener::bind(address).await?))
+    }
+
+    fn resolver(&self) -> Arc<dyn Resolver> {
+        Arc::new(SystemResolver)
+    }
+
+    fn outbound(&self) -> Arc<dyn Outbound> {
+        Arc::new(Self)
+    }
+
+    fn uplink_outbound(&self, source: IpAddr, device: Option<&str>) -> Arc<dyn Outbound> {
+        let device = device.map(str::to_owned);
+        Arc::new(Bound { source, device })
+    }
+
+    fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
+        Ok(Arc::new(dns::Resolver::new(servers)?))
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn bind_to_device(socket: &socket2::Socket, device: &str) -> io::Result<()> {
+    socket.bind_device(Some(device.as_bytes()))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn bind_to_device(_: &socket2::Socket, _: &str) -> io::Result<()> {
+    Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        "a device can be named on Linux only",
+    ))
+}
+
+#[async_trait]
+impl Outbound for SystemNetwork {
+    async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
+        let stream = tokio::net::TcpStream::connect(address).await?;
+        // Commands are small and each waits for its reply.
+        stream.set_nodelay(true)?;
+        Ok(Box::new(stream))
+    }
+}
+
+/// Connections that leave by one uplink.
+struct Bound {
+    source: IpAddr,
+    device: Option<String>,
+}
+
+#[async_trait]
+impl Outbound for Bound {
+    async fn connect(&self, address: SocketAddr) -> io::Result<listener::BoxStream> {
+        let socket = match self.source {
+            IpAddr::V4(_) => tokio::net::TcpSocket::new_v4()?,
+            IpAddr::V6(_) => tokio::net::TcpSocket::new_v6()?,
+        };
+        if let Some(device) = &self.device {
+            bind_to_device(&socket2::SockRef::from(&socket), device)?;
+        }
+        socket.bind(SocketAddr::new(self.source, 0))?;
+        socket.set_nodelay(true)?;
+        Ok(Box::new(socket.connect(address).await?))
+    }
+}
+
+/// Opens the environment of this computer. Needs a multi-threaded tokio runtime.
+///
+/// # Errors
+/// [`StartError`] when the data directory is held by another process, or the index cannot be opened.
+pub(crate) async fn open(config: &Config) -> Result<Machine, StartError> {
+    let disk = open_data_dir(&config.data_dir).await?;
+    let pool = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
+    let directory = disk.root().join("index");
+    let cache_bytes = config.index_cache_mib.saturating_mul(1024 * 1024);
+    let engine = open_index(&directory, cache_bytes, &*pool, index_patience(&directory)).await?;
+    engine
+        .watch(end_process)
+        .map_err(|error| StartError::Storage("index", error.to_string()))?;
+    let machine = Machine {
+        disk: Arc::new(disk),
+        pool,
+        clock: Arc::new(SystemClock),
+        entropy: Arc::new(SystemEntropy),
+        engine,
+        network: Arc::new(SystemNetwork),
+        scale: Scale::default(),
+    };
+    #[cfg(feature = "failpoints")]
+    let machine = crate::failpoints::arm(machine, &config.data_dir)?;
+    Ok(machine)
+}
+
+/// Opens the data directory. After a kill -9 the last thread of the dead process may hold the lock a moment longer than
+/// the process is seen: so the lock is tried for a while.
+async fn open_data_dir(data_dir: &Path) -> Result<RealDisk, LockError> {
+    let deadline = tokio::time::Instant::now() + LOCK_PATIENCE;
+    loop {
+        match RealDisk::open(data_dir) {
+            Err(LockError::InUse(_)) if tokio::time::Instant::now() < deadline => {
+                tokio::time::sleep(LOCK_LOOK).await;
+            }
+            opened => return opened,
+        }
+    }
+}
+
+/// Opens the index, and gives one up that does not come to an end with it: on what a damaged one holds, sled may wait or
+/// loop for ever. That it is only slow is possible, too, and costs the time to make the index anew.
+async fn open_index(
+    directory: &Path,
+    cache_bytes: u64,
+    pool: &dyn BlockingPool,
+    patience: Duration,
+) -> Result<Arc<SledEngine>, StartError> {
+    let failed = |error: KvError| StartError::Storage("index", error.to_string());
+    let (sender, opened) = tokio::sync::oneshot::channel();
+    let path = directory.to_owned();
+    pool.execute(Box::new(move || {
+        let _ = sender.send(SledEngine::open_or_set_aside(&path, cache_bytes));
+    }));
+    let Ok(opened) = tokio::time::timeout(patience, opened).await else {
+        let reason = format!("it was not opened within {} s", patience.as_secs());
+        let aside = set_aside(directory, reason).map_err(failed)?;
+        return Err(StartError::IndexStuck(aside.reason));
+    };
+    let ended = |_| StartError::Storage("index", "the thread that opened it ended".to_owned());
+    let (engine, aside) = opened.map_err(ended)?.map_err(failed)?;
+    if let Some(aside) = aside {
+        tracing::error!(path = %aside.directory.display(), reason = aside.reason, "the index was damaged and is rebuilt");
+    }
+    Ok(Arc::new(engine))
+}
+
+/// Ends the process from a thread that is none of the runtime's, which has none left that could stop the node: its other
+/// threads hang with the index. The next start makes the index anew where it is damaged.
+fn end_process(reason: &str) {
+    tracing::error!(reason, "the index hangs, and the node with it; the process ends here");
+    std::process::exit(Exit::Failed as i32);
+}
+
+/// How long an index of this size may take to be opened. It is read as a whole when it was not closed in order.
+fn index_patience(directory: &Path) -> Duration {
+    let bytes = std::fs::metadata(directory.join("db")).map_or(0, |about| about.len());
+    limits::INDEX_OPEN_TIME + Duration::from_secs(bytes / limits::INDEX_OPEN_BYTES_PER_SECOND)
+}
+
+/// How long the lock of the data directory is waited for.
+const LOCK_PATIENCE: Duration = Duration::from_secs(2);
+/// Between two attempts at the lock.
+const LOCK_LOOK: Duration = Duration::from_millis(50);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_index_that_is_never_opened_is_set_aside() {
+        let data_dir = tempfile::tempdir().unwrap();
+        let directory = data_dir.path().join("index");
+        std::fs::create_dir(&directory).unwrap();
+        // Whoever opens it waits for a writer, for ever.
+        let pipe = directory.join("conf");
+        let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
+        rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
+        let pool = TokioPool::new(tokio::runtime::Handle::current());
+        let open = |patience| open_index(&directory, 1 << 20, &pool, patience);
+        let stuck = open(Duration::from_millis(200)).await.err();
+        assert!(matches!(stuck, Some(StartError::IndexStuck(_))), "{stuck:?}");
+        assert!(data_dir.path().join("index.damaged-1/conf").exists());
+        assert!(!directory.exists());
+        // The next start makes it anew.
+        open(Duration::from_secs(60)).await.unwrap();
+        // The thread that waits would keep the runtime from ending.
+        let _ = std::fs::File::options()
+            .write(true)
+            .open(data_dir.path().join("index.damaged-1/conf"));
+    }
+
+    #[test]
+    fn a_large_index_may_take_longer() {
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(index_patience(directory.path()), limits::INDEX_OPEN_TIME);
+        let db = std::fs::File::create(directory.path().join("db")).unwrap();
+        db.set_len(10 * limits::INDEX_OPEN_BYTES_PER_SECOND).unwrap();
+        assert_eq!(
+            index_patience(directory.path()),
+            limits::INDEX_OPEN_TIME + Duration::from_secs(10)
+        );
+    }
+}

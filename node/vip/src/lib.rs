@@ -1,0 +1,80 @@
+//! The floating address: one address of the LAN, which one of the live nodes that name it has.
+//!
+//! They settle it by ARP, on that LAN itself, so that it takes no majority and no other site. The system is only ever lent the address, for a few
+//! seconds: a machine loses it when its process is killed or stands still. It uses the system directly, and no simulation runs it.
+
+mod arp;
+mod claim;
+mod device;
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use admin_api::{Check, Health};
+use listener::Shutdown;
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+
+use self::claim::{Act, Claim, TICK};
+use self::device::Device;
+use admin_api::check;
+
+/// Why this node cannot hold the address, if it cannot.
+#[derive(Debug, Default)]
+pub struct Trouble(Mutex<Option<String>>);
+
+impl Trouble {
+    fn set(&self, address: Ipv4Addr, why: Option<&str>) {
+        let message = why.map(|why| format!("this node cannot hold the floating address {address}: {why}."));
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if message.is_some() && *known != message {
+            tracing::warn!(%address, why, "the floating address cannot be held; it is tried again");
+        }
+        *known = message;
+    }
+
+    /// The health check, if it fails.
+    pub fn check(&self) -> Option<Check> {
+        let message = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let advice = "`listen.floating` has to be a free address of this machine's LAN, and the process needs CAP_NET_ADMIN and CAP_NET_RAW.";
+        Some(check("FLOATING_UNUSABLE", Health::Warning, message, advice))
+    }
+}
+
+/// Holds the address whenever nobody else does, until the node stops or this is dropped. Needs a multi-threaded runtime.
+pub async fn run(address: Ipv4Addr, trouble: Arc<Trouble>, shutdown: Shutdown) {
+    while !shutdown.is_stopped() {
+        if let Err(error) = take_part(address, &trouble, &shutdown).await {
+            trouble.set(address, Some(&error.to_string()));
+            sleep(AGAIN).await;
+        }
+    }
+}
+
+async fn take_part(address: Ipv4Addr, trouble: &Trouble, shutdown: &Shutdown) -> io::Result<()> {
+    // The system may have each of these calls wait for others that change its network.
+    let mut device = block_in_place(|| Device::open(address))?;
+    let mut claim = Claim::new(device.mac());
+    while !shutdown.is_stopped() {
+        block_in_place(|| match claim.tick(&device.heard()?) {
+            Act::Nothing => Ok(()),
+            Act::Probe => device.probe(),
+            Act::Hold => device.hold(),
+            Act::Release => device.release(),
+        })?;
+        let why = claim
+            .is_a_strangers()
+            .then_some("a machine that is no node answers for it");
+        trouble.set(address, why);
+        sleep(TICK).await;
+    }
+    sleep(LAST_WORDS).await;
+    Ok(())
+}
+
+/// Between two attempts; long enough for another node to take the address.
+const AGAIN: Duration = Duration::from_secs(3);
+/// For how long a node that stops keeps the address at most, so that its sessions can end in order.
+const LAST_WORDS: Duration = Duration::from_secs(1);

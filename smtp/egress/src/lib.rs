@@ -1,0 +1,407 @@
+//! By which uplink mail leaves for other domains.
+//!
+//! An uplink with a host name is an *exit*. As long as no node has one, mail leaves as the system routes it. Otherwise it leaves by exits
+//! only, since other servers judge it by the address that it comes from: by one of this node, or through another node, of this site or of
+//! any. They are always tried in the same order, so that a server that greylists sees the same address again.
+//!
+//! Not here: SMTP (`relay`); when a message is tried (`queue`).
+
+mod choice;
+mod client;
+mod inbound;
+mod names;
+mod tunnel;
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use admin_api::{self as api, Health};
+use async_trait::async_trait;
+use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
+use core_types::{Domain, NodeId};
+use directory::LookupError;
+use relay::{Fate, Outbound, Outcome, Relay, RelayClient, Route, Status, Task, Way};
+use state::DirectoryOp;
+use state::rows::Exit;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+use transport::{Peers, Rpc, ServiceId};
+
+use self::choice::{Blocked, Candidate, Distance};
+pub use self::client::relay_client;
+use self::tunnel::{Through, Tunnels};
+use admin_api::check;
+use cluster::uplinks;
+use cluster::{Cluster, StartError};
+
+/// Routes each outbound message through the best uplink that connects.
+pub struct Egress {
+    cluster: Arc<Cluster>,
+    /// Goes as the system routes.
+    plain: RelayClient,
+    own: Vec<Own>,
+    /// What the last test that came to an answer found, by the names of this node's uplinks.
+    troubles: Mutex<BTreeMap<String, Option<String>>>,
+    blocked: Blocked,
+    /// Attempts through other nodes.
+    turns: Semaphore,
+}
+
+/// An exit of this node.
+struct Own {
+    exit: Exit,
+    outbound: Arc<dyn Outbound>,
+    client: Arc<RelayClient>,
+}
+
+impl Egress {
+    /// Sets up a relay client for the default route and one for each uplink with a host name.
+    ///
+    /// # Errors
+    /// As [`relay_client`].
+    pub fn new(cluster: &Arc<Cluster>) -> Result<Self, StartError> {
+        let (config, network) = (&cluster.config, cluster.network.as_ref());
+        let plain = relay_client(config, network, Arc::clone(&cluster.entropy))?;
+        let own = config.uplinks.iter().filter_map(|uplink| {
+            let exit = Exit {
+                uplink: uplink.name.clone(),
+                hostname: uplink.hostname.as_ref()?.to_ascii_lowercase(),
+                is_ipv6: uplink.listen.is_ipv6(),
+                is_metered: uplink.metered,
+                trouble: None,
+            };
+            let outbound = network.uplink_outbound(uplink.listen.ip(), uplink.device.as_deref());
+            let client = Arc::new(plain.by(Way {
+                hostname: exit.hostname.clone(),
+                is_ipv6: exit.is_ipv6,
+                dns: Arc::clone(plain.dns()),
+                outbound: Arc::clone(&outbound),
+                keeps_connections: true,
+            }));
+            Some(Own { exit, outbound, client })
+        });
+        Ok(Self {
+            cluster: Arc::clone(cluster),
+            own: own.collect(),
+            plain,
+            troubles: Mutex::default(),
+            blocked: Blocked::default(),
+            turns: Semaphore::new(EXIT_ATTEMPTS_MAX),
+        })
+    }
+
+    fn troubles(&self) -> MutexGuard<'_, BTreeMap<String, Option<String>>> {
+        self.troubles.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn own(&self, uplink: &str) -> Option<&Own> {
+        self.own.iter().find(|own| own.exit.uplink == uplink)
+    }
+
+    /// This node's exits. Until one is tested it is as the directory has it (`published`): a node that starts while DNS does not answer goes on
+    /// as before.
+    fn as_tested(&self, published: &[Exit]) -> Vec<Exit> {
+        let troubles = self.troubles();
+        let tested = self.own.iter().map(|Own { exit, .. }| {
+            let is_same = |known: &&Exit| known.uplink == exit.uplink && known.hostname == exit.hostname;
+            let before = published.iter().find(is_same).map(|known| &known.trouble);
+            let trouble = troubles.get(&exit.uplink).or(before).cloned();
+            Exit {
+                trouble: trouble.unwrap_or_else(|| Some(format!("DNS has not answered for {} yet", exit.hostname))),
+                ..exit.clone()
+            }
+        });
+        tested.collect()
+    }
+}
+
+#[async_trait]
+impl Relay for Egress {
+    async fn hand_over(&self, task: Task<'_>) -> Vec<Outcome> {
+        if *task.route != Route::Mx {
+            return to_smart_host(self, task).await;
+        }
+        let all = match candidates(self).await {
+            Ok(all) if all.is_empty() => return self.plain.hand_over(task).await,
+            Ok(all) => all,
+            Err(error) => return not_tried(&task, error.to_string()),
+        };
+        let (mut first, mut in_vain) = (None, Vec::new());
+        for candidate in choice::for_one_attempt(all, self.cluster.entropy.as_ref()) {
+            let _turn = match candidate.distance {
+                Distance::Here => None,
+                Distance::Site | Distance::Far => match timeout(TURN_AWAITED, self.turns.acquire()).await {
+                    Ok(turn) => turn.ok(),
+                    Err(_) => return not_tried(&task, "too much mail leaves through other nodes just now".to_owned()),
+                },
+            };
+            let outcomes = client(self, &candidate).hand_over(task).await;
+            if !choice::is_in_vain(&outcomes) {
+                self.blocked.note(&candidate, &outcomes, &in_vain);
+                return outcomes;
+            }
+            if choice::is_unconnected(&outcomes) {
+                in_vain.push(candidate);
+            }
+            first.get_or_insert(outcomes);
+        }
+        first.unwrap_or_else(|| not_tried(&task, NO_EXIT.to_owned()))
+    }
+}
+
+/// A smart host may stand in this LAN, and does not go by the names of addresses: as the system routes, then by this node's own exits.
+async fn to_smart_host(egress: &Egress, task: Task<'_>) -> Vec<Outcome> {
+    let first = egress.plain.hand_over(task).await;
+    if choice::is_unconnected(&first) {
+        let resting = uplinks::resting(&egress.cluster);
+        let own = egress.own.iter().filter(|own| !resting.contains(&own.exit.uplink));
+        for own in own.take(EXITS_PER_ATTEMPT_MAX).collect::<Vec<_>>() {
+            let outcomes = own.client.hand_over(task).await;
+            if !choice::is_in_vain(&outcomes) {
+                return outcomes;
+            }
+        }
+    }
+    first
+}
+
+fn not_tried(task: &Task<'_>, reply: String) -> Vec<Outcome> {
+    let outcome = Outcome {
+        fate: Fate::Later,
+        status: Status(4, 4, 4),
+        reply,
+        remote: None,
+        // It says nothing of the domain.
+        is_unreached: false,
+        is_busy: false,
+    };
+    vec![outcome; task.envelope.recipients.len()]
+}
+
+/// The exits of all nodes.
+async fn candidates(egress: &Egress) -> Result<Vec<Candidate>, LookupError> {
+    let (this, resting) = (egress.cluster.identity.node(), uplinks::resting(&egress.cluster));
+    let mut all = published(egress).await?;
+    let own = all.entry(this).or_default();
+    *own = egress.as_tested(own);
+    let candidate = |node: NodeId, exit: Exit| {
+        let (distance, is_there) = match node == this {
+            true => (Distance::Here, !resting.contains(&exit.uplink)),
+            false if egress.cluster.members.is_far(node) => {
+                (Distance::Far, egress.cluster.transport.is_reachable(node))
+            }
+            false => (Distance::Site, egress.cluster.transport.is_reachable(node)),
+        };
+        Candidate {
+            is_blocked: egress.blocked.has(node, &exit),
+            node,
+            exit,
+            distance,
+            is_there,
+        }
+    };
+    let all = all
+        .into_iter()
+        .flat_map(|(node, exits)| exits.into_iter().map(move |exit| (node, exit)));
+    Ok(all.map(|(node, exit)| candidate(node, exit)).collect())
+}
+
+async fn published(egress: &Egress) -> Result<BTreeMap<NodeId, Vec<Exit>>, LookupError> {
+    let rows = egress.cluster.store.directory().query(|reader| reader.exits()).await?;
+    Ok(rows.into_iter().map(|row| (row.node, row.exits)).collect())
+}
+
+fn client(egress: &Egress, candidate: &Candidate) -> Arc<RelayClient> {
+    let Candidate { node, exit, .. } = candidate;
+    if let (Distance::Here, Some(own)) = (candidate.distance, egress.own(&exit.uplink)) {
+        return Arc::clone(&own.client);
+    }
+    let through = Arc::new(Through {
+        rpc: Arc::clone(&egress.cluster.transport) as Arc<dyn Rpc>,
+        entropy: Arc::clone(&egress.cluster.entropy),
+        node: *node,
+        uplink: exit.uplink.clone(),
+    });
+    Arc::new(egress.plain.by(Way {
+        hostname: exit.hostname.clone(),
+        is_ipv6: exit.is_ipv6,
+        dns: through.clone(),
+        outbound: through,
+        keeps_connections: false,
+    }))
+}
+
+/// The connections of an exit of this node while it is in use; without a name, those that the system routes.
+fn outbound_by(egress: &Egress, uplink: &str) -> Option<Arc<dyn Outbound>> {
+    if egress.cluster.shutdown.is_stopped() || uplinks::resting(&egress.cluster).iter().any(|name| name == uplink) {
+        None
+    } else if uplink.is_empty() {
+        Some(egress.cluster.network.outbound())
+    } else {
+        egress.own(uplink).map(|own| Arc::clone(&own.outbound))
+    }
+}
+
+/// Lets other nodes use this one's exits, and keeps them tested and published. What it adds to `ending` ends by itself, a little after the node was told to stop.
+pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet<()>) {
+    let of_node = Arc::clone(egress);
+    let by = move |uplink: &str| outbound_by(&of_node, uplink);
+    let tunnels = Tunnels::new(
+        Arc::clone(egress.plain.dns()),
+        egress.cluster.config.relay.port,
+        Box::new(by),
+    );
+    let tunnels = Arc::new(tunnels);
+    egress.cluster.transport.register(ServiceId::EXIT, tunnels.clone());
+    let (shutdown, held) = (egress.cluster.shutdown.clone(), Arc::clone(&tunnels));
+    ending.spawn(async move {
+        shutdown.stopped().await;
+        // What a server is taking just now would be sent again if its answer did not get through.
+        let _ = timeout(STOP_PATIENCE, held.until_none()).await;
+    });
+    tasks.spawn(inbound::run(Arc::clone(egress)));
+    let egress = Arc::clone(egress);
+    tasks.spawn(async move {
+        let mut tested = BTreeMap::new();
+        loop {
+            tunnels.close_forsaken();
+            test_names(&egress, &mut tested).await;
+            if let Err(error) = publish(&egress).await {
+                tracing::debug!(error, "the exits of this node were not written down yet");
+            }
+            sleep(LOOK).await;
+        }
+    });
+}
+
+/// Tests the names of this node's exits whose time has come, or that have another address; `tested` says with which, and until when that holds.
+async fn test_names(egress: &Egress, tested: &mut BTreeMap<String, (Option<IpAddr>, Instant)>) {
+    for Own { exit, .. } in &egress.own {
+        let address = public_address(egress, egress.cluster.identity.node(), exit).await;
+        if tested
+            .get(&exit.uplink)
+            .is_some_and(|(then, until)| *then == address && Instant::now() < *until)
+        {
+            continue;
+        }
+        let found = names::trouble(egress.plain.dns().as_ref(), exit, address).await;
+        let holds = if found == Ok(None) { GOOD_FOR } else { AGAIN };
+        tested.insert(exit.uplink.clone(), (address, Instant::now() + holds));
+        if let Ok(trouble) = found {
+            let before = egress.troubles().insert(exit.uplink.clone(), trouble.clone());
+            if trouble.is_some() && before.flatten() != trouble {
+                tracing::warn!(uplink = exit.uplink, trouble, "no mail leaves by an uplink");
+            }
+        }
+    }
+}
+
+/// At which address the world sees an exit, where the directory says that.
+async fn public_address(egress: &Egress, node: NodeId, exit: &Exit) -> Option<IpAddr> {
+    let rows = egress
+        .cluster
+        .store
+        .directory()
+        .query(|reader| reader.uplinks())
+        .await
+        .ok()?;
+    let uplinks = rows.into_iter().find(|row| row.node == node)?.uplinks;
+    let address = uplinks.into_iter().find(|uplink| uplink.name == exit.uplink)?.address?;
+    Some(address.parse::<SocketAddr>().ok()?.ip())
+}
+
+async fn publish(egress: &Egress) -> Result<(), String> {
+    let node = egress.cluster.identity.node();
+    let mut all = published(egress).await.map_err(|error| error.to_string())?;
+    let known = all.remove(&node).unwrap_or_default();
+    let exits = egress.as_tested(&known);
+    if exits != known {
+        let told = egress
+            .cluster
+            .store
+            .directory()
+            .propose(DirectoryOp::SetExits { node, exits })
+            .await;
+        if let state::Outcome::Refused(refusal) = told.map_err(|error| error.to_string())? {
+            return Err(refusal.to_string());
+        }
+    }
+    Ok(())
+}
+
+/// Tests the exits of all nodes now: their names, whether mail gets in by them, and whether a mail server of a domain takes their connections.
+pub async fn test(egress: &Egress, domain: &Domain) -> Result<Vec<api::UplinkTested>, LookupError> {
+    let known = &inbound::Known::read(egress).await?;
+    let tests = candidates(egress).await?.into_iter().map(|candidate| async move {
+        let address = public_address(egress, candidate.node, &candidate.exit).await;
+        let client = client(egress, &candidate);
+        let named = names::trouble(egress.plain.dns().as_ref(), &candidate.exit, address);
+        let inlet = known.test(egress, candidate.node, &candidate.exit, address);
+        let (named, knocked, inlet) = tokio::join!(named, client.knock(domain), inlet);
+        let troubles = named.unwrap_or_else(Some).into_iter().chain(knocked.clone().err());
+        api::UplinkTested {
+            node: candidate.node.0,
+            uplink: candidate.exit.uplink,
+            hostname: candidate.exit.hostname,
+            troubles: troubles.collect(),
+            inbound: inlet.as_ref().map(uplinks::inbound_status),
+            reached: knocked.ok(),
+        }
+    });
+    Ok(futures_util::future::join_all(tests).await)
+}
+
+/// What is wrong with the ways to other domains.
+pub async fn checks(egress: &Egress) -> Vec<api::Check> {
+    let all = candidates(egress).await.unwrap_or_default();
+    let mut checks = inbound::Known::read(egress).await.unwrap_or_default().checks();
+    for Candidate {
+        node, exit, is_blocked, ..
+    } in &all
+    {
+        let name = format!("uplink {} of node {node}", exit.uplink);
+        if let Some(trouble) = &exit.trouble {
+            let advice =
+                "Give its host name its address in DNS, and ask its ISP for a PTR record that leads back to that name.";
+            checks.push(check(
+                "PTR_MISMATCH",
+                Health::Warning,
+                format!("no mail leaves by {name}: {trouble}."),
+                advice,
+            ));
+        } else if *is_blocked {
+            let message = format!("{name} got no connection to a mail server that another one reached.");
+            let advice = "`everpost uplink test DOMAIN`; ask its ISP whether port 25 is open. Mail leaves by the others meanwhile.";
+            checks.push(check("UPLINK_BLOCKED", Health::Warning, message, advice));
+        }
+    }
+    if !all.is_empty()
+        && !all
+            .iter()
+            .any(|candidate| candidate.is_there && candidate.exit.trouble.is_none())
+    {
+        let advice = "Mend one (`everpost uplink test DOMAIN`), or name a smart host (`everpost route set`). Mail waits meanwhile.";
+        checks.push(check(
+            "SEND_NO_GOOD_UPLINK",
+            Health::Error,
+            format!("{NO_EXIT}."),
+            advice,
+        ));
+    }
+    checks
+}
+
+const NO_EXIT: &str = "no uplink that passes its tests is there for mail to other domains";
+/// Between two looks at this node's exits.
+const LOOK: Duration = Duration::from_secs(5);
+/// For how long names that are right are not asked for again.
+const GOOD_FOR: Duration = Duration::from_secs(600);
+/// The same for others: somebody may be mending them.
+const AGAIN: Duration = Duration::from_secs(30);
+/// How long an attempt waits for others that leave through other nodes: it needs the rest of its time itself.
+const TURN_AWAITED: Duration = Duration::from_secs(300);
+/// How long a node that stops holds connections for others.
+const STOP_PATIENCE: Duration = Duration::from_secs(5);
