@@ -13,6 +13,7 @@ use std::process::Command;
 /// The layer of each crate; a crate imports lower layers only, and in its own layer what [`SIDEWAYS`] says.
 const LAYERS: &[(&str, u32)] = &[
     ("core_types", 0),
+    ("fixtures", 1),
     ("state", 1),
     ("mime", 1),
     ("transport", 1),

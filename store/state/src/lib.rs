@@ -11,6 +11,8 @@ pub mod apply;
 pub mod command;
 pub mod digest;
 pub mod directory;
+#[cfg(test)]
+mod format_tests;
 pub mod fuzzing;
 pub mod group;
 pub mod island;
