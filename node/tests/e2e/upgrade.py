@@ -1,0 +1,206 @@
+"""A cluster that the released binary wrote is upgraded node by node under load; one node is rolled back and forward.
+
+The load is deliveries, APPENDs, flag changes and relayed mail on every node. While a node restarts, no other node
+refuses anything for more than 3 s. A slow answer has the same bound with `--strict`, and three times as much without,
+for machines under load. With `--sites` there are two sites of three nodes, and the second mirrors the first.
+"""
+
+import re
+import signal
+import threading
+import time
+from pathlib import Path
+
+from cluster import Cluster, assert_same, read_queue, run_steps
+from load import Load
+from survivor import tolerance
+from testsite import DOMAIN, PASSWORD, Run, message, ok, wait_for
+
+GAP_MAX = 3.0
+OWN_PASSWORD = "not the usual one"
+
+
+class RelayLoad(Load):
+    """The load, and on each node a client that submits mail for another domain."""
+
+    def __init__(self, site, seed, pause):
+        super().__init__(site, seed, pause)
+        self.relayed = set()
+        for node in range(1, site.count + 1):
+            self.successes[node, "relay"] = []
+            thread = threading.Thread(target=self._work, args=(node, "relay"), name=f"relay-{node}", daemon=True)
+            self.threads.append(thread)
+
+    def _operation(self, kind):
+        return self._relay if kind == "relay" else super()._operation(kind)
+
+    def _open(self, node, kind):
+        if kind != "relay":
+            return super()._open(node, kind)
+        session = self.site.smtp(node, "submission", timeout=self.timeout)
+        session.login(self.site.user(node), PASSWORD)
+        return session
+
+    def _relay(self, node, session, rng, ident):
+        assert not session.sendmail(self.site.user(node), ["somebody@world.test"], message(ident), ["BODY=8BITMIME"])
+        self.relayed.add(ident)
+
+    def longest_refusal(self, begin, end, nodes):
+        """The longest time from a failure on one of these nodes to the same client's next success."""
+        longest = 0.0
+        for node in nodes:
+            for moment, text in self.failures.get(node, []):
+                if begin <= moment <= end:
+                    successes = self.successes[node, text.split(":")[0]]
+                    longest = max(longest, next((at for at in successes if at > moment), end) - moment)
+        return longest
+
+
+class Upgrade:
+    def __init__(self, cluster, new, sites, tolerance):
+        self.cluster, self.old, self.new, self.sites = cluster, cluster.binary, new, sites
+        self.tolerance = tolerance
+        self.nodes = range(1, 3 * sites + 1)
+        # The load leaves this user's mail alone.
+        self.idle_user = Load.users(len(self.nodes)) + 1
+
+    def set_up(self):
+        cluster = self.cluster
+        cluster.start_outside()
+        for node in self.nodes:
+            if node == 4:
+                cluster.everpost("site", "add", "site-2", "--mailbox-groups", 1)
+            cluster.add_node(f"site-{(node + 2) // 3}")
+        cluster.wait_clean()
+        cluster.everpost("domain", "add", DOMAIN)
+        cluster.everpost("setting", "set", "submission.recipients_per_5min", 1_000_000)
+        for user in range(1, self.idle_user + 1):
+            cluster.add_users([user], "--site", f"site-{1 + (user - 1) % self.sites}")
+        if self.sites > 1:
+            cluster.everpost("mirror", "set", "--site", "site-1", "--at", "site-2")
+            self.wait_for_mirrors()
+
+    def wait_for_mirrors(self):
+        def current():
+            mirrors = self.cluster.json("mirror", "list")
+            return mirrors and all(row["state"] == "current" and not row["late_nodes"] for row in mirrors)
+
+        wait_for("current mirrors", current, 120, 0.5)
+        assert not any(row["failed_over"] for row in self.cluster.json("mirror", "list"))
+
+    def write(self):
+        cluster = self.cluster
+        cluster.deliver(1, [self.idle_user], message("before"))
+        with cluster.imap(2, self.idle_user, select="INBOX") as client:
+            ok(client.store("1", "+FLAGS", r"(\Flagged work)"))
+            ok(client.create("Kept"))
+            ok(client.copy("1", "Kept"))
+        cluster.everpost("account", "passwd", cluster.user(self.idle_user), "--password", OWN_PASSWORD)
+        for name in ("deferred", "held"):
+            cluster.submit(1, [f"{name}@busy.test"], message(name))
+        wait_for("two attempts", lambda: [entry["state"] for entry in cluster.queue()] == ["deferred"] * 2, 60, 0.3)
+        cluster.everpost("queue", "hold", "--recipient", "held@busy.test")
+        self.before = self.state(1)
+        assert len(self.before["queue"]) == 2, self.before["queue"]
+        self.load = RelayLoad(cluster, "upgrade", pause=0.15 * len(self.nodes) / 3)
+        self.load.start()
+        self.wait_for_successes()
+        self.check()
+
+    def state(self, node):
+        """What the load does not change. Each site has its own queue, so that is read on node 1."""
+        mail = self.cluster.read_mail(node, self.cluster.user(self.idle_user), OWN_PASSWORD)
+        queue = {key: entry for key, entry in read_queue(self.cluster).items() if entry["destination"] == "busy.test"}
+        return {"mail": mail, "queue": queue}
+
+    def wait_for_successes(self):
+        begin = time.monotonic()
+        wait_for("successes on all nodes", lambda: self.load.works(self.nodes, begin), 60)
+
+    def replace(self, node, binary):
+        """Restarts a node with another binary, under load."""
+        cluster, load = self.cluster, self.load
+        load.go_on()
+        self.wait_for_successes()
+        begin = time.monotonic()
+        cluster.end(node, signal.SIGTERM)
+        assert cluster.children[node].returncode == 0, f"exit {cluster.children[node].returncode}"
+        cluster.start(node, binary)
+        cluster.wait_for_leaders(node)
+        self.wait_for_successes()
+        end = time.monotonic()
+        others = set(self.nodes) - {node}
+        refused = load.longest_refusal(begin, end, others)
+        gap, where = load.longest_gap(begin, end, others)
+        own, _ = load.longest_gap(begin, end, [node])
+        print(
+            f"        refused for {refused:.1f} s, longest wait {gap:.1f} s at {where}; node away for {own:.1f} s",
+            flush=True,
+        )
+        assert refused <= GAP_MAX and gap <= self.tolerance * GAP_MAX, load.refusals
+        self.check(node)
+
+    def check(self, node=1):
+        """Pauses the load, and compares what a node shows with all that was acknowledged and seen before."""
+        load = self.load
+        load.hold()
+        self.cluster.wait_clean(node)
+        seen = {user: dict(uids) for user, uids in load.seen.items()}
+        load.check(node, whole=True)
+        for user, uids in seen.items():
+            assert_same({ident: load.seen[user].get(ident) for ident in uids}, uids, f"UIDs of user {user}")
+        assert_same(self.state(node), self.before, f"node {node}")
+
+    def finish(self):
+        self.cluster.binary = self.new
+        self.load.finish(self.nodes)
+        for node in self.nodes:
+            assert_same(self.state(node), self.before, f"node {node}")
+
+    def all_is_relayed(self):
+        cluster = self.cluster
+        cluster.stop_deferring()
+        cluster.everpost("queue", "release", "--state", "held")
+
+        def is_empty():
+            # One node of each site.
+            for node in self.nodes[::3]:
+                cluster.everpost("queue", "retry", "--all", node=node)
+            return not any(read_queue(cluster, node) for node in self.nodes[::3])
+
+        wait_for("empty queues", is_empty, 120, 1)
+        assert sorted(to for to, _ in cluster.busy.transactions()) == [[b"deferred@busy.test"], [b"held@busy.test"]]
+        sent = [re.search(rb"X-E2E-Id: (\S+)", text)[1].decode() for _, text in cluster.world.transactions()]
+        print(f"        {len(self.load.relayed)} submitted, {len(sent)} relayed", flush=True)
+        assert self.load.relayed <= set(sent), f"lost: {sorted(self.load.relayed - set(sent))}"
+        assert len(sent) == len(set(sent)), f"sent twice: {sorted(ident for ident in sent if sent.count(ident) > 1)}"
+
+
+def main():
+    run = Run(__doc__)
+    run.parser.add_argument("--released", type=Path, required=True, help="the binary of the last release")
+    run.parser.add_argument("--sites", action="store_true", help="two sites with a mirror")
+    times = tolerance(run)
+    args = run.args
+    with run.site(lambda _: Cluster(args.released.resolve())) as cluster:
+        upgrade = Upgrade(cluster, args.binary, 2 if args.sites else 1, times)
+        first, second, *others = upgrade.nodes
+        steps = [
+            ("the released binary starts a cluster", upgrade.set_up),
+            ("it takes mail and load", upgrade.write),
+            (f"node {first} is upgraded", upgrade.replace, first, upgrade.new),
+            (f"node {second} is upgraded", upgrade.replace, second, upgrade.new),
+            (f"node {first} is rolled back", upgrade.replace, first, upgrade.old),
+            *((f"node {node} is upgraded", upgrade.replace, node, upgrade.new) for node in others),
+            (f"node {first} is upgraded again", upgrade.replace, first, upgrade.new),
+            ("every node has all that was acknowledged", upgrade.finish),
+            ("all mail for other domains is sent once", upgrade.all_is_relayed),
+            *([("the mirror is current", upgrade.wait_for_mirrors)] if args.sites else []),
+            ("the check is clean", cluster.wait_clean),
+        ]
+        run_steps(run, steps)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
