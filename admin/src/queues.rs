@@ -51,7 +51,7 @@ pub(crate) async fn search(State(context): State<Context>, body: Bytes) -> Answe
         ));
     }
     // What was acknowledged anywhere is to be seen; where no majority says what that is, the list is worth having all the same.
-    let confirmed = join_all(asked.iter().map(|group| groups.read_barrier(*group, CONFIRM_PATIENCE))).await;
+    let confirmed = join_all(asked.iter().map(|group| groups.read_barrier(*group, CONFIRM_TIMEOUT))).await;
     let mut page = Page {
         filter,
         after,
@@ -65,7 +65,7 @@ pub(crate) async fn search(State(context): State<Context>, body: Bytes) -> Answe
     for (group, confirmed) in asked.into_iter().zip(confirmed) {
         let ids = page.filter.ids;
         let mut visit = |seen: Seen<'_>| page.visit(group, seen);
-        let read = queue::for_each_entry(groups.as_ref(), group, ids, READ_PATIENCE, &mut visit).await;
+        let read = queue::for_each_entry(groups.as_ref(), group, ids, READ_TIMEOUT, &mut visit).await;
         if confirmed.is_err() || !matches!(read, Ok(true)) {
             unconfirmed_groups.push(group.0);
         }
@@ -202,7 +202,7 @@ pub(crate) async fn control(State(context): State<Context>, body: Bytes) -> Answ
 async fn silent_groups(context: &Context, entries: &[(GroupId, QueueId)]) -> BTreeMap<GroupId, AdminError> {
     let asked: BTreeSet<GroupId> = entries.iter().map(|(group, _)| *group).collect();
     let asked = asked.into_iter().map(|group| async move {
-        let answer = context.store.groups().read_barrier(group, CONFIRM_PATIENCE).await;
+        let answer = context.store.groups().read_barrier(group, CONFIRM_TIMEOUT).await;
         Some((group, AdminError::from(StoreError::from(answer.err()?))))
     });
     join_all(asked).await.into_iter().flatten().collect()
@@ -275,9 +275,9 @@ const PAGE_MAX: usize = 1000;
 /// Ops that are under way at a time: the log writes them together.
 const TOLD_AT_ONCE: usize = 64;
 /// How long a majority may take to say what it knows.
-const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a group's rows are waited for. Reason: they cannot be read while a large merge is written.
-const READ_PATIENCE: Duration = Duration::from_secs(10);
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests;

@@ -148,7 +148,7 @@ impl BlobStore {
         // Of a disk that reads hardly anything nothing is believed: it may be its controller.
         if report.failed < report.checked {
             for id in unread.intersection(&before) {
-                if self.set_unread_aside(*id).await? {
+                if self.quarantine_unreadable(*id).await? {
                     report.failed -= 1;
                     report.corrupt += 1;
                 }

@@ -4,7 +4,7 @@
 //! it was synced; a blob is in the index exactly while its record is durable and its file is not. A segment is used again
 //! only when the files of all its records are durable. A failed sync ends the journal for good.
 //!
-//! Not here: the record format (see `journal`), the files (see `filing`).
+//! Not here: the record format (see `journal`), the files (see `flush`).
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -43,7 +43,7 @@ pub(crate) struct Journal {
 
 #[derive(Default)]
 struct Index {
-    places: BTreeMap<BlobId, Place>,
+    places: BTreeMap<BlobId, Position>,
     queue: VecDeque<BlobId>,
     backlog_bytes: u64,
     segments: BTreeMap<u64, Segment>,
@@ -64,7 +64,7 @@ struct Segment {
 
 /// Where a record's payload is.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     pub(crate) seq: u64,
     pub(crate) file: Arc<dyn File>,
     pub(crate) offset: u64,
@@ -160,7 +160,7 @@ impl Journal {
             };
             index.segments.insert(seq, segment);
             for found in scan.records.iter().filter(|found| found.payload_good) {
-                let place = Place {
+                let place = Position {
                     seq,
                     file: Arc::clone(&file),
                     offset: u64::from(found.offset) + HEADER_BYTES as u64,
@@ -212,7 +212,7 @@ impl Journal {
     }
 
     /// Where a blob is that has no durable file yet.
-    pub(crate) fn place(&self, id: BlobId) -> Option<Place> {
+    pub(crate) fn place(&self, id: BlobId) -> Option<Position> {
         lock(&self.index).places.get(&id).cloned()
     }
 
@@ -223,12 +223,12 @@ impl Journal {
     }
 
     /// Why files cannot be written at the moment.
-    pub(crate) fn filing_error(&self) -> Option<BlobError> {
+    pub(crate) fn flush_error(&self) -> Option<BlobError> {
         lock(&self.index).filing_error.clone()
     }
 
     /// The next blobs to be written, oldest first; they stay in the index.
-    pub(crate) fn next_to_file(&self, count: usize) -> Vec<(BlobId, Place)> {
+    pub(crate) fn next_to_flush(&self, count: usize) -> Vec<(BlobId, Position)> {
         let index = lock(&self.index);
         let with_place = |id: &BlobId| index.places.get(id).map(|place| (*id, place.clone()));
         index.queue.iter().filter_map(with_place).take(count).collect()
@@ -237,7 +237,7 @@ impl Journal {
     /// `ids` have durable files now; the records of `damaged` cannot be read any more. Gives the damaged blobs of which
     /// the journal has nothing else: one that was put again meanwhile has another record, which is still to be filed.
     /// Blocks.
-    pub(crate) fn filed(&self, ids: &[BlobId], damaged: &[(BlobId, Place)]) -> Vec<BlobId> {
+    pub(crate) fn flushed(&self, ids: &[BlobId], damaged: &[(BlobId, Position)]) -> Vec<BlobId> {
         let mut index = lock(&self.index);
         for id in ids {
             index.remove(*id);
@@ -260,7 +260,7 @@ impl Journal {
     }
 
     /// Files cannot be written now.
-    pub(crate) fn filing_failed(&self, error: BlobError) {
+    pub(crate) fn flush_failed(&self, error: BlobError) {
         lock(&self.index).filing_error = Some(error);
         self.progress.notify_waiters();
     }
@@ -485,7 +485,7 @@ impl Journal {
 impl Index {
     /// Whether it was not there yet. A later record takes the place of an earlier one: the blob was put again because the
     /// earlier one cannot be read any more.
-    fn add(&mut self, id: BlobId, place: Place) -> bool {
+    fn add(&mut self, id: BlobId, place: Position) -> bool {
         let is_new = !self.remove(id);
         self.backlog_bytes += place.length as u64;
         if let Some(segment) = self.segments.get_mut(&place.seq) {
@@ -511,7 +511,7 @@ impl Index {
     }
 }
 
-impl Place {
+impl Position {
     fn is_same(&self, other: &Self) -> bool {
         (self.seq, self.offset) == (other.seq, other.offset)
     }
@@ -524,7 +524,7 @@ impl Place {
     }
 }
 
-fn write_batch(current: &mut Current, batch: &[Append], number: u64) -> Result<Vec<Place>, BlobError> {
+fn write_batch(current: &mut Current, batch: &[Append], number: u64) -> Result<Vec<Position>, BlobError> {
     let mut bytes = Vec::new();
     let mut places = Vec::with_capacity(batch.len());
     for append in batch {
@@ -539,7 +539,7 @@ fn write_batch(current: &mut Current, batch: &[Append], number: u64) -> Result<V
             payload_crc: crc32c::crc32c(&append.file),
         };
         bytes.extend_from_slice(&header.encode(&current.key));
-        places.push(Place {
+        places.push(Position {
             seq: current.seq,
             file: Arc::clone(&current.file),
             offset: u64::from(current.position) + bytes.len() as u64,

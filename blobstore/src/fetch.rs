@@ -3,7 +3,7 @@
 //! Every frame is verified against the blob's name when it arrives; a peer that sends something else is passed over.
 //! Memory: one frame at a time; a few more where they come from another site over several links (`stripes`).
 
-mod parts;
+mod partial;
 mod stripes;
 
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use transport::{Class, Rpc, ServiceId};
 
-use self::parts::Parts;
+use self::partial::PartialBlobs;
 use self::stripes::Stripes;
 use crate::BlobStore;
 use crate::error::BlobError;
@@ -25,25 +25,25 @@ use crate::format::Outline;
 use crate::reader::BlobReader;
 use crate::receiving::Receiving;
 use crate::run::run;
-use crate::silent::SilentVoters;
-use crate::wire::{Answer, Request, decode_answer, encode_request};
+use crate::unresponsive::UnresponsiveVoters;
+use crate::wire::{Request, Response, decode_response, encode_request};
 
 /// Gets blobs from peers.
 #[derive(Clone)]
 pub struct Fetcher {
     store: BlobStore,
     rpc: Arc<dyn Rpc>,
-    line: &'static Line,
+    line: &'static LinkProfile,
     /// Who left a question unanswered lately is asked last.
-    silent: Arc<SilentVoters>,
+    silent: Arc<UnresponsiveVoters>,
     is_urgent: bool,
     /// Held for each blob that comes over several lanes.
     striped: Arc<Semaphore>,
-    parts: Arc<Parts>,
+    parts: Arc<PartialBlobs>,
 }
 
-/// What is expected of the way to the peers.
-struct Line {
+/// The expected speed of the link to the peers.
+struct LinkProfile {
     /// For one frame.
     timeout: Duration,
     attempts: usize,
@@ -52,11 +52,11 @@ struct Line {
 /// For how long a node that left a question unanswered is asked last. Reason: that costs nothing where others have the blob.
 const ASKED_LAST_FOR: Duration = Duration::from_secs(60);
 
-static NEAR: Line = Line {
+static NEAR: LinkProfile = LinkProfile {
     timeout: BLOB_FETCH_TIMEOUT,
     attempts: 1,
 };
-static FAR: Line = Line {
+static FAR: LinkProfile = LinkProfile {
     timeout: BLOB_FETCH_FAR_TIMEOUT,
     attempts: BLOB_FETCH_FAR_ATTEMPTS,
 };
@@ -70,7 +70,7 @@ pub(crate) struct RemoteBlob {
     nodes: Vec<NodeId>,
     /// The place of the one that sent the last frame.
     good: AtomicUsize,
-    line: &'static Line,
+    line: &'static LinkProfile,
 }
 
 /// Asks a peer one thing.
@@ -80,7 +80,7 @@ pub(crate) async fn ask(
     class: Class,
     request: &Request,
     timeout: Duration,
-) -> Result<Answer, BlobError> {
+) -> Result<Response, BlobError> {
     ask_by(rpc, 0, to, class, request, timeout).await
 }
 
@@ -91,10 +91,10 @@ async fn ask_by(
     class: Class,
     request: &Request,
     timeout: Duration,
-) -> Result<Answer, BlobError> {
+) -> Result<Response, BlobError> {
     let bytes = encode_request(request)?;
     let answer = rpc.call_by(lane, to, class, ServiceId::BLOB, bytes, timeout).await;
-    decode_answer(&answer.map_err(|error| BlobError::Peer(error.to_string()))?)
+    decode_response(&answer.map_err(|error| BlobError::Peer(error.to_string()))?)
 }
 
 impl Fetcher {
@@ -114,7 +114,7 @@ impl Fetcher {
 
     /// The same for peers at another site.
     #[must_use]
-    pub fn over_slow_lines(&self) -> Self {
+    pub fn over_wan(&self) -> Self {
         Self {
             line: &FAR,
             ..self.clone()
@@ -143,7 +143,7 @@ impl Fetcher {
                 if !matches!(error, BlobError::NotFound(_)) {
                     tracing::warn!(blob = %id, %error, "read from a peer instead");
                 }
-                self.open_elsewhere(id, nodes).await
+                self.open_remote(id, nodes).await
             }
         }
     }
@@ -152,7 +152,7 @@ impl Fetcher {
     ///
     /// # Errors
     /// [`BlobError::Unavailable`] when no node that can be reached has it.
-    pub async fn open_elsewhere(&self, id: BlobId, nodes: &[NodeId]) -> Result<BlobReader, BlobError> {
+    pub async fn open_remote(&self, id: BlobId, nodes: &[NodeId]) -> Result<BlobReader, BlobError> {
         Ok(BlobReader::remote(self.remote(id, nodes, Class::Blob).await?))
     }
 
@@ -167,7 +167,7 @@ impl Fetcher {
             Err(BlobError::NotFound(_) | BlobError::Corrupt(_) | BlobError::Disk(_)) => {}
             Err(error) => return Err(error),
         }
-        let is_far = nodes.iter().any(|node| self.rpc.is_far(*node));
+        let is_far = nodes.iter().any(|node| self.rpc.is_remote(*node));
         let class = if is_far && self.is_urgent {
             Class::Blob
         } else {
@@ -208,7 +208,7 @@ impl Fetcher {
         for (position, node) in nodes.iter().enumerate() {
             // Not part of each session that may read.
             match Box::pin(self.describe(id, *node, class)).await {
-                Ok(Answer::Outline(outline)) if outline.verify(id).is_ok() => {
+                Ok(Response::Outline(outline)) if outline.verify(id).is_ok() => {
                     // The others are asked too when this one fails on the way.
                     let mut order = nodes.clone();
                     order.rotate_left(position);
@@ -240,7 +240,7 @@ impl Fetcher {
     }
 
     /// Asks a node what it has of a blob, and remembers whether it answered.
-    async fn describe(&self, id: BlobId, node: NodeId, class: Class) -> Result<Answer, BlobError> {
+    async fn describe(&self, id: BlobId, node: NodeId, class: Class) -> Result<Response, BlobError> {
         let asked = Instant::now();
         let answer = ask(&self.rpc, node, class, &Request::Describe { id }, BLOB_FETCH_TIMEOUT).await;
         if answer.is_err() && asked.elapsed() >= BLOB_FETCH_TIMEOUT {
@@ -290,7 +290,7 @@ impl RemoteBlob {
         let good = self.good.load(Ordering::Relaxed);
         for (place, node) in self.nodes.iter().enumerate().cycle().skip(good).take(attempts) {
             let answer = ask_by(&self.rpc, lane, *node, self.class, &request, timeout).await;
-            if let Ok(Answer::Frame(encoded)) = answer {
+            if let Ok(Response::Frame(encoded)) = answer {
                 // Some 2 ms at most, and at the pace of the network: not worth a thread's wake-up.
                 match self.outline.decode_frame(index, &encoded) {
                     Ok(raw) => {

@@ -1,4 +1,4 @@
-//! The task that turns the journal's records into one file for each message, in the background.
+//! Journal flush: the background task that writes each journal record to a file of its own.
 //!
 //! A blob leaves the journal's index only when its file is synced, has its name, and the directory is synced. Errors that
 //! may pass (no space) are tried again; puts go on as long as the journal has room. A record that the disk does not read is
@@ -10,27 +10,27 @@ use std::time::Duration;
 
 use core_types::BlobId;
 
-use crate::committer::{Journal, Place};
+use crate::committer::{Journal, Position};
 use crate::error::BlobError;
 use crate::files::{Files, Prepared, Stored};
 use crate::health::Health;
 use crate::run::run;
 
 /// Writes files until the store is dropped or a sync fails.
-pub(crate) async fn file_all(files: Arc<Files>, journal: Arc<Journal>, health: Arc<Health>) {
+pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: Arc<Health>) {
     let mut attempts = Attempts::new();
     loop {
-        let batch = journal.next_to_file(BATCH_BLOBS);
+        let batch = journal.next_to_flush(BATCH_BLOBS);
         if batch.is_empty() {
             journal.filing_wanted.notified().await;
             continue;
         }
-        match journal.note(file_batch(&files, &journal, &health, batch, &mut attempts).await) {
+        match journal.note(flush_batch(&files, &journal, &health, batch, &mut attempts).await) {
             Ok(()) => {}
             Err(BlobError::SyncFailed(_) | BlobError::Closed) => return,
             Err(error) => {
                 tracing::warn!(%error, "blobs wait in the journal: their files cannot be written");
-                journal.filing_failed(error);
+                journal.flush_failed(error);
                 tokio::time::sleep(RETRY).await;
             }
         }
@@ -38,13 +38,13 @@ pub(crate) async fn file_all(files: Arc<Files>, journal: Arc<Journal>, health: A
 }
 
 /// Blobs with their records.
-type Records = Vec<(BlobId, Place)>;
+type Records = Vec<(BlobId, Position)>;
 /// How often the disk refused to read a record, by segment and offset.
 type Attempts = BTreeMap<(u64, u64), u32>;
 
 /// What became of some records.
 #[derive(Default)]
-struct Readied {
+struct PreparedBatch {
     prepared: Vec<Prepared>,
     /// They have other bytes than they had when they were synced.
     damaged: Records,
@@ -53,7 +53,7 @@ struct Readied {
     error: Option<BlobError>,
 }
 
-async fn file_batch(
+async fn flush_batch(
     files: &Arc<Files>,
     journal: &Arc<Journal>,
     health: &Arc<Health>,
@@ -66,7 +66,7 @@ async fn file_batch(
         let (files, share) = (Arc::clone(files), share.to_vec());
         async move { run(&Arc::clone(&files.pool), move || ready(&files, &share)).await }
     });
-    let mut all = Readied::default();
+    let mut all = PreparedBatch::default();
     for result in futures_util::future::join_all(jobs).await {
         let some = result??;
         all.prepared.extend(some.prepared);
@@ -74,7 +74,7 @@ async fn file_batch(
         all.unread.extend(some.unread);
         all.error = all.error.or(some.error);
     }
-    let Readied {
+    let PreparedBatch {
         prepared,
         mut damaged,
         unread,
@@ -99,7 +99,7 @@ async fn file_batch(
     let lost = run(&files.pool, move || {
         place_files.place(&prepared)?;
         let ids: Vec<BlobId> = prepared.iter().map(|blob| blob.id).collect();
-        Ok::<_, BlobError>(shared.filed(&ids, &damaged))
+        Ok::<_, BlobError>(shared.flushed(&ids, &damaged))
     })
     .await??;
     health.added(count, bytes);
@@ -113,8 +113,8 @@ async fn file_batch(
 }
 
 /// Temporary files of these blobs, as far as their records can be read and are right.
-fn ready(files: &Files, share: &[(BlobId, Place)]) -> Result<Readied, BlobError> {
-    let mut readied = Readied::default();
+fn ready(files: &Files, share: &[(BlobId, Position)]) -> Result<PreparedBatch, BlobError> {
+    let mut readied = PreparedBatch::default();
     for (id, place) in share {
         let file = match place.read() {
             Ok(file) => file,

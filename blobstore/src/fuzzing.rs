@@ -27,7 +27,7 @@ pub fn journal(bytes: &[u8]) {
 /// A request of a peer, and an answer.
 pub fn request(bytes: &[u8]) {
     let _ = crate::wire::decode_request(bytes);
-    let _ = crate::wire::decode_answer(bytes);
+    let _ = crate::wire::decode_response(bytes);
 }
 
 /// A line of a manifest.

@@ -10,12 +10,11 @@
 mod audit;
 mod collect;
 mod committer;
-mod copies;
 mod count;
 mod error;
 mod fetch;
 mod files;
-mod filing;
+mod flush;
 pub mod format;
 pub mod fuzzing;
 mod health;
@@ -29,10 +28,11 @@ mod repair;
 mod replicator;
 mod run;
 mod service;
-mod silent;
 mod store;
 #[cfg(test)]
 mod testing;
+mod tracker;
+mod unresponsive;
 mod wire;
 mod writer;
 

@@ -133,7 +133,7 @@ impl BlobReader {
                 let job = stored.clone();
                 let frame = run(store.pool(), move || job.frame(index)).await?;
                 if matches!(frame, Err(BlobError::Corrupt(_))) {
-                    store.set_aside(self.id).await?;
+                    store.quarantine_if_corrupt(self.id).await?;
                 }
                 frame?
             }

@@ -1,6 +1,6 @@
 //! Seeing to it that what a group refers to is there: here, and on the other voters.
 //!
-//! Each node fetches what it lacks itself. Of the others it knows who lacks what (`copies`), so that the number of copies is
+//! Each node fetches what it lacks itself. Of the others it knows who lacks what (`tracker`), so that the number of copies is
 //! told truthfully. Three things keep that knowledge right: the receipts of what is new; a question to a voter for what it
 //! was known to lack; and a comparison of everything, which goes through the names in pages and sends one digest for each, so that a
 //! voter that has all of a page costs one small exchange.
@@ -20,11 +20,11 @@ use tokio::time::Instant;
 use transport::{Class, Rpc};
 
 use crate::BlobStore;
-use crate::copies::Copies;
 use crate::count::Count;
 use crate::error::BlobError;
 use crate::fetch::{Fetcher, ask};
-use crate::wire::{Answer, Request};
+use crate::tracker::ReplicaTracker;
+use crate::wire::{Request, Response};
 
 /// The blobs that a group refers to, as this node's replica knows it.
 #[async_trait]
@@ -74,7 +74,7 @@ pub struct Repair {
     fetcher: Fetcher,
     rpc: Arc<dyn Rpc>,
     group: GroupId,
-    copies: Copies,
+    copies: ReplicaTracker,
     /// Who follows the group without a vote. They hold its blobs too, or some of them.
     learners: BTreeSet<NodeId>,
     /// Of those that this node lacks: no member who was reached has them.
@@ -99,7 +99,7 @@ impl Repair {
     pub fn new(store: BlobStore, rpc: Arc<dyn Rpc>, group: GroupId) -> Self {
         Self {
             fetcher: Fetcher::new(store.clone(), Arc::clone(&rpc)),
-            copies: Copies::new(rpc.node()),
+            copies: ReplicaTracker::new(rpc.node()),
             store,
             rpc,
             group,
@@ -140,15 +140,15 @@ impl Repair {
         self.copies.missed();
     }
 
-    /// What this node has is looked at anew, before [`Repair::is_whole_here`] says yes. The report says what was known before.
-    pub fn doubt_here(&mut self) {
-        self.copies.doubt_here();
+    /// What this node has is looked at anew, before [`Repair::is_complete_locally`] says yes. The report says what was known before.
+    pub fn invalidate_local(&mut self) {
+        self.copies.invalidate_local();
     }
 
     /// Whether this node has, for certain, every blob that was referred to when it was doubted last.
     #[must_use]
-    pub fn is_whole_here(&self) -> bool {
-        self.copies.is_whole_here()
+    pub fn is_complete_locally(&self) -> bool {
+        self.copies.is_complete_locally()
     }
 
     /// Whether this node has every blob that any member which could be reached has, of those that were referred to when it was doubted last.
@@ -159,14 +159,14 @@ impl Repair {
 
     /// Whether this node was looked at since it was doubted last: [`RepairReport::lacking_here`] is of now then.
     #[must_use]
-    pub fn is_looked_at_here(&self) -> bool {
-        self.copies.is_looked_at_here()
+    pub fn is_verified_locally(&self) -> bool {
+        self.copies.is_verified_locally()
     }
 
-    /// Whether [`Repair::mend`] has anything to do.
+    /// Whether [`Repair::repair_missing`] has anything to do.
     #[must_use]
-    pub fn is_anything_lacking(&self) -> bool {
-        self.copies.is_anything_lacking()
+    pub fn has_missing_blobs(&self) -> bool {
+        self.copies.has_missing_blobs()
     }
 
     /// How the group's blobs are.
@@ -191,15 +191,15 @@ impl Repair {
     ///
     /// # Errors
     /// What `references` gives, and errors of this node's disk. What peers do is no error.
-    pub async fn mend(&mut self, references: &dyn References) -> Result<(), BlobError> {
+    pub async fn repair_missing(&mut self, references: &dyn References) -> Result<(), BlobError> {
         let this = self.rpc.node();
-        let goes_far = self.goes_far();
+        let goes_far = self.crosses_sites();
         for page in self.copies.lacking(this).chunks(BLOB_PAGE_MAX) {
             let page = self.still_referenced(references, page).await?;
             let has = self.store.has_all(page.clone()).await?;
             let (here, lacking): (Vec<_>, Vec<_>) = page.into_iter().zip(has).partition(|(_, has)| *has);
             for (id, _) in here {
-                self.has_here(id);
+                self.has_locally(id);
             }
             self.fetch(lacking.into_iter().map(|(id, _)| id).collect(), goes_far)
                 .await?;
@@ -225,7 +225,7 @@ impl Repair {
     /// the changes that are known by then are told.
     ///
     /// # Errors
-    /// As [`Repair::mend`].
+    /// As [`Repair::repair_missing`].
     pub async fn compare(&mut self, references: &dyn References) -> Result<Compared, BlobError> {
         self.copies.settle();
         if self.soon.is_none() {
@@ -292,7 +292,7 @@ impl Repair {
                     digest,
                 };
                 match ask(&self.rpc, node, Class::Bulk, &request, BLOB_FETCH_TIMEOUT).await {
-                    Ok(Answer::Same) => continue,
+                    Ok(Response::Same) => continue,
                     Ok(_) => self.ask_has(node, &page).await,
                     Err(_) => None,
                 }
@@ -330,12 +330,12 @@ impl Repair {
     async fn ask_has(&self, voter: NodeId, ids: &[BlobId]) -> Option<Vec<bool>> {
         let request = Request::Has { ids: ids.to_vec() };
         match ask(&self.rpc, voter, Class::Bulk, &request, BLOB_FETCH_TIMEOUT).await {
-            Ok(Answer::Has(has)) if has.len() == ids.len() => Some(has),
+            Ok(Response::Has(has)) if has.len() == ids.len() => Some(has),
             _ => None,
         }
     }
 
-    fn has_here(&mut self, id: BlobId) {
+    fn has_locally(&mut self, id: BlobId) {
         self.copies.has(self.rpc.node(), id);
         self.missing.remove(&id);
     }
@@ -343,19 +343,19 @@ impl Repair {
     /// Whether this node follows voters at another site.
     fn is_mirror(&self) -> bool {
         let voters = self.copies.voters();
-        !voters.contains(&self.rpc.node()) && voters.iter().any(|voter| self.rpc.is_far(*voter))
+        !voters.contains(&self.rpc.node()) && voters.iter().any(|voter| self.rpc.is_remote(*voter))
     }
 
     /// Whether this node fetches from another site. Of a mirror's nodes the first one does, and the others have it from there: bytes cross once.
-    fn goes_far(&self) -> bool {
-        let is_there = |node: &NodeId| !self.rpc.is_far(*node) && self.rpc.is_reachable(*node);
-        let is_starved = self.starved.is_some_and(|since| since.elapsed() >= NEIGHBOUR_PATIENCE);
+    fn crosses_sites(&self) -> bool {
+        let is_there = |node: &NodeId| !self.rpc.is_remote(*node) && self.rpc.is_reachable(*node);
+        let is_starved = self.starved.is_some_and(|since| since.elapsed() >= NEIGHBOUR_TIMEOUT);
         !self.is_mirror() || is_starved || !self.learners.range(..self.rpc.node()).any(is_there)
     }
 
     async fn fetch(&mut self, ids: Vec<BlobId>, goes_far: bool) -> Result<(), BlobError> {
         let members = self.copies.voters().iter().chain(&self.learners).copied();
-        let (mut far, near): (Vec<NodeId>, Vec<NodeId>) = members.partition(|node| self.rpc.is_far(*node));
+        let (mut far, near): (Vec<NodeId>, Vec<NodeId>) = members.partition(|node| self.rpc.is_remote(*node));
         far.retain(|node| goes_far && self.rpc.is_reachable(*node));
         let wanted = ids.len();
         let mut left = self
@@ -365,7 +365,7 @@ impl Repair {
         self.starved = (!is_fed && !goes_far).then(|| self.starved.unwrap_or_else(Instant::now));
         if !far.is_empty() {
             left = self
-                .fetch_from(&self.fetcher.over_slow_lines(), left, &far, FAR_FETCHES)
+                .fetch_from(&self.fetcher.over_wan(), left, &far, WAN_FETCHES)
                 .await?;
         }
         if self.is_mirror() {
@@ -411,7 +411,7 @@ impl Repair {
         let mut left = Vec::new();
         while let Some((id, fetched)) = fetches.next().await {
             match fetched {
-                Ok(()) => self.has_here(id),
+                Ok(()) => self.has_locally(id),
                 Err(BlobError::Unavailable(_)) => left.push(id),
                 Err(BlobError::WrongHash(_) | BlobError::Full) => {}
                 Err(error) => return Err(error),
@@ -422,10 +422,10 @@ impl Repair {
 }
 
 /// Blobs that come from another site at a time. Reason: each frame has to come in its time over a line of 256 KiB a second.
-const FAR_FETCHES: usize = 4;
+const WAN_FETCHES: usize = 4;
 /// How long a mirror's node waits for the one that fetches for its site: that one's disk may be full. Reason: the largest message takes nearly as
 /// long over such a line.
-const NEIGHBOUR_PATIENCE: Duration = Duration::from_secs(300);
+const NEIGHBOUR_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Walk {
     fn new(with: BTreeSet<NodeId>) -> Self {

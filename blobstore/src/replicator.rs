@@ -25,8 +25,8 @@ use crate::error::BlobError;
 use crate::fetch::ask;
 use crate::files::Stored;
 use crate::run::run;
-use crate::silent::SilentVoters;
-use crate::wire::{Answer, Request};
+use crate::unresponsive::UnresponsiveVoters;
+use crate::wire::{Request, Response};
 use crate::writer::{Encoded, Sealed};
 
 /// Puts blobs on voters. Clones share their numbers, and what they know of the voters.
@@ -35,7 +35,7 @@ pub struct Replicator {
     store: BlobStore,
     rpc: Arc<dyn Rpc>,
     next_transfer: Arc<AtomicU64>,
-    silent: Arc<SilentVoters>,
+    silent: Arc<UnresponsiveVoters>,
 }
 
 impl Replicator {
@@ -145,7 +145,7 @@ impl Replicator {
 
     async fn put_apart(&self, voter: NodeId, sealed: &Sealed) -> Result<(), BlobError> {
         if voter == self.rpc.node() {
-            return self.put_here(sealed).await;
+            return self.put_local(sealed).await;
         }
         match sealed.encoded() {
             Encoded::Memory(file) if file.len() <= self.store.inline_bytes_max() => {
@@ -160,11 +160,11 @@ impl Replicator {
         }
     }
 
-    async fn put_here(&self, sealed: &Sealed) -> Result<(), BlobError> {
+    async fn put_local(&self, sealed: &Sealed) -> Result<(), BlobError> {
         let put = tokio::time::timeout(BLOB_LOCAL_TIMEOUT, self.store.put(sealed)).await;
         match put {
             Ok(_) => self.silent.answered(self.rpc.node()),
-            Err(_) => self.silent.left_unanswered(self.rpc.node()),
+            Err(_) => self.silent.timed_out(self.rpc.node()),
         }
         put.map_err(|_| BlobError::Peer("this node's disk does not answer".to_owned()))?
     }
@@ -186,7 +186,7 @@ impl Replicator {
     async fn send_frames(&self, stored: &Stored, voter: NodeId, transfer: u64) -> Result<(), BlobError> {
         let (id, outline) = (stored.id, stored.table.outline());
         let answer = self.ask(voter, &Request::Begin { transfer, id, outline }).await?;
-        if !matches!(answer, Answer::Received { .. }) {
+        if !matches!(answer, Response::Received { .. }) {
             return self.settle(stored, answer);
         }
         for index in 0..stored.table.frames.len() {
@@ -199,7 +199,7 @@ impl Replicator {
                 encoded,
             };
             let answer = self.ask(voter, &frame).await?;
-            if !matches!(answer, Answer::Received { .. }) {
+            if !matches!(answer, Response::Received { .. }) {
                 return self.settle(stored, answer);
             }
         }
@@ -208,28 +208,28 @@ impl Replicator {
     }
 
     /// Asks a voter, and remembers whether it answered.
-    async fn ask(&self, voter: NodeId, request: &Request) -> Result<Answer, BlobError> {
+    async fn ask(&self, voter: NodeId, request: &Request) -> Result<Response, BlobError> {
         let begun = Instant::now();
         // After a fail-over what was spooled goes to voters at another site.
-        let patience = if self.rpc.is_far(voter) {
+        let timeout = if self.rpc.is_remote(voter) {
             BLOB_FETCH_FAR_TIMEOUT
         } else {
             BLOB_PUT_TIMEOUT
         };
-        let answer = ask(&self.rpc, voter, Class::Blob, request, patience).await;
+        let answer = ask(&self.rpc, voter, Class::Blob, request, timeout).await;
         match &answer {
             Ok(_) => self.silent.answered(voter),
             // Whatever was the matter with it, it has cost all that time.
-            Err(_) if begun.elapsed() >= BLOB_PUT_TIMEOUT => self.silent.left_unanswered(voter),
+            Err(_) if begun.elapsed() >= BLOB_PUT_TIMEOUT => self.silent.timed_out(voter),
             Err(_) => self.silent.not_asked(voter),
         }
         answer
     }
 
-    fn settle(&self, stored: &Stored, answer: Answer) -> Result<(), BlobError> {
+    fn settle(&self, stored: &Stored, answer: Response) -> Result<(), BlobError> {
         match answer {
-            Answer::Stored => Ok(()),
-            Answer::WrongHash => {
+            Response::Stored => Ok(()),
+            Response::WrongHash => {
                 // The other side saw other bytes than we meant to send: is our own copy good?
                 let (store, id) = (self.store.clone(), stored.id);
                 tokio::spawn(async move {
@@ -239,8 +239,8 @@ impl Replicator {
                 });
                 Err(BlobError::WrongHash(stored.id))
             }
-            Answer::Full => Err(BlobError::Peer("no space left there".to_owned())),
-            Answer::Failed(reason) => Err(BlobError::Peer(reason)),
+            Response::Full => Err(BlobError::Peer("no space left there".to_owned())),
+            Response::Failed(reason) => Err(BlobError::Peer(reason)),
             other => Err(BlobError::Peer(format!("an answer that does not fit: {other:?}"))),
         }
     }

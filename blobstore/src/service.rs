@@ -23,7 +23,7 @@ use crate::format::Outline;
 use crate::receiving::Receiving;
 use crate::repair::{self, ReferencesOf};
 use crate::run::run;
-use crate::wire::{Answer, Request, decode_request, encode_answer};
+use crate::wire::{Request, Response, decode_request, encode_response};
 use crate::writer::Sealed;
 
 /// The service of [`transport::ServiceId::BLOB`].
@@ -61,7 +61,7 @@ impl BlobService {
         }
     }
 
-    async fn answer(&self, from: NodeId, request: Request) -> Result<Answer, BlobError> {
+    async fn answer(&self, from: NodeId, request: Request) -> Result<Response, BlobError> {
         match request {
             Request::Put { id, file } => self.put(id, file).await,
             Request::Begin { transfer, id, outline } => self.begin((from, transfer), id, outline).await,
@@ -73,9 +73,9 @@ impl BlobService {
             Request::Commit { transfer, id } => self.commit((from, transfer), id).await,
             Request::Abort { transfer } => {
                 lock(&self.transfers).remove(&(from, transfer));
-                Ok(Answer::Received { frames: 0 })
+                Ok(Response::Received { frames: 0 })
             }
-            Request::Describe { id } => Ok(Answer::Outline(self.store.stored(id).await?.table.outline())),
+            Request::Describe { id } => Ok(Response::Outline(self.store.stored(id).await?.table.outline())),
             Request::ReadFrame { id, index } => self.read_frame(id, index).await,
             Request::Has { ids } => self.has(ids).await,
             Request::Compare {
@@ -87,7 +87,7 @@ impl BlobService {
         }
     }
 
-    async fn put(&self, id: BlobId, file: Bytes) -> Result<Answer, BlobError> {
+    async fn put(&self, id: BlobId, file: Bytes) -> Result<Response, BlobError> {
         let _permit = self.verifies.acquire().await.map_err(|_| BlobError::Closed)?;
         let sealed = run(self.store.pool(), move || {
             let wrong = |_| BlobError::WrongHash(id);
@@ -99,21 +99,21 @@ impl BlobService {
             Ok::<_, BlobError>(Sealed::memory(id, table, file))
         });
         self.store.put(&sealed.await??).await?;
-        Ok(Answer::Stored)
+        Ok(Response::Stored)
     }
 
-    async fn begin(&self, key: (NodeId, u64), id: BlobId, outline: Outline) -> Result<Answer, BlobError> {
+    async fn begin(&self, key: (NodeId, u64), id: BlobId, outline: Outline) -> Result<Response, BlobError> {
         {
             let mut transfers = lock(&self.transfers);
             transfers.retain(|_, transfer| transfer.touched.elapsed() < BLOB_TRANSFER_IDLE);
             let same = transfers.get(&key).and_then(|transfer| transfer.receiving.as_ref());
             if let Some(receiving) = same.filter(|receiving| receiving.id() == id) {
-                return Ok(Answer::Received {
+                return Ok(Response::Received {
                     frames: u32::try_from(receiving.count()).unwrap_or(u32::MAX),
                 });
             }
             if transfers.keys().filter(|(node, _)| *node == key.0).count() >= BLOB_TRANSFERS_MAX {
-                return Ok(Answer::Failed(
+                return Ok(Response::Failed(
                     "too many large blobs are under way from this node".to_owned(),
                 ));
             }
@@ -126,12 +126,12 @@ impl BlobService {
         };
         // A request that is asked again takes nothing back: its frames may have begun to come.
         lock(&self.transfers).entry(key).or_insert(transfer);
-        Ok(Answer::Received { frames: 0 })
+        Ok(Response::Received { frames: 0 })
     }
 
-    async fn frame(&self, key: (NodeId, u64), index: u32, encoded: Bytes) -> Result<Answer, BlobError> {
+    async fn frame(&self, key: (NodeId, u64), index: u32, encoded: Bytes) -> Result<Response, BlobError> {
         let Some(mut receiving) = self.take(key).await else {
-            return Ok(Answer::Missing);
+            return Ok(Response::Missing);
         };
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         let job = run(self.store.pool(), move || {
@@ -146,7 +146,7 @@ impl BlobService {
                     receiving: Some(receiving),
                 };
                 lock(&self.transfers).insert(key, transfer);
-                Ok(Answer::Received { frames })
+                Ok(Response::Received { frames })
             }
             Ok(Err(error)) | Err(error) => {
                 lock(&self.transfers).remove(&key);
@@ -155,24 +155,24 @@ impl BlobService {
         }
     }
 
-    async fn commit(&self, key: (NodeId, u64), id: BlobId) -> Result<Answer, BlobError> {
+    async fn commit(&self, key: (NodeId, u64), id: BlobId) -> Result<Response, BlobError> {
         let Some(receiving) = self.take(key).await else {
             // A repeat of a commit whose answer was lost.
             let stored = self.store.has(id).await? && self.store.verify(id).await.is_ok();
-            return Ok(if stored { Answer::Stored } else { Answer::Missing });
+            return Ok(if stored { Response::Stored } else { Response::Missing });
         };
         let stored = self.finish(receiving, id).await;
         lock(&self.transfers).remove(&key);
         stored
     }
 
-    async fn finish(&self, receiving: Receiving, id: BlobId) -> Result<Answer, BlobError> {
+    async fn finish(&self, receiving: Receiving, id: BlobId) -> Result<Response, BlobError> {
         if receiving.id() != id {
-            return Ok(Answer::Missing);
+            return Ok(Response::Missing);
         }
         let sealed = run(self.store.pool(), move || receiving.finish()).await??;
         self.store.put(&sealed).await?;
-        Ok(Answer::Stored)
+        Ok(Response::Stored)
     }
 
     /// Takes a transfer out to work on it; its place stays. A request that is asked again while the first one is still worked on waits
@@ -186,22 +186,22 @@ impl BlobService {
         }
     }
 
-    async fn read_frame(&self, id: BlobId, index: u32) -> Result<Answer, BlobError> {
+    async fn read_frame(&self, id: BlobId, index: u32) -> Result<Response, BlobError> {
         let _permit = self.verifies.acquire().await.map_err(|_| BlobError::Closed)?;
         let stored = self.store.stored(id).await?;
         let index = usize::try_from(index).unwrap_or(usize::MAX);
         let frame = run(self.store.pool(), move || stored.verified_encoded(index)).await?;
         if matches!(frame, Err(BlobError::Corrupt(_))) {
-            self.store.set_aside(id).await?;
+            self.store.quarantine_if_corrupt(id).await?;
         }
-        Ok(Answer::Frame(frame?))
+        Ok(Response::Frame(frame?))
     }
 
-    async fn has(&self, ids: Vec<BlobId>) -> Result<Answer, BlobError> {
+    async fn has(&self, ids: Vec<BlobId>) -> Result<Response, BlobError> {
         if ids.len() > BLOB_PAGE_MAX {
-            return Ok(Answer::Failed(format!("more than {BLOB_PAGE_MAX} ids")));
+            return Ok(Response::Failed(format!("more than {BLOB_PAGE_MAX} ids")));
         }
-        Ok(Answer::Has(self.store.has_all(ids).await?))
+        Ok(Response::Has(self.store.has_all(ids).await?))
     }
 
     async fn compare(
@@ -210,9 +210,9 @@ impl BlobService {
         after: Option<BlobId>,
         through: BlobId,
         digest: [u8; 32],
-    ) -> Result<Answer, BlobError> {
+    ) -> Result<Response, BlobError> {
         let Some(references) = &self.references else {
-            return Ok(Answer::Differs);
+            return Ok(Response::Differs);
         };
         // Whoever asks has at most a page of them. One more than that cannot be the same.
         let mut ids = references(group).page(after, BLOB_PAGE_MAX + 1).await?;
@@ -220,9 +220,9 @@ impl BlobService {
         let has = self.store.has_all(ids.clone()).await?;
         let there = ids.iter().zip(has).filter(|(_, has)| *has).map(|(id, _)| id);
         Ok(if repair::digest(there) == digest {
-            Answer::Same
+            Response::Same
         } else {
-            Answer::Differs
+            Response::Differs
         })
     }
 }
@@ -235,13 +235,13 @@ impl Service for BlobService {
             Ok(answer) => answer,
             Err(BlobError::WrongHash(id)) => {
                 tracing::warn!(blob = %id, %from, "a peer sent bytes that are not the blob that it named");
-                Answer::WrongHash
+                Response::WrongHash
             }
-            Err(BlobError::Full) => Answer::Full,
-            Err(BlobError::NotFound(_) | BlobError::Corrupt(_)) => Answer::Missing,
-            Err(error) => Answer::Failed(error.to_string()),
+            Err(BlobError::Full) => Response::Full,
+            Err(BlobError::NotFound(_) | BlobError::Corrupt(_)) => Response::Missing,
+            Err(error) => Response::Failed(error.to_string()),
         };
-        encode_answer(&answer).map_err(|error| Refused(error.to_string()))
+        encode_response(&answer).map_err(|error| Refused(error.to_string()))
     }
 }
 

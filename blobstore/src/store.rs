@@ -19,7 +19,7 @@ use tokio::task::AbortHandle;
 use crate::committer::{Append, Journal};
 use crate::error::BlobError;
 use crate::files::{Files, Stored};
-use crate::filing::file_all;
+use crate::flush::flush_all;
 use crate::health::{BlobStatus, CorruptHook, Health};
 use crate::pins::Pins;
 use crate::reader::BlobReader;
@@ -122,7 +122,7 @@ impl BlobStore {
         let (appends, receiver) = mpsc::channel(APPENDS_WAITING_MAX);
         tokio::spawn(Arc::clone(&journal).commit_all(receiver));
         let filing =
-            tokio::spawn(file_all(Arc::clone(&files), Arc::clone(&journal), Arc::clone(&health))).abort_handle();
+            tokio::spawn(flush_all(Arc::clone(&files), Arc::clone(&journal), Arc::clone(&health))).abort_handle();
         let pins = Pins::new(config.grace);
         Ok(Self(Arc::new(Inner {
             files,
@@ -243,7 +243,7 @@ impl BlobStore {
         let files = Arc::clone(&self.0.files);
         let verified = run(self.pool(), move || files.verify(id)).await?;
         if matches!(verified, Err(BlobError::Corrupt(_))) {
-            self.set_aside(id).await?;
+            self.quarantine_if_corrupt(id).await?;
         }
         verified
     }
@@ -255,7 +255,7 @@ impl BlobStore {
         BlobStatus {
             journal_blobs,
             journal_bytes,
-            filing_error: self.0.journal.filing_error(),
+            filing_error: self.0.journal.flush_error(),
             sync_failed: self.0.journal.check().is_err(),
             ..self.0.health.status()
         }
@@ -274,7 +274,7 @@ impl BlobStore {
             if self.0.journal.backlog().0 == 0 {
                 return Ok(());
             }
-            if let Some(error) = self.0.journal.filing_error() {
+            if let Some(error) = self.0.journal.flush_error() {
                 return Err(error);
             }
             self.0.journal.filing_wanted.notify_one();
@@ -306,18 +306,18 @@ impl BlobStore {
         let files = Arc::clone(&self.0.files);
         let stored = run(self.pool(), move || files.open_stored(id)).await?;
         if matches!(stored, Err(BlobError::Corrupt(_))) {
-            self.set_aside(id).await?;
+            self.quarantine_if_corrupt(id).await?;
         }
         stored
     }
 
     /// Sets a blob's file aside, if it is wrong indeed, and has it fetched again.
-    pub(crate) async fn set_aside(&self, id: BlobId) -> Result<(), BlobError> {
+    pub(crate) async fn quarantine_if_corrupt(&self, id: BlobId) -> Result<(), BlobError> {
         self.quarantine(id, false).await.map(drop)
     }
 
     /// The same where the disk did not read it in two looks and does not now; whether it was set aside.
-    pub(crate) async fn set_unread_aside(&self, id: BlobId) -> Result<bool, BlobError> {
+    pub(crate) async fn quarantine_unreadable(&self, id: BlobId) -> Result<bool, BlobError> {
         self.quarantine(id, true).await
     }
 

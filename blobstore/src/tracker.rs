@@ -1,4 +1,4 @@
-//! What one node knows of who lacks which blobs of a group.
+//! Replica tracking: which nodes are missing which blobs of a group, as far as this node knows.
 //!
 //! Of each voter, and of this node, it keeps the few blobs that it lacks or may lack: those whose receipts did not name it,
 //! and those that a comparison found. What is not among them it has, once everything was compared with it for the first time
@@ -17,7 +17,7 @@ use crate::count::Count;
 
 /// See the module.
 #[derive(Debug)]
-pub(crate) struct Copies {
+pub(crate) struct ReplicaTracker {
     this: NodeId,
     voters: BTreeSet<NodeId>,
     /// Of each voter, and of this node.
@@ -56,7 +56,7 @@ impl Holder {
     }
 }
 
-impl Copies {
+impl ReplicaTracker {
     /// Nothing is known yet.
     pub(crate) fn new(this: NodeId) -> Self {
         Self::with_limit(this, BLOB_LACKING_MAX)
@@ -133,7 +133,7 @@ impl Copies {
     }
 
     /// What this node has is to be looked at anew before it is relied on. Until then the counts say what was known before.
-    pub(crate) fn doubt_here(&mut self) {
+    pub(crate) fn invalidate_local(&mut self) {
         self.later.clear();
         if let Some(holder) = self.holders.get_mut(&self.this) {
             holder.is_due = true;
@@ -221,13 +221,13 @@ impl Copies {
         holder.is_some_and(|holder| holder.lacking.contains(&blob))
     }
 
-    pub(crate) fn is_anything_lacking(&self) -> bool {
+    pub(crate) fn has_missing_blobs(&self) -> bool {
         self.holders.values().any(|holder| !holder.lacking.is_empty())
     }
 
     /// Whether this node has, for certain, everything that was referred to when it was doubted last. What came later does not count: a node
     /// that only follows is sent no new blob, and where mail comes all the time it always lacks the last ones.
-    pub(crate) fn is_whole_here(&self) -> bool {
+    pub(crate) fn is_complete_locally(&self) -> bool {
         self.has_all_here_but(&BTreeSet::new())
     }
 
@@ -244,7 +244,7 @@ impl Copies {
 
     /// Whether a look at everything that this node should have has ended, and nothing came up since that makes another one
     /// necessary: what it lacks is then known.
-    pub(crate) fn is_looked_at_here(&self) -> bool {
+    pub(crate) fn is_verified_locally(&self) -> bool {
         let here = self.holders.get(&self.this).filter(|_| !self.is_here_in_doubt);
         here.is_some_and(|here| !here.is_due)
     }
@@ -287,7 +287,7 @@ mod tests {
         BlobId([number; 32])
     }
 
-    fn compared(copies: &mut Copies, ids: &[u64], total: u64) {
+    fn compared(copies: &mut ReplicaTracker, ids: &[u64], total: u64) {
         for node in nodes(ids) {
             copies.begin(node);
             copies.complete(node);
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_voter_of_which_nothing_is_known_has_nothing() {
-        let mut copies = Copies::new(NodeId(1));
+        let mut copies = ReplicaTracker::new(NodeId(1));
         copies.set_voters(&nodes(&[1, 2, 3]));
         compared(&mut copies, &[1, 2], 7);
         assert_eq!((copies.under_replicated(), copies.due()), (7, nodes(&[3])));
@@ -308,7 +308,7 @@ mod tests {
         copies.set_voters(&nodes(&[1, 2, 4]));
         assert_eq!((copies.under_replicated(), copies.due()), (7, nodes(&[4])));
         // A node that learns counts its own blobs, and is no copy.
-        let mut learner = Copies::new(NodeId(9));
+        let mut learner = ReplicaTracker::new(NodeId(9));
         learner.set_voters(&nodes(&[1, 2, 3]));
         compared(&mut learner, &[1, 2, 3], 0);
         learner.added(blob(1), &[NodeId(1), NodeId(2), NodeId(3)]);
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn what_too_few_have_counts_until_they_have_it_or_nobody_wants_it() {
-        let mut copies = Copies::new(NodeId(1));
+        let mut copies = ReplicaTracker::new(NodeId(1));
         copies.set_voters(&nodes(&[1, 2, 3, 4, 5]));
         compared(&mut copies, &[1, 2, 3, 4, 5], 0);
         copies.added(blob(1), &[NodeId(1), NodeId(2), NodeId(3)]);
@@ -329,12 +329,12 @@ mod tests {
         assert_eq!(copies.under_replicated(), 1);
         copies.released(blob(3));
         assert_eq!((copies.under_replicated(), copies.lacking_here()), (0, 0));
-        assert!(copies.is_anything_lacking() && copies.is_whole_here());
+        assert!(copies.has_missing_blobs() && copies.is_complete_locally());
     }
 
     #[test]
     fn what_finds_no_place_is_counted_and_compared_again() {
-        let mut copies = Copies::with_limit(NodeId(1), 2);
+        let mut copies = ReplicaTracker::with_limit(NodeId(1), 2);
         copies.set_voters(&nodes(&[1, 2, 3]));
         compared(&mut copies, &[1, 2, 3], 0);
         for (number, due) in [(1, false), (2, false), (3, true), (4, true)] {
@@ -354,7 +354,7 @@ mod tests {
 
     #[test]
     fn what_found_no_place_and_was_released_is_not_counted_when_other_blobs_come() {
-        let mut copies = Copies::with_limit(NodeId(1), 2);
+        let mut copies = ReplicaTracker::with_limit(NodeId(1), 2);
         copies.set_voters(&nodes(&[1, 2, 3]));
         compared(&mut copies, &[1, 2, 3], 0);
         for number in 1..=5 {
@@ -374,84 +374,85 @@ mod tests {
 
     #[test]
     fn this_node_is_whole_only_after_a_look_at_everything() {
-        let mut copies = Copies::new(NodeId(1));
+        let mut copies = ReplicaTracker::new(NodeId(1));
         copies.set_voters(&nodes(&[1, 2, 3]));
-        assert!(!copies.is_whole_here());
+        assert!(!copies.is_complete_locally());
         compared(&mut copies, &[1], 0);
-        assert!(copies.is_whole_here());
+        assert!(copies.is_complete_locally());
         copies.missed();
-        assert!(!copies.is_whole_here());
+        assert!(!copies.is_complete_locally());
         compared(&mut copies, &[1], 0);
         copies.lacks(NodeId(1), blob(1));
-        assert!(!copies.is_whole_here());
+        assert!(!copies.is_complete_locally());
         copies.has(NodeId(1), blob(1));
-        assert!(copies.is_whole_here());
+        assert!(copies.is_complete_locally());
         // Neither before nor in the middle of the look, whatever it was that made it due.
-        for doubt in [Copies::doubt_here, Copies::missed] {
+        for doubt in [ReplicaTracker::invalidate_local, ReplicaTracker::missed] {
             doubt(&mut copies);
-            assert!(!copies.is_whole_here());
+            assert!(!copies.is_complete_locally());
             copies.begin(NodeId(1));
-            assert!(!copies.is_whole_here());
+            assert!(!copies.is_complete_locally());
             copies.cut_short(NodeId(1));
-            assert!(!copies.is_whole_here());
+            assert!(!copies.is_complete_locally());
             copies.begin(NodeId(1));
             doubt(&mut copies);
             copies.complete(NodeId(1));
-            assert!(!copies.is_whole_here(), "that look began before the doubt");
+            assert!(!copies.is_complete_locally(), "that look began before the doubt");
             copies.begin(NodeId(1));
             copies.complete(NodeId(1));
-            assert!(copies.is_whole_here());
+            assert!(copies.is_complete_locally());
         }
     }
 
     #[test]
     fn a_node_to_which_new_blobs_are_not_sent_becomes_whole_while_they_come() {
-        let mut copies = Copies::new(NodeId(9));
+        let mut copies = ReplicaTracker::new(NodeId(9));
         copies.set_voters(&nodes(&[1, 2, 3]));
-        let add = |copies: &mut Copies, number: u8| copies.added(blob(number), &[NodeId(1), NodeId(2), NodeId(3)]);
+        let add =
+            |copies: &mut ReplicaTracker, number: u8| copies.added(blob(number), &[NodeId(1), NodeId(2), NodeId(3)]);
         add(&mut copies, 1);
-        copies.doubt_here();
+        copies.invalidate_local();
         copies.begin(NodeId(9));
         add(&mut copies, 2);
         copies.complete(NodeId(9));
-        assert!(!copies.is_whole_here(), "the first one was there before");
+        assert!(!copies.is_complete_locally(), "the first one was there before");
         copies.has(NodeId(9), blob(1));
-        assert!(copies.is_whole_here() && copies.lacking_here() == 1);
+        assert!(copies.is_complete_locally() && copies.lacking_here() == 1);
         add(&mut copies, 3);
-        assert!(copies.is_whole_here());
-        copies.doubt_here();
+        assert!(copies.is_complete_locally());
+        copies.invalidate_local();
         copies.begin(NodeId(9));
         copies.complete(NodeId(9));
-        assert!(!copies.is_whole_here());
+        assert!(!copies.is_complete_locally());
         copies.has(NodeId(9), blob(2));
         copies.released(blob(3));
-        assert!(copies.is_whole_here());
+        assert!(copies.is_complete_locally());
     }
 
     #[test]
     fn a_look_at_everything_ends_although_something_is_lacking() {
-        let mut copies = Copies::new(NodeId(1));
+        let mut copies = ReplicaTracker::new(NodeId(1));
         copies.set_voters(&nodes(&[1, 2, 3]));
-        assert!(!copies.is_looked_at_here());
+        assert!(!copies.is_verified_locally());
         copies.begin(NodeId(1));
         copies.lacks(NodeId(1), blob(1));
-        assert!(!copies.is_looked_at_here());
+        assert!(!copies.is_verified_locally());
         copies.complete(NodeId(1));
-        assert!(copies.is_looked_at_here() && !copies.is_whole_here());
-        copies.doubt_here();
-        assert!(!copies.is_looked_at_here());
+        assert!(copies.is_verified_locally() && !copies.is_complete_locally());
+        copies.invalidate_local();
+        assert!(!copies.is_verified_locally());
         copies.begin(NodeId(1));
         copies.cut_short(NodeId(1));
-        assert!(!copies.is_looked_at_here());
+        assert!(!copies.is_verified_locally());
     }
 
     #[test]
     fn a_doubt_about_this_node_changes_no_count() {
-        let mut copies = Copies::new(NodeId(1));
+        let mut copies = ReplicaTracker::new(NodeId(1));
         copies.set_voters(&nodes(&[1, 2, 3]));
         compared(&mut copies, &[1, 2, 3], 7);
         copies.lacks(NodeId(3), blob(1));
-        copies.doubt_here();
+        copies.invalidate_local();
         assert_eq!((copies.under_replicated(), copies.lacking_here()), (1, 0));
         copies.begin(NodeId(1));
         assert_eq!((copies.under_replicated(), copies.lacking_here()), (1, 0));

@@ -1,4 +1,4 @@
-//! The nodes that left a request unanswered.
+//! Tracks unresponsive nodes: those on which a request has timed out.
 //!
 //! No put waits for them for [`BLOB_SILENT_FOR`]; meanwhile one at a time tries them, so that what waits for a hung node is
 //! bounded, and the first answer makes them voters like the others again. Who reads asks them last.
@@ -15,7 +15,7 @@ use crate::files::lock;
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct SilentVoters(Mutex<BTreeMap<NodeId, Silence>>);
+pub(crate) struct UnresponsiveVoters(Mutex<BTreeMap<NodeId, Silence>>);
 
 struct Silence {
     until: Instant,
@@ -23,7 +23,7 @@ struct Silence {
     is_tried: bool,
 }
 
-impl SilentVoters {
+impl UnresponsiveVoters {
     /// Those of these voters that are not waited for.
     pub(crate) fn among(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
         let mut silent = lock(&self.0);
@@ -45,7 +45,7 @@ impl SilentVoters {
     }
 
     /// It left a request unanswered for as long as it may.
-    pub(crate) fn left_unanswered(&self, voter: NodeId) {
+    pub(crate) fn timed_out(&self, voter: NodeId) {
         self.is_silent_for(voter, BLOB_SILENT_FOR);
     }
 

@@ -45,9 +45,9 @@ pub(crate) enum Request {
     },
 }
 
-/// What is answered.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// It is durable.
     Stored,
     /// Frames that have arrived.
@@ -80,11 +80,11 @@ pub(crate) fn decode_request(bytes: &[u8]) -> Result<Request, BlobError> {
     Ok(codec::decode(VERSION, bytes, FRAME_BYTES_MAX)?)
 }
 
-pub(crate) fn encode_answer(answer: &Answer) -> Result<Bytes, BlobError> {
+pub(crate) fn encode_response(answer: &Response) -> Result<Bytes, BlobError> {
     Ok(codec::encode(VERSION, answer, FRAME_BYTES_MAX)?.into())
 }
 
-pub(crate) fn decode_answer(bytes: &[u8]) -> Result<Answer, BlobError> {
+pub(crate) fn decode_response(bytes: &[u8]) -> Result<Response, BlobError> {
     Ok(codec::decode(VERSION, bytes, FRAME_BYTES_MAX)?)
 }
 

@@ -124,7 +124,7 @@ async fn fetch_page(
         }
         if needs.bytes {
             let behind = rows.partition_point(|row| row.uid <= shown.uid);
-            mail.bring_ahead(rows.get(behind..).unwrap_or_default());
+            mail.prefetch(rows.get(behind..).unwrap_or_default());
         }
         let fetched = Box::pin(fetch_message(client, mail, &shown, row, items, needs)).await;
         match fetched {

@@ -358,8 +358,8 @@ mod tests {
             mail.copy(row.guid, row.guid, guids).await.unwrap();
         }
         mailbox.pulled = ModSeq(u64::MAX / 2);
-        let (patience, expected) = (std::time::Duration::from_secs(20), Expected::new());
-        let pull = tokio::time::timeout(patience, mailbox.pull(&mail, &expected));
+        let (timeout, expected) = (std::time::Duration::from_secs(20), Expected::new());
+        let pull = tokio::time::timeout(timeout, mailbox.pull(&mail, &expected));
         pull.await.unwrap().unwrap();
         mailbox.view.take_updates(true);
         assert_eq!(mailbox.view.exists() as usize, count);

@@ -121,7 +121,7 @@ impl Session {
                 // Boxed, so that an idle session holds no room for the largest command.
                 Box::pin(self.handle_event(event, rest.is_empty())).await?;
                 if progress {
-                    self.deadline = Instant::now() + self.patience();
+                    self.deadline = Instant::now() + self.timeout();
                 }
             }
         }
@@ -244,7 +244,7 @@ impl Session {
         }
     }
 
-    fn patience(&self) -> std::time::Duration {
+    fn timeout(&self) -> std::time::Duration {
         if self.login.is_some() {
             IMAP_IDLE_TIMEOUT
         } else {

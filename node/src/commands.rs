@@ -20,7 +20,7 @@ use cluster::StartError;
 use cluster::environment::Network;
 use cluster::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};
 use cluster::membership::join::{
-    IS_MEMBER, JOIN_MESSAGE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinAnswer, JoinRequest, RETURN_VERSION,
+    IS_MEMBER, JOIN_MESSAGE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinRequest, JoinResponse, RETURN_VERSION,
 };
 use config::{Config, ConfigError};
 
@@ -41,13 +41,13 @@ pub fn load_config(path: &Path) -> Result<Config, Failure> {
 pub fn cluster_init(config: &Config, name: &str, site_name: &str, mailbox_groups: u32) -> Result<(), Failure> {
     let disk = open(config)?;
     check_empty(&disk, config)?;
-    let newborn = Newborn {
+    let newborn = JoiningNode {
         disk: &disk,
         clock: Arc::new(SystemClock),
         entropy: &SystemEntropy,
         address: address_of(config)?,
     };
-    newborn.found_cluster(name, site_name, mailbox_groups)
+    newborn.bootstrap_cluster(name, site_name, mailbox_groups)
 }
 
 /// What a machine is that has joined.
@@ -71,7 +71,7 @@ pub async fn node_join(config: &Config, token: &str) -> Result<Joined, Failure> 
     if !is_back {
         check_empty(&disk, config)?;
     }
-    let newborn = Newborn {
+    let newborn = JoiningNode {
         disk: &disk,
         clock: Arc::new(SystemClock),
         entropy: &SystemEntropy,
@@ -87,7 +87,7 @@ pub async fn node_join(config: &Config, token: &str) -> Result<Joined, Failure> 
 }
 
 /// A machine that is about to become a node.
-pub struct Newborn<'a> {
+pub struct JoiningNode<'a> {
     /// The data directory: empty, or that of a node that was removed from the cluster that it joins.
     pub disk: &'a dyn Disk,
     /// For the times of certificates.
@@ -98,12 +98,12 @@ pub struct Newborn<'a> {
     pub address: String,
 }
 
-impl Newborn<'_> {
+impl JoiningNode<'_> {
     /// Writes down what the first node of a new cluster needs. Its first start founds the cluster.
     ///
     /// # Errors
     /// [`Failure`]; the directory is as empty as before, or can be used for another attempt.
-    pub fn found_cluster(&self, name: &str, site_name: &str, mailbox_groups: u32) -> Result<(), Failure> {
+    pub fn bootstrap_cluster(&self, name: &str, site_name: &str, mailbox_groups: u32) -> Result<(), Failure> {
         let entropy = self.entropy;
         let now = self.clock.now();
         let cluster = u128::from_le_bytes(entropy.bytes());
@@ -158,10 +158,10 @@ impl Newborn<'_> {
             resolver: network.resolver(),
             tuning: network.tuning(),
         };
-        let answer = transport::join(joiner, request.into(), JOIN_PATIENCE)
+        let answer = transport::join(joiner, request.into(), JOIN_TIMEOUT)
             .await
             .map_err(|error| self.not_joined(&error))?;
-        let answer: JoinAnswer = codec::decode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES).map_err(failed)?;
+        let answer: JoinResponse = codec::decode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES).map_err(failed)?;
         let identity = NodeIdentity::new(key, &answer.certificate, &answer.authority).map_err(failed)?;
         if let Some(former) = &former {
             if former.node() != identity.node() {
@@ -244,7 +244,7 @@ pub async fn run(config: Config) -> Result<(), Failure> {
         let exit = match &error {
             StartError::Storage(..) | StartError::File(_) => Exit::Failed,
             // Whoever starts nodes may be asleep.
-            StartError::IndexStuck(reason) => return begin_anew(reason),
+            StartError::IndexStuck(reason) => return re_exec(reason),
             StartError::Removed(_) => Exit::NotAllowed,
             _ => Exit::Configuration,
         };
@@ -296,7 +296,7 @@ fn raise_open_files() {
 
 /// Has a new process take the place of this one, with its number, its arguments and none of its threads; returns only where
 /// that is not possible.
-fn begin_anew(reason: &str) -> Failure {
+fn re_exec(reason: &str) -> Failure {
     tracing::error!(reason, "the index was set aside; the process begins anew");
     let error = match std::env::current_exe() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
@@ -334,7 +334,7 @@ fn address_of(config: &Config) -> Result<String, Failure> {
 /// The key of an attempt to join that is not finished.
 const JOIN_KEY: &str = "joining.key";
 /// How long one of the cluster's nodes may take to answer.
-const JOIN_PATIENCE: Duration = Duration::from_secs(15);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[cfg(test)]
 mod tests {
@@ -346,13 +346,13 @@ mod tests {
         let disk = FaultyDisk::new();
         let token = |cluster| JoinToken::generate(cluster, [0; 32], vec!["h:1".to_owned()], &SystemEntropy).unwrap();
         assert!(former(&disk, &token(1)).is_none(), "a new machine");
-        let newborn = Newborn {
+        let newborn = JoiningNode {
             disk: &disk,
             clock: Arc::new(SystemClock),
             entropy: &SystemEntropy,
             address: "h:1".to_owned(),
         };
-        newborn.found_cluster("node-1", "site-1", 1).unwrap();
+        newborn.bootstrap_cluster("node-1", "site-1", 1).unwrap();
         let identity = files::read_sealed(&disk, IDENTITY).unwrap().unwrap();
         let cluster = NodeIdentity::from_bytes(&identity).unwrap().cluster();
         let known = |cluster| former(&disk, &token(cluster)).map(|identity| identity.node());

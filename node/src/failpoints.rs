@@ -23,7 +23,7 @@ use blobstore::BlobConfig;
 use core_types::{Batch, Disk, DiskError, File, KvEngine, KvError, KvRead, OpenMode};
 
 use cluster::StartError;
-use cluster::environment::{Machine, Rhythm, Scale};
+use cluster::environment::{Environment, Intervals, Tuning};
 
 /// The variable that names the points.
 const VARIABLE: &str = "FAILPOINTS";
@@ -34,12 +34,12 @@ const SCALE: &str = "FAILPOINTS_SCALE";
 ///
 /// # Errors
 /// [`StartError::Configuration`] when the variable does not read.
-pub(crate) fn arm(mut machine: Machine, data_dir: &Path) -> Result<Machine, StartError> {
-    if std::env::var(SCALE).is_ok_and(|scale| scale == "small") {
-        machine.scale = small();
+pub(crate) fn arm(mut environment: Environment, data_dir: &Path) -> Result<Environment, StartError> {
+    if std::env::var(SCALE).is_ok_and(|tuning| tuning == "small") {
+        environment.tuning = small();
     }
     let Ok(text) = std::env::var(VARIABLE) else {
-        return Ok(machine);
+        return Ok(environment);
     };
     let traps = text
         .split(',')
@@ -53,22 +53,22 @@ pub(crate) fn arm(mut machine: Machine, data_dir: &Path) -> Result<Machine, Star
         note: PathBuf::from(note),
     });
     tracing::warn!(points = text, "this process will end itself");
-    Ok(Machine {
+    Ok(Environment {
         disk: Arc::new(TrappedDisk {
-            disk: machine.disk,
+            disk: environment.disk,
             points: Arc::clone(&points),
         }),
         engine: Arc::new(TrappedEngine {
-            engine: machine.engine,
+            engine: environment.engine,
             points,
         }),
-        ..machine
+        ..environment
     })
 }
 
 /// What is rare in production happens in seconds.
-fn small() -> Scale {
-    Scale {
+fn small() -> Tuning {
+    Tuning {
         log_segment_bytes: 1024 * 1024,
         blobs: BlobConfig {
             journal_segment_bytes: 256 * 1024,
@@ -82,11 +82,11 @@ fn small() -> Scale {
             digest_interval: Duration::from_secs(3),
             ..raft::Config::new(node)
         },
-        care: Rhythm {
+        intervals: Intervals {
             scrub: Duration::from_secs(60),
             collect: Duration::from_secs(20),
             prune: Duration::from_secs(15),
-            ..Rhythm::default()
+            ..Intervals::default()
         },
     }
 }

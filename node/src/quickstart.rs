@@ -310,7 +310,7 @@ async fn wait_for_interrupt(dir: &Path, interrupts: &mut Interrupts, children: &
         tokio::select! {
             biased;
             () = interrupts.received() => return,
-            () = tokio::time::sleep(CHILDREN_LOOK) => {
+            () = tokio::time::sleep(CHILDREN_POLL) => {
                 for (node, status) in children.ended() {
                     let dir = dir.display();
                     output::note(&format!(
@@ -396,4 +396,4 @@ const USERS_SHOWN: u64 = 25;
 /// Accounts that the table shows.
 const ACCOUNTS_SHOWN: usize = 5;
 /// Between two looks at the nodes' processes.
-const CHILDREN_LOOK: Duration = Duration::from_millis(500);
+const CHILDREN_POLL: Duration = Duration::from_millis(500);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use cluster::environment::Machine;
+use cluster::environment::Environment;
 use cluster::{Cluster, ShutdownGuard, StartError, leads, maintenance};
 use config::{Config, Role};
 use core_types::GroupId;
@@ -11,7 +11,7 @@ use egress::Egress;
 use mailstore::MailStore;
 use management::Backend;
 use raft::Groups;
-use raft::survivor::Survivors;
+use raft::survivor::GroupRouter;
 use tokio::task::JoinSet;
 
 use crate::certificate::{self, Certificate};
@@ -38,8 +38,8 @@ impl Node {
     /// [`StartError`]; nothing runs then.
     pub async fn start(config: Config) -> Result<Self, StartError> {
         tracing::info!(data_dir = %config.data_dir.display(), "starting");
-        let machine = system::open(&config).await?;
-        let mut node = Self::open(config, machine).await?;
+        let environment = system::open(&config).await?;
+        let mut node = Self::open(config, environment).await?;
         let (cluster, backend) = (Arc::clone(&node.cluster), Arc::clone(&node.backend));
         let mut early = JoinSet::new();
         {
@@ -51,7 +51,7 @@ impl Node {
                     reason = maintenance::watch_syncs(&cluster) => return Err(StartError::Storage("disk", reason)),
                     started = &mut running => break started?,
                     // A directory that must be repaired first keeps the node from serving: `status` reports it meanwhile.
-                    () = cluster.ailments.has(GroupId::DIRECTORY), if early.is_empty() => {
+                    () = cluster.repairs.has(GroupId::DIRECTORY), if early.is_empty() => {
                         admin_listeners::bind_socket(&backend, &mut early).await?;
                     }
                 }
@@ -77,8 +77,8 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
-    pub async fn start_on(config: Config, machine: Machine) -> Result<Self, StartError> {
-        let mut node = Self::open(config, machine).await?;
+    pub async fn start_on(config: Config, environment: Environment) -> Result<Self, StartError> {
+        let mut node = Self::open(config, environment).await?;
         let cluster = Arc::clone(&node.cluster);
         // A start may wait for the other nodes for as long as it takes; a node whose disk failed waits for nothing.
         tokio::select! {
@@ -119,7 +119,7 @@ impl Node {
 
     /// Which of them go on without their majorities.
     #[must_use]
-    pub fn survivors(&self) -> Survivors {
+    pub fn survivors(&self) -> GroupRouter {
         self.cluster.survivors.clone()
     }
 
@@ -146,8 +146,8 @@ impl Node {
     }
 
     /// Opens the data directory and builds the components. Nothing runs yet.
-    async fn open(config: Config, machine: Machine) -> Result<Self, StartError> {
-        let (cluster, guard) = Cluster::open(config, machine).await?;
+    async fn open(config: Config, environment: Environment) -> Result<Self, StartError> {
+        let (cluster, guard) = Cluster::open(config, environment).await?;
         let (certificate, floating) = (Arc::<Certificate>::default(), Arc::<vip::Trouble>::default());
         let host_checks = {
             let (certificate, floating) = (Arc::clone(&certificate), Arc::clone(&floating));
@@ -184,7 +184,7 @@ impl Node {
             leads: Arc::new(move |group| leads(&groups, group)),
             relay: Arc::<Egress>::clone(&self.backend.egress),
             counters: Arc::clone(&self.backend.queue_counters),
-            relay_time: cluster.rhythm.relay_attempt,
+            relay_time: cluster.intervals.relay_attempt,
         };
         self.queue.spawn(queue::run(worker, cluster.shutdown.clone()));
         if cluster.config.has_role(Role::Front) {

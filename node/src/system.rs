@@ -10,12 +10,12 @@ use async_trait::async_trait;
 use core_types::{BlockingPool, KvError, limits};
 use ctl::Exit;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
-use raft::index::{SledEngine, set_aside};
+use raft::index::{SledEngine, quarantine};
 use relay::{Dns, Outbound};
 use transport::{Resolver, Socket, SystemResolver};
 
 use cluster::StartError;
-use cluster::environment::{AnyListener, Machine, Network, Scale};
+use cluster::environment::{AnyListener, Environment, Network, Tuning};
 use config::Config;
 
 /// The sockets of the operating system.
@@ -112,37 +112,37 @@ impl Outbound for Bound {
 ///
 /// # Errors
 /// [`StartError`] when the data directory is held by another process, or the index cannot be opened.
-pub(crate) async fn open(config: &Config) -> Result<Machine, StartError> {
+pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
     let disk = open_data_dir(&config.data_dir).await?;
     let pool = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
     let directory = disk.root().join("index");
     let cache_bytes = config.index_cache_mib.saturating_mul(1024 * 1024);
-    let engine = open_index(&directory, cache_bytes, &*pool, index_patience(&directory)).await?;
+    let engine = open_index(&directory, cache_bytes, &*pool, index_timeout(&directory)).await?;
     engine
         .watch(end_process)
         .map_err(|error| StartError::Storage("index", error.to_string()))?;
-    let machine = Machine {
+    let environment = Environment {
         disk: Arc::new(disk),
         pool,
         clock: Arc::new(SystemClock),
         entropy: Arc::new(SystemEntropy),
         engine,
         network: Arc::new(SystemNetwork),
-        scale: Scale::default(),
+        tuning: Tuning::default(),
     };
     #[cfg(feature = "failpoints")]
-    let machine = crate::failpoints::arm(machine, &config.data_dir)?;
-    Ok(machine)
+    let environment = crate::failpoints::arm(environment, &config.data_dir)?;
+    Ok(environment)
 }
 
 /// Opens the data directory. After a kill -9 the last thread of the dead process may hold the lock a moment longer than
 /// the process is seen: so the lock is tried for a while.
 async fn open_data_dir(data_dir: &Path) -> Result<RealDisk, LockError> {
-    let deadline = tokio::time::Instant::now() + LOCK_PATIENCE;
+    let deadline = tokio::time::Instant::now() + LOCK_TIMEOUT;
     loop {
         match RealDisk::open(data_dir) {
             Err(LockError::InUse(_)) if tokio::time::Instant::now() < deadline => {
-                tokio::time::sleep(LOCK_LOOK).await;
+                tokio::time::sleep(LOCK_POLL).await;
             }
             opened => return opened,
         }
@@ -155,17 +155,17 @@ async fn open_index(
     directory: &Path,
     cache_bytes: u64,
     pool: &dyn BlockingPool,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Arc<SledEngine>, StartError> {
     let failed = |error: KvError| StartError::Storage("index", error.to_string());
     let (sender, opened) = tokio::sync::oneshot::channel();
     let path = directory.to_owned();
     pool.execute(Box::new(move || {
-        let _ = sender.send(SledEngine::open_or_set_aside(&path, cache_bytes));
+        let _ = sender.send(SledEngine::open_or_quarantine(&path, cache_bytes));
     }));
-    let Ok(opened) = tokio::time::timeout(patience, opened).await else {
-        let reason = format!("it was not opened within {} s", patience.as_secs());
-        let aside = set_aside(directory, reason).map_err(failed)?;
+    let Ok(opened) = tokio::time::timeout(timeout, opened).await else {
+        let reason = format!("it was not opened within {} s", timeout.as_secs());
+        let aside = quarantine(directory, reason).map_err(failed)?;
         return Err(StartError::IndexStuck(aside.reason));
     };
     let ended = |_| StartError::Storage("index", "the thread that opened it ended".to_owned());
@@ -184,15 +184,15 @@ fn end_process(reason: &str) {
 }
 
 /// How long an index of this size may take to be opened. It is read as a whole when it was not closed in order.
-fn index_patience(directory: &Path) -> Duration {
+fn index_timeout(directory: &Path) -> Duration {
     let bytes = std::fs::metadata(directory.join("db")).map_or(0, |about| about.len());
     limits::INDEX_OPEN_TIME + Duration::from_secs(bytes / limits::INDEX_OPEN_BYTES_PER_SECOND)
 }
 
 /// How long the lock of the data directory is waited for.
-const LOCK_PATIENCE: Duration = Duration::from_secs(2);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts at the lock.
-const LOCK_LOOK: Duration = Duration::from_millis(50);
+const LOCK_POLL: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 mod tests {
@@ -208,7 +208,7 @@ mod tests {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         let pool = TokioPool::new(tokio::runtime::Handle::current());
-        let open = |patience| open_index(&directory, 1 << 20, &pool, patience);
+        let open = |timeout| open_index(&directory, 1 << 20, &pool, timeout);
         let stuck = open(Duration::from_millis(200)).await.err();
         assert!(matches!(stuck, Some(StartError::IndexStuck(_))), "{stuck:?}");
         assert!(data_dir.path().join("index.damaged-1/conf").exists());
@@ -224,11 +224,11 @@ mod tests {
     #[test]
     fn a_large_index_may_take_longer() {
         let directory = tempfile::tempdir().unwrap();
-        assert_eq!(index_patience(directory.path()), limits::INDEX_OPEN_TIME);
+        assert_eq!(index_timeout(directory.path()), limits::INDEX_OPEN_TIME);
         let db = std::fs::File::create(directory.path().join("db")).unwrap();
         db.set_len(10 * limits::INDEX_OPEN_BYTES_PER_SECOND).unwrap();
         assert_eq!(
-            index_patience(directory.path()),
+            index_timeout(directory.path()),
             limits::INDEX_OPEN_TIME + Duration::from_secs(10)
         );
     }

@@ -103,9 +103,9 @@ pub(crate) enum Carried {
     Named([u8; 32]),
 }
 
-/// What became of a bundle at one of its targets.
+/// The result of a bundle at one of its targets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Fate {
+pub(crate) enum BundleResult {
     /// Its own answer.
     Said(Result<AppendEntriesResponse<TypeConfig>, Rejection>),
     /// It did not answer in time.
@@ -145,7 +145,7 @@ pub(crate) enum Change {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Append(AppendEntriesResponse<TypeConfig>),
     Vote(VoteResponse<TypeConfig>),
     TransferLeader(TransferLeaderResponse<TypeConfig>),
@@ -168,7 +168,7 @@ pub(crate) enum Answer {
     },
     /// To a bundle, and to what was handed down.
     Gathered {
-        fates: BTreeMap<NodeId, Fate>,
+        fates: BTreeMap<NodeId, BundleResult>,
         /// How long they were waited for, in milliseconds.
         took: u64,
     },
@@ -212,7 +212,7 @@ pub(crate) enum Rejection {
     Behind,
 }
 
-pub(crate) type Reply = Result<Answer, Rejection>;
+pub(crate) type Reply = Result<Response, Rejection>;
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, CodecError> {
     codec::encode(VERSION, value, limits::FRAME_BYTES_MAX).map(Bytes::from)

@@ -52,7 +52,7 @@ mod tests {
     use platform::{FaultyDisk, SeededEntropy};
 
     use super::*;
-    use crate::frame::{Answer, Attempt, Change, Request};
+    use crate::frame::{Attempt, Change, Request, Response};
 
     #[test]
     fn changed_octets_make_no_reader_panic() {
@@ -73,8 +73,8 @@ mod tests {
                 patience: 5,
             }),
             frame(Request::Digests),
-            reply(Ok(Answer::ReadIndex(Attempt::Done(7)))),
-            reply(Ok(Answer::Changed(Attempt::NotLeader(Some(2))))),
+            reply(Ok(Response::ReadIndex(Attempt::Done(7)))),
+            reply(Ok(Response::Changed(Attempt::NotLeader(Some(2))))),
             reply(Err(frame::Rejection::Closed("x".to_owned()))),
             Vec::new(),
         ];

@@ -28,7 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use transport::{CallError, Class};
 
 use crate::config::{BarrierError, Config, GroupError, Proposed};
-use crate::frame::{Answer, Attempt, Change, Request};
+use crate::frame::{Attempt, Change, Request, Response};
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::replica::Replica;
@@ -62,11 +62,11 @@ pub(crate) struct Inner {
     /// changes: no command goes in under another membership than the one its receipts were checked against.
     gate: RwLock<()>,
     incoming: Arc<tokio::sync::Mutex<Option<Incoming>>>,
-    led: Mutex<Led>,
+    led: Mutex<LeaderContact>,
 }
 
-/// What was heard of a leader.
-struct Led {
+/// The last contact with a leader.
+struct LeaderContact {
     /// When it was heard last, or when the replica was opened.
     heard: Instant,
     /// By then the replica had all that the leader said was decided.
@@ -75,9 +75,9 @@ struct Led {
     was_level: Option<Instant>,
 }
 
-/// What is asked of the leader.
+/// A request that only the leader can serve.
 #[derive(Clone, Debug)]
-enum Ask {
+enum LeaderRequest {
     Propose(EncodedCommand),
     ReadIndex,
     Change(Change),
@@ -116,7 +116,7 @@ impl Group {
             alarm: Mutex::default(),
             gate: RwLock::new(()),
             incoming: Arc::default(),
-            led: Mutex::new(Led {
+            led: Mutex::new(LeaderContact {
                 heard: Instant::now(),
                 is_level: false,
                 was_level: None,
@@ -156,10 +156,10 @@ impl Group {
     ///
     /// # Errors
     /// [`GroupError`]; the command was not carried out, except with `Unknown`, where it may have been.
-    pub async fn propose(&self, command: &Command, patience: Duration) -> Result<Proposed, GroupError> {
+    pub async fn propose(&self, command: &Command, time_limit: Duration) -> Result<Proposed, GroupError> {
         let data = EncodedCommand::encode(command).map_err(|_| GroupError::TooLarge)?;
         let pick = |answer| {
-            if let Answer::Proposed(attempt) = answer {
+            if let Response::Proposed(attempt) = answer {
                 Some(attempt)
             } else {
                 None
@@ -167,7 +167,7 @@ impl Group {
         };
         Ok(self
             .inner
-            .ask_leader(Ask::Propose(data), Instant::now() + patience, pick)
+            .call_leader(LeaderRequest::Propose(data), Instant::now() + time_limit, pick)
             .await?)
     }
 
@@ -175,13 +175,13 @@ impl Group {
     ///
     /// # Errors
     /// [`BarrierError`].
-    pub async fn read_barrier(&self, patience: Duration) -> Result<(), BarrierError> {
+    pub async fn read_barrier(&self, time_limit: Duration) -> Result<(), BarrierError> {
         if mutants::is_planted(Mutant::SkipReadIndex) {
             return Ok(());
         }
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         let pick = |answer| {
-            if let Answer::ReadIndex(attempt) = answer {
+            if let Response::ReadIndex(attempt) = answer {
                 Some(attempt)
             } else {
                 None
@@ -189,7 +189,7 @@ impl Group {
         };
         let next = self
             .inner
-            .ask_leader(Ask::ReadIndex, deadline, pick)
+            .call_leader(LeaderRequest::ReadIndex, deadline, pick)
             .await
             .map_err(|failure| match failure {
                 Failure::Closed(reason) => BarrierError::Closed(reason),
@@ -202,15 +202,18 @@ impl Group {
     ///
     /// # Errors
     /// [`BarrierError`] after the time, or when the replica is closed.
-    pub async fn wait_applied(&self, index: u64, patience: Duration) -> Result<(), BarrierError> {
+    pub async fn wait_applied(&self, index: u64, time_limit: Duration) -> Result<(), BarrierError> {
         self.inner
-            .wait_applied(index.saturating_add(1), Instant::now() + patience)
+            .wait_applied(index.saturating_add(1), Instant::now() + time_limit)
             .await
     }
 
     /// Whether this replica is the leader, confirmed by a majority during the call.
-    pub async fn confirm_leadership(&self, patience: Duration) -> bool {
-        matches!(self.inner.read_here(Instant::now() + patience).await, Attempt::Done(_))
+    pub async fn confirm_leadership(&self, time_limit: Duration) -> bool {
+        matches!(
+            self.inner.read_here(Instant::now() + time_limit).await,
+            Attempt::Done(_)
+        )
     }
 
     /// Calls `read` with the replica's state, by the group's logical keys; it does not change meanwhile. Nothing is applied
@@ -299,14 +302,17 @@ impl Group {
 
     async fn change(&self, change: Change) -> Result<(), GroupError> {
         let pick = |answer| {
-            if let Answer::Changed(attempt) = answer {
+            if let Response::Changed(attempt) = answer {
                 Some(attempt)
             } else {
                 None
             }
         };
         let deadline = Instant::now() + self.inner.config.request_timeout;
-        Ok(self.inner.ask_leader(Ask::Change(change), deadline, pick).await?)
+        Ok(self
+            .inner
+            .call_leader(LeaderRequest::Change(change), deadline, pick)
+            .await?)
     }
 
     /// Has this replica make a snapshot of its state, in the background.
@@ -320,7 +326,7 @@ impl Group {
     /// A step towards a log without entries: lets go of those that are in the snapshot; where they are gone, has a new one made if entries were
     /// applied since. Not both at once: a purge may have to wait for whoever reads the log, and openraft does not bear (debug builds panic) that
     /// a snapshot ends meanwhile, after which it would keep more.
-    pub(crate) async fn let_go_of_log(&self) {
+    pub(crate) async fn release_log(&self) {
         let status = self.status();
         match status.snapshot {
             Some(snapshot) if status.purged < status.snapshot => {
@@ -350,7 +356,7 @@ impl Inner {
 
     /// Whether people can be served from here. A replica that only follows may have come a moment ago: it shows what was long ago until it has
     /// had everything once.
-    pub(crate) fn is_fit(&self) -> bool {
+    pub(crate) fn can_serve(&self) -> bool {
         if self.replica.closed().is_some() || !self.replica.has_what_was_before() || self.is_mirror() {
             return false;
         }
@@ -371,11 +377,11 @@ impl Inner {
     }
 
     /// Asks the leader, wherever it is, and again while there is time.
-    async fn ask_leader<T>(
+    async fn call_leader<T>(
         &self,
-        ask: Ask,
+        ask: LeaderRequest,
         deadline: Instant,
-        pick: impl Fn(Answer) -> Option<Attempt<T>>,
+        pick: impl Fn(Response) -> Option<Attempt<T>>,
     ) -> Result<T, Failure> {
         let mut may_be_done = false;
         let mut hint = None;
@@ -402,7 +408,7 @@ impl Inner {
                 Some(leader) if leader == self.node().0 => {
                     pick(self.answer(ask.clone(), deadline).await).unwrap_or(Attempt::NotLeader(None))
                 }
-                Some(leader) => self.ask_remote(NodeId(leader), &ask, deadline, &pick).await,
+                Some(leader) => self.call_remote(NodeId(leader), &ask, deadline, &pick).await,
             };
             match attempt {
                 Attempt::Done(done) => return Ok(done),
@@ -426,23 +432,29 @@ impl Inner {
         }
     }
 
-    async fn ask_remote<T>(
+    async fn call_remote<T>(
         &self,
         leader: NodeId,
-        ask: &Ask,
+        ask: &LeaderRequest,
         deadline: Instant,
-        pick: &impl Fn(Answer) -> Option<Attempt<T>>,
+        pick: &impl Fn(Response) -> Option<Attempt<T>>,
     ) -> Attempt<T> {
         let timeout = self
             .config
             .rpc_timeout
             .min(deadline.saturating_duration_since(Instant::now()));
         // The leader gives up a little earlier than we do, so that its word comes in time.
-        let patience = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;
+        let time_limit = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;
         let request = match ask.clone() {
-            Ask::Propose(command) => Request::Propose { command, patience },
-            Ask::ReadIndex => Request::ReadIndex { patience },
-            Ask::Change(change) => Request::Change { change, patience },
+            LeaderRequest::Propose(command) => Request::Propose {
+                command,
+                patience: time_limit,
+            },
+            LeaderRequest::ReadIndex => Request::ReadIndex { patience: time_limit },
+            LeaderRequest::Change(change) => Request::Change {
+                change,
+                patience: time_limit,
+            },
         };
         match self.network.call(leader, Class::Store, request, timeout).await {
             Ok(answer) => pick(answer).unwrap_or(Attempt::Unknown),

@@ -31,12 +31,12 @@ use crate::config::{Config, GroupError, OpenError, Timers};
 use crate::frame::{self, Frame, Rejection, Reply};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
-use crate::lives::{Behind, Heard};
+use crate::incarnations::{Behind, LatestIncarnations};
 use crate::log::{Damage, GroupKey, Record, SharedLog};
 use crate::log_store::LogStore;
 use crate::machine::{self, Machine};
 use crate::network::Network;
-use crate::replica::{ApplyFn, Failed, Replica, Ties};
+use crate::replica::{ApplyFn, Failed, Replica, ReplicaHandles};
 use crate::snapshot;
 use crate::space::Space;
 use crate::tree::Tree;
@@ -76,13 +76,13 @@ pub(crate) struct Inner {
     apply: ApplyFn,
     groups: Mutex<BTreeMap<GroupId, Group>>,
     /// Later lives of groups than those that are open.
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) heard: Arc<LatestIncarnations>,
     pub(crate) far_snapshots: Arc<tokio::sync::Semaphore>,
     pub(crate) tree: Arc<Tree>,
     /// What outlives replicas whose groups' lives have ended, until the next life is followed.
     pub(crate) left_behind: Mutex<BTreeMap<GroupId, Behind>>,
     /// What outlives replicas that are being repaired.
-    pub(crate) set_aside: Mutex<BTreeMap<GroupId, Ties>>,
+    pub(crate) set_aside: Mutex<BTreeMap<GroupId, ReplicaHandles>>,
     /// Held while a replica is opened, so that none is opened twice.
     pub(crate) opening: tokio::sync::Mutex<()>,
     pub(crate) space: Arc<Space>,
@@ -119,7 +119,7 @@ impl Groups {
             apply,
             groups: Mutex::default(),
             heard: Arc::default(),
-            far_snapshots: Arc::new(tokio::sync::Semaphore::new(crate::transfer::FAR_TOGETHER)),
+            far_snapshots: Arc::new(tokio::sync::Semaphore::new(crate::transfer::WAN_CHUNKS_IN_FLIGHT)),
             left_behind: Mutex::default(),
             set_aside: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
@@ -155,7 +155,7 @@ impl Groups {
         if self.group(group).is_some() {
             return Err(OpenError::IsOpen(group));
         }
-        let ties = Ties::new(self.inner.failed.clone());
+        let ties = ReplicaHandles::new(self.inner.failed.clone());
         if self.latest(group) < incarnation
             && self
                 .inner
@@ -335,7 +335,7 @@ impl Service for Groups {
             match self.group(id) {
                 None => Err(Rejection::UnknownGroup(id)),
                 Some(group) if group.incarnation() != incarnation => {
-                    self.hear_of(id, incarnation);
+                    self.note_incarnation(id, incarnation);
                     Err(Rejection::OtherIncarnation {
                         group: id,
                         ours: group.incarnation(),
@@ -359,8 +359,8 @@ impl Consensus for Groups {
         self.group(group)?.mirror()
     }
 
-    fn is_fit(&self, group: GroupId) -> bool {
-        self.group(group).is_some_and(|group| group.inner.is_fit())
+    fn can_serve(&self, group: GroupId) -> bool {
+        self.group(group).is_some_and(|group| group.inner.can_serve())
     }
 
     async fn propose(&self, group: GroupId, command: Command, timeout: Duration) -> Result<Outcome, ProposeError> {
@@ -387,9 +387,9 @@ impl Consensus for Groups {
         Ok(self.replica(group)?.effects())
     }
 
-    fn doubt(&self, group: GroupId) {
+    fn request_scrub(&self, group: GroupId) {
         if let Some(group) = self.inner.group(group) {
-            group.inner.replica.doubt();
+            group.inner.replica.request_scrub();
         }
     }
 
@@ -500,7 +500,7 @@ impl Inner {
         group: GroupId,
         incarnation: Incarnation,
         kind: MachineKind,
-        ties: Ties,
+        ties: ReplicaHandles,
     ) -> Result<Group, OpenError> {
         let opened = self.open_replica(group, incarnation, kind, ties, true).await?;
         self.locked().insert(group, opened.clone());
@@ -513,7 +513,7 @@ impl Inner {
         group: GroupId,
         incarnation: Incarnation,
         kind: MachineKind,
-        ties: Ties,
+        ties: ReplicaHandles,
         may_elect: bool,
     ) -> Result<Group, OpenError> {
         match self.open_once(group, incarnation, kind, ties, may_elect).await {
@@ -531,7 +531,7 @@ impl Inner {
         group: GroupId,
         incarnation: Incarnation,
         kind: MachineKind,
-        ties: Ties,
+        ties: ReplicaHandles,
         may_elect: bool,
     ) -> Result<Group, OpenError> {
         let Dependencies {
@@ -639,7 +639,7 @@ impl Inner {
         let replica = &closed.inner.replica;
         // Whatever it was applying is written before somebody else writes; it begins nothing any more.
         drop(replica.busy.lock().await);
-        let ties = Ties {
+        let ties = ReplicaHandles {
             may_pass: Arc::default(),
             ..replica.ties.clone()
         };

@@ -1,8 +1,8 @@
-//! The lives of a group: a recovery from one replica begins another one, and the one before ends wherever that is heard of.
+//! Group incarnations: recovery from one replica starts a new one, and each node that learns of it ends the old one.
 //!
 //! Every request names the group's life. A replica of an ended one that asks or is asked by a later one closes, and the node begins to
 //! follow the later one with nothing, as a new replica does. So nobody votes in two lives, and votes of one never count in another.
-//! What the ended replica had stays on the disk until it is handed in ([`crate::survivor::Survivors::hand_in`]).
+//! What the ended replica had stays on the disk until it is handed in ([`crate::survivor::GroupRouter::hand_in`]).
 //!
 //! Not here: beginning a life ([`crate::recovery`]).
 
@@ -17,15 +17,15 @@ use crate::config::OpenError;
 use crate::group::Group;
 use crate::groups::{Groups, Inner};
 use crate::log::{GroupKey, Record};
-use crate::repair::Ailing;
-use crate::replica::Ties;
+use crate::repair::FailedReplica;
+use crate::replica::ReplicaHandles;
 use crate::snapshot;
 
-/// The latest life of each group that anybody has told of.
+/// The latest known incarnation of each group.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(Mutex<BTreeMap<GroupId, Incarnation>>);
+pub(crate) struct LatestIncarnations(Mutex<BTreeMap<GroupId, Incarnation>>);
 
-impl Heard {
+impl LatestIncarnations {
     pub(crate) fn hear(&self, group: GroupId, life: Incarnation) {
         let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = heard.entry(group).or_insert(life);
@@ -57,7 +57,7 @@ impl Groups {
     }
 
     /// Somebody says which life a group is in. An earlier one ends here within a moment.
-    pub fn hear_of(&self, group: GroupId, life: Incarnation) {
+    pub fn note_incarnation(&self, group: GroupId, life: Incarnation) {
         self.inner.heard.hear(group, life);
     }
 
@@ -101,17 +101,17 @@ impl Groups {
 /// What outlives a replica whose group's life has ended, until the next one is followed.
 pub(crate) struct Behind {
     life: Incarnation,
-    ties: Ties,
+    ties: ReplicaHandles,
     /// Who was in the group.
     others: Vec<NodeId>,
 }
 
 impl Groups {
     /// Ends the lives of groups here of which later ones were heard of, and follows those.
-    pub(crate) async fn follow_lives(&self) {
+    pub(crate) async fn follow_incarnations(&self) {
         for group in self.list() {
             if let Some(life) = self.inner.heard.later(group.group(), group.incarnation()) {
-                self.inner.end_life(&group, life).await;
+                self.inner.end_incarnation(&group, life).await;
             }
         }
         let ended: Vec<GroupId> = self.inner.behind().keys().copied().collect();
@@ -147,8 +147,8 @@ impl Groups {
             Err(error) => return Err(error.to_string()),
         };
         // The log was lost once: nobody knows whether this node has voted in that life before.
-        self.inner.locked_aside().insert(group, ties);
-        let ailing = Ailing {
+        self.inner.lock_quarantine().insert(group, ties);
+        let ailing = FailedReplica {
             group,
             incarnation: life,
             kind: kind_of(group),
@@ -164,7 +164,7 @@ impl Inner {
         self.left_behind.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn end_life(&self, ended: &Group, life: Incarnation) {
+    async fn end_incarnation(&self, ended: &Group, life: Incarnation) {
         let _opening = self.opening.lock().await;
         let id = ended.group();
         if self.group(id).is_none_or(|now| now.incarnation() >= life) {
@@ -190,7 +190,7 @@ impl Inner {
         // Whoever recovered it was in it.
         let others = membership.voters.union(&membership.learners).copied().collect();
         if let Some(closed) = self.close_group(id).await {
-            let ties = Ties {
+            let ties = ReplicaHandles {
                 may_pass: Arc::default(),
                 ..closed.inner.replica.ties.clone()
             };
@@ -204,7 +204,7 @@ impl Inner {
         group: GroupId,
         life: Incarnation,
         kind: MachineKind,
-        ties: Ties,
+        ties: ReplicaHandles,
     ) -> Result<Group, OpenError> {
         if self
             .dependencies

@@ -8,5 +8,5 @@ mod watch;
 
 #[cfg(test)]
 pub(crate) use sled_engine::reopen;
-pub use sled_engine::{SetAside, SledEngine, set_aside};
+pub use sled_engine::{Quarantined, SledEngine, quarantine};
 pub(crate) use verify::verify;

@@ -1,4 +1,4 @@
-//! What a node's replicas show to whoever looks at them from outside, as a simulation does that judges Raft's own rules.
+//! Read-only inspection of a node's replicas, with which the simulation checks Raft's invariants.
 //!
 //! Nothing here changes anything, and nothing of the product needs it. Not here: what a replica says of itself
 //! ([`crate::GroupStatus`]).

@@ -35,12 +35,12 @@
 //! Not here: what votes and entries mean (`log_store`), when to make snapshots (a group that purges nothing keeps every
 //! segment since its oldest entry: [`SharedLog::pinning`] names it).
 
+mod identity;
 mod index;
-mod life;
+mod read_errors;
 mod record;
 mod scan;
 mod spare;
-mod unread;
 mod writer;
 mod written;
 
@@ -58,10 +58,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 pub use record::fuzz_records;
 
 use index::{Found, Index};
+use read_errors::ReadErrors;
 use record::{Context, Stored};
 use scan::Scan;
 use spare::Spares;
-use unread::Unread;
 use writer::Writer;
 
 /// A replica's log within the node's: a group in one of its lives.
@@ -296,7 +296,7 @@ struct Shared {
     failed: Option<LogError>,
     position: LogPosition,
     found: LogPosition,
-    unread: Unread,
+    unread: ReadErrors,
 }
 
 type Segments = BTreeMap<u64, Segment>;
@@ -309,7 +309,7 @@ struct Segment {
 
 /// Where a record stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct Position {
     segment: u64,
     offset: u64,
     length: u32,
@@ -346,7 +346,7 @@ impl SharedLog {
         let mut scan = match Scan::run(&*disk, &config, None) {
             Err(LogError::Corrupt(damage)) => {
                 tracing::error!(%damage, "nothing of the log can be read; it is set aside as lost");
-                life::set_aside(&*disk, &config)?;
+                identity::quarantine(&*disk, &config)?;
                 Scan::run(&*disk, &config, None)?
             }
             read => read?,
@@ -363,7 +363,7 @@ impl SharedLog {
         } = scan;
         let found = writer.position();
         let position = writer.boot(&*disk, &config, entropy, &mut segments)?;
-        let mut is_lost = life::is_lost(&*disk, &config, &index.salt)?;
+        let mut is_lost = identity::is_lost(&*disk, &config, &index.salt)?;
         if is_lost {
             tracing::error!(
                 directory = config.directory,
@@ -371,7 +371,7 @@ impl SharedLog {
             );
         } else if damages.iter().any(|damage| damage.groups.is_none()) {
             // Groups whose records all stood in what is gone are not known any more, and their damage neither.
-            life::forget(&*disk, &config)?;
+            identity::forget(&*disk, &config)?;
             is_lost = true;
         }
         let shared = Shared {
@@ -383,7 +383,7 @@ impl SharedLog {
             failed: None,
             position,
             found,
-            unread: Unread::default(),
+            unread: ReadErrors::default(),
         };
         let inner = Inner {
             disk,
@@ -553,7 +553,7 @@ impl SharedLog {
         let inner = Arc::clone(&self.inner);
         let (tell, told) = oneshot::channel();
         self.inner.pool.execute(Box::new(move || {
-            let _gone = tell.send(life::forget(&*inner.disk, &inner.config));
+            let _gone = tell.send(identity::forget(&*inner.disk, &inner.config));
         }));
         told.await.map_err(|_| self.failure().unwrap_or(LogError::Ended))??;
         self.inner.is_lost.store(true, Ordering::Release);
@@ -707,7 +707,7 @@ fn read_entry(
     salt: &record::Salt,
     key: GroupKey,
     mark: LogMark,
-    place: Place,
+    place: Position,
 ) -> Result<LogEntry, LogError> {
     let mut bytes = vec![0; usize::try_from(place.length).unwrap_or(0)];
     segment

@@ -97,7 +97,7 @@ impl Machine {
             replica.rows.forget_uid_next()?;
         }
         let machine = Self { replica, row };
-        machine.tell_applied();
+        machine.notify_applied();
         Ok(machine)
     }
 
@@ -126,7 +126,7 @@ impl Machine {
         self.builder(true).build().await.map(drop)
     }
 
-    fn tell_applied(&self) {
+    fn notify_applied(&self) {
         self.replica
             .set_applied(self.row.applied.as_ref().map_or(0, |id| id.index + 1));
     }
@@ -193,7 +193,7 @@ impl Machine {
         for done in waiting.iter_mut().filter(|done| !done.effects.is_empty()) {
             self.replica.publish(std::mem::take(&mut done.effects).into());
         }
-        self.tell_applied();
+        self.notify_applied();
         for done in waiting.drain(..) {
             if let Some(responder) = done.responder {
                 responder.send(done.applied);
@@ -302,7 +302,7 @@ impl Machine {
         let voters = self.row.membership.membership().voter_ids().count();
         let may_be_repaired = voters >= scrub::VOTERS_MIN && !self.replica.may_pass();
         // What is wrong with the engine itself is found by who looks after it.
-        if may_be_repaired && scrub::are_spoilt(&self.replica.rows.pin()).await.unwrap_or(false) {
+        if may_be_repaired && scrub::are_corrupt(&self.replica.rows.pin()).await.unwrap_or(false) {
             self.replica
                 .close_for_repair(&format!("rows of the index are not what was written: {reason}"));
         } else {
@@ -355,7 +355,7 @@ impl Machine {
         keep_snapshot(&self.replica, file).await.map_err(io::Error::other)?;
         // Before the index is told: who sees the index finds that there is more to look at.
         self.replica.publish_replaced();
-        self.tell_applied();
+        self.notify_applied();
         // Still here, where no other state is installed and the replica not opened anew meanwhile: it would use the same keys.
         self.replica.rows.collect(&*cleaner).await.map_err(io::Error::other)
     }
@@ -428,7 +428,7 @@ impl Builder {
         };
         if let Some(current) = replica.current_snapshot()
             && current.header == header
-            && !current.is_spoilt()
+            && !current.is_corrupt()
         {
             return Ok(current);
         }

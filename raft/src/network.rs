@@ -21,8 +21,8 @@ use openraft::raft::{
 use openraft::{EmptyNode, EntryPayload, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use transport::{CallError, Class, Rpc, ServiceId};
 
-use crate::frame::{self, Answer, Frame, Rejection, Reply, Request};
-use crate::lives::Heard;
+use crate::frame::{self, Frame, Rejection, Reply, Request, Response};
+use crate::incarnations::LatestIncarnations;
 use crate::log::GroupKey;
 use crate::machine::SnapshotData;
 use crate::transfer;
@@ -35,9 +35,9 @@ type Metrics = openraft::type_config::alias::WatchReceiverOf<TypeConfig, RaftSer
 /// Octets of entries in one request. Far below a frame, so that one request never takes long; a larger entry goes alone.
 const APPEND_BYTES: usize = 2 * 1024 * 1024;
 /// The same to another site.
-const FAR_APPEND_BYTES: usize = 128 * 1024;
+const WAN_APPEND_BYTES: usize = 128 * 1024;
 /// Octets a second with which a request goes to another site at least; each has so much longer. Reason: 16 groups share a line of 256 KiB.
-pub(crate) const FAR_BYTES_PER_SECOND: u64 = 16 * 1024;
+pub(crate) const WAN_BYTES_PER_SECOND: u64 = 16 * 1024;
 /// What an entry takes beside its command, at most.
 const ENTRY_OVERHEAD: usize = 64;
 /// What a membership entry takes, at most: 31 replicas in two configurations.
@@ -52,7 +52,7 @@ pub(crate) struct Network {
     pub(crate) timeout: Duration,
     pub(crate) pool: Arc<dyn BlockingPool>,
     /// To be told of later lives of the group.
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) heard: Arc<LatestIncarnations>,
     pub(crate) tree: Arc<Tree>,
     /// For snapshots on their way to mirrors, of all groups.
     pub(crate) far_snapshots: Arc<tokio::sync::Semaphore>,
@@ -78,8 +78,8 @@ pub(crate) async fn exchange(
         request,
     };
     let bytes = frame::encode(&frame).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
-    let on_its_way = if rpc.is_far(to) {
-        bytes.len() as u64 / FAR_BYTES_PER_SECOND
+    let on_its_way = if rpc.is_remote(to) {
+        bytes.len() as u64 / WAN_BYTES_PER_SECOND
     } else {
         0
     };
@@ -97,12 +97,12 @@ impl Network {
         class: Class,
         request: Request,
         timeout: Duration,
-    ) -> Result<Answer, CallError> {
+    ) -> Result<Response, CallError> {
         let key = GroupKey {
             group: self.group,
             incarnation: self.incarnation,
         };
-        let reply = match (request, self.site_of_far_learner(to)) {
+        let reply = match (request, self.site_of_remote_learner(to)) {
             (Request::Append(append), Some(site)) => Box::pin(self.tree.append(key, (site, to), class, append)).await?,
             (request, _) => exchange(&*self.rpc, key, to, class, request, timeout).await?,
         };
@@ -113,8 +113,8 @@ impl Network {
     }
 
     /// The site of a node that stands at another one, and for which no majority waits.
-    fn site_of_far_learner(&self, node: NodeId) -> Option<SiteId> {
-        let site = self.rpc.far_site(node)?;
+    fn site_of_remote_learner(&self, node: NodeId) -> Option<SiteId> {
+        let site = self.rpc.remote_site(node)?;
         let members = Arc::clone(&self.metrics.get()?.borrow_watched().membership_config);
         let members = members.membership();
         (members.get_node(&node.0).is_some() && members.voter_ids().all(|voter| voter != node.0)).then_some(site)
@@ -163,7 +163,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 impl Peer {
-    async fn ask(&self, class: Class, request: Request, action: RPCTypes) -> Result<Answer, RPCError<TypeConfig>> {
+    async fn ask(&self, class: Class, request: Request, action: RPCTypes) -> Result<Response, RPCError<TypeConfig>> {
         let timeout = self.network.timeout;
         self.network
             .call(NodeId(self.target), class, request, timeout)
@@ -192,14 +192,14 @@ impl Peer {
             .await?
         {
             // openraft takes for granted that only a previous entry can conflict, and would panic.
-            Answer::Append(AppendEntriesResponse::Conflict) if prev.is_none() => Err(unexpected()),
+            Response::Append(AppendEntriesResponse::Conflict) if prev.is_none() => Err(unexpected()),
             // It also takes for granted that what was acknowledged stays. A heartbeat follows the last entry that was.
-            Answer::Append(AppendEntriesResponse::Conflict)
+            Response::Append(AppendEntriesResponse::Conflict)
                 if self.class == Class::Control || prev <= self.acknowledged =>
             {
                 Err(self.reverted(prev).await)
             }
-            Answer::Append(response) => Ok(response),
+            Response::Append(response) => Ok(response),
             _ => Err(unexpected()),
         }
     }
@@ -246,8 +246,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let is_far = self.network.rpc.is_far(NodeId(self.target));
-        let count = count_that_fits(&rpc.entries, if is_far { FAR_APPEND_BYTES } else { APPEND_BYTES });
+        let is_far = self.network.rpc.is_remote(NodeId(self.target));
+        let count = count_that_fits(&rpc.entries, if is_far { WAN_APPEND_BYTES } else { APPEND_BYTES });
         let is_part = count < rpc.entries.len();
         rpc.entries.truncate(count);
         let prev = rpc.prev_log_id;
@@ -277,7 +277,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         match self.ask(Class::Control, Request::Vote(rpc), RPCTypes::Vote).await? {
-            Answer::Vote(response) => Ok(response),
+            Response::Vote(response) => Ok(response),
             _ => Err(unexpected()),
         }
     }
@@ -288,7 +288,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         match self.ask(Class::Control, Request::PreVote(rpc), RPCTypes::Vote).await? {
-            Answer::Vote(response) => Ok(response),
+            Response::Vote(response) => Ok(response),
             _ => Err(unexpected()),
         }
     }
@@ -324,7 +324,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             )
             .await?
         {
-            Answer::TransferLeader(response) => Ok(response),
+            Response::TransferLeader(response) => Ok(response),
             _ => Err(unexpected()),
         }
     }

@@ -60,7 +60,7 @@ pub(crate) fn check(
 /// The same for a survivor, the first of `holders`: it needs the bytes itself, since the others may not answer for what they have; those that
 /// copy what it does have them too, unless they refused. A message that the majority was asked to take first (`is_late`) waited long
 /// enough: its bytes are copied later. Otherwise gives how many copies there are, and how many are needed.
-pub(crate) fn check_alone(receipts: &Receipts, holders: &[NodeId], is_late: bool) -> Result<(), (usize, usize)> {
+pub(crate) fn check_on_island(receipts: &Receipts, holders: &[NodeId], is_late: bool) -> Result<(), (usize, usize)> {
     let has = |node: &&NodeId| receipts.nodes.contains(node);
     let present = holders.iter().filter(has).count();
     let taking = holders
@@ -142,7 +142,7 @@ mod tests {
                 nodes: ids(nodes),
                 skipped: ids(skipped),
             };
-            check_alone(&receipts, &ids(holders), is_late)
+            check_on_island(&receipts, &ids(holders), is_late)
         };
         assert_eq!(alone(&[3], &[3], &[], false), Ok(()));
         assert_eq!(alone(&[3], &[1, 2], &[], false), Err((0, 1)));

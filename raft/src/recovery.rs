@@ -6,7 +6,7 @@
 //! 3. One batch of the log begins the new life, after that snapshot. **This is the switch**: a node opens the latest life that its log
 //!    knows. A crash before it leaves the old life as it was, one after it the new one, whole.
 //!
-//! Not here: whether the majority is lost; who is told of the new life ([`crate::lives`]).
+//! Not here: whether the majority is lost; who is told of the new life ([`crate::incarnations`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -34,8 +34,8 @@ const FIRST_TERM: u64 = 1;
 /// Rows that are read under one lock.
 const CHUNK_ROWS: usize = 512;
 
-/// What was done without the others, on top of what was applied.
-pub(crate) struct Alone<'a> {
+/// Changes made in survivor mode, on top of the applied state.
+pub(crate) struct IslandChanges<'a> {
     pub(crate) island: IslandId,
     pub(crate) fork: &'a Pin,
     pub(crate) changes: Arc<Batch>,
@@ -169,10 +169,10 @@ impl Inner {
     }
 
     /// Begins another life of a group with what its closed replica has; on return it is durable, and not open yet.
-    pub(crate) async fn begin_life(
+    pub(crate) async fn begin_incarnation(
         &self,
         closed: &Group,
-        alone: Option<Alone<'_>>,
+        alone: Option<IslandChanges<'_>>,
         time: UnixMillis,
     ) -> Result<(Incarnation, RecoveryRow), String> {
         let replica = &closed.inner.replica;

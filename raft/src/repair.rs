@@ -1,4 +1,4 @@
-//! Repair of a replica that cannot go on: its votes are lost or its state is wrong, so it must neither vote nor acknowledge.
+//! Repair of a replica that has lost its votes or has corrupt state, and so must neither vote nor acknowledge.
 //!
 //! 1. The replica is closed and marked, durably: from here on it answers nothing, also after a restart.
 //! 2. The group's leader takes it out of the members. That is a committed change, made by a majority of the voters of before
@@ -23,18 +23,18 @@ use transport::{CallError, Class};
 
 use crate::blocking;
 use crate::config::{OpenError, RepairError};
-use crate::frame::{Answer, Attempt, Exit, Request};
+use crate::frame::{Attempt, Exit, Request, Response};
 use crate::group::Group;
 use crate::groups::{Groups, Inner};
 use crate::log::{GroupKey, Record};
 use crate::log_store;
 use crate::network::Network;
-use crate::replica::Ties;
+use crate::replica::ReplicaHandles;
 use crate::snapshot;
 
-/// A replica that closed while it was open, and is to be repaired.
+/// A replica that closed after a fault and needs repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Ailing {
+pub struct FailedReplica {
     /// Which group.
     pub group: GroupId,
     /// Which life of it.
@@ -45,9 +45,9 @@ pub struct Ailing {
     pub reason: String,
 }
 
-/// What the others said when they were asked.
+/// The responses of the other replicas.
 #[derive(Default)]
-struct Heard {
+struct PeerResponses {
     /// Who votes, as far as somebody knows.
     voters: BTreeSet<u64>,
     /// Those that answered.
@@ -58,10 +58,10 @@ struct Heard {
 impl Groups {
     /// The replicas here that closed and are to be repaired.
     #[must_use]
-    pub fn ailing(&self) -> Vec<Ailing> {
+    pub fn failed_replicas(&self) -> Vec<FailedReplica> {
         let of = |group: Group| {
             let replica = &group.inner.replica;
-            Some(Ailing {
+            Some(FailedReplica {
                 group: replica.group,
                 incarnation: replica.incarnation,
                 kind: replica.kind,
@@ -72,7 +72,7 @@ impl Groups {
     }
 
     /// Has no replica of this node take part any more before it was repaired: the disk is an older image, of which others
-    /// remember that it was in start `boot`. What is open closes and is [`Groups::ailing`]; nothing else is opened.
+    /// remember that it was in start `boot`. What is open closes and is [`Groups::failed_replicas`]; nothing else is opened.
     ///
     /// # Errors
     /// [`OpenError`]. It is to be asked again then.
@@ -95,27 +95,27 @@ impl Groups {
         })
     }
 
-    /// Repairs a replica that is [`Groups::ailing`], or that could not be opened ([`OpenError::NeedsRepair`]), from the
+    /// Repairs a replica that is [`Groups::failed_replicas`], or that could not be opened ([`OpenError::NeedsRepair`]), from the
     /// others: has it taken out of its group, removes what is here of it, and opens an empty one. One attempt; it may be
     /// repeated after any error. `others` are asked for the group's leader.
     ///
     /// # Errors
     /// [`RepairError`]. The replica takes no part in its group then.
-    pub async fn repair_group(&self, ailing: &Ailing, others: &[NodeId]) -> Result<Group, RepairError> {
-        let Ailing {
+    pub async fn repair_group(&self, ailing: &FailedReplica, others: &[NodeId]) -> Result<Group, RepairError> {
+        let FailedReplica {
             group,
             incarnation,
             kind,
             ..
         } = *ailing;
-        let ties = self.inner.set_aside(ailing).await?;
-        let asked = self.inner.ask_to_be_taken_out(group, incarnation, others).await;
+        let ties = self.inner.quarantine(ailing).await?;
+        let asked = self.inner.request_removal(group, incarnation, others).await;
         let (incarnation, exit) = match (asked, self.inner.heard.later(group, incarnation)) {
             (Ok(exit), _) => (incarnation, exit),
             (Err(error), None) => return Err(error),
             // The group was recovered without this replica. It may have been in that life, too.
             (Err(_), Some(life)) => {
-                let exit = self.inner.ask_to_be_taken_out(group, life, others).await?;
+                let exit = self.inner.request_removal(group, life, others).await?;
                 tracing::error!(
                     group = group.0,
                     reason = ailing.reason,
@@ -125,9 +125,9 @@ impl Groups {
             }
         };
         let _opening = self.inner.opening.lock().await;
-        self.inner.begin_anew(GroupKey { group, incarnation }, exit).await?;
+        self.inner.rebuild(GroupKey { group, incarnation }, exit).await?;
         let opened = self.inner.open(group, incarnation, kind, ties).await?;
-        self.inner.locked_aside().remove(&group);
+        self.inner.lock_quarantine().remove(&group);
         tracing::info!(
             group = group.0,
             "replica begun anew; it follows as soon as it is added again"
@@ -139,9 +139,9 @@ impl Groups {
 
 impl Inner {
     /// Has the replica take no part from here on, whatever happens; gives what outlives it.
-    async fn set_aside(&self, ailing: &Ailing) -> Result<Ties, OpenError> {
+    async fn quarantine(&self, ailing: &FailedReplica) -> Result<ReplicaHandles, OpenError> {
         let _opening = self.opening.lock().await;
-        let Ailing { group, incarnation, .. } = *ailing;
+        let FailedReplica { group, incarnation, .. } = *ailing;
         let open = self.group(group);
         if open.is_some_and(|open| open.inner.replica.fault().is_none()) {
             return Err(OpenError::IsOpen(group));
@@ -152,28 +152,28 @@ impl Inner {
         })
         .await?;
         let closed = self.close_group(group).await;
-        let mut aside = self.locked_aside();
+        let mut aside = self.lock_quarantine();
         // Kept over attempts that fail: whoever watches the group hears nothing else of it.
         let ties = match closed {
-            Some(closed) => Ties {
+            Some(closed) => ReplicaHandles {
                 may_pass: Arc::default(),
                 ..closed.inner.replica.ties.clone()
             },
             None => match aside.remove(&group) {
                 Some(ties) => ties,
-                None => Ties::new(self.failed.clone()),
+                None => ReplicaHandles::new(self.failed.clone()),
             },
         };
         aside.insert(group, ties.clone());
         Ok(ties)
     }
 
-    pub(crate) fn locked_aside(&self) -> MutexGuard<'_, BTreeMap<GroupId, Ties>> {
+    pub(crate) fn lock_quarantine(&self) -> MutexGuard<'_, BTreeMap<GroupId, ReplicaHandles>> {
         self.set_aside.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks until somebody who leads the group has committed that this node is no member.
-    async fn ask_to_be_taken_out(
+    async fn request_removal(
         &self,
         group: GroupId,
         incarnation: Incarnation,
@@ -191,17 +191,17 @@ impl Inner {
             metrics: Arc::default(),
         };
         let timeout = self.config.request_timeout;
-        let patience = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;
-        let mut heard = Heard::default();
+        let time_limit = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;
+        let mut heard = PeerResponses::default();
         let mut asked = BTreeSet::new();
         let mut left: VecDeque<NodeId> = others.iter().copied().collect();
         while let Some(other) = left.pop_front() {
             if other == self.config.node || !asked.insert(other) {
                 continue;
             }
-            let request = Request::TakeOut { patience };
+            let request = Request::TakeOut { patience: time_limit };
             let attempt = match network.call(other, Class::Control, request, timeout).await {
-                Ok(Answer::TakenOut { attempt, voters }) => {
+                Ok(Response::TakenOut { attempt, voters }) => {
                     heard.answered.insert(other.0);
                     // Whoever leads knows best, and is asked last.
                     if !voters.is_empty() {
@@ -226,7 +226,7 @@ impl Inner {
     }
 
     /// Removes everything of the replica, whose log then begins with the vote of the leader that took it out.
-    async fn begin_anew(&self, key: GroupKey, exit: Exit) -> Result<(), OpenError> {
+    async fn rebuild(&self, key: GroupKey, exit: Exit) -> Result<(), OpenError> {
         let disk = Arc::clone(&self.dependencies.disk);
         blocking::run(&*self.dependencies.pool, move || {
             snapshot::note_behind(&*disk, key.group, key.incarnation, exit.index)
@@ -247,7 +247,7 @@ impl Inner {
     }
 }
 
-impl Heard {
+impl PeerResponses {
     /// Why nobody did it.
     fn wanting(&self, node: NodeId) -> String {
         let others: Vec<u64> = self.voters.iter().copied().filter(|voter| *voter != node.0).collect();
@@ -288,8 +288,8 @@ impl Heard {
 mod tests {
     use super::*;
 
-    fn heard(voters: &[u64], answered: &[u64]) -> Heard {
-        Heard {
+    fn heard(voters: &[u64], answered: &[u64]) -> PeerResponses {
+        PeerResponses {
             voters: voters.iter().copied().collect(),
             answered: answered.iter().copied().collect(),
             refused: None,
@@ -298,7 +298,7 @@ mod tests {
 
     #[test]
     fn what_is_wanting_is_said_precisely() {
-        let says = |heard: Heard, text: &str| {
+        let says = |heard: PeerResponses, text: &str| {
             let said = heard.wanting(NodeId(3));
             assert!(said.contains(text), "{said}");
         };
@@ -313,7 +313,7 @@ mod tests {
             "2 of them other than this one are needed, and only these answer for the group: [1]",
         );
         says(heard(&[1, 2, 3], &[1, 2]), "none of them leads the group just now");
-        let refused = Heard {
+        let refused = PeerResponses {
             refused: Some("a change is under way".to_owned()),
             ..heard(&[1, 2, 3], &[1, 2])
         };

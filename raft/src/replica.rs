@@ -40,9 +40,9 @@ pub(crate) struct DigestAt {
     pub(crate) digest: Digest,
 }
 
-/// What a replica shares with what is around it.
+/// The state that a replica shares with its surroundings.
 #[derive(Clone)]
-pub(crate) struct Ties {
+pub(crate) struct ReplicaHandles {
     /// Outlives the replica when it is opened again, so that whoever watches hears on.
     pub(crate) effects: broadcast::Sender<Arc<[Effect]>>,
     /// A write found no room on the disk, or the system refused a call: that may pass, and the replica can then be opened
@@ -54,7 +54,7 @@ pub(crate) struct Ties {
     pub(crate) failed: Failed,
 }
 
-impl Ties {
+impl ReplicaHandles {
     pub(crate) fn new(failed: Failed) -> Self {
         Self {
             effects: broadcast::Sender::new(EFFECTS_KEPT),
@@ -129,7 +129,7 @@ pub(crate) struct Replica {
     pub(crate) apply: ApplyFn,
     pub(crate) snapshot: Mutex<Option<SnapshotFile>>,
     digests: Mutex<VecDeque<DigestAt>>,
-    pub(crate) ties: Ties,
+    pub(crate) ties: ReplicaHandles,
     /// Held while rows are changed: once a closed replica's was held, it changes none any more.
     pub(crate) busy: tokio::sync::Mutex<()>,
     /// The index behind the last applied entry: 0 when nothing is applied.
@@ -161,7 +161,7 @@ impl Replica {
         apply: ApplyFn,
         snapshot: Option<SnapshotFile>,
         behind: Option<u64>,
-        ties: Ties,
+        ties: ReplicaHandles,
     ) -> Self {
         Self {
             group,
@@ -217,12 +217,12 @@ impl Replica {
     }
 
     /// Has its rows compared with their digest soon.
-    pub(crate) fn doubt(&self) {
+    pub(crate) fn request_scrub(&self) {
         self.is_doubted.store(true, Ordering::Relaxed);
     }
 
     /// Whether that is to be done; it is not asked for any more then.
-    pub(crate) fn take_doubt(&self) -> bool {
+    pub(crate) fn take_scrub_request(&self) -> bool {
         self.is_doubted.swap(false, Ordering::Relaxed)
     }
 

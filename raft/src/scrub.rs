@@ -1,4 +1,4 @@
-//! Rows that are not what was written, found before a command or a reader meets them.
+//! Scrubbing: finds corrupt rows before a command or a reader does.
 //!
 //! Beside the rows of a replica stands their digest. It is made anew from the rows of one replica after the other, over a day, and at once
 //! where somebody found a row that does not decode. A replica whose rows are others is repaired from the others ([`crate::repair`]).
@@ -18,7 +18,7 @@ const CHUNK_ROWS: usize = 512;
 pub(crate) const VOTERS_MIN: usize = 3;
 
 /// Whether these rows are others than their digest says. Reads all of them.
-pub(crate) async fn are_spoilt(pin: &Pin) -> Result<bool, KvError> {
+pub(crate) async fn are_corrupt(pin: &Pin) -> Result<bool, KvError> {
     let mut stored: Result<Digest, ReadError> = Ok(Digest::default());
     pin.read(&mut |view| stored = digest::stored(view)).await;
     let stored = match stored {
@@ -50,7 +50,7 @@ impl Group {
         let Ok(busy) = replica.lock_open().await else { return };
         let pin = replica.rows.pin();
         drop(busy);
-        match are_spoilt(&pin).await {
+        match are_corrupt(&pin).await {
             Ok(false) => {}
             Ok(true) => replica.close_for_repair("rows of the index are not what was written"),
             Err(error) => {

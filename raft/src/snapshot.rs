@@ -68,7 +68,7 @@ impl SnapshotFile {
         }
     }
 
-    pub(crate) fn is_spoilt(&self) -> bool {
+    pub(crate) fn is_corrupt(&self) -> bool {
         self.is_spoilt.load(Ordering::Acquire)
     }
 }

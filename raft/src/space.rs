@@ -18,11 +18,11 @@ pub(crate) struct Space {
     disk: Arc<dyn Disk>,
     pool: Arc<dyn BlockingPool>,
     reserve: u64,
-    looked: Mutex<Looked>,
+    looked: Mutex<SpaceSample>,
 }
 
 #[derive(Default)]
-struct Looked {
+struct SpaceSample {
     at: Option<Instant>,
     is_low: bool,
 }
@@ -57,7 +57,7 @@ impl Space {
         self.locked().is_low
     }
 
-    fn locked(&self) -> MutexGuard<'_, Looked> {
+    fn locked(&self) -> MutexGuard<'_, SpaceSample> {
         self.looked.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,28 +1,28 @@
 //! Survivor mode: a group that has lost its majority goes on at the voter that is left, and what was done there is merged when the
 //! others are back. `docs/survivor-mode.md` has the rules and the argument.
 //!
-//! [`Survivors`] stands between the groups and the layers above, and looks like them ([`Consensus`]). While a majority answers it hands
+//! [`GroupRouter`] stands between the groups and the layers above, and looks like them ([`Consensus`]). While a majority answers it hands
 //! everything through. Once none has answered for the set time, it begins an island at what this replica has applied, carries
 //! out there what the layers above ask for, and shows it to them. When a majority answers again, changes are held, what the island made of
 //! each account is merged by the group, and from then on everything is handed through again.
 //!
 //! The directory has no islands: what concerns it waits for its majority.
 
-mod copies;
-mod doubt;
-mod ended;
-mod feeds;
+mod exposure;
 mod follower;
 mod fork;
-mod hand_over;
-mod inherit;
 mod island;
 mod journal;
-mod lonely;
+mod journal_replicas;
+mod merge;
+mod merge_barrier;
+mod quorum_loss;
 mod recover;
+mod recovery_merge;
+mod replica_merge;
 mod service;
-mod shown;
-mod stand_in;
+mod shipping;
+mod successor;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -38,22 +38,23 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{Groups, blocking, receipts, space};
 use consensus::{Alone, Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
-use copies::Copies;
-use doubt::Doubts;
 use follower::{Follower, RETRY_PAUSE};
 use island::{Island, IslandError};
+use journal_replicas::JournalReplicas;
+use merge_barrier::MergeBarriers;
 
-pub use copies::CopiedBlobs;
 pub(crate) use journal::remove_all as remove_journals;
-pub use lonely::Settings;
-pub use recover::{RecoverError, Remains};
+pub use journal_replicas::CopiedBlobs;
+pub use quorum_loss::Settings;
+pub use recover::{RecoverError, RecoveryPreview};
 
 /// After so long every voter that is up has heard of a merge, and says what it lacks. Reason: it is looked at within half a minute.
 const MERGE_SETTLES: Duration = Duration::from_secs(60);
 
-/// The groups of this node, with a majority or without. Clones are the same.
+/// Routes each group's reads and writes: to its quorum, to a local island, or through a survivor.
+/// Clones are the same.
 #[derive(Clone)]
-pub struct Survivors {
+pub struct GroupRouter {
     inner: Arc<Inner>,
 }
 
@@ -63,10 +64,10 @@ struct Inner {
     /// The ids of the ops that it makes itself.
     boot: u128,
     seq: AtomicU64,
-    standings: Mutex<BTreeMap<GroupId, watch::Sender<Standing>>>,
+    standings: Mutex<BTreeMap<GroupId, watch::Sender<Mode>>>,
     /// Of what other nodes did without their majorities.
-    copies: Copies,
-    doubts: Doubts,
+    copies: JournalReplicas,
+    doubts: MergeBarriers,
     /// Since when the journal of what this node did without the others cannot be read, and why.
     unread: Mutex<BTreeMap<GroupId, (Instant, String)>>,
     /// The last merge of each group that was seen to here.
@@ -79,22 +80,22 @@ struct Inner {
     begun: Instant,
 }
 
-/// Who answers for a group here.
+/// How this node serves a group.
 #[derive(Clone)]
-enum Standing {
+enum Mode {
     /// Its majority.
-    Together,
+    Quorate,
     /// This replica, by itself.
-    Alone(Arc<Island>),
+    Survivor(Arc<Island>),
     /// This replica shows what it has, and takes no changes: what it did is merged.
-    Returning(Arc<Island>),
+    Merging(Arc<Island>),
     /// Another node, by itself. This one follows it.
-    Through(Arc<Follower>),
+    Proxied(Arc<Follower>),
 }
 
-/// A group that goes on without its majority.
+/// Status of a group that is in survivor mode on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lonely {
+pub struct IslandStatus {
     /// Which group.
     pub group: GroupId,
     /// How many changes wait to be merged.
@@ -128,15 +129,15 @@ pub struct Merge {
     pub counts: MergeCounts,
 }
 
-impl Survivors {
-    /// Over these groups. Nothing is ever alone before [`Survivors::run`] runs.
+impl GroupRouter {
+    /// Over these groups. Nothing is ever alone before [`GroupRouter::run`] runs.
     #[must_use]
     pub fn new(groups: Groups, clock: Arc<dyn Clock>, entropy: &dyn Entropy) -> Self {
         let dependencies = &groups.inner.dependencies;
-        let copies = Copies::new(Arc::clone(&dependencies.disk), Arc::clone(&dependencies.pool));
+        let copies = JournalReplicas::new(Arc::clone(&dependencies.disk), Arc::clone(&dependencies.pool));
         let inner = Inner {
             copies,
-            doubts: Doubts::default(),
+            doubts: MergeBarriers::default(),
             groups,
             clock,
             boot: u128::from_le_bytes(entropy.bytes()),
@@ -153,15 +154,15 @@ impl Survivors {
 
     /// The groups that go on here without their majority.
     #[must_use]
-    pub fn lonely(&self) -> Vec<Lonely> {
+    pub fn island_statuses(&self) -> Vec<IslandStatus> {
         let standings = self.inner.locked();
         let lonely = standings.iter().filter_map(|(group, standing)| {
             let (island, is_returning) = match &*standing.borrow() {
-                Standing::Together | Standing::Through(_) => return None,
-                Standing::Alone(island) => (Arc::clone(island), false),
-                Standing::Returning(island) => (Arc::clone(island), true),
+                Mode::Quorate | Mode::Proxied(_) => return None,
+                Mode::Survivor(island) => (Arc::clone(island), false),
+                Mode::Merging(island) => (Arc::clone(island), true),
             };
-            Some(Lonely {
+            Some(IslandStatus {
                 group: *group,
                 ops: island.ops(),
                 is_durable: island.is_durable(),
@@ -175,7 +176,7 @@ impl Survivors {
     }
 
     /// Groups of which something was done here without the others that is not handed in now: its journal cannot be read, or the group is not open.
-    pub async fn not_handed_in(&self) -> u64 {
+    pub async fn unmerged_groups(&self) -> u64 {
         let dependencies = &self.inner.groups.inner.dependencies;
         let disk = Arc::clone(&dependencies.disk);
         let Ok(groups) = blocking::run(&*dependencies.pool, move || journal::groups(&*disk)).await else {
@@ -184,7 +185,7 @@ impl Survivors {
         let standings = self.inner.locked();
         let is_seen_to = |group: &GroupId| {
             let standing = standings.get(group);
-            standing.is_some_and(|now| matches!(&*now.borrow(), Standing::Alone(_) | Standing::Returning(_)))
+            standing.is_some_and(|now| matches!(&*now.borrow(), Mode::Survivor(_) | Mode::Merging(_)))
         };
         groups.iter().filter(|group| !is_seen_to(group)).count() as u64
     }
@@ -198,13 +199,13 @@ impl Survivors {
 
     /// The groups that are served here through another node, which goes on alone and is reached.
     #[must_use]
-    pub fn served_through(&self) -> Vec<(GroupId, NodeId)> {
+    pub fn proxied_groups(&self) -> Vec<(GroupId, NodeId)> {
         let standings = self.inner.locked();
         let through = standings
             .iter()
             .filter_map(|(group, standing)| match &*standing.borrow() {
-                Standing::Through(follower) => Some((*group, follower.survivor())),
-                Standing::Together | Standing::Alone(_) | Standing::Returning(_) => None,
+                Mode::Proxied(follower) => Some((*group, follower.survivor())),
+                Mode::Quorate | Mode::Survivor(_) | Mode::Merging(_) => None,
             });
         let rpc = &self.inner.groups.inner.dependencies.rpc;
         through.filter(|(_, survivor)| rpc.is_reachable(*survivor)).collect()
@@ -238,7 +239,7 @@ impl Survivors {
 }
 
 impl Inner {
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<Standing>>> {
+    fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<Mode>>> {
         self.standings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -269,17 +270,17 @@ impl Inner {
         Arc::clone(turns.entry(group).or_default())
     }
 
-    fn standing(&self, group: GroupId) -> watch::Receiver<Standing> {
+    fn mode(&self, group: GroupId) -> watch::Receiver<Mode> {
         let mut standings = self.locked();
         standings
             .entry(group)
-            .or_insert_with(|| watch::Sender::new(Standing::Together))
+            .or_insert_with(|| watch::Sender::new(Mode::Quorate))
             .subscribe()
     }
 
     /// From now on this is who answers. Whoever watches looks at everything anew.
-    fn set_standing(&self, group: GroupId, standing: Standing) {
-        let _ = self.standing(group);
+    fn set_mode(&self, group: GroupId, standing: Mode) {
+        let _ = self.mode(group);
         if let Some(sender) = self.locked().get(&group) {
             sender.send_replace(standing);
         }
@@ -299,7 +300,7 @@ impl Inner {
     }
 
     /// The same for what is noted before somebody is shown something.
-    fn own_for_look(&self, op: Op) -> Command {
+    fn own_for_read(&self, op: Op) -> Command {
         self.own_of(self.boot.rotate_left(64), op)
     }
 
@@ -316,7 +317,7 @@ impl Inner {
 }
 
 /// That nothing was done can be said only of what nobody else may do yet.
-fn unless_in_doubt(is_in_doubt: bool, answer: Result<Outcome, ProposeError>) -> Result<Outcome, ProposeError> {
+fn unless_merge_pending(is_in_doubt: bool, answer: Result<Outcome, ProposeError>) -> Result<Outcome, ProposeError> {
     match answer {
         answer if !is_in_doubt => answer,
         Ok(Outcome::Refused(_)) | Err(ProposeError::Unavailable(_) | ProposeError::Full) => Err(ProposeError::Unknown),
@@ -331,7 +332,7 @@ fn silent(group: GroupId) -> Unavailable {
 }
 
 #[async_trait]
-impl Consensus for Survivors {
+impl Consensus for GroupRouter {
     fn groups(&self) -> Vec<GroupId> {
         self.inner.groups.groups()
     }
@@ -340,71 +341,73 @@ impl Consensus for Survivors {
         self.inner.groups.mirror(group)
     }
 
-    fn is_fit(&self, group: GroupId) -> bool {
-        match &*self.inner.standing(group).borrow() {
-            Standing::Together => self.inner.groups.is_fit(group),
+    fn can_serve(&self, group: GroupId) -> bool {
+        match &*self.inner.mode(group).borrow() {
+            Mode::Quorate => self.inner.groups.can_serve(group),
             // It may have been taken away to be repaired.
-            Standing::Alone(_) | Standing::Returning(_) | Standing::Through(_) => {
-                self.inner.groups.group(group).is_some()
-            }
+            Mode::Survivor(_) | Mode::Merging(_) | Mode::Proxied(_) => self.inner.groups.group(group).is_some(),
         }
     }
 
-    async fn propose(&self, group: GroupId, command: Command, patience: Duration) -> Result<Outcome, ProposeError> {
-        let deadline = Instant::now() + patience;
-        let mut standing = self.inner.standing(group);
+    async fn propose(&self, group: GroupId, command: Command, time_limit: Duration) -> Result<Outcome, ProposeError> {
+        let deadline = Instant::now() + time_limit;
+        let mut standing = self.inner.mode(group);
         // The majority was asked, and did not answer: the others may do it yet.
         let mut is_in_doubt = false;
         loop {
             let now = standing.borrow_and_update().clone();
             match now {
-                Standing::Together => {
+                Mode::Quorate => {
                     let left = deadline.saturating_duration_since(Instant::now());
                     tokio::select! {
                         biased;
-                        answer = self.inner.groups.propose_by(group, &command, left) => return unless_in_doubt(is_in_doubt, answer),
+                        answer = self.inner.groups.propose_by(group, &command, left) => return unless_merge_pending(is_in_doubt, answer),
                         // Asked again under the same id: it is done once, whoever does it.
                         Ok(()) = standing.changed() => is_in_doubt = true,
                     }
                 }
-                Standing::Alone(island) => {
-                    if let Some(answer) = self.inner.propose_alone(group, &island, &command, is_in_doubt).await {
-                        return unless_in_doubt(is_in_doubt, answer);
+                Mode::Survivor(island) => {
+                    if let Some(answer) = self
+                        .inner
+                        .propose_on_island(group, &island, &command, is_in_doubt)
+                        .await
+                    {
+                        return unless_merge_pending(is_in_doubt, answer);
                     }
                     // It was sealed a moment ago.
                     tokio::task::yield_now().await;
                 }
-                Standing::Through(follower) => {
-                    let asked = self.propose_through(group, &follower, &command, deadline, &mut is_in_doubt);
+                Mode::Proxied(follower) => {
+                    let asked = self.proxy_propose(group, &follower, &command, deadline, &mut is_in_doubt);
                     if let Some(answer) = asked.await {
-                        return unless_in_doubt(is_in_doubt, answer);
+                        return unless_merge_pending(is_in_doubt, answer);
                     }
                     if Instant::now() >= deadline {
-                        return unless_in_doubt(is_in_doubt, Err(silent(group).into()));
+                        return unless_merge_pending(is_in_doubt, Err(silent(group).into()));
                     }
                     let _ = timeout(RETRY_PAUSE, standing.changed()).await;
                 }
-                Standing::Returning(_) => {
+                Mode::Merging(_) => {
                     if !matches!(timeout_at(deadline, standing.changed()).await, Ok(Ok(()))) {
                         let reason = "it is merged with what others did meanwhile";
                         let error = Unavailable(group, reason.to_owned()).into();
-                        return unless_in_doubt(is_in_doubt, Err(error));
+                        return unless_merge_pending(is_in_doubt, Err(error));
                     }
                 }
             }
         }
     }
 
-    async fn read_barrier(&self, group: GroupId, patience: Duration) -> Result<(), Unavailable> {
-        let deadline = Instant::now() + patience;
-        let mut standing = self.inner.standing(group);
+    async fn read_barrier(&self, group: GroupId, time_limit: Duration) -> Result<(), Unavailable> {
+        let deadline = Instant::now() + time_limit;
+        let mut standing = self.inner.mode(group);
         loop {
             let now = standing.borrow_and_update().clone();
             match now {
-                Standing::Together => {}
-                Standing::Alone(_) | Standing::Returning(_) => return Ok(()),
-                Standing::Through(follower) => {
-                    if self.barrier_through(&follower, deadline).await {
+                Mode::Quorate => {}
+                Mode::Survivor(_) | Mode::Merging(_) => return Ok(()),
+                Mode::Proxied(follower) => {
+                    if self.proxy_barrier(&follower, deadline).await {
                         return Ok(());
                     }
                     if Instant::now() >= deadline {
@@ -423,32 +426,37 @@ impl Consensus for Survivors {
         }
     }
 
-    async fn look_barrier(&self, group: GroupId, account: AccountId, patience: Duration) -> Result<(), Unavailable> {
-        self.until_shown(group, account, patience).await
+    async fn account_read_barrier(
+        &self,
+        group: GroupId,
+        account: AccountId,
+        time_limit: Duration,
+    ) -> Result<(), Unavailable> {
+        self.await_merge_barrier(group, account, time_limit).await
     }
 
     fn alone(&self, group: GroupId) -> Option<Alone> {
-        let (since, takes_changes) = match &*self.inner.standing(group).borrow() {
-            Standing::Together => return None,
-            Standing::Alone(island) => (island.since(), true),
-            Standing::Returning(island) => (island.since(), false),
+        let (since, takes_changes) = match &*self.inner.mode(group).borrow() {
+            Mode::Quorate => return None,
+            Mode::Survivor(island) => (island.since(), true),
+            Mode::Merging(island) => (island.since(), false),
             // The survivor works the queue.
-            Standing::Through(follower) => (follower.since, false),
+            Mode::Proxied(follower) => (follower.since, false),
         };
         Some(Alone { since, takes_changes })
     }
 
     async fn read(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable> {
-        let now = self.inner.standing(group).borrow().clone();
+        let now = self.inner.mode(group).borrow().clone();
         match now {
-            Standing::Together => self.inner.groups.read(group, read).await,
-            Standing::Through(follower) => self.read_through(group, &follower, read).await,
-            Standing::Alone(island) | Standing::Returning(island) if island.is_whole() => {
+            Mode::Quorate => self.inner.groups.read(group, read).await,
+            Mode::Proxied(follower) => self.proxy_read(group, &follower, read).await,
+            Mode::Survivor(island) | Mode::Merging(island) if island.is_whole() => {
                 let shown = island.read(read).await;
                 let unnoted = shown.map_err(|error| Unavailable(group, error.to_string()))?;
                 self.hides_nothing(group, unnoted).await
             }
-            Standing::Alone(_) | Standing::Returning(_) => {
+            Mode::Survivor(_) | Mode::Merging(_) => {
                 let reason = "what was done here without the others is not merged yet";
                 Err(Unavailable(group, reason.to_owned()))
             }
@@ -460,21 +468,21 @@ impl Consensus for Survivors {
         self.inner.groups.effects(group)
     }
 
-    fn doubt(&self, group: GroupId) {
-        self.inner.groups.doubt(group);
+    fn request_scrub(&self, group: GroupId) {
+        self.inner.groups.request_scrub(group);
     }
 
     fn membership(&self, group: GroupId) -> Result<Membership, Unavailable> {
         let membership = self.inner.groups.membership(group)?;
-        let now = self.inner.standing(group).borrow().clone();
+        let now = self.inner.mode(group).borrow().clone();
         Ok(match now {
-            Standing::Together => membership,
+            Mode::Quorate => membership,
             // Bytes go where the copies of what is done here are.
-            Standing::Alone(island) | Standing::Returning(island) => Membership {
+            Mode::Survivor(island) | Mode::Merging(island) => Membership {
                 voters: island.holders(),
                 ..membership
             },
-            Standing::Through(follower) => Membership {
+            Mode::Proxied(follower) => Membership {
                 voters: follower.holders(),
                 ..membership
             },
@@ -483,7 +491,7 @@ impl Consensus for Survivors {
 }
 
 impl Inner {
-    async fn propose_alone(
+    async fn propose_on_island(
         &self,
         group: GroupId,
         island: &Island,
@@ -499,7 +507,7 @@ impl Inner {
             return Some(Err(ProposeError::Full));
         }
         if let Some(receipts) = receipts::of(command)
-            && let Err((present, needed)) = receipts::check_alone(receipts, &island.holders(), is_in_doubt)
+            && let Err((present, needed)) = receipts::check_on_island(receipts, &island.holders(), is_in_doubt)
         {
             return Some(Err(ProposeError::NotEnoughCopies { present, needed }));
         }

@@ -40,7 +40,7 @@ use crate::replica::ApplyFn;
 
 pub(super) const GROUP: GroupId = GroupId(0);
 pub(super) const LIFE: Incarnation = Incarnation(1);
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Says of a frame whether its answer is lost.
 type Loses = fn(&[u8]) -> bool;
@@ -128,7 +128,7 @@ impl Rpc for LocalRpc {
         self.node
     }
 
-    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
         let abroad = self.net.abroad.lock().unwrap();
         let is_abroad = abroad.contains(&node);
         (is_abroad != abroad.contains(&self.node)).then_some(SiteId(is_abroad.into()))
@@ -140,10 +140,10 @@ impl Rpc for LocalRpc {
         _: Class,
         service: ServiceId,
         request: Bytes,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Bytes, CallError> {
         let mut delay = self.net.delay(self.node, to);
-        if self.far_site(to).is_some() && self.is_reachable(to) && service == ServiceId::RAFT {
+        if self.remote_site(to).is_some() && self.is_reachable(to) && service == ServiceId::RAFT {
             delay += Duration::from_millis(30);
             let frame: crate::frame::Frame = crate::frame::decode(&request).unwrap();
             self.net.crossed.lock().unwrap().push(frame.request);
@@ -151,7 +151,7 @@ impl Rpc for LocalRpc {
         tokio::time::sleep(Duration::from_millis(1) + delay).await;
         let is_of_islands = service == ServiceId::ISLAND;
         if is_of_islands && self.net.hanging.lock().unwrap().contains(&to) {
-            tokio::time::sleep(patience).await;
+            tokio::time::sleep(time_limit).await;
             return Err(CallError::NoAnswer(to));
         }
         let mut service = self.net.services.lock().unwrap().get(&to).cloned();
@@ -177,7 +177,7 @@ impl Rpc for LocalRpc {
             tokio::time::sleep(delay).await;
             answer
         });
-        match timeout(patience, served).await {
+        match timeout(time_limit, served).await {
             Ok(Ok(answer)) if !self.net.is_cut(to, self.node) && !is_lost => {
                 answer.map_err(|Refused(reason)| CallError::Refused(reason))
             }
@@ -381,7 +381,7 @@ impl Cluster {
 
     pub(super) async fn set(&mut self, node: u64, name: &str, value: &str) -> Result<Proposed, GroupError> {
         let command = self.command(name, value);
-        self.group(node).propose(&command, PATIENCE).await
+        self.group(node).propose(&command, TIMEOUT).await
     }
 
     /// What the replica of a node shows now.
@@ -409,11 +409,11 @@ impl Cluster {
     /// Waits until all running replicas have applied what the leader has, and compares their states.
     pub(super) async fn settle(&self) {
         let leader = self.leader().await;
-        self.group(leader).read_barrier(PATIENCE).await.unwrap();
+        self.group(leader).read_barrier(TIMEOUT).await.unwrap();
         let index = self.group(leader).status().applied.unwrap();
         let mut states = Vec::new();
         for node in self.running.keys() {
-            self.group(*node).wait_applied(index, PATIENCE).await.unwrap();
+            self.group(*node).wait_applied(index, TIMEOUT).await.unwrap();
             let mut digests = None;
             self.group(*node)
                 .read(&mut |view| {

@@ -15,7 +15,7 @@ use openraft::raft::SnapshotResponse;
 use transport::{CallError, Class};
 
 use crate::blocking;
-use crate::frame::{Answer, Chunk, Request};
+use crate::frame::{Chunk, Request, Response};
 use crate::network::Network;
 use crate::snapshot::{self, SnapshotFile};
 use crate::types::{TypeConfig, Vote};
@@ -25,9 +25,9 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the other end may take to verify and install.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// Snapshots that a node sends to mirrors at a time: on a slow line each chunk has to come in its time.
-pub(crate) const FAR_TOGETHER: usize = 4;
+pub(crate) const WAN_CHUNKS_IN_FLIGHT: usize = 4;
 /// Octets of a chunk for another site. Reason: the transport reads a request for half a minute at most, and all nodes share the line.
-const FAR_CHUNK_BYTES: usize = 256 * 1024;
+const WAN_CHUNK_BYTES: usize = 256 * 1024;
 /// Chunks that may be lost one after the other before the transfer is left to openraft's next attempt.
 const RETRIES: u32 = 5;
 
@@ -40,7 +40,7 @@ pub(crate) async fn send(
     file: SnapshotFile,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     // One that is away fails at once, and waits for nobody.
-    let _turn = match network.group != GroupId::DIRECTORY && network.rpc.is_far(to) && network.rpc.is_reachable(to) {
+    let _turn = match network.group != GroupId::DIRECTORY && network.rpc.is_remote(to) && network.rpc.is_reachable(to) {
         true => network.far_snapshots.acquire().await.ok(),
         false => None,
     };
@@ -62,8 +62,8 @@ async fn send_once(
     vote: Vote,
     file: &SnapshotFile,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-    let is_far = network.rpc.is_far(to);
-    let room = if is_far { FAR_CHUNK_BYTES } else { limits::CHUNK_BYTES };
+    let is_far = network.rpc.is_remote(to);
+    let room = if is_far { WAN_CHUNK_BYTES } else { limits::CHUNK_BYTES };
     // A site needs the directory also when only a metered link leads there, which bulk does not take.
     let is_urgent = network.group == GroupId::DIRECTORY && is_far;
     let class = if is_urgent { Class::Blob } else { Class::Bulk };
@@ -91,11 +91,11 @@ async fn send_once(
             .call(to, class, Request::SnapshotChunk(chunk), CHUNK_TIMEOUT)
             .await
         {
-            Ok(Answer::SnapshotChunk { vote: theirs, .. }) if theirs > vote => {
+            Ok(Response::SnapshotChunk { vote: theirs, .. }) if theirs > vote => {
                 return Ok(SnapshotResponse::new(theirs));
             }
             // The other end says where it wants to go on; never beyond what it was sent.
-            Ok(Answer::SnapshotChunk { next, .. }) if next <= offset + length as u64 => {
+            Ok(Response::SnapshotChunk { next, .. }) if next <= offset + length as u64 => {
                 failures = if next > offset { 0 } else { failures + 1 };
                 offset = next;
                 if offset == file.length {
@@ -114,7 +114,7 @@ async fn send_once(
     }
     let install = Request::SnapshotInstall { vote, hash: file.hash };
     match network.call(to, class, install, INSTALL_TIMEOUT).await {
-        Ok(Answer::SnapshotInstalled(response)) => Ok(response),
+        Ok(Response::SnapshotInstalled(response)) => Ok(response),
         Ok(_) => Err(unexpected()),
         Err(error) => Err(StreamingError::Network(NetworkError::new(&error))),
     }

@@ -23,9 +23,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 use transport::{CallError, Class, Rpc};
 
-use crate::frame::{self, Answer, Bundle, Carried, Fate, Reply, Request};
+use crate::frame::{self, Bundle, BundleResult, Carried, Reply, Request, Response};
 use crate::log::GroupKey;
-use crate::network::{FAR_BYTES_PER_SECOND, exchange};
+use crate::network::{WAN_BYTES_PER_SECOND, exchange};
 use crate::types::TypeConfig;
 use recent::Recent;
 
@@ -40,7 +40,7 @@ const BYTES_PER_MICROSECOND: u64 = 5;
 /// How long a node stays out of bundles after it was last late, or was not reached by the tree.
 const APART: Duration = Duration::from_secs(10);
 /// Between two looks whether the relay that is waited for is still there.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Bundles that one append goes with, at most.
 const ATTEMPTS: usize = 3;
 
@@ -77,7 +77,7 @@ struct Open {
     key: GroupKey,
     class: Class,
     append: Append,
-    waiting: Vec<(NodeId, oneshot::Sender<Fate>)>,
+    waiting: Vec<(NodeId, oneshot::Sender<BundleResult>)>,
     room: usize,
 }
 
@@ -120,21 +120,21 @@ impl Tree {
                 return Err(CallError::Unreachable(to));
             }
             let fate = match self.join(key, (site, to), class, &append) {
-                Some(fate) => fate.await.unwrap_or(Fate::Again),
-                None => Fate::Direct,
+                Some(fate) => fate.await.unwrap_or(BundleResult::Again),
+                None => BundleResult::Direct,
             };
             match fate {
-                Fate::Said(said) => return Ok(said.map(Answer::Append)),
+                BundleResult::Said(said) => return Ok(said.map(Response::Append)),
                 // Newer ones are under way, and what an old heartbeat says was acknowledged may be of a replica that has begun anew.
                 _ if class == Class::Control && begun.elapsed() >= self.timeout / 2 => break,
-                Fate::Direct => {
+                BundleResult::Direct => {
                     let reply = exchange(&*self.rpc, key, to, class, Request::Append(append), self.timeout).await;
                     if matches!(reply, Err(CallError::NoAnswer(_))) {
                         self.at(site, |site| set_apart(&mut site.slow, to));
                     }
                     return reply;
                 }
-                Fate::Late | Fate::Again => {}
+                BundleResult::Late | BundleResult::Again => {}
             }
         }
         Err(CallError::NoAnswer(to))
@@ -155,7 +155,7 @@ impl Tree {
         (id, to): (SiteId, NodeId),
         class: Class,
         append: &Append,
-    ) -> Option<oneshot::Receiver<Fate>> {
+    ) -> Option<oneshot::Receiver<BundleResult>> {
         if !self.rpc.is_reachable(to) {
             return None;
         }
@@ -193,7 +193,7 @@ impl Tree {
         let fates = self.send(site, &open, &targets).await;
         for (node, tell) in open.waiting {
             let fate = match &fates {
-                Ok(fates) => fates.get(&node).unwrap_or(&Fate::Direct),
+                Ok(fates) => fates.get(&node).unwrap_or(&BundleResult::Direct),
                 Err(fate) => fate,
             };
             // Its stream may have ended.
@@ -202,10 +202,15 @@ impl Tree {
     }
 
     /// What became of each target; the error is what became of all.
-    async fn send(&self, site: SiteId, open: &Open, targets: &[NodeId]) -> Result<BTreeMap<NodeId, Fate>, Fate> {
+    async fn send(
+        &self,
+        site: SiteId,
+        open: &Open,
+        targets: &[NodeId],
+    ) -> Result<BTreeMap<NodeId, BundleResult>, BundleResult> {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         for entry in &open.append.entries {
-            let encoded = frame::encode(entry).map_err(|_| Fate::Direct)?;
+            let encoded = frame::encode(entry).map_err(|_| BundleResult::Direct)?;
             bytes += encoded.len() as u64;
             entries.push((recent::name(&encoded), encoded));
         }
@@ -213,51 +218,51 @@ impl Tree {
             .at(site, |site| {
                 Some((site.choose(&*self.rpc, targets)?, site.pack(entries)))
             })
-            .ok_or(Fate::Direct)?;
+            .ok_or(BundleResult::Direct)?;
         let soon = GATHER + Duration::from_micros(bytes / BYTES_PER_MICROSECOND);
         // One that is alone keeps nobody waiting.
-        let patience = if targets.len() == 1 { self.timeout } else { soon };
+        let time_limit = if targets.len() == 1 { self.timeout } else { soon };
         let bundle = Request::Bundle(Bundle {
             vote: open.append.vote,
             prev_log_id: open.append.prev_log_id,
             leader_commit: open.append.leader_commit,
             entries,
             targets: targets.to_vec(),
-            patience: millis(patience),
+            patience: millis(time_limit),
         });
         let reply = tokio::select! {
             biased;
-            reply = exchange(&*self.rpc, open.key, relay, open.class, bundle, self.timeout + patience) => reply,
+            reply = exchange(&*self.rpc, open.key, relay, open.class, bundle, self.timeout + time_limit) => reply,
             () = self.until_gone(site, relay, bytes) => Err(CallError::NoAnswer(relay)),
         };
         self.at(site, |site| match reply {
-            Ok(Ok(Answer::Gathered { fates, took })) => {
+            Ok(Ok(Response::Gathered { fates, took })) => {
                 site.is_makeshift &= site.relay != Some(relay);
                 let was_slow = targets.len() == 1 && took > millis(soon / 2);
                 for node in targets {
                     match fates.get(node) {
-                        Some(Fate::Late) => set_apart(&mut site.slow, *node),
-                        Some(Fate::Said(_)) if was_slow => set_apart(&mut site.slow, *node),
-                        Some(Fate::Direct) | None => set_apart(&mut site.direct, *node),
-                        Some(Fate::Said(_) | Fate::Again) => {}
+                        Some(BundleResult::Late) => set_apart(&mut site.slow, *node),
+                        Some(BundleResult::Said(_)) if was_slow => set_apart(&mut site.slow, *node),
+                        Some(BundleResult::Direct) | None => set_apart(&mut site.direct, *node),
+                        Some(BundleResult::Said(_) | BundleResult::Again) => {}
                     }
                 }
                 Ok(fates)
             }
-            Ok(Ok(Answer::LacksEntries)) => {
+            Ok(Ok(Response::LacksEntries)) => {
                 site.sent = Recent::default();
-                Err(Fate::Again)
+                Err(BundleResult::Again)
             }
             Err(CallError::NoAnswer(_) | CallError::Unreachable(_) | CallError::Busy(_)) => {
                 site.dismiss(relay);
                 set_apart(&mut site.slow, relay);
-                Err(Fate::Again)
+                Err(BundleResult::Again)
             }
             // It may run an older program, and so may the others.
             Ok(_) | Err(CallError::Refused(_) | CallError::TooLarge(_)) => {
                 site.dismiss(relay);
                 set_apart(&mut site.direct, relay);
-                Err(Fate::Direct)
+                Err(BundleResult::Direct)
             }
         })
     }
@@ -265,9 +270,9 @@ impl Tree {
     /// Returns when the transport, or another bundle, has found that the relay is gone. A large one goes by the transport alone: it may be
     /// what has made the other one late.
     async fn until_gone(&self, site: SiteId, relay: NodeId, bytes: u64) {
-        let is_large = bytes >= FAR_BYTES_PER_SECOND;
+        let is_large = bytes >= WAN_BYTES_PER_SECOND;
         while self.rpc.is_reachable(relay) && (is_large || self.at(site, |site| site.relay == Some(relay))) {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use blobstore::BlobConfig;
-use cluster::environment::{Machine, Network, Rhythm, Scale};
+use cluster::environment::{Environment, Intervals, Network, Tuning};
 use config::{Config, Listen, PasswordHash, PlainLogin, Uplink};
 use consensus::Consensus;
 use core_types::limits::RELAY_END_OF_DATA_TIMEOUT;
@@ -18,11 +18,11 @@ use core_types::{Clock, Disk, Entropy, GroupId, KvEngine, KvRead, NodeId, OpenMo
 use futures_util::FutureExt;
 use mailstore::MailStore;
 use node::Node;
-use node::commands::Newborn;
+use node::commands::JoiningNode;
 use oracle::schedule::Stored;
 use platform::{CallClass, CallEvent, FaultyDisk, SeededEntropy};
-use raft::survivor::Survivors;
-use raft::{Groups, outside};
+use raft::survivor::GroupRouter;
+use raft::{Groups, inspection};
 use state::KeptEngine;
 use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::sync::mpsc;
@@ -164,7 +164,7 @@ pub struct Running {
     /// Its replicas.
     pub groups: Groups,
     /// Which of them go on without their majorities.
-    pub survivors: Survivors,
+    pub survivors: GroupRouter,
     /// Where its tasks are.
     pub runtime: tokio::runtime::Handle,
 }
@@ -292,7 +292,7 @@ impl Host {
             state.engine.after_power_loss(entropy)
         };
         let left = left.expect("an index in memory does not fail");
-        state.engine = match outside::verify(&*left) {
+        state.engine = match inspection::verify(&*left) {
             Ok(()) => left,
             Err(_) => Arc::default(),
         };
@@ -456,7 +456,7 @@ impl Host {
         let Some(running) = self.running() else {
             return Some(None);
         };
-        let lonely = running.survivors.lonely();
+        let lonely = running.survivors.island_statuses();
         let Some(lonely) = lonely.iter().find(|lonely| lonely.group == GroupId(group)) else {
             return Some(None);
         };
@@ -525,11 +525,11 @@ impl Host {
         }
     }
 
-    async fn live(&self, machine: Machine) -> Result<(), String> {
+    async fn live(&self, machine: Environment) -> Result<(), String> {
         let config = self.config();
         let text = |error: &dyn std::fmt::Display| error.to_string();
         if machine.disk.open("identity", OpenMode::Read).is_err() {
-            let newborn = Newborn {
+            let newborn = JoiningNode {
                 disk: machine.disk.as_ref(),
                 clock: Arc::clone(&machine.clock),
                 entropy: machine.entropy.as_ref(),
@@ -538,7 +538,7 @@ impl Host {
             if self.0.number == 1 && !self.lock().wiped {
                 self.lock().node_id = Some(1);
                 newborn
-                    .found_cluster(&self.name(), "site-1", self.0.groups / self.0.places)
+                    .bootstrap_cluster(&self.name(), "site-1", self.0.groups / self.0.places)
                     .map_err(|error| text(&error))?;
             } else {
                 let mut port = port::JOINING;
@@ -613,14 +613,14 @@ impl Host {
         }
     }
 
-    fn machine(&self, life: u64, engine: Arc<KeptEngine>) -> Machine {
+    fn machine(&self, life: u64, engine: Arc<KeptEngine>) -> Environment {
         let inner = &self.0;
         let seed = inner
             .seed
             .wrapping_mul(1_000_003)
             .wrapping_add(inner.number * 1009 + life);
         let is_dead = Arc::clone(&self.lock().is_dead);
-        Machine {
+        Environment {
             disk: Arc::new(Mount {
                 disk: inner.disk.clone(),
                 is_dead,
@@ -642,7 +642,7 @@ impl Host {
                 trace: inner.trace.clone(),
                 seed: seed ^ 0x6e65_7477,
             }) as Arc<dyn Network>,
-            scale: scale(),
+            tuning: tuning(),
         }
     }
 
@@ -697,7 +697,7 @@ impl Host {
 }
 
 /// Who holds the parts of a machine that one life of a node was given.
-fn parts_of(life: u64, machine: &Machine) -> Remains {
+fn parts_of(life: u64, machine: &Environment) -> Remains {
     let (disk, pool) = (Arc::downgrade(&machine.disk), Arc::downgrade(&machine.pool));
     let (clock, entropy) = (Arc::downgrade(&machine.clock), Arc::downgrade(&machine.entropy));
     let network = Arc::downgrade(&machine.network);
@@ -728,8 +728,8 @@ const ALONE_IF_BEHIND: Duration = Duration::from_secs(12);
 
 /// Small and frequent, so that segments change, snapshots are made and logs purged within a minute.
 #[must_use]
-pub fn scale() -> Scale {
-    Scale {
+pub fn tuning() -> Tuning {
+    Tuning {
         log_segment_bytes: 128 * 1024,
         blobs: BlobConfig {
             journal_segment_bytes: 64 * 1024,
@@ -739,7 +739,7 @@ pub fn scale() -> Scale {
             ..BlobConfig::default()
         },
         raft: raft_config,
-        care: Rhythm {
+        intervals: Intervals {
             scrub: Duration::from_secs(60),
             collect: COLLECT,
             prune: Duration::from_secs(15),

@@ -1,7 +1,7 @@
 //! Deterministic simulation of whole clusters: the real node - front ends, mail store, Raft, blob store, QUIC with TLS - many
 //! times in one process, over turmoil's network and virtual time, on simulated disks, driven by protocol clients.
 //!
-//! One seed is one history. Only what [`cluster::environment::Machine`] holds is exchanged.
+//! One seed is one history. Only what [`cluster::environment::Environment`] holds is exchanged.
 
 #[cfg(not(tokio_unstable))]
 compile_error!(

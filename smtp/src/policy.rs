@@ -260,7 +260,7 @@ async fn check_quotas(context: &Context, resolved: &Resolved, size: u64) -> Resu
 
 /// Whether so many octets fit. What cannot be found out now is no reason to refuse: the message can be queued.
 async fn check_quota(context: &Context, account: &Account, size: u64) -> Result<(), Reply> {
-    let Some(quota) = context.store.account(account).quota_here().await else {
+    let Some(quota) = context.store.account(account).local_quota().await else {
         return Ok(());
     };
     match quota.limit_bytes {

@@ -1,4 +1,4 @@
-//! Commands that ask a node.
+//! Commands that call a node's admin API.
 
 mod addresses;
 mod drills;
@@ -42,7 +42,7 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
         Command::Node(Node::Join { token, config }) => Local::NodeJoin { token, config },
         Command::Recover(Recover::Mail { from_blobs, to }) => Local::RecoverMail { from_blobs, to },
         command => {
-            let ask = Ask {
+            let ask = Session {
                 client: Client::find(&dir).await?,
                 json,
             };
@@ -121,12 +121,12 @@ impl Removable for api::Alias {
     }
 }
 
-struct Ask {
+struct Session {
     client: Client,
     json: bool,
 }
 
-impl Ask {
+impl Session {
     async fn carry_out(&self, command: Command) -> Result<(), Failure> {
         match command {
             Command::Status { wan: false } => self.status().await,

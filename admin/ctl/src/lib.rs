@@ -10,7 +10,7 @@ pub mod client;
 pub mod exit;
 pub mod output;
 
-mod ask;
+mod commands;
 
 pub use cli::{Cli, Local};
 pub use exit::{Exit, Failure};
@@ -20,5 +20,5 @@ pub use exit::{Exit, Failure};
 /// # Errors
 /// [`Failure`], with the exit code.
 pub async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
-    ask::run(cli).await
+    commands::run(cli).await
 }

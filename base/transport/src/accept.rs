@@ -13,7 +13,6 @@ use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
 
 use crate::dial::{HELLO_TIMEOUT, has_common_version, hello};
-use crate::far::Far;
 use crate::frame::{self, Frame, Hello, NOTICE_BYTES_MAX, Status};
 use crate::identity::{CertificateName, Presented};
 use crate::link::{CloseCode, write_frame};
@@ -22,6 +21,7 @@ use crate::refusals::{explain, is_given_up};
 use crate::serve::{run_link, serve_joiner};
 use crate::tls::ALPN;
 use crate::transport::Inner;
+use crate::wan::WanState;
 
 /// Accepts connections on one of the node's sockets until that is closed.
 pub(crate) async fn accept_connections(inner: Arc<Inner>, port: Arc<Port>) {
@@ -118,8 +118,8 @@ async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Conn
     let Some(peer) = inner.peer(node) else {
         return close(&connection, CloseCode::Shutdown);
     };
-    let is_far = port.is_uplink() || inner.peers_source.whereabouts(node).is_some_and(|there| there.is_far);
-    let far = is_far.then(|| Far::new(port.end(), None));
+    let is_far = port.is_uplink() || inner.peers_source.location(node).is_some_and(|there| there.is_far);
+    let far = is_far.then(|| WanState::new(port.end(), None));
     let link = inner.new_link((node, theirs), false, far, connection);
     inner.install(&peer, &link);
     run_link(inner, &link).await;

@@ -10,13 +10,13 @@ use core_types::NodeId;
 use core_types::limits::FRAME_BYTES_MAX;
 use tokio::time::{Instant, sleep};
 
-use crate::far;
 use crate::frame::{Request, Route, Status};
-use crate::link::{AskError, Link, Stage};
+use crate::link::{Link, RequestError, Stage};
 use crate::peer::Peer;
 use crate::rpc::{CallError, Class, ServiceId};
-use crate::seal::{Answer, Exchange};
+use crate::seal::{Exchange, Response};
 use crate::transport::Inner;
+use crate::wan;
 
 /// One request on its way.
 pub(crate) struct Call<'a> {
@@ -32,7 +32,7 @@ pub(crate) struct Call<'a> {
 }
 
 /// Where a request goes next.
-enum Way {
+enum NextHop {
     Over(Arc<Link>),
     Wait,
     None,
@@ -40,7 +40,7 @@ enum Way {
 
 impl Call<'_> {
     pub(crate) async fn run(&self) -> Result<Bytes, CallError> {
-        if self.inner.peers_source.is_far(self.peer.node) {
+        if self.inner.peers_source.is_remote(self.peer.node) {
             self.send_sealed().await
         } else {
             self.send(self.service, &self.request).await
@@ -59,8 +59,8 @@ impl Call<'_> {
             let sealed = exchange.seal_request(self.service, &self.request);
             let sealed = sealed.ok_or(CallError::TooLarge(self.request.len() as u64))?;
             match exchange.open_answer(self.send(ServiceId::SEALED, &sealed).await?) {
-                Some(Answer::Opened(status, body)) => return answered(to, status, body),
-                Some(Answer::OtherKeys(ids)) => {
+                Some(Response::Opened(status, body)) => return answered(to, status, body),
+                Some(Response::OtherKeys(ids)) => {
                     self.peer.keys.hear(ids);
                     self.stage.reset();
                 }
@@ -80,31 +80,31 @@ impl Call<'_> {
         let to = self.peer.node;
         let mut changes = self.inner.changes.subscribe();
         let attempts = self.peer.dial().attempts;
-        let patience = Instant::now() + DIRECT_PATIENCE;
+        let time_limit = Instant::now() + DIRECT_TIMEOUT;
         let (mut failed_relays, mut hedges) = (BTreeSet::new(), 0);
         let may_repeat = service == ServiceId::SEALED && self.service.may_repeat();
         loop {
             changes.mark_unchanged();
-            match self.way(attempts, patience, &failed_relays) {
-                Way::None if self.stage.is_uncertain() => return Err(CallError::NoAnswer(to)),
-                Way::None => return Err(CallError::Unreachable(to)),
-                Way::Wait => {
+            match self.next_hop(attempts, time_limit, &failed_relays) {
+                NextHop::None if self.stage.is_uncertain() => return Err(CallError::NoAnswer(to)),
+                NextHop::None => return Err(CallError::Unreachable(to)),
+                NextHop::Wait => {
                     tokio::select! {
                         biased;
                         _ = changes.changed() => {}
                         // A relay that was passed over is taken then, and who does not come is given up.
-                        () = sleep(DIRECT_PATIENCE) => {}
+                        () = sleep(DIRECT_TIMEOUT) => {}
                     }
                 }
-                Way::Over(link) => {
+                NextHop::Over(link) => {
                     let relayed = link.node != to;
                     let header = self.header(&link, service);
-                    let asked = far::ask(self.inner, &link, header, request.clone(), self.stage);
+                    let asked = wan::ask(self.inner, &link, header, request.clone(), self.stage);
                     let answer = tokio::select! {
                         biased;
                         answer = asked => answer,
                         // What becomes of this one is not waited for: it is asked again, another way.
-                        () = self.until_another_way(&link, &failed_relays, hedges < HEDGES_MAX), if may_repeat => {
+                        () = self.until_path_changes(&link, &failed_relays, hedges < HEDGES_MAX), if may_repeat => {
                             hedges += 1;
                             self.repeat();
                             continue;
@@ -121,7 +121,7 @@ impl Call<'_> {
                             self.repeat();
                         }
                         Ok((status, body)) => return answered(to, status, body),
-                        Err(AskError::Unsent) => {
+                        Err(RequestError::Unsent) => {
                             if relayed {
                                 failed_relays.insert(link.node);
                             }
@@ -129,12 +129,12 @@ impl Call<'_> {
                             // The link is closed: let its owner notice.
                             tokio::task::yield_now().await;
                         }
-                        Err(AskError::Lost) if may_repeat && !link.is_open() => {
+                        Err(RequestError::Lost) if may_repeat && !link.is_open() => {
                             self.repeat();
                             tokio::task::yield_now().await;
                         }
-                        Err(AskError::Lost) => return Err(CallError::NoAnswer(to)),
-                        Err(AskError::TooLarge(bytes)) => return Err(CallError::TooLarge(bytes)),
+                        Err(RequestError::Lost) => return Err(CallError::NoAnswer(to)),
+                        Err(RequestError::TooLarge(bytes)) => return Err(CallError::TooLarge(bytes)),
                     }
                 }
             }
@@ -147,7 +147,7 @@ impl Call<'_> {
     }
 
     /// Returns when the way over this connection has failed and there is another one, or, if `is_hasty`, is late and there is one that is not.
-    async fn until_another_way(&self, link: &Link, failed_relays: &BTreeSet<NodeId>, is_hasty: bool) {
+    async fn until_path_changes(&self, link: &Link, failed_relays: &BTreeSet<NodeId>, is_hasty: bool) {
         let mut changes = self.inner.changes.subscribe();
         loop {
             changes.mark_unchanged();
@@ -184,15 +184,15 @@ impl Call<'_> {
         }
     }
 
-    fn way(&self, attempts: u64, patience: Instant, failed_relays: &BTreeSet<NodeId>) -> Way {
+    fn next_hop(&self, attempts: u64, time_limit: Instant, failed_relays: &BTreeSet<NodeId>) -> NextHop {
         if let Some(side) = self.lane.checked_sub(1)
             && let Some(link) = self.peer.side_lanes().into_iter().nth(side)
         {
-            return Way::Over(link);
+            return NextHop::Over(link);
         }
         let direct = self.peer.link_for(self.inner.node, self.class);
         if direct.is_none() && self.class == Class::Bulk && self.peer.usable().is_some_and(|link| link.is_metered()) {
-            return self.relay(failed_relays).map_or(Way::None, Way::Over);
+            return self.relay(failed_relays).map_or(NextHop::None, NextHop::Over);
         }
         if let Some(link) = direct.clone().filter(|link| link.is_usable()) {
             let costs = link
@@ -200,28 +200,28 @@ impl Call<'_> {
                 .as_ref()
                 .is_some_and(|far| far.is_surplus() && far.is_metered());
             let relay = (costs || link.is_late()).then(|| self.relay(failed_relays)).flatten();
-            return Way::Over(relay.filter(|relay| !relay.is_late()).unwrap_or(link));
+            return NextHop::Over(relay.filter(|relay| !relay.is_late()).unwrap_or(link));
         }
         let dial = self.peer.dial();
-        let there = self.inner.peers_source.whereabouts(self.peer.node).unwrap_or_default();
+        let there = self.inner.peers_source.location(self.peer.node).unwrap_or_default();
         let can_dial = there.uplinks.iter().any(|uplink| uplink.address.is_some());
         let relay = self.relay(failed_relays);
         if let Some(link) = relay
-            && (direct.is_some() || dial.failures > 0 || !can_dial || Instant::now() >= patience)
+            && (direct.is_some() || dial.failures > 0 || !can_dial || Instant::now() >= time_limit)
         {
-            return Way::Over(link);
+            return NextHop::Over(link);
         }
         // Silent, but there is nothing better.
         if let Some(link) = direct {
-            return Way::Over(link);
+            return NextHop::Over(link);
         }
         // Between sites there is always another path to try again.
         let fails = dial.failures > 0 && (dial.dialling == 0 || there.is_far);
         let is_lost = dial.attempts != attempts || fails || (!can_dial && self.inner.is_cut_off(&there));
         if is_lost || self.inner.is_closing() {
-            return Way::None;
+            return NextHop::None;
         }
-        Way::Wait
+        NextHop::Wait
     }
 }
 
@@ -244,7 +244,7 @@ pub(crate) fn answered(to: NodeId, status: Status, body: Bytes) -> Result<Bytes,
 }
 
 /// How long a request waits for the first dial before it takes a hop through another node.
-const DIRECT_PATIENCE: Duration = Duration::from_millis(200);
+const DIRECT_TIMEOUT: Duration = Duration::from_millis(200);
 /// A request that was asked again so often is not for lateness, or on a relay's word. Reason: lines that are full are late in turn, and a
 /// node that is overloaded says what a relay says that has lost its way.
 const HEDGES_MAX: u32 = 4;

@@ -13,21 +13,21 @@ use quinn::{Connection, ConnectionError};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::far::Far;
 use crate::frame::{self, FRAME_VERSION, Frame, Hello, Status};
 use crate::link::{CloseCode, Link, read_answer, write_frame};
 use crate::paths::{End, Path, Paths};
 use crate::peer::Peer;
-use crate::peers::{RemoteUplink, Whereabouts};
+use crate::peers::{PeerLocation, RemoteUplink};
 use crate::port::Port;
 use crate::refusals::{explain, is_given_up};
 use crate::serve::run_link;
 use crate::tls;
 use crate::transport::Inner;
+use crate::wan::WanState;
 
 /// Keeps a node connected for as long as it is wanted. Ends when the transport shuts down.
 pub(crate) async fn keep_connected(inner: Arc<Inner>, peer: Arc<Peer>) {
-    let mut courses = Courses::default();
+    let mut courses = DialStates::default();
     let mut attempts = JoinSet::new();
     while !inner.is_closing() {
         let look_again = if peer.is_wanted() {
@@ -51,10 +51,10 @@ pub(crate) async fn keep_connected(inner: Arc<Inner>, peer: Arc<Peer>) {
     }
 }
 
-/// How dialling goes on each path, and how long uplinks have been without one that works.
+/// The dial state of each path, and how long uplinks have been failing.
 #[derive(Default)]
-struct Courses {
-    paths: BTreeMap<Path, Course>,
+struct DialStates {
+    paths: BTreeMap<Path, DialState>,
     /// By whether the uplink is this node's, and its name.
     lacking: BTreeMap<(bool, Arc<str>), Option<Instant>>,
     /// Since when nothing has led to the other site that costs nothing.
@@ -62,7 +62,7 @@ struct Courses {
 }
 
 #[derive(Default)]
-struct Course {
+struct DialState {
     failures: u32,
     not_before: Option<Instant>,
     /// An attempt is under way, or its connection stands.
@@ -75,7 +75,7 @@ struct Course {
     surplus: Option<Instant>,
 }
 
-impl Courses {
+impl DialStates {
     fn at_once(&mut self) {
         for course in self.paths.values_mut() {
             course.not_before = None;
@@ -100,7 +100,7 @@ impl Courses {
         peer: &Arc<Peer>,
         attempts: &mut JoinSet<(Path, Option<Duration>)>,
     ) -> Option<Instant> {
-        let there = inner.peers_source.whereabouts(peer.node)?;
+        let there = inner.peers_source.location(peer.node)?;
         let links: Vec<Arc<Link>> = peer.links().into_iter().filter(|link| link.is_open()).collect();
         let now = Instant::now();
         let mut next = Next { now, at: None };
@@ -112,7 +112,7 @@ impl Courses {
             return next.at;
         }
         let due = if there.is_far {
-            self.due_far(inner, peer, &there, &links, &mut next)
+            self.due_wan(inner, peer, &there, &links, &mut next)
         } else if links.is_empty() {
             vec![Path::default()]
         } else {
@@ -136,7 +136,7 @@ impl Courses {
             let begin = if is_first {
                 now
             } else {
-                *course.lacks.get_or_insert(now) + OTHERS_PATIENCE
+                *course.lacks.get_or_insert(now) + OTHERS_TIMEOUT
             };
             let begin = course.not_before.map_or(begin, |not_before| begin.max(not_before));
             if begin > now {
@@ -144,7 +144,7 @@ impl Courses {
                 continue;
             }
             course.is_busy = true;
-            let way = Way {
+            let way = DialTarget {
                 port,
                 remote: remote.clone(),
                 is_far: there.is_far,
@@ -155,11 +155,11 @@ impl Courses {
     }
 
     /// The paths to another site that need a connection and have none; closes those of this node that are not needed any more.
-    fn due_far(
+    fn due_wan(
         &mut self,
         inner: &Inner,
         peer: &Peer,
-        there: &Whereabouts,
+        there: &PeerLocation,
         links: &[Arc<Link>],
         next: &mut Next,
     ) -> Vec<Path> {
@@ -174,7 +174,7 @@ impl Courses {
                 .iter()
                 .any(|path| ends_of(path).contains(&(is_ours, Arc::clone(&name))) && works(path));
             let since = self.lacking.entry((is_ours, Arc::clone(&name))).or_default();
-            if next.lasts(since, has_none, LACKING_PATIENCE) {
+            if next.lasts(since, has_none, LACKING_TIMEOUT) {
                 lacking.insert((is_ours, name));
             }
         }
@@ -182,7 +182,7 @@ impl Courses {
         let is_wanted = |path: &&Path| ends_of(path).iter().any(|end| lacking.contains(end));
         due.extend(paths.rest.iter().filter(is_wanted).cloned());
         let nothing_works = !free.iter().any(|path| works(path)) && !inner.is_reached_freely(&there.neighbours);
-        if next.lasts(&mut self.none, nothing_works, NONE_PATIENCE) {
+        if next.lasts(&mut self.none, nothing_works, NONE_TIMEOUT) {
             due.extend(paths.metered.iter().cloned());
         }
         // The only one that works for one of its ends stays, though it is not in the cover.
@@ -199,7 +199,7 @@ impl Courses {
             let is_surplus = !due.contains(path) && !is_only(path) && (due.iter().any(works) || has_better(path));
             link.far.iter().for_each(|far| far.set_surplus(is_surplus));
             let course = self.paths.entry(path.clone()).or_default();
-            if next.lasts(&mut course.surplus, is_surplus && link.dialled, SURPLUS_PATIENCE) {
+            if next.lasts(&mut course.surplus, is_surplus && link.dialled, SURPLUS_TIMEOUT) {
                 if used == Some(link.serial) || link.is_serving() || link.is_asking() {
                     next.by(next.now + SURPLUS_AGAIN);
                 } else {
@@ -260,9 +260,9 @@ impl Next {
     }
 
     /// Whether something has held for so long; `since` remembers from when on.
-    fn lasts(&mut self, since: &mut Option<Instant>, holds: bool, patience: Duration) -> bool {
+    fn lasts(&mut self, since: &mut Option<Instant>, holds: bool, time_limit: Duration) -> bool {
         *since = holds.then(|| since.unwrap_or(self.now));
-        let Some(until) = since.map(|since| since + patience) else {
+        let Some(until) = since.map(|since| since + time_limit) else {
             return false;
         };
         if !self.is_over(until) {
@@ -290,14 +290,14 @@ fn back_off(failures: u32, random: u64) -> Duration {
 }
 
 /// Where an attempt goes.
-struct Way {
+struct DialTarget {
     port: Arc<Port>,
     remote: RemoteUplink,
     is_far: bool,
 }
 
 /// Dials once, and works the connection until it ends. Says how long it stood, if it did.
-async fn attempt(inner: Arc<Inner>, peer: Arc<Peer>, path: Path, way: Way) -> (Path, Option<Duration>) {
+async fn attempt(inner: Arc<Inner>, peer: Arc<Peer>, path: Path, way: DialTarget) -> (Path, Option<Duration>) {
     peer.change_dial(|dial| dial.dialling = dial.dialling.saturating_add(1));
     let link = dial(&inner, &peer, &way).await;
     if let Some(link) = &link {
@@ -312,7 +312,7 @@ async fn attempt(inner: Arc<Inner>, peer: Arc<Peer>, path: Path, way: Way) -> (P
     (path, Some(link.born.elapsed()))
 }
 
-async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &Way) -> Option<Arc<Link>> {
+async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Arc<Link>> {
     let address = way.remote.address.as_deref()?;
     let addresses = match timeout(RESOLVE_TIMEOUT, inner.resolver.resolve(address)).await {
         Ok(Ok(addresses)) => addresses,
@@ -363,7 +363,7 @@ impl From<ConnectionError> for Failure {
     }
 }
 
-async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &Way, address: SocketAddr) -> Result<Arc<Link>, Failure> {
+async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: SocketAddr) -> Result<Arc<Link>, Failure> {
     let connecting = way
         .port
         .endpoint
@@ -380,18 +380,20 @@ async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &Way, address: SocketAddr
         connection.close(0_u32.into(), b"not the member's key");
         return Err(Failure::Refusal("not the member's key".to_owned()));
     }
-    let Ok(Some(answer)) = timeout(HELLO_TIMEOUT, say_hello(inner, &connection)).await else {
+    let Ok(Some(answer)) = timeout(HELLO_TIMEOUT, send_hello(inner, &connection)).await else {
         if let Some(reason) = connection.close_reason() {
             return Err(reason.into());
         }
         connection.close(CloseCode::BadHello.number(), CloseCode::BadHello.reason());
         return Err(Failure::Refusal("no hello in time, or no common version".to_owned()));
     };
-    let far = way.is_far.then(|| Far::new(way.port.end(), Some(end_of(&way.remote))));
+    let far = way
+        .is_far
+        .then(|| WanState::new(way.port.end(), Some(end_of(&way.remote))));
     Ok(inner.new_link((peer.node, answer), true, far, connection))
 }
 
-async fn say_hello(inner: &Inner, connection: &Connection) -> Option<Hello> {
+async fn send_hello(inner: &Inner, connection: &Connection) -> Option<Hello> {
     let hello = hello(inner, connection);
     let (mut send, mut recv) = connection.open_bi().await.ok()?;
     let header = Frame::Hello.encode().ok()?;
@@ -426,17 +428,17 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long the node with the higher id leaves a path to the other one, once there is any connection.
-const OTHERS_PATIENCE: Duration = Duration::from_secs(2);
+const OTHERS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long an uplink may be without a path that works before it is tried with all of the other end.
-const LACKING_PATIENCE: Duration = Duration::from_millis(500);
+const LACKING_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a connection may be silent before its path is dialled again. Requests go another way long before.
 pub(crate) const DEAD_AFTER: Duration = Duration::from_secs(2);
 /// Between two looks whether a connection that is not needed any more is idle.
 const SURPLUS_AGAIN: Duration = Duration::from_secs(5);
 /// How long no path may work before money is spent.
-const NONE_PATIENCE: Duration = Duration::from_secs(2);
+const NONE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a path keeps its connection when it is not needed any more: as long as the path that took over is on probation.
-const SURPLUS_PATIENCE: Duration = Duration::from_secs(30);
+const SURPLUS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Nodes of a site through which those are reached that let nobody in. Two, so that one may die.
 const GATEWAYS: usize = 2;
 /// Between two times that they are asked for, well within the time for which a connection is kept up.
@@ -448,7 +450,7 @@ mod tests {
 
     #[test]
     fn a_connection_that_breaks_at_once_is_not_made_again_at_once() {
-        let mut courses = Courses::default();
+        let mut courses = DialStates::default();
         let path = Path::default();
         let mut waits = |life: Option<Duration>, is_hurried: bool| {
             courses.paths.entry(path.clone()).or_default().is_busy = true;

@@ -50,35 +50,35 @@ pub(crate) fn open(socket: Socket, server: Option<ServerConfig>) -> io::Result<E
     }
 }
 
-/// How long a connection may be silent before it is given up.
+/// How long a connection may be idle before it is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Patience {
+pub(crate) enum IdleLimit {
     /// Within a site: a restarted peer is noticed by time only, since small keep-alives do not trigger a stateless reset everywhere.
     Near,
-    /// Over an uplink, where much may be lost for a while. `far` keeps it alive at its own pace, and gives it up.
+    /// Over an uplink, where much may be lost for a while. `wan` keeps it alive at its own pace, and gives it up.
     Far,
 }
 
-pub(crate) fn server_config(tls: Arc<QuicServerConfig>, tuning: &Tuning, patience: Patience) -> ServerConfig {
+pub(crate) fn server_config(tls: Arc<QuicServerConfig>, tuning: &Tuning, timeout: IdleLimit) -> ServerConfig {
     let mut config = ServerConfig::with_crypto(tls);
     config
         .max_incoming(HANDSHAKES_MAX)
         .incoming_buffer_size_total(INCOMING_BYTES_MAX);
-    config.transport_config(Arc::new(transport_config(tuning, patience)));
+    config.transport_config(Arc::new(transport_config(tuning, timeout)));
     config
 }
 
-pub(crate) fn client_config(tls: Arc<QuicClientConfig>, tuning: &Tuning, patience: Patience) -> ClientConfig {
+pub(crate) fn client_config(tls: Arc<QuicClientConfig>, tuning: &Tuning, timeout: IdleLimit) -> ClientConfig {
     let mut config = ClientConfig::new(tls);
-    config.transport_config(Arc::new(transport_config(tuning, patience)));
+    config.transport_config(Arc::new(transport_config(tuning, timeout)));
     config
 }
 
-fn transport_config(tuning: &Tuning, patience: Patience) -> TransportConfig {
+fn transport_config(tuning: &Tuning, timeout: IdleLimit) -> TransportConfig {
     let mut config = TransportConfig::default();
-    let (idle_millis, keep_alive) = match patience {
-        Patience::Near => (2_000, Some(KEEP_ALIVE)),
-        Patience::Far => (60_000, None),
+    let (idle_millis, keep_alive) = match timeout {
+        IdleLimit::Near => (2_000, Some(KEEP_ALIVE)),
+        IdleLimit::Far => (60_000, None),
     };
     config.max_idle_timeout(Some(IdleTimeout::from(VarInt::from_u32(idle_millis))));
     config.keep_alive_interval(keep_alive);

@@ -29,7 +29,7 @@ pub enum Frame {
     Request(Request),
     /// Which nodes the sender reaches itself; the body is a [`Reach`].
     Reach,
-    /// What the sender sees of the connection itself; the body is a [`Sight`].
+    /// What the sender sees of the connection itself; the body is a [`PathReport`].
     Sight,
 }
 
@@ -109,9 +109,9 @@ pub struct Reach {
     pub nodes: Vec<u64>,
 }
 
-/// What one end of a connection between sites knows and the other does not.
+/// What one end of a WAN connection reports to the other about the path.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sight {
+pub struct PathReport {
     /// The sender's uplink; empty where it has none of its own.
     pub uplink: String,
     /// The address from which the sender sees the other.
@@ -141,7 +141,7 @@ impl Frame {
         let header = match self {
             Self::Hello => RequestHeader::bare(KIND_HELLO),
             Self::Reach => RequestHeader::bare(KIND_REACH),
-            Self::Sight => RequestHeader::bare(KIND_SIGHT),
+            Self::Sight => RequestHeader::bare(KIND_PATH_REPORT),
             Self::Request(request) => {
                 let (kind, node) = match request.route {
                     Route::Direct => (KIND_DIRECT, NodeId(0)),
@@ -169,7 +169,7 @@ impl Frame {
         let route = match header.kind {
             KIND_HELLO => return Ok(Self::Hello),
             KIND_REACH => return Ok(Self::Reach),
-            KIND_SIGHT => return Ok(Self::Sight),
+            KIND_PATH_REPORT => return Ok(Self::Sight),
             KIND_DIRECT => Route::Direct,
             KIND_RELAY => Route::Relay(NodeId(header.node)),
             KIND_RELAYED => Route::Relayed(NodeId(header.node)),
@@ -313,7 +313,7 @@ pub(crate) async fn read_body(stream: &mut quinn::RecvStream, bytes: u64, limit:
     Ok(body.freeze())
 }
 
-/// Encodes a [`Hello`], [`Reach`] or [`Sight`].
+/// Encodes a [`Hello`], [`Reach`] or [`PathReport`].
 pub(crate) fn encode_body<T: Serialize>(body: &T) -> Result<Bytes, FrameError> {
     codec::encode(FRAME_VERSION, body, NOTICE_BYTES_MAX)
         .map(Bytes::from)
@@ -324,7 +324,7 @@ pub(crate) fn encode_body<T: Serialize>(body: &T) -> Result<Bytes, FrameError> {
 pub(crate) const NOTICE_BYTES_MAX: u64 = REACH_NODES_MAX as u64 * 8 + 64;
 
 /// Octets of what is said of a connection: two short texts.
-const SIGHT_BYTES_MAX: u64 = 512;
+const PATH_REPORT_BYTES_MAX: u64 = 512;
 
 impl Hello {
     /// Reads a hello's body.
@@ -346,13 +346,13 @@ impl Reach {
     }
 }
 
-impl Sight {
+impl PathReport {
     /// Reads a notice's body.
     ///
     /// # Errors
     /// Any [`FrameError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, FrameError> {
-        codec::decode(FRAME_VERSION, bytes, SIGHT_BYTES_MAX).map_err(from_codec)
+        codec::decode(FRAME_VERSION, bytes, PATH_REPORT_BYTES_MAX).map_err(from_codec)
     }
 }
 
@@ -380,7 +380,7 @@ const KIND_DIRECT: u16 = 2;
 const KIND_RELAY: u16 = 3;
 const KIND_RELAYED: u16 = 4;
 const KIND_REACH: u16 = 5;
-const KIND_SIGHT: u16 = 6;
+const KIND_PATH_REPORT: u16 = 6;
 const VERSION_PLAUSIBLE: u8 = 16;
 
 #[cfg(test)]

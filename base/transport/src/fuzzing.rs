@@ -1,6 +1,6 @@
 //! Entry points for fuzz targets: everything that reads a peer's or a user's bytes, without a network.
 
-use crate::frame::{Frame, Hello, Reach, Sight, Status};
+use crate::frame::{Frame, Hello, PathReport, Reach, Status};
 use crate::identity::{NodeIdentity, Presented};
 use crate::token::JoinToken;
 
@@ -17,7 +17,7 @@ pub fn frames(bytes: &[u8]) {
     }
     let _ = Hello::decode(bytes);
     let _ = Reach::decode(bytes);
-    let _ = Sight::decode(bytes);
+    let _ = PathReport::decode(bytes);
 }
 
 /// Reads the bytes as a join token's text.

@@ -13,7 +13,7 @@ use rustls::AlertDescription;
 use tokio::time::timeout;
 
 use crate::dial::CONNECT_TIMEOUT;
-use crate::endpoint::{self, Patience, Socket, Tuning};
+use crate::endpoint::{self, IdleLimit, Socket, Tuning};
 use crate::frame::{Frame, Request, Route, Status};
 use crate::link::{read_answer, write_frame};
 use crate::peers::Resolver;
@@ -70,7 +70,7 @@ pub struct Joiner {
 ///
 /// # Errors
 /// [`JoinError`].
-pub async fn join(joiner: Joiner, request: Bytes, patience: Duration) -> Result<Bytes, JoinError> {
+pub async fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> Result<Bytes, JoinError> {
     if request.len() as u64 > JOIN_BYTES_MAX {
         return Err(JoinError::TooLarge);
     }
@@ -84,7 +84,7 @@ pub async fn join(joiner: Joiner, request: Bytes, patience: Duration) -> Result<
     let local = |error: &dyn std::fmt::Display| JoinError::Local(error.to_string());
     let key = token.key().map_err(|error| local(&error))?;
     let tls = tls::join_config(&key, token.cluster(), token.fingerprint(), clock).map_err(|error| local(&error))?;
-    let config = endpoint::client_config(tls, &tuning, Patience::Near);
+    let config = endpoint::client_config(tls, &tuning, IdleLimit::Near);
     let endpoint = endpoint::open(socket, None).map_err(|error| local(&error))?;
     let mut failure = JoinError::Unreachable("it has none".to_owned());
     'all: for name in token.addresses() {
@@ -96,7 +96,7 @@ pub async fn join(joiner: Joiner, request: Bytes, patience: Duration) -> Result<
             }
         };
         for address in addresses {
-            let asked = ask(&endpoint, config.clone(), address, request.clone(), patience).await;
+            let asked = ask(&endpoint, config.clone(), address, request.clone(), time_limit).await;
             match asked {
                 Ok(Ok(answer)) => return finish(&endpoint, Ok(answer)).await,
                 // Another machine of this LAN may have the address, and a node that has just joined not know the token yet.
@@ -138,7 +138,7 @@ async fn ask(
     config: quinn::ClientConfig,
     address: SocketAddr,
     request: Bytes,
-    patience: Duration,
+    time_limit: Duration,
 ) -> io::Result<Result<Bytes, JoinError>> {
     let connecting = endpoint
         .connect_with(config, address, JOIN_SERVER_NAME)
@@ -154,13 +154,13 @@ async fn ask(
         Ok(Err(error)) => return Err(error.into()),
         Err(_) => return Err(io::Error::from(io::ErrorKind::TimedOut)),
     };
-    let asked = timeout(patience, async {
+    let asked = timeout(time_limit, async {
         let (mut send, mut recv) = connection.open_bi().await.ok()?;
         let request_header = Request {
             class: Class::Store,
             service: ServiceId::JOIN,
             route: Route::Direct,
-            timeout: patience,
+            timeout: time_limit,
         };
         write_frame(&mut send, &Frame::Request(request_header).encode().ok()?, request)
             .await

@@ -8,10 +8,8 @@
 
 mod accept;
 mod call;
-mod choice;
 mod dial;
 mod endpoint;
-mod far;
 pub mod frame;
 pub mod fuzzing;
 pub mod identity;
@@ -24,6 +22,7 @@ mod port;
 mod refusals;
 pub mod rpc;
 mod seal;
+mod selection;
 mod serve;
 mod status;
 #[cfg(test)]
@@ -31,11 +30,12 @@ mod testing;
 mod tls;
 pub mod token;
 mod transport;
+mod wan;
 
 pub use endpoint::{Socket, Tuning};
 pub use identity::{Authority, IdentityError, NodeIdentity, NodeKey, Validity};
 pub use join::{JoinError, Joiner, join};
-pub use peers::{JoinService, Peers, RemoteUplink, Resolver, SystemResolver, Whereabouts};
+pub use peers::{JoinService, PeerLocation, Peers, RemoteUplink, Resolver, SystemResolver};
 pub use port::Uplink;
 pub use rpc::{CallError, Class, Refused, Rpc, Service, ServiceId};
 pub use seal::SealKey;

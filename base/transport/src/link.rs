@@ -18,10 +18,10 @@ use serde::Serialize;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 
-use crate::far::Far;
-use crate::frame::{self, Frame, Reach, ReadError, Request, Sight, Status};
+use crate::frame::{self, Frame, PathReport, Reach, ReadError, Request, Status};
 use crate::paths::Path;
 use crate::rpc::Class;
+use crate::wan::WanState;
 
 /// Octets that quinn holds for a connection until they are acknowledged; also how much a peer may send unread.
 pub(crate) const SEND_WINDOW: u32 = 64 * 1024 * 1024;
@@ -43,7 +43,7 @@ pub(crate) struct Link {
     pub(crate) observed: String,
     pub(crate) connection: quinn::Connection,
     /// What only a connection to another site has.
-    pub(crate) far: Option<Far>,
+    pub(crate) far: Option<WanState>,
     /// Nothing came for a while: the way may be cut.
     suspect: AtomicBool,
     reaches: Mutex<(u64, BTreeSet<NodeId>)>,
@@ -197,9 +197,9 @@ impl Stage {
     }
 }
 
-/// Why asking over a link gave no answer at all.
+/// Why a request over a link got no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AskError {
+pub(crate) enum RequestError {
     /// The connection was gone before anything was sent.
     Unsent,
     /// The connection or the stream ended; it may have been carried out.
@@ -208,19 +208,19 @@ pub(crate) enum AskError {
     TooLarge(u64),
 }
 
-pub(crate) struct Birth {
+pub(crate) struct LinkParams {
     pub(crate) node: NodeId,
     pub(crate) boot: u128,
     pub(crate) dialled: bool,
     pub(crate) serial: u64,
     pub(crate) since: UnixMillis,
     pub(crate) observed: String,
-    pub(crate) far: Option<Far>,
+    pub(crate) far: Option<WanState>,
 }
 
 impl Link {
-    pub(crate) fn new(birth: Birth, connection: quinn::Connection) -> Self {
-        let Birth {
+    pub(crate) fn new(birth: LinkParams, connection: quinn::Connection) -> Self {
+        let LinkParams {
             node,
             boot,
             dialled,
@@ -267,12 +267,12 @@ impl Link {
 
     /// Whether what crosses it is paid for.
     pub(crate) fn is_metered(&self) -> bool {
-        self.far.as_ref().is_some_and(Far::is_metered)
+        self.far.as_ref().is_some_and(WanState::is_metered)
     }
 
     /// Whether nothing need cross it for seconds.
-    pub(crate) fn may_rest(&self) -> bool {
-        self.far.as_ref().and_then(Far::rest).is_some()
+    pub(crate) fn may_idle(&self) -> bool {
+        self.far.as_ref().and_then(WanState::rest).is_some()
     }
 
     pub(crate) fn is_open(&self) -> bool {
@@ -286,7 +286,7 @@ impl Link {
 
     /// The path that it takes; `None` while the other end has not said by which of its uplinks it goes.
     pub(crate) fn path(&self) -> Option<Path> {
-        self.far.as_ref().map_or_else(|| Some(Path::default()), Far::path)
+        self.far.as_ref().map_or_else(|| Some(Path::default()), WanState::path)
     }
 
     /// Datagrams that came from the peer so far.
@@ -332,25 +332,30 @@ impl Link {
     }
 
     /// Sends a request and reads its answer. The caller sets the deadline; dropping it resets the streams.
-    pub(crate) async fn ask(&self, request: Request, body: Bytes, stage: &Stage) -> Result<(Status, Bytes), AskError> {
+    pub(crate) async fn ask(
+        &self,
+        request: Request,
+        body: Bytes,
+        stage: &Stage,
+    ) -> Result<(Status, Bytes), RequestError> {
         self.asking.fetch_add(1, Ordering::AcqRel);
         let _asking = Entered(&self.asking);
-        if let Some(far) = self.far.as_ref().filter(|_| self.may_rest()) {
+        if let Some(far) = self.far.as_ref().filter(|_| self.may_idle()) {
             far.wake.notify_one();
         }
         let share = self.shares.of(request.class);
         stage.set(Stage::WAITING);
-        let _stream = share.streams.acquire().await.map_err(|_| AskError::Unsent)?;
-        let octets = share.octets(body.len()).await.ok_or(AskError::Unsent)?;
-        let header = Frame::Request(request).encode().map_err(|_| AskError::Unsent)?;
-        let (send, mut recv) = self.connection.open_bi().await.map_err(|_| AskError::Unsent)?;
+        let _stream = share.streams.acquire().await.map_err(|_| RequestError::Unsent)?;
+        let octets = share.octets(body.len()).await.ok_or(RequestError::Unsent)?;
+        let header = Frame::Request(request).encode().map_err(|_| RequestError::Unsent)?;
+        let (send, mut recv) = self.connection.open_bi().await.map_err(|_| RequestError::Unsent)?;
         let mut send = ResetOnDrop(send);
         stage.set(Stage::SENT);
         let _ = send.0.set_priority(i32::from(frame::class_number(request.class)));
         match write_frame(&mut send.0, &header, body).await {
             // Stopped: the peer answers without having read everything.
             Ok(()) | Err(quinn::WriteError::Stopped(_)) => {}
-            Err(_) => return Err(AskError::Lost),
+            Err(_) => return Err(RequestError::Lost),
         }
         let acknowledged = send.0.stopped();
         let answer = read_answer(&mut recv);
@@ -384,7 +389,10 @@ impl Link {
     }
 
     /// Tells the peer what is seen of the connection. `stopped` of the stream says when that has come there.
-    pub(crate) async fn send_sight(&self, sight: &Sight) -> Result<Option<quinn::SendStream>, quinn::ConnectionError> {
+    pub(crate) async fn send_path_report(
+        &self,
+        sight: &PathReport,
+    ) -> Result<Option<quinn::SendStream>, quinn::ConnectionError> {
         self.send_notice(Frame::Sight, sight).await
     }
 
@@ -420,13 +428,13 @@ pub(crate) async fn write_frame(
 }
 
 /// Reads an answer whole.
-pub(crate) async fn read_answer(recv: &mut quinn::RecvStream) -> Result<(Status, Bytes), AskError> {
-    let (header, bytes) = frame::read_head(recv).await.map_err(|_| AskError::Lost)?;
-    let status = Status::decode(&header).map_err(|_| AskError::Lost)?;
+pub(crate) async fn read_answer(recv: &mut quinn::RecvStream) -> Result<(Status, Bytes), RequestError> {
+    let (header, bytes) = frame::read_head(recv).await.map_err(|_| RequestError::Lost)?;
+    let status = Status::decode(&header).map_err(|_| RequestError::Lost)?;
     match frame::read_body(recv, bytes, FRAME_BYTES_MAX).await {
         Ok(body) => Ok((status, body)),
-        Err(ReadError::TooLarge(bytes)) => Err(AskError::TooLarge(bytes)),
-        Err(ReadError::Cut | ReadError::Malformed) => Err(AskError::Lost),
+        Err(ReadError::TooLarge(bytes)) => Err(RequestError::TooLarge(bytes)),
+        Err(ReadError::Cut | ReadError::Malformed) => Err(RequestError::Lost),
     }
 }
 

@@ -6,7 +6,7 @@
 //!
 //! Pure: both ends come to the same cover, since both know the uplinks of both in their order.
 //!
-//! Not here: dialling (`dial`), which connection carries a request (`choice`).
+//! Not here: dialling (`dial`), which connection carries a request (`selection`).
 
 use std::sync::Arc;
 

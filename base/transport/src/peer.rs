@@ -13,11 +13,11 @@ use core_types::limits::{LANES_MAX, UPLINKS_MAX};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::choice::{self, Candidate, Trust};
 use crate::link::{CloseCode, Link, PerClass};
 use crate::paths::Path;
 use crate::rpc::Class;
-use crate::seal::TheirKeys;
+use crate::seal::PeerKeys;
+use crate::selection::{self, Candidate, Trust};
 
 /// One other node.
 pub(crate) struct Peer {
@@ -28,17 +28,17 @@ pub(crate) struct Peer {
     pub(crate) wake: Notify,
     /// Has the task that dials look again at which paths need a connection.
     pub(crate) look: Notify,
-    ways: Mutex<Ways>,
+    ways: Mutex<WanPaths>,
     /// This node's requests to the peer that are under way.
     pub(crate) calls: PerClass<AtomicU32>,
     /// See [`crate::Rpc::repeat_count`].
     pub(crate) repeat_count: AtomicU64,
-    pub(crate) keys: TheirKeys,
+    pub(crate) keys: PeerKeys,
 }
 
 /// The paths to a node at another site.
 #[derive(Default)]
-struct Ways {
+struct WanPaths {
     /// Those that can be dialled from here and are due, and those of them that failed since one succeeded or all had failed.
     dialled: BTreeSet<Path>,
     failed: BTreeSet<Path>,
@@ -48,7 +48,7 @@ struct Ways {
     standby: Option<u64>,
 }
 
-impl Ways {
+impl WanPaths {
     fn candidate(&self, link: &Link, now: Instant) -> Candidate {
         Candidate {
             serial: link.serial,
@@ -77,7 +77,7 @@ impl Ways {
         };
         let all = candidates.iter().copied().zip(links.iter().map(shared));
         let others: Vec<_> = all.filter(|(candidate, _)| candidate.serial != used.serial).collect();
-        self.standby = choice::standby(&others, self.standby);
+        self.standby = selection::standby(&others, self.standby);
         for link in links {
             let is_hot = link.serial == used.serial || Some(link.serial) == self.standby;
             link.far.iter().for_each(|far| far.set_hot(is_hot));
@@ -132,7 +132,7 @@ impl Peer {
             wake: Notify::new(),
             look: Notify::new(),
             ways: Mutex::default(),
-            keys: TheirKeys::default(),
+            keys: PeerKeys::default(),
             calls: PerClass::default(),
             repeat_count: AtomicU64::new(0),
         }
@@ -227,7 +227,7 @@ impl Peer {
         links.retain(|link| link.is_usable() && !link.is_metered());
         let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
         let candidates: Vec<Candidate> = links.iter().map(|link| ways.candidate(link, now)).collect();
-        let serial = choice::choose(&candidates, None)?;
+        let serial = selection::choose(&candidates, None)?;
         links.into_iter().find(|link| link.serial == serial)
     }
 
@@ -243,10 +243,10 @@ impl Peer {
     }
 
     /// This connection may have failed, and those that rest with it.
-    pub(crate) fn doubt_others(&self, failing: &Link) {
+    pub(crate) fn probe_others(&self, failing: &Link) {
         for link in self.links() {
-            if link.serial != failing.serial && link.may_rest() && link.is_usable() {
-                link.far.iter().for_each(|far| far.doubt());
+            if link.serial != failing.serial && link.may_idle() && link.is_usable() {
+                link.far.iter().for_each(|far| far.probe_now());
             }
         }
     }
@@ -275,7 +275,7 @@ impl Peer {
             .used
             .as_ref()
             .map(|used| (used.serial, now.saturating_duration_since(used.since)));
-        let serial = choice::choose_or_take_over(&candidates, current, ways.standby)?;
+        let serial = selection::choose_or_take_over(&candidates, current, ways.standby)?;
         let chosen = Arc::clone(links.iter().find(|link| link.serial == serial)?);
         ways.heat(&links, &candidates, &chosen);
         if used != Some(serial) {

@@ -13,7 +13,7 @@ use crate::seal::SealKey;
 
 /// How a node is reached from here.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Whereabouts {
+pub struct PeerLocation {
     /// Whether it stands at another site: the way there is longer, and may be one of several.
     pub is_far: bool,
     /// The uplinks that lead to it, the preferred one first. One without a name is the node's own socket.
@@ -35,7 +35,7 @@ pub struct RemoteUplink {
     pub is_metered: bool,
 }
 
-impl Whereabouts {
+impl PeerLocation {
     /// A node of this site, whose cluster port is at `host:port`.
     #[must_use]
     pub fn near(address: String) -> Self {
@@ -53,14 +53,14 @@ impl Whereabouts {
 /// The members as the directory knows them. Answers at once, from a snapshot in memory.
 pub trait Peers: Send + Sync + 'static {
     /// How the node is reached from here; `None` when it is no member or nobody knows.
-    fn whereabouts(&self, node: NodeId) -> Option<Whereabouts>;
+    fn location(&self, node: NodeId) -> Option<PeerLocation>;
 
     /// The site of a node, where that is known to be another one.
-    fn far_site(&self, node: NodeId) -> Option<SiteId>;
+    fn remote_site(&self, node: NodeId) -> Option<SiteId>;
 
     /// Whether it is.
-    fn is_far(&self, node: NodeId) -> bool {
-        self.far_site(node).is_some()
+    fn is_remote(&self, node: NodeId) -> bool {
+        self.remote_site(node).is_some()
     }
 
     /// The keys for what crosses sites, the oldest first. Without any nothing does.

@@ -71,7 +71,7 @@ pub trait Rpc: Send + Sync + 'static {
     }
 
     /// The site of a node, where that is known to be another one than this node's.
-    fn far_site(&self, _node: NodeId) -> Option<SiteId> {
+    fn remote_site(&self, _node: NodeId) -> Option<SiteId> {
         None
     }
 
@@ -119,8 +119,8 @@ pub trait Rpc: Send + Sync + 'static {
     fn is_reachable(&self, to: NodeId) -> bool;
 
     /// Whether the node is known to stand at another site.
-    fn is_far(&self, to: NodeId) -> bool {
-        self.far_site(to).is_some()
+    fn is_remote(&self, to: NodeId) -> bool {
+        self.remote_site(to).is_some()
     }
 }
 

@@ -48,11 +48,11 @@ impl std::fmt::Debug for SealKey {
     }
 }
 
-/// What another node said lately of the keys that it has.
+/// The keys that another node last reported.
 #[derive(Default)]
-pub(crate) struct TheirKeys(Mutex<Option<(Instant, Vec<KeyId>)>>);
+pub(crate) struct PeerKeys(Mutex<Option<(Instant, Vec<KeyId>)>>);
 
-impl TheirKeys {
+impl PeerKeys {
     pub(crate) fn hear(&self, ids: Vec<KeyId>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), ids));
     }
@@ -73,9 +73,9 @@ pub(crate) struct Exchange {
     secret: [u8; 32],
 }
 
-/// Why a request was not opened.
+/// Why a request could not be decrypted.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Unopened {
+pub(crate) enum DecryptError {
     /// Its key is not known here.
     OtherKey,
     /// It was changed, or is from or for another node.
@@ -84,7 +84,7 @@ pub(crate) enum Unopened {
 
 /// What comes back.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Opened(Status, Bytes),
     /// Nothing was done; it has these keys.
     OtherKeys(Vec<KeyId>),
@@ -115,14 +115,14 @@ impl Exchange {
         keys: &[SealKey],
         nodes: (NodeId, NodeId),
         mut sealed: Bytes,
-    ) -> Result<(Self, ServiceId, Bytes), Unopened> {
+    ) -> Result<(Self, ServiceId, Bytes), DecryptError> {
         let (Some([VERSION]), Some(id), Some(salt)) = (take(&mut sealed), take::<8>(&mut sealed), take(&mut sealed))
         else {
-            return Err(Unopened::Broken);
+            return Err(DecryptError::Broken);
         };
-        let key = keys.iter().rfind(|key| key.id == id).ok_or(Unopened::OtherKey)?;
+        let key = keys.iter().rfind(|key| key.id == id).ok_or(DecryptError::OtherKey)?;
         let exchange = Self::of(key, nodes, salt);
-        let (service, body) = open(&drawn(&exchange.secret, &[b"request"]), sealed).ok_or(Unopened::Broken)?;
+        let (service, body) = open(&drawn(&exchange.secret, &[b"request"]), sealed).ok_or(DecryptError::Broken)?;
         Ok((exchange, ServiceId(service), body))
     }
 
@@ -135,16 +135,16 @@ impl Exchange {
     }
 
     /// `None` when it is no answer to this request.
-    pub(crate) fn open_answer(&self, mut sealed: Bytes) -> Option<Answer> {
+    pub(crate) fn open_answer(&self, mut sealed: Bytes) -> Option<Response> {
         match take(&mut sealed)? {
             [VERSION, SEALED] => {
                 let salt: Salt = take(&mut sealed)?;
                 let (status, body) = open(&drawn(&self.secret, &[b"answer", &salt]), sealed)?;
-                Some(Answer::Opened(Status::of_number(status).ok()?, body))
+                Some(Response::Opened(Status::of_number(status).ok()?, body))
             }
             [VERSION, OTHER_KEYS] => {
                 let ids = std::iter::from_fn(|| take(&mut sealed));
-                Some(Answer::OtherKeys(ids.take(SEAL_KEYS_MAX).collect()))
+                Some(Response::OtherKeys(ids.take(SEAL_KEYS_MAX).collect()))
             }
             _ => None,
         }
@@ -235,10 +235,10 @@ mod tests {
         );
         assert_eq!(
             opened(&[SealKey::new([2; 32])], NODES, sealed.clone()),
-            Err(Unopened::OtherKey)
+            Err(DecryptError::OtherKey)
         );
         for nodes in [(NodeId(4), NodeId(1)), (NodeId(2), NodeId(4)), (NodeId(1), NodeId(5))] {
-            assert_eq!(opened(&keys, nodes, sealed.clone()), Err(Unopened::Broken));
+            assert_eq!(opened(&keys, nodes, sealed.clone()), Err(DecryptError::Broken));
         }
         assert!(spoilt(&sealed).all(|sealed| opened(&keys, NODES, sealed).is_err()));
     }
@@ -251,7 +251,7 @@ mod tests {
         assert_ne!(sealed[26..], again[26..], "no key seals two messages");
         assert_eq!(
             one.open_answer(sealed.clone()),
-            Some(Answer::Opened(Status::Refused, TEXT.into()))
+            Some(Response::Opened(Status::Refused, TEXT.into()))
         );
         assert_eq!(other.open_answer(sealed.clone()), None);
         assert!(spoilt(&sealed).all(|sealed| one.open_answer(sealed).is_none()));

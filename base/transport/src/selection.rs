@@ -1,4 +1,4 @@
-//! Which of several connections to a node at another site carries its requests.
+//! Path selection: which of the connections to a node at another site carries its requests.
 //!
 //! One that is silent or late is left at once, for the standby where none is better. One that loses much, or that was silent lately, is
 //! used only where there is nothing better; the more often it was, the longer. Between equals the one in use stays, unless another one is

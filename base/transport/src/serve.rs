@@ -13,13 +13,13 @@ use core_types::NodeId;
 use core_types::limits::{FRAME_BYTES_MAX, JOIN_BYTES_MAX, PEER_CLASS_BYTES_MAX};
 use tokio::time::{sleep, timeout};
 
-use crate::far;
-use crate::frame::{self, Frame, FrameError, Reach, ReadError, Request, Route, Sight, Status};
-use crate::link::{AskError, CloseCode, GARBAGE, Link, SILENCE_TICK, Stage, enter, hold, write_frame};
+use crate::frame::{self, Frame, FrameError, PathReport, Reach, ReadError, Request, Route, Status};
+use crate::link::{CloseCode, GARBAGE, Link, RequestError, SILENCE_TICK, Stage, enter, hold, write_frame};
 use crate::peer::Peer;
 use crate::rpc::{Class, ServiceId};
-use crate::seal::{self, Exchange, Unopened};
+use crate::seal::{self, DecryptError, Exchange};
 use crate::transport::Inner;
+use crate::wan;
 
 /// Works a link until it is closed.
 pub(crate) async fn run_link(inner: &Arc<Inner>, link: &Arc<Link>) {
@@ -28,8 +28,8 @@ pub(crate) async fn run_link(inner: &Arc<Inner>, link: &Arc<Link>) {
         _ = link.connection.closed() => {}
         () = accept_requests(inner, link) => {}
         () = accept_notices(inner, link) => {}
-        () = tell_reach(inner, link) => {}
-        () = look_after(inner, link) => {}
+        () = announce_reach(inner, link) => {}
+        () = monitor(inner, link) => {}
     }
 }
 
@@ -40,10 +40,10 @@ async fn accept_requests(inner: &Arc<Inner>, link: &Arc<Link>) {
     }
 }
 
-async fn look_after(inner: &Arc<Inner>, link: &Arc<Link>) {
+async fn monitor(inner: &Arc<Inner>, link: &Arc<Link>) {
     match &link.far {
-        Some(far) => far::look_after(inner, link, far).await,
-        None => watch_silence(inner, link).await,
+        Some(far) => wan::monitor(inner, link, far).await,
+        None => watch_idle(inner, link).await,
     }
 }
 
@@ -72,7 +72,7 @@ async fn accept_notices(inner: &Arc<Inner>, link: &Arc<Link>) {
 
 enum Notice {
     Reach(Reach),
-    Sight(Sight),
+    Sight(PathReport),
     Newer,
 }
 
@@ -87,13 +87,13 @@ async fn read_notice(recv: &mut quinn::RecvStream) -> Result<Notice, ()> {
         .await
         .map_err(|_| ())?;
     let notice = match kind {
-        Frame::Sight => Sight::decode(&body).map(Notice::Sight),
+        Frame::Sight => PathReport::decode(&body).map(Notice::Sight),
         _ => Reach::decode(&body).map(Notice::Reach),
     };
     notice.map_err(|_| ())
 }
 
-async fn tell_reach(inner: &Arc<Inner>, link: &Arc<Link>) {
+async fn announce_reach(inner: &Arc<Inner>, link: &Arc<Link>) {
     let mut reach = inner.reach.subscribe();
     for seq in 1.. {
         let nodes: Vec<u64> = reach.borrow_and_update().iter().map(|node| node.0).collect();
@@ -105,7 +105,7 @@ async fn tell_reach(inner: &Arc<Inner>, link: &Arc<Link>) {
 }
 
 /// Keep-alives bring something every half second; a peer that is silent for two looks is gone or cut off.
-async fn watch_silence(inner: &Arc<Inner>, link: &Arc<Link>) {
+async fn watch_idle(inner: &Arc<Inner>, link: &Arc<Link>) {
     let (mut received, mut silent_ticks) = (0, 0_u32);
     loop {
         sleep(SILENCE_TICK).await;
@@ -161,7 +161,7 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
             return link.answer(send, request.class, Status::Busy, Bytes::new()).await;
         };
         match timeout(READ_TIMEOUT, frame::read_body(&mut recv, bytes, FRAME_BYTES_MAX)).await {
-            Ok(Ok(body)) => carry_out(inner, link, request, body).await,
+            Ok(Ok(body)) => execute(inner, link, request, body).await,
             Ok(Err(ReadError::TooLarge(bytes))) => {
                 let _ = recv.stop(GARBAGE.into());
                 (Status::TooLarge, Bytes::copy_from_slice(&bytes.to_le_bytes()))
@@ -174,14 +174,14 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
         return link.answer(send, request.class, Status::NoAnswer, Bytes::new()).await;
     };
     // The asker waits no longer than its time-out; a peer that never reads does not keep its answers here.
-    let patience = request.timeout.clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX);
-    let _ = timeout(patience, link.answer(send, request.class, status, body)).await;
+    let time_limit = request.timeout.clamp(ANSWER_TIMEOUT_MIN, ANSWER_TIMEOUT_MAX);
+    let _ = timeout(time_limit, link.answer(send, request.class, status, body)).await;
 }
 
-async fn carry_out(inner: &Arc<Inner>, link: &Link, request: Request, body: Bytes) -> (Status, Bytes) {
+async fn execute(inner: &Arc<Inner>, link: &Link, request: Request, body: Bytes) -> (Status, Bytes) {
     let from = match request.route {
         Route::Direct => link.node,
-        Route::Relay(to) => return hand_on(inner, link.node, to, request, body).await,
+        Route::Relay(to) => return forward(inner, link.node, to, request, body).await,
         // The relay is a member, or it would have no connection; it is trusted with the name of another member.
         Route::Relayed(from) if inner.peers_source.member_key(from).is_some() && from != inner.node => from,
         Route::Relayed(from) => return (Status::Refused, format!("node {from} is not a member").into()),
@@ -189,20 +189,20 @@ async fn carry_out(inner: &Arc<Inner>, link: &Link, request: Request, body: Byte
     if request.service == ServiceId::SEALED {
         return serve_sealed(inner, from, request.timeout, body).await;
     }
-    if inner.peers_source.is_far(from) {
+    if inner.peers_source.is_remote(from) {
         return (Status::Refused, "what comes from another site has to be sealed".into());
     }
-    serve_here(inner, from, request.service, request.timeout, body).await
+    serve_locally(inner, from, request.service, request.timeout, body).await
 }
 
-async fn serve_sealed(inner: &Inner, from: NodeId, patience: Duration, sealed: Bytes) -> (Status, Bytes) {
+async fn serve_sealed(inner: &Inner, from: NodeId, time_limit: Duration, sealed: Bytes) -> (Status, Bytes) {
     let keys = inner.peers_source.seal_keys();
     let (exchange, service, body) = match Exchange::open_request(&keys, (from, inner.node), sealed) {
         Ok(opened) => opened,
-        Err(Unopened::OtherKey) => return (Status::Done, seal::other_keys(&keys)),
-        Err(Unopened::Broken) => return (Status::Refused, "the seal is broken".into()),
+        Err(DecryptError::OtherKey) => return (Status::Done, seal::other_keys(&keys)),
+        Err(DecryptError::Broken) => return (Status::Refused, "the seal is broken".into()),
     };
-    let (status, answer) = serve_here(inner, from, service, patience, body).await;
+    let (status, answer) = serve_locally(inner, from, service, time_limit, body).await;
     match exchange.seal_answer(status, &answer, inner.entropy.as_ref()) {
         Some(sealed) => (Status::Done, sealed),
         None => (
@@ -213,18 +213,18 @@ async fn serve_sealed(inner: &Inner, from: NodeId, patience: Duration, sealed: B
 }
 
 /// Asks a service of this node.
-pub(crate) async fn serve_here(
+pub(crate) async fn serve_locally(
     inner: &Inner,
     from: NodeId,
     service: ServiceId,
-    patience: Duration,
+    time_limit: Duration,
     body: Bytes,
 ) -> (Status, Bytes) {
     let Some(handler) = inner.service(service) else {
         return (Status::Unsupported, format!("service {}", service.0).into());
     };
     // Beyond the asker's time only a service that hangs is cut off, so that it does not hold its place for ever.
-    match timeout(patience.saturating_add(SERVICE_GRACE), handler.serve(from, body)).await {
+    match timeout(time_limit.saturating_add(SERVICE_GRACE), handler.serve(from, body)).await {
         Ok(Ok(answer)) if answer.len() as u64 > FRAME_BYTES_MAX => (
             Status::TooLarge,
             Bytes::copy_from_slice(&(answer.len() as u64).to_le_bytes()),
@@ -239,7 +239,7 @@ pub(crate) async fn serve_here(
 }
 
 /// Hands a request on to the node that it is for: one hop only, over a connection of our own.
-async fn hand_on(inner: &Arc<Inner>, from: NodeId, to: NodeId, request: Request, body: Bytes) -> (Status, Bytes) {
+async fn forward(inner: &Arc<Inner>, from: NodeId, to: NodeId, request: Request, body: Bytes) -> (Status, Bytes) {
     let Some((peer, link)) = inner
         .known_peer(to)
         .and_then(|peer| peer.usable_for(request.class).map(|link| (peer, link)))
@@ -257,17 +257,17 @@ async fn hand_on(inner: &Arc<Inner>, from: NodeId, to: NodeId, request: Request,
     let asked = async {
         tokio::select! {
             biased;
-            answer = far::ask(inner, &link, relayed, body, &stage) => answer,
+            answer = wan::ask(inner, &link, relayed, body, &stage) => answer,
             // Whether it may be asked again is sealed, and known to the asker alone.
-            () = until_replaced(inner, &peer, &link, request.class), if link.far.is_some() => Err(AskError::Lost),
+            () = until_replaced(inner, &peer, &link, request.class), if link.far.is_some() => Err(RequestError::Lost),
         }
     };
     match timeout(request.timeout, asked).await {
         Ok(Ok(answer)) => answer,
-        Ok(Err(AskError::Unsent)) => (Status::Unreachable, Bytes::new()),
-        Ok(Err(AskError::TooLarge(bytes))) => (Status::TooLarge, Bytes::copy_from_slice(&bytes.to_le_bytes())),
+        Ok(Err(RequestError::Unsent)) => (Status::Unreachable, Bytes::new()),
+        Ok(Err(RequestError::TooLarge(bytes))) => (Status::TooLarge, Bytes::copy_from_slice(&bytes.to_le_bytes())),
         Err(_) if stage.is_waiting() => (Status::Busy, Bytes::new()),
-        Ok(Err(AskError::Lost)) | Err(_) => (Status::NoAnswer, Bytes::new()),
+        Ok(Err(RequestError::Lost)) | Err(_) => (Status::NoAnswer, Bytes::new()),
     }
 }
 

@@ -110,7 +110,7 @@ pub(crate) fn of_peer(inner: &Inner, peer: &Peer) -> PeerStatus {
     } else {
         inner.relay(peer.node, &BTreeSet::new())
     };
-    let is_dialled = peer.is_wanted() && inner.peers_source.is_far(peer.node);
+    let is_dialled = peer.is_wanted() && inner.peers_source.is_remote(peer.node);
     let down = if is_dialled { peer.lacking() } else { Vec::new() };
     PeerStatus {
         node: peer.node,

@@ -20,18 +20,18 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::call::{Call, answered};
 use crate::dial::end_of;
-use crate::endpoint::{self, Patience, Socket, Tuning};
-use crate::far::Far;
+use crate::endpoint::{self, IdleLimit, Socket, Tuning};
 use crate::frame::{Hello, REACH_NODES_MAX};
 use crate::identity::NodeIdentity;
-use crate::link::{Birth, CloseCode, Link, Stage, enter};
+use crate::link::{CloseCode, Link, LinkParams, Stage, enter};
 use crate::paths::End;
 use crate::peer::Peer;
-use crate::peers::{JoinService, Peers, Resolver, Whereabouts};
+use crate::peers::{JoinService, PeerLocation, Peers, Resolver};
 use crate::port::{Port, Uplink};
 use crate::refusals::Refusals;
 use crate::rpc::{CallError, Class, Rpc, Service, ServiceId};
 use crate::status::{self, PeerStatus};
+use crate::wan::WanState;
 use crate::{accept, dial, serve, tls};
 
 /// What a transport needs to start.
@@ -77,13 +77,19 @@ struct Tls {
 }
 
 impl Tls {
-    fn open(&self, name: &str, is_metered: bool, socket: Socket, patience: Patience) -> Result<Arc<Port>, StartError> {
-        let server = endpoint::server_config(Arc::clone(&self.server), &self.tuning, patience);
+    fn open(
+        &self,
+        name: &str,
+        is_metered: bool,
+        socket: Socket,
+        time_limit: IdleLimit,
+    ) -> Result<Arc<Port>, StartError> {
+        let server = endpoint::server_config(Arc::clone(&self.server), &self.tuning, time_limit);
         Ok(Arc::new(Port {
             name: name.into(),
             is_metered,
             endpoint: endpoint::open(socket, Some(server))?,
-            client_config: endpoint::client_config(Arc::clone(&self.client), &self.tuning, patience),
+            client_config: endpoint::client_config(Arc::clone(&self.client), &self.tuning, time_limit),
         }))
     }
 }
@@ -131,7 +137,7 @@ impl Transport {
         let server = tls::server_config(&identity, Arc::clone(&peers), Arc::clone(&clock)).map_err(identity_error)?;
         let client = tls::client_config(&identity, Arc::clone(&clock)).map_err(identity_error)?;
         let tls = Tls { server, client, tuning };
-        let own = tls.open("", false, socket, Patience::Near)?;
+        let own = tls.open("", false, socket, IdleLimit::Near)?;
         let inner = Arc::new(Inner {
             node: identity.node(),
             boot: u128::from_le_bytes(entropy.bytes()),
@@ -173,7 +179,7 @@ impl Transport {
             socket,
             is_metered,
         } = uplink;
-        let port = self.inner.tls.open(&name, is_metered, socket, Patience::Far)?;
+        let port = self.inner.tls.open(&name, is_metered, socket, IdleLimit::Far)?;
         let inner = Arc::clone(&self.inner);
         inner.lock_uplinks().push(Arc::clone(&port));
         tokio::spawn(async move {
@@ -232,7 +238,7 @@ impl Transport {
     pub fn peers_changed(&self) {
         for peer in self.inner.all_peers() {
             let is_member = self.inner.peers_source.member_key(peer.node).is_some();
-            let there = self.inner.peers_source.whereabouts(peer.node);
+            let there = self.inner.peers_source.location(peer.node);
             let is_far = there.is_some_and(|there| there.is_far);
             for link in peer.links() {
                 if !is_member {
@@ -257,7 +263,7 @@ impl Transport {
     /// that the peers know at once.
     pub async fn shutdown(&self) {
         self.inner.closing.store(true, Ordering::Release);
-        let deadline = Instant::now() + SHUTDOWN_PATIENCE;
+        let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
         while self.inner.is_serving() && Instant::now() < deadline {
             sleep(Duration::from_millis(10)).await;
         }
@@ -265,7 +271,7 @@ impl Transport {
         // Tells the peers; those that do not answer are not waited for.
         let ports = self.inner.ports();
         let idle = ports.iter().map(|port| port.endpoint.wait_idle());
-        let _ = timeout(SHUTDOWN_PATIENCE, futures_util::future::join_all(idle)).await;
+        let _ = timeout(SHUTDOWN_TIMEOUT, futures_util::future::join_all(idle)).await;
     }
 
     /// Lets go of everything that was registered, and closes without waiting for anything: for a node that is dropped.
@@ -291,8 +297,8 @@ impl Rpc for Transport {
         peer.map_or(0, |peer| peer.repeat_count.load(Ordering::Acquire))
     }
 
-    fn far_site(&self, node: NodeId) -> Option<SiteId> {
-        self.inner.peers_source.far_site(node)
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
+        self.inner.peers_source.remote_site(node)
     }
 
     async fn call(
@@ -324,7 +330,7 @@ impl Rpc for Transport {
         }
         let deadline = Instant::now() + timeout;
         if to == self.inner.node {
-            let served = serve::serve_here(&self.inner, to, service, timeout, request);
+            let served = serve::serve_locally(&self.inner, to, service, timeout, request);
             let Ok((status, body)) = timeout_at(deadline, served).await else {
                 return Err(CallError::NoAnswer(to));
             };
@@ -409,13 +415,13 @@ impl Inner {
         &self,
         (node, hello): (NodeId, Hello),
         dialled: bool,
-        far: Option<Far>,
+        far: Option<WanState>,
         connection: quinn::Connection,
     ) -> Arc<Link> {
         let serial = self.serials.fetch_add(1, Ordering::AcqRel);
         let Hello { boot, observed, .. } = hello;
         Arc::new(Link::new(
-            Birth {
+            LinkParams {
                 node,
                 boot,
                 dialled,
@@ -461,7 +467,7 @@ impl Inner {
 
     /// The other end of a path, if the directory knows it.
     pub(crate) fn end_of(&self, node: NodeId, uplink: &str) -> Option<End> {
-        let there = self.peers_source.whereabouts(node)?;
+        let there = self.peers_source.location(node)?;
         there.uplinks.iter().find(|known| known.name == uplink).map(end_of)
     }
 
@@ -473,13 +479,13 @@ impl Inner {
     }
 
     /// Whether a node that lets nobody in is reached by none of those that would hand on what is for it.
-    pub(crate) fn is_cut_off(&self, there: &Whereabouts) -> bool {
+    pub(crate) fn is_cut_off(&self, there: &PeerLocation) -> bool {
         let hopeless = |gateway: &NodeId| {
             self.known_peer(*gateway).is_some_and(|peer| {
                 let dial = peer.dial();
                 match peer.usable() {
                     // It may not have said yet whom it reaches.
-                    Some(link) => link.born.elapsed() >= REACH_PATIENCE,
+                    Some(link) => link.born.elapsed() >= REACH_TIMEOUT,
                     None => dial.failures > 0,
                 }
             })
@@ -500,7 +506,7 @@ impl Inner {
 
     /// Uses a connection from now on.
     pub(crate) fn install(self: &Arc<Self>, peer: &Arc<Peer>, link: &Arc<Link>) {
-        let there = self.peers_source.whereabouts(peer.node);
+        let there = self.peers_source.location(peer.node);
         if link.far.is_none() && there.is_some_and(|there| there.is_far) {
             // That became known while it was made.
             return link.close(CloseCode::Done);
@@ -525,9 +531,9 @@ impl Inner {
     fn prune_soon(self: &Arc<Self>, peer: &Arc<Peer>) {
         let (inner, peer) = (Arc::clone(self), Arc::clone(peer));
         tokio::spawn(async move {
-            sleep(DUPLICATE_PATIENCE).await;
+            sleep(DUPLICATE_TIMEOUT).await;
             while peer.prune(inner.node) && !inner.is_closing() {
-                sleep(DUPLICATE_PATIENCE).await;
+                sleep(DUPLICATE_TIMEOUT).await;
             }
         });
     }
@@ -591,7 +597,7 @@ impl Inner {
     fn note_silence(&self, direct: Option<&(u64, Arc<Link>)>, waited: Duration) {
         if let Some((received, link)) = direct
             && waited >= SILENCE_MIN
-            && !link.may_rest()
+            && !link.may_idle()
             && link.received_count() == *received
             && link.set_suspect(true)
         {
@@ -614,7 +620,7 @@ impl Inner {
         let usable =
             |peer: Arc<Peer>| (peer.node != to && !except.contains(&peer.node)).then(|| peer.usable_for(class))?;
         // What passes within a site is not sealed, and never leaves it.
-        let may_carry = |link: &Link| link.far.is_none() || self.peers_source.is_far(to);
+        let may_carry = |link: &Link| link.far.is_none() || self.peers_source.is_remote(to);
         let links = self
             .all_peers()
             .into_iter()
@@ -664,9 +670,9 @@ impl Inner {
 }
 
 /// How long a node may take to say whom it reaches.
-const REACH_PATIENCE: Duration = Duration::from_secs(1);
+const REACH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the second of two connections still answers what is under way.
-const DUPLICATE_PATIENCE: Duration = Duration::from_secs(3);
+const DUPLICATE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Keep-alives bring something from a living peer within this time.
 const SILENCE_MIN: Duration = Duration::from_millis(700);
-const SHUTDOWN_PATIENCE: Duration = Duration::from_millis(500);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);

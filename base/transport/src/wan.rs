@@ -1,4 +1,4 @@
-//! Connections to nodes at other sites: how well each works, and what its two ends tell each other of it.
+//! WAN connections to nodes at other sites: keep-alives, path reports and connection health.
 //!
 //! Each end tells the other every half second by which of its uplinks the connection goes, and where it sees the other. What is
 //! acknowledged of that shows that the way is open in both directions; where nothing is for about a second, it is *silent*, and its path is not
@@ -8,7 +8,7 @@
 //! That is for the best two connections to a node, and for those that are at work or in trouble. The others rest between two words, a metered
 //! one longest. As soon as a word is late on any, all that rest are tried: when that one is given up, it is known which are left.
 //!
-//! Not here: which connections there are (`dial`, `paths`), which of them is used (`choice`).
+//! Not here: which connections there are (`dial`, `paths`), which of them is used (`selection`).
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,16 +20,16 @@ use futures_util::stream::FuturesUnordered;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::frame::{Request, Sight, Status};
-use crate::link::{AskError, CloseCode, Link, Stage};
+use crate::frame::{PathReport, Request, Status};
+use crate::link::{CloseCode, Link, RequestError, Stage};
 use crate::paths::{End, Path};
 use crate::transport::Inner;
 
-/// What a connection to another site has beside what every connection has.
-pub(crate) struct Far {
+/// The state that only a connection to another site has.
+pub(crate) struct WanState {
     /// This node's uplink.
     ours: End,
-    told: Mutex<Told>,
+    told: Mutex<PeerReport>,
     /// How much of what this node tells has come there.
     words: AtomicU64,
     is_lossy: AtomicBool,
@@ -51,18 +51,18 @@ pub(crate) struct Far {
 /// Changes when anything is acknowledged for the first time: see [`Counts`].
 type Progress = (u64, Duration);
 
-/// What the other end told.
+/// What the other end has reported.
 #[derive(Clone, Debug, Default)]
-struct Told {
+struct PeerReport {
     /// Its uplink; whoever dialled knows it before.
     theirs: Option<End>,
     /// Where it sees this node; empty until it says so.
     observed: String,
 }
 
-impl Far {
+impl WanState {
     pub(crate) fn new(ours: End, theirs: Option<End>) -> Self {
-        let told = Told {
+        let told = PeerReport {
             theirs,
             observed: String::new(),
         };
@@ -81,7 +81,7 @@ impl Far {
         }
     }
 
-    fn told(&self) -> Told {
+    fn told(&self) -> PeerReport {
         self.told.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -119,7 +119,7 @@ impl Far {
     }
 
     /// Has it show at once that it works.
-    pub(crate) fn doubt(&self) {
+    pub(crate) fn probe_now(&self) {
         self.is_doubted.store(true, Ordering::Release);
         self.wake.notify_one();
     }
@@ -161,7 +161,7 @@ impl Far {
     }
 
     /// Takes what the other end tells; `theirs` is its uplink as the directory has it, if it does. Says whether the path is news.
-    pub(crate) fn hear(&self, sight: Sight, theirs: Option<End>) -> bool {
+    pub(crate) fn hear(&self, sight: PathReport, theirs: Option<End>) -> bool {
         let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
         let name = |end: &Option<End>| end.as_ref().map(|end| Arc::clone(&end.name));
         let news = theirs.is_some() && name(&theirs) != name(&told.theirs);
@@ -180,7 +180,7 @@ pub(crate) async fn ask(
     request: Request,
     body: Bytes,
     stage: &Stage,
-) -> Result<(Status, Bytes), AskError> {
+) -> Result<(Status, Bytes), RequestError> {
     let is_probe = body.len() <= PROBE_BYTES_MAX;
     let asked = link.ask(request, body, stage);
     let Some(far) = link.far.as_ref().filter(|_| is_probe) else {
@@ -198,7 +198,7 @@ pub(crate) async fn ask(
 }
 
 /// Something is overdue, and nothing was acknowledged after `progress`.
-fn find_late(inner: &Inner, far: &Far, progress: Progress) {
+fn find_late(inner: &Inner, far: &WanState, progress: Progress) {
     let before = (far.late_at.lock().unwrap_or_else(PoisonError::into_inner)).replace(progress);
     if before != Some(progress) {
         inner.bump();
@@ -211,12 +211,12 @@ fn overdue_after(rtt: Duration) -> Duration {
 }
 
 /// Tells the other end what is seen of it, and finds out how well that gets there, until the connection ends.
-pub(crate) async fn look_after(inner: &Inner, link: &Link, far: &Far) {
+pub(crate) async fn monitor(inner: &Inner, link: &Link, far: &WanState) {
     let due = Notify::new();
-    tokio::join!(tell(link, far, &due), watch(inner, link, far, &due));
+    tokio::join!(send_keep_alives(link, far, &due), watch(inner, link, far, &due));
 }
 
-async fn tell(link: &Link, far: &Far, due: &Notify) {
+async fn send_keep_alives(link: &Link, far: &WanState, due: &Notify) {
     let mut on_their_way = FuturesUnordered::new();
     loop {
         tokio::select! {
@@ -226,11 +226,11 @@ async fn tell(link: &Link, far: &Far, due: &Notify) {
                 Err(_) => return,
             },
             () = due.notified() => {
-                let sight = Sight {
+                let sight = PathReport {
                     uplink: far.ours.name.to_string(),
                     observed: link.connection.remote_address().to_string(),
                 };
-                match link.send_sight(&sight).await {
+                match link.send_path_report(&sight).await {
                     Ok(word) => on_their_way.extend(word.map(|word| word.stopped())),
                     Err(_) => return,
                 }
@@ -239,7 +239,7 @@ async fn tell(link: &Link, far: &Far, due: &Notify) {
     }
 }
 
-async fn watch(inner: &Inner, link: &Link, far: &Far, due: &Notify) {
+async fn watch(inner: &Inner, link: &Link, far: &WanState, due: &Notify) {
     let mut health = Health::new(Instant::now());
     loop {
         due.notify_one();
@@ -248,8 +248,8 @@ async fn watch(inner: &Inner, link: &Link, far: &Far, due: &Notify) {
             far.rest()
                 .filter(|_| health.last.words > words && link.is_usable() && !link.is_asking())
         };
-        for _ in 0..LOOKS_PER_WORD {
-            sleep(LOOK).await;
+        for _ in 0..POLLS_PER_KEEP_ALIVE {
+            sleep(POLL_INTERVAL).await;
             judge(inner, link, far, &mut health);
             // Each request ends the rest of a metered one: that must not bring more words.
             if rest(&health).is_some() && !far.is_metered() {
@@ -267,7 +267,7 @@ async fn watch(inner: &Inner, link: &Link, far: &Far, due: &Notify) {
     }
 }
 
-fn counts(link: &Link, far: &Far) -> Counts {
+fn counts(link: &Link, far: &WanState) -> Counts {
     let path = link.connection.stats().path;
     Counts {
         words: far.words.load(Ordering::Acquire),
@@ -278,7 +278,7 @@ fn counts(link: &Link, far: &Far) -> Counts {
 }
 
 /// Looks once at what was acknowledged, and tells whom that concerns.
-fn judge(inner: &Inner, link: &Link, far: &Far, health: &mut Health) {
+fn judge(inner: &Inner, link: &Link, far: &WanState, health: &mut Health) {
     let (now, was_late) = (Instant::now(), health.is_late);
     let counts = counts(link, far);
     let (is_silent, is_lossy) = health.look(now, counts);
@@ -289,7 +289,7 @@ fn judge(inner: &Inner, link: &Link, far: &Far, health: &mut Health) {
         && !was_late
         && let Some(peer) = inner.known_peer(link.node)
     {
-        peer.doubt_others(link);
+        peer.probe_others(link);
     }
     far.loss.store(health.loss_permille, Ordering::Release);
     let was_lossy = far.is_lossy.swap(is_lossy, Ordering::AcqRel);
@@ -353,7 +353,7 @@ impl Health {
 
     /// Whether a word is: one was sent a look after the last acknowledgement was seen, at the latest.
     fn is_overdue(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.acknowledged) >= LOOK + overdue_after(self.last.rtt)
+        now.saturating_duration_since(self.acknowledged) >= POLL_INTERVAL + overdue_after(self.last.rtt)
     }
 
     /// Whether the way is silent, and whether it loses much.
@@ -385,7 +385,7 @@ impl Health {
 }
 
 /// Looks between two words to the other end.
-const LOOKS_PER_WORD: usize = 2;
+const POLLS_PER_KEEP_ALIVE: usize = 2;
 /// Between two words on a connection that is not one of the best two.
 const SPARE_REST: Duration = Duration::from_secs(5);
 /// The same on a metered one. Reason: routers forget a way after half a minute.
@@ -401,7 +401,7 @@ const PROBE_BYTES_MAX: usize = 8 * 1024;
 /// How long a connection may be silent before it is closed.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(9);
 /// Between two looks at what was acknowledged.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// How long nothing may be acknowledged, beside two round trips: one word, and half the time to the next.
 const SILENT_AFTER: Duration = Duration::from_millis(750);
 /// A round trip that takes longer is itself a reason to go another way.
@@ -433,7 +433,7 @@ mod tests {
             counts.sent += 10;
             counts.lost += u64::from(step % 10 < lost / 10);
             counts.words += u64::from(lost < 1000);
-            seen = health.look(start + LOOK * step, *counts);
+            seen = health.look(start + POLL_INTERVAL * step, *counts);
         }
         seen
     }
@@ -445,7 +445,7 @@ mod tests {
             ..Counts::default()
         };
         let start = Instant::now();
-        let at = |step: u32| start + SPARE_REST + LOOK * step;
+        let at = |step: u32| start + SPARE_REST + POLL_INTERVAL * step;
         let mut used = Health::new(start);
         used.look(at(0), counts);
         let late = (1..9)
@@ -475,8 +475,8 @@ mod tests {
             );
             let mut health = Health::new(start);
             let is_overdue = |step: &u32| {
-                assert!(!health.look(start + LOOK * *step, counts).0, "it is silent");
-                health.is_overdue(start + LOOK * *step)
+                assert!(!health.look(start + POLL_INTERVAL * *step, counts).0, "it is silent");
+                health.is_overdue(start + POLL_INTERVAL * *step)
             };
             (0..).find(is_overdue).unwrap()
         };

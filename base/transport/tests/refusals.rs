@@ -19,7 +19,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::limits::{FRAME_BYTES_MAX, PEER_CLASS_BYTES_MAX};
 use core_types::{Clock, NodeId, UnixMillis};
-use net::{Answers, CLUSTER, Directory, Net, PATIENT, SECOND, Seeded, Stranger, SystemClock, echo, identity, usual};
+use net::{
+    Answers, CLUSTER, Directory, LONG_TIMEOUT, Net, SECOND, Seeded, Stranger, SystemClock, echo, identity, usual,
+};
 use rustls::AlertDescription;
 use transport::frame::{Frame, Hello, Request, Route, Status};
 use transport::{
@@ -173,7 +175,7 @@ async fn raw_send(
 }
 
 async fn raw_read(recv: &mut quinn::RecvStream) -> Option<(Status, Vec<u8>)> {
-    let all = tokio::time::timeout(PATIENT, recv.read_to_end(16 << 20))
+    let all = tokio::time::timeout(LONG_TIMEOUT, recv.read_to_end(16 << 20))
         .await
         .unwrap()
         .ok()?;
@@ -223,7 +225,7 @@ async fn quic_decode_garbage() {
     for bytes in &garbage[..2] {
         let (mut send, mut recv) = connection.open_bi().await.unwrap();
         send.write_all(bytes).await.unwrap();
-        let answer = tokio::time::timeout(PATIENT, recv.read_to_end(100)).await.unwrap();
+        let answer = tokio::time::timeout(LONG_TIMEOUT, recv.read_to_end(100)).await.unwrap();
         assert!(
             matches!(answer, Err(quinn::ReadToEndError::Read(quinn::ReadError::Reset(_)))),
             "{answer:?}"
@@ -233,7 +235,7 @@ async fn quic_decode_garbage() {
     let (mut send, mut recv) = connection.open_bi().await.unwrap();
     send.write_all(garbage[2]).await.unwrap();
     send.finish().unwrap();
-    let _ = tokio::time::timeout(PATIENT, recv.read_to_end(100)).await.unwrap();
+    let _ = tokio::time::timeout(LONG_TIMEOUT, recv.read_to_end(100)).await.unwrap();
     // A relayed request for a sender that is no member, and one to a node that nobody reaches.
     for (route, expected) in [
         (Route::Relayed(NodeId(77)), Status::Refused),
@@ -340,7 +342,7 @@ async fn quic_amplification() {
     let (two, _) = net.start(2);
     one.register(ECHO, echo());
     // A true peer comes through the Retry.
-    two.call(NodeId(1), Class::Store, ECHO, Bytes::new(), PATIENT)
+    two.call(NodeId(1), Class::Store, ECHO, Bytes::new(), LONG_TIMEOUT)
         .await
         .unwrap();
     assert_eq!(net.wires.retry_count(), 1);
@@ -393,7 +395,7 @@ async fn join_with(net: &Net, token: &JoinToken) -> Result<Bytes, JoinError> {
         resolver: Arc::new(SystemResolver),
         tuning: Tuning::default(),
     };
-    join(joiner, Bytes::from_static(b"my key"), PATIENT).await
+    join(joiner, Bytes::from_static(b"my key"), LONG_TIMEOUT).await
 }
 
 #[tokio::test]

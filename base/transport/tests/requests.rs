@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use core_types::NodeId;
 use core_types::limits::{FRAME_BYTES_MAX, PEER_REQUESTS_MAX};
-use net::{Answers, Hangs, Net, PATIENT, SECOND, echo, until};
+use net::{Answers, Hangs, LONG_TIMEOUT, Net, SECOND, echo, until};
 use tokio::time::Duration;
 use transport::{CallError, Class, Refused, Rpc, ServiceId, Transport, Tuning};
 
@@ -30,7 +30,7 @@ async fn ask(from: &Transport, to: u64, text: &'static str) -> Result<Bytes, Cal
         Class::Store,
         ECHO,
         Bytes::from_static(text.as_bytes()),
-        PATIENT,
+        LONG_TIMEOUT,
     )
     .await
 }
@@ -58,11 +58,11 @@ async fn a_request_is_answered_in_both_directions_and_by_this_node_itself() {
     assert_eq!(ask(&one, 1, "myself").await, Ok(Bytes::from_static(b"myself")));
     assert!(one.is_reachable(NodeId(2)) && two.is_reachable(NodeId(1)));
     let refused = one
-        .call(NodeId(2), Class::Store, ServiceId(7), Bytes::new(), PATIENT)
+        .call(NodeId(2), Class::Store, ServiceId(7), Bytes::new(), LONG_TIMEOUT)
         .await;
     assert_eq!(refused, Err(CallError::Refused("not for 1".to_owned())));
     let unknown = one
-        .call(NodeId(2), Class::Store, ServiceId(8), Bytes::new(), PATIENT)
+        .call(NodeId(2), Class::Store, ServiceId(8), Bytes::new(), LONG_TIMEOUT)
         .await;
     assert!(matches!(unknown, Err(CallError::Refused(reason)) if reason.contains("unsupported")));
     let status = links(&one, 2).unwrap();
@@ -94,15 +94,18 @@ async fn a_frame_at_the_limit_passes_and_one_octet_more_does_not() {
     for length in [FRAME_BYTES_MAX as usize - 1, FRAME_BYTES_MAX as usize] {
         let body = Bytes::from(vec![7; length]);
         assert_eq!(
-            one.call(NodeId(2), Class::Blob, ECHO, body.clone(), PATIENT).await,
+            one.call(NodeId(2), Class::Blob, ECHO, body.clone(), LONG_TIMEOUT).await,
             Ok(body)
         );
     }
     let body = Bytes::from(vec![7; FRAME_BYTES_MAX as usize + 1]);
     let too_large = Err(CallError::TooLarge(FRAME_BYTES_MAX + 1));
-    assert_eq!(one.call(NodeId(2), Class::Blob, ECHO, body, PATIENT).await, too_large);
     assert_eq!(
-        one.call(NodeId(2), Class::Blob, ServiceId(7), Bytes::new(), PATIENT)
+        one.call(NodeId(2), Class::Blob, ECHO, body, LONG_TIMEOUT).await,
+        too_large
+    );
+    assert_eq!(
+        one.call(NodeId(2), Class::Blob, ServiceId(7), Bytes::new(), LONG_TIMEOUT)
             .await,
         too_large
     );
@@ -128,7 +131,7 @@ async fn fifty_megabytes_under_way_do_not_delay_a_heartbeat() {
         .map(|number| {
             let (one, blob) = (Arc::clone(&one), blob.clone());
             let class = if number % 2 == 0 { Class::Bulk } else { Class::Blob };
-            tokio::spawn(async move { one.call(NodeId(2), class, ServiceId::BLOB, blob, PATIENT).await })
+            tokio::spawn(async move { one.call(NodeId(2), class, ServiceId::BLOB, blob, LONG_TIMEOUT).await })
         })
         .collect();
     until("the first blob", || arrived.load(Ordering::SeqCst) > 0).await;
@@ -210,18 +213,21 @@ async fn more_requests_than_the_bound_are_busy_in_their_class_only() {
     let hanging: Vec<_> = (0..PEER_REQUESTS_MAX)
         .map(|_| {
             let one = Arc::clone(&one);
-            tokio::spawn(async move { one.call(NodeId(2), Class::Blob, HANGS, Bytes::new(), PATIENT).await })
+            tokio::spawn(async move {
+                one.call(NodeId(2), Class::Blob, HANGS, Bytes::new(), LONG_TIMEOUT)
+                    .await
+            })
         })
         .collect();
     let probe = || async {
         one.call(NodeId(2), Class::Blob, ECHO, Bytes::new(), Duration::from_millis(20))
             .await
     };
-    let full = tokio::time::Instant::now() + PATIENT;
+    let full = tokio::time::Instant::now() + LONG_TIMEOUT;
     while probe().await != Err(CallError::Busy(NodeId(2))) {
         assert!(tokio::time::Instant::now() < full, "never busy");
     }
-    one.call(NodeId(2), Class::Control, ECHO, Bytes::new(), PATIENT)
+    one.call(NodeId(2), Class::Control, ECHO, Bytes::new(), LONG_TIMEOUT)
         .await
         .unwrap();
     for call in hanging {

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use core_types::NodeId;
-use net::{Answers, Net, PATIENT, SECOND, echo, until};
+use net::{Answers, LONG_TIMEOUT, Net, SECOND, echo, until};
 use transport::{CallError, Class, Condition, PathStatus, RemoteUplink, Rpc, ServiceId, Transport, Uplink};
 
 /// May be asked twice.
@@ -73,7 +73,7 @@ fn used(transport: &Transport, to: u64) -> Option<(String, String)> {
 
 async fn ask(from: &Transport, to: u64) -> Result<Bytes, CallError> {
     let request = Bytes::from_static(b"hello");
-    from.call(NodeId(to), Class::Store, ASKED, request, PATIENT).await
+    from.call(NodeId(to), Class::Store, ASKED, request, LONG_TIMEOUT).await
 }
 
 /// Octets: more than a connection needs for itself in a test.
@@ -81,7 +81,9 @@ const BODY: u64 = 200_000;
 
 async fn bulk(from: &Transport, to: u64) -> Result<(), CallError> {
     let body = Bytes::from(vec![0; BODY as usize]);
-    from.call(NodeId(to), Class::Bulk, ASKED, body, PATIENT).await.map(drop)
+    from.call(NodeId(to), Class::Bulk, ASKED, body, LONG_TIMEOUT)
+        .await
+        .map(drop)
 }
 
 /// Waits until nothing has crossed so many connections of node 1 for longer than three fast probes take.
@@ -139,7 +141,7 @@ async fn requests_go_on_by_another_uplink_when_theirs_is_cut_and_those_under_way
     sites.two.register(ServiceId::BLOB, Arc::new(slow));
     let one = Arc::clone(&sites.one);
     let under_way = tokio::spawn(async move {
-        one.call(NodeId(2), Class::Store, ServiceId::BLOB, Bytes::new(), PATIENT)
+        one.call(NodeId(2), Class::Store, ServiceId::BLOB, Bytes::new(), LONG_TIMEOUT)
             .await
     });
     until("the request", || count.load(Ordering::SeqCst) == 1).await;
@@ -443,7 +445,7 @@ async fn each_lane_is_another_link_and_one_that_is_cut_is_shown_until_it_is_trus
             Class::Bulk,
             ASKED,
             vec![0; BODY as usize].into(),
-            PATIENT,
+            LONG_TIMEOUT,
         )
     };
     // Where the one in use changes between the two requests, the lanes change places.

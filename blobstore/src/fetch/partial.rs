@@ -1,4 +1,4 @@
-//! The beginnings of blobs that broke off on their way from another site: the next attempt goes on behind them.
+//! Partial downloads from other sites, kept so that the next attempt can resume.
 //!
 //! They are temporary files, and do not outlive the process.
 
@@ -14,9 +14,9 @@ use crate::receiving::Receiving;
 
 /// The oldest first, each with the task that drops it when nobody comes for it.
 #[derive(Default)]
-pub(super) struct Parts(Mutex<VecDeque<(Receiving, JoinSet<()>)>>);
+pub(super) struct PartialBlobs(Mutex<VecDeque<(Receiving, JoinSet<()>)>>);
 
-impl Parts {
+impl PartialBlobs {
     pub(super) fn keep(self: &Arc<Self>, part: Receiving) {
         let (id, parts, mut expiry) = (part.id(), Arc::downgrade(self), JoinSet::new());
         expiry.spawn(async move {

@@ -70,7 +70,7 @@ impl Rpc for Lines {
         true
     }
 
-    fn is_far(&self, to: NodeId) -> bool {
+    fn is_remote(&self, to: NodeId) -> bool {
         THERE.contains(&to)
     }
 }
@@ -93,7 +93,7 @@ impl Scene {
             cut_at: AtomicUsize::new(usize::MAX),
             asked: Mutex::default(),
         });
-        let fetcher = Fetcher::new(open(&FaultyDisk::new()).await, lines.clone()).over_slow_lines();
+        let fetcher = Fetcher::new(open(&FaultyDisk::new()).await, lines.clone()).over_wan();
         Self {
             lines,
             fetcher,

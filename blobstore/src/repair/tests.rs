@@ -63,7 +63,7 @@ impl Rpc for NetRpc {
         answer.map_err(|refused| CallError::Refused(refused.0))
     }
 
-    fn is_far(&self, to: NodeId) -> bool {
+    fn is_remote(&self, to: NodeId) -> bool {
         let mirror = lock(&self.1.mirror);
         mirror.contains(&to) != mirror.contains(&self.0)
     }
@@ -179,14 +179,14 @@ impl Cluster {
         }
     }
 
-    async fn mend(&mut self, node: NodeId) {
+    async fn repair_missing(&mut self, node: NodeId) {
         self.hear(node);
         let referenced = self.referenced.clone();
         self.nodes
             .get_mut(&node)
             .unwrap()
             .repair
-            .mend(&referenced)
+            .repair_missing(&referenced)
             .await
             .unwrap();
     }
@@ -201,7 +201,7 @@ impl Cluster {
     /// Goes through everything once, in the background too.
     async fn round(&mut self, node: NodeId) {
         while self.compare(node).await != Compared::End {}
-        self.mend(node).await;
+        self.repair_missing(node).await;
     }
 
     fn report(&self, node: u64) -> RepairReport {
@@ -248,7 +248,7 @@ async fn equal_pages_cost_one_small_exchange_with_each_voter() {
     );
     assert!(asked.iter().all(|request| matches!(request, Request::Compare { .. })));
     cluster.deliver(&[1, 2, 3]).await;
-    cluster.mend(NodeId(1)).await;
+    cluster.repair_missing(NodeId(1)).await;
     assert!(cluster.has_asked().is_empty(), "a message that all have costs nothing");
     assert_eq!(cluster.report(1), RepairReport::default());
 }
@@ -257,7 +257,7 @@ async fn equal_pages_cost_one_small_exchange_with_each_voter() {
 async fn whoever_is_known_to_lack_a_blob_is_not_asked_for_it_first() {
     let mut cluster = Cluster::new(3).await;
     cluster.deliver(&[3]).await;
-    cluster.mend(NodeId(2)).await;
+    cluster.repair_missing(NodeId(2)).await;
     let asked = cluster.has_asked();
     let described = asked
         .iter()
@@ -280,23 +280,23 @@ async fn what_came_while_a_voter_was_away_is_counted_and_asked_for_and_nothing_e
         new.push(cluster.deliver(&[1, 2]).await);
     }
     for node in [1, 2] {
-        cluster.mend(NodeId(node)).await;
+        cluster.repair_missing(NodeId(node)).await;
         assert_eq!(cluster.report(node).under_replicated, 4);
     }
     cluster.release(new[0]);
-    cluster.mend(NodeId(1)).await;
+    cluster.repair_missing(NodeId(1)).await;
     assert_eq!(cluster.report(1).under_replicated, 3);
     cluster.set_away(3, false);
     cluster.has_asked();
-    cluster.mend(NodeId(1)).await;
+    cluster.repair_missing(NodeId(1)).await;
     assert_eq!(cluster.report(1).under_replicated, 3, "it does not have them yet");
     assert!(matches!(cluster.has_asked().as_slice(), [Request::Has { ids }] if ids.len() == 3));
-    cluster.mend(NodeId(3)).await;
+    cluster.repair_missing(NodeId(3)).await;
     assert_eq!(cluster.report(3), RepairReport::default());
     let asked = cluster.has_asked();
     let fetched = |request: &Request| matches!(request, Request::Describe { .. } | Request::ReadFrame { .. });
     assert!(asked.len() == 6 && asked.iter().all(fetched), "{asked:?}");
-    cluster.mend(NodeId(1)).await;
+    cluster.repair_missing(NodeId(1)).await;
     assert_eq!(cluster.report(1), RepairReport::default());
     for id in &new[1..] {
         assert_eq!(cluster.holders(*id).await, 3);
@@ -312,9 +312,9 @@ async fn a_node_that_starts_does_not_take_a_voters_copies_on_trust() {
     cluster.deliver(&[1, 2]).await;
     cluster.set_away(3, true);
     cluster.restart(NodeId(1));
-    assert!(!cluster.nodes[&NodeId(1)].repair.is_whole_here());
+    assert!(!cluster.nodes[&NodeId(1)].repair.is_complete_locally());
     cluster.round(NodeId(1)).await;
-    assert!(cluster.nodes[&NodeId(1)].repair.is_whole_here());
+    assert!(cluster.nodes[&NodeId(1)].repair.is_complete_locally());
     assert_eq!(cluster.report(1).under_replicated, 6, "nobody knows what the third has");
     cluster.set_away(3, false);
     // It goes away again in the middle.
@@ -342,9 +342,9 @@ async fn what_is_missed_while_everything_is_compared_is_found_by_the_next_compar
     node.unheard.clear();
     node.unheard.push(Change::Missed);
     while cluster.compare(NodeId(1)).await == Compared::Soon {}
-    assert!(!cluster.nodes[&NodeId(1)].repair.is_whole_here());
+    assert!(!cluster.nodes[&NodeId(1)].repair.is_complete_locally());
     cluster.round(NodeId(1)).await;
-    assert!(cluster.nodes[&NodeId(1)].repair.is_whole_here());
+    assert!(cluster.nodes[&NodeId(1)].repair.is_complete_locally());
     let first = *lock(&cluster.referenced.0).first().unwrap();
     assert_eq!(cluster.holders(first).await, 3);
     assert_eq!(cluster.naive().await, (0, 0));
@@ -371,7 +371,7 @@ async fn a_lost_copy_is_found_in_the_background_and_what_nobody_has_is_missing()
     assert_eq!((cluster.report(2).missing, cluster.report(2).lacking_here), (1, 1));
     assert_eq!((cluster.holders(ids[4]).await, cluster.holders(ids[5]).await), (3, 0));
     cluster.release(ids[5]);
-    cluster.mend(NodeId(1)).await;
+    cluster.repair_missing(NodeId(1)).await;
     assert_eq!(cluster.report(1), RepairReport::default());
 }
 
@@ -398,7 +398,7 @@ async fn what_comes_and_goes_while_everything_is_counted_is_counted_once() {
                 break;
             }
         }
-        cluster.mend(NodeId(1)).await;
+        cluster.repair_missing(NodeId(1)).await;
         assert_eq!(cluster.report(1).under_replicated, cluster.naive().await.0);
     }
 }
@@ -468,7 +468,7 @@ async fn happen(cluster: &mut Cluster, entropy: &dyn Entropy) {
             there.unheard.push(Change::Missed);
         }
         7 => cluster.restart(any),
-        8..=9 => cluster.mend(any).await,
+        8..=9 => cluster.repair_missing(any).await,
         _ => {
             cluster.compare(any).await;
         }
@@ -490,7 +490,7 @@ async fn whatever_happened_all_is_everywhere_in_the_end_and_the_counts_are_true(
             }
         }
         for node in cluster.voters.clone() {
-            cluster.mend(node).await;
+            cluster.repair_missing(node).await;
         }
         let (few, none) = cluster.naive().await;
         assert_eq!(few, none, "seed {seed}: whatever anybody had, all have");
@@ -530,7 +530,7 @@ async fn the_count_is_true_at_any_time_when_nothing_is_lost_behind_our_backs() {
                     }
                 }
                 3 => cluster.set_away(any.0, away.is_empty()),
-                4 => cluster.mend(any).await,
+                4 => cluster.repair_missing(any).await,
                 _ => {
                     cluster.compare(any).await;
                 }
@@ -538,7 +538,7 @@ async fn the_count_is_true_at_any_time_when_nothing_is_lost_behind_our_backs() {
             let away = lock(&cluster.net.away).clone();
             let (few, _) = cluster.naive().await;
             for node in cluster.voters.clone().difference(&away) {
-                cluster.mend(*node).await;
+                cluster.repair_missing(*node).await;
                 let report = cluster.report(node.0);
                 // Who mends may fetch, and makes the count smaller.
                 let (fewer, _) = cluster.naive().await;
@@ -563,17 +563,17 @@ async fn one_node_of_a_mirror_fetches_for_all_unless_it_is_away_or_does_not() {
     cluster.round(second).await;
     assert_eq!((cluster.holders(id).await, cluster.report(3).missing), (1, 0));
     cluster.round(first).await;
-    cluster.mend(second).await;
+    cluster.repair_missing(second).await;
     assert_eq!(cluster.holders(id).await, 3);
 
     let id = cluster.deliver(&[1]).await;
-    cluster.mend(second).await;
-    tokio::time::advance(NEIGHBOUR_PATIENCE).await;
-    cluster.mend(second).await;
+    cluster.repair_missing(second).await;
+    tokio::time::advance(NEIGHBOUR_TIMEOUT).await;
+    cluster.repair_missing(second).await;
     assert_eq!(cluster.holders(id).await, 2);
 
     let id = cluster.deliver(&[1]).await;
     cluster.set_away(2, true);
-    cluster.mend(second).await;
+    cluster.repair_missing(second).await;
     assert_eq!(cluster.holders(id).await, 2);
 }

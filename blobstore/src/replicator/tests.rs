@@ -15,7 +15,7 @@ use transport::{CallError, Service, ServiceId};
 use super::*;
 use crate::files::{compressed_path, lock};
 use crate::testing::{get, message, open, put, read_all, seal};
-use crate::wire::{decode_answer, decode_request, encode_request};
+use crate::wire::{decode_request, decode_response, encode_request};
 use crate::{BlobService, Fetcher};
 
 const MIB: usize = 1024 * 1024;
@@ -349,7 +349,7 @@ async fn quic_blob_wrong_hash() {
     })
     .unwrap();
     let answer = service.serve(NodeId(1), request).await.unwrap();
-    assert_eq!(decode_answer(&answer).unwrap(), Answer::WrongHash);
+    assert_eq!(decode_response(&answer).unwrap(), Response::WrongHash);
     // Whoever hears that looks at its own copy.
     let wrong = put(cluster.store(1), &message(100, 6)).await.unwrap();
     cluster.store(1).flush().await.unwrap();
@@ -358,7 +358,7 @@ async fn quic_blob_wrong_hash() {
     assert!(
         cluster
             .replicator(1)
-            .settle(stored.stored(), Answer::WrongHash)
+            .settle(stored.stored(), Response::WrongHash)
             .is_err()
     );
     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -485,7 +485,7 @@ async fn a_frame_or_a_commit_that_comes_twice_changes_nothing() {
             .serve(NodeId(1), encode_request(&request).unwrap())
             .await
             .unwrap();
-        decode_answer(&answer).unwrap()
+        decode_response(&answer).unwrap()
     };
     let (id, outline) = (sealed.id(), sealed.stored().table.outline());
     let frame = |index: u32| Request::Frame {
@@ -493,19 +493,19 @@ async fn a_frame_or_a_commit_that_comes_twice_changes_nothing() {
         index,
         encoded: sealed.stored().encoded(index as usize).unwrap(),
     };
-    assert_eq!(serve(frame(0)).await, Answer::Missing, "no such transfer");
+    assert_eq!(serve(frame(0)).await, Response::Missing, "no such transfer");
     let begin = Request::Begin {
         transfer: 5,
         id,
         outline,
     };
-    assert_eq!(serve(begin.clone()).await, Answer::Received { frames: 0 });
-    assert_eq!(serve(frame(0)).await, Answer::Received { frames: 1 });
-    assert_eq!(serve(frame(0)).await, Answer::Received { frames: 1 });
-    assert_eq!(serve(begin).await, Answer::Received { frames: 1 });
-    assert_eq!(serve(frame(1)).await, Answer::Received { frames: 2 });
-    assert_eq!(serve(Request::Commit { transfer: 5, id }).await, Answer::Stored);
-    assert_eq!(serve(Request::Commit { transfer: 5, id }).await, Answer::Stored);
+    assert_eq!(serve(begin.clone()).await, Response::Received { frames: 0 });
+    assert_eq!(serve(frame(0)).await, Response::Received { frames: 1 });
+    assert_eq!(serve(frame(0)).await, Response::Received { frames: 1 });
+    assert_eq!(serve(begin).await, Response::Received { frames: 1 });
+    assert_eq!(serve(frame(1)).await, Response::Received { frames: 2 });
+    assert_eq!(serve(Request::Commit { transfer: 5, id }).await, Response::Stored);
+    assert_eq!(serve(Request::Commit { transfer: 5, id }).await, Response::Stored);
 }
 
 #[tokio::test(start_paused = true)]
@@ -522,7 +522,7 @@ async fn the_limit_of_ids_in_one_request_is_exact() {
             .await
             .unwrap();
         assert_eq!(
-            matches!(decode_answer(&answer).unwrap(), Answer::Has(has) if has.len() == count),
+            matches!(decode_response(&answer).unwrap(), Response::Has(has) if has.len() == count),
             fits
         );
     }
@@ -539,7 +539,7 @@ async fn a_transfer_that_is_cut_or_has_gaps_leaves_nothing() {
             .serve(NodeId(1), encode_request(&request).unwrap())
             .await
             .unwrap();
-        decode_answer(&answer).unwrap()
+        decode_response(&answer).unwrap()
     };
     let (id, outline) = (sealed.id(), sealed.stored().table.outline());
     let frame = |transfer, index: u32| Request::Frame {
@@ -560,7 +560,7 @@ async fn a_transfer_that_is_cut_or_has_gaps_leaves_nothing() {
         outline: outline.clone(),
     })
     .await;
-    assert!(matches!(serve(frame(1, 1)).await, Answer::Failed(_)), "a gap");
+    assert!(matches!(serve(frame(1, 1)).await, Response::Failed(_)), "a gap");
     assert_eq!(temps(), 0);
     serve(Request::Begin {
         transfer: 2,
@@ -570,7 +570,7 @@ async fn a_transfer_that_is_cut_or_has_gaps_leaves_nothing() {
     .await;
     serve(frame(2, 0)).await;
     assert!(
-        matches!(serve(Request::Commit { transfer: 2, id }).await, Answer::Failed(_)),
+        matches!(serve(Request::Commit { transfer: 2, id }).await, Response::Failed(_)),
         "not whole"
     );
     serve(Request::Begin {

@@ -484,10 +484,10 @@ async fn a_put_of_what_rotted_in_the_journal_is_kept() {
     let id = put(&store, &raw).await.unwrap();
     tokio::time::sleep(Duration::from_millis(10)).await;
     disk.flip_bit("blobs.journal/0.segment", 4096 + 96 + 40, 3);
-    let stale = store.0.journal.next_to_file(1);
+    let stale = store.0.journal.next_to_flush(1);
     put(&store, &raw).await.unwrap();
     // The filing task may have read the first record before the second was there.
-    assert!(store.0.journal.filed(&[], &stale).is_empty());
+    assert!(store.0.journal.flushed(&[], &stale).is_empty());
     assert!(get(&store, id).await.unwrap() == raw);
     disk.remove_rule(no_names);
     tokio::time::sleep(Duration::from_secs(5)).await;

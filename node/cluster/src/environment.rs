@@ -1,4 +1,4 @@
-//! Everything that a node takes from its environment: disk, network, time, randomness, threads and the index engine.
+//! The node's environment: disk, network, time, randomness, threads and the index engine.
 //!
 //! The binary supplies the real ones and the simulation its own.
 
@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use blobstore::BlobConfig;
 use core_types::{BlockingPool, Clock, Disk, Entropy, KvEngine, NodeId, limits};
 use relay::{Dns, Outbound};
-use transport::{Resolver, Socket, Tuning};
+use transport::{Resolver, Socket};
 
 /// A listener of any network.
 pub type AnyListener = Box<dyn listener::Listener>;
@@ -53,15 +53,16 @@ pub trait Network: Send + Sync + 'static {
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>>;
 
     /// QUIC's settings on this network.
-    fn tuning(&self) -> Tuning {
-        Tuning::default()
+    fn tuning(&self) -> transport::Tuning {
+        transport::Tuning::default()
     }
 }
 
-/// How much of everything, and how often. The defaults are production's; a simulation takes less and does it more often,
+/// Sizes and intervals.
+/// The defaults are production's; a simulation takes less and does it more often,
 /// so that what is rare there happens in minutes.
 #[derive(Clone, Debug)]
-pub struct Scale {
+pub struct Tuning {
     /// Octets of a segment of the log.
     pub log_segment_bytes: u64,
     /// The blob store's sizes.
@@ -69,23 +70,23 @@ pub struct Scale {
     /// Raft's timers and sizes, for a node of this number.
     pub raft: fn(NodeId) -> raft::Config,
     /// The rhythm of what a node does by itself.
-    pub care: Rhythm,
+    pub intervals: Intervals,
 }
 
-impl Default for Scale {
+impl Default for Tuning {
     fn default() -> Self {
         Self {
             log_segment_bytes: limits::LOG_SEGMENT_BYTES,
             blobs: BlobConfig::default(),
             raft: raft::Config::new,
-            care: Rhythm::default(),
+            intervals: Intervals::default(),
         }
     }
 }
 
-/// How often a node looks after itself.
+/// The intervals of background maintenance.
 #[derive(Clone, Copy, Debug)]
-pub struct Rhythm {
+pub struct Intervals {
     /// Between two scrubs of all blobs.
     pub scrub: Duration,
     /// Between two collections of what nothing refers to.
@@ -98,7 +99,7 @@ pub struct Rhythm {
     pub alone_if_behind: Duration,
 }
 
-impl Default for Rhythm {
+impl Default for Intervals {
     fn default() -> Self {
         Self {
             scrub: Duration::from_secs(24 * 3600),
@@ -112,7 +113,7 @@ impl Default for Rhythm {
 
 /// What a node runs on.
 #[derive(Clone)]
-pub struct Machine {
+pub struct Environment {
     /// The data directory.
     pub disk: Arc<dyn Disk>,
     /// Where blocking work runs.
@@ -126,5 +127,5 @@ pub struct Machine {
     /// Sockets.
     pub network: Arc<dyn Network>,
     /// Sizes and times.
-    pub scale: Scale,
+    pub tuning: Tuning,
 }

@@ -29,11 +29,11 @@ use listener::Shutdown;
 use mailstore::MailStore;
 use raft::Groups;
 use raft::log::SharedLog;
-use raft::survivor::Survivors;
+use raft::survivor::GroupRouter;
 use tokio::sync::{Semaphore, watch};
 use transport::{NodeIdentity, Transport};
 
-use crate::environment::{Network, Rhythm};
+use crate::environment::{Intervals, Network};
 use crate::maintenance::manifests::Manifests;
 use crate::membership::fence::Fence;
 use crate::membership::members::Members;
@@ -58,7 +58,7 @@ pub struct Cluster {
     /// The local replicas.
     pub groups: Groups,
     /// The same groups as clients see them: with a quorum, or in survivor mode.
-    pub survivors: Survivors,
+    pub survivors: GroupRouter,
     /// The mail store.
     pub store: MailStore,
     /// The wall clock.
@@ -68,11 +68,11 @@ pub struct Cluster {
     /// Sockets.
     pub network: Arc<dyn Network>,
     /// Intervals of background work.
-    pub rhythm: Rhythm,
+    pub intervals: Intervals,
     /// The latest findings of the background tasks.
     pub health: maintenance::Health,
     /// Replicas that need repair.
-    pub ailments: repair::Ailments,
+    pub repairs: repair::Repairs,
     /// Fires when the node begins to stop.
     pub shutdown: Shutdown,
     /// The Raft log of all groups.
@@ -81,7 +81,7 @@ pub struct Cluster {
     /// Counts the events after which blobs are checked again.
     moves: watch::Sender<u64>,
     /// Uplinks that are drained for a while.
-    rests: uplinks::Rests,
+    rests: uplinks::DrainedUplinks,
     repair_turns: Semaphore,
     manifest: Manifest,
     manifests: Manifests,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{GroupId, Incarnation, limits};
-use raft::{Ailing, Group, OpenError};
+use raft::{FailedReplica, Group, OpenError};
 use state::MachineKind;
 use tokio::task::JoinSet;
 use transport::{Rpc as _, ServiceId};
@@ -51,19 +51,19 @@ impl Cluster {
         self.survivors.resume_all().await;
         // Nor does it say before that what it has: it might be removed with it.
         self.transport
-            .register(ServiceId::REPORT, Arc::new(report::Reporting(Arc::clone(self))));
+            .register(ServiceId::REPORT, Arc::new(report::ReportService(Arc::clone(self))));
         self.transport
             .register(ServiceId::ISLAND, Arc::new(self.survivors.clone()));
         tasks.spawn(survival::run(Arc::clone(self)));
         tasks.spawn(incarnations::run(Arc::clone(self)));
         crate::sites::offer(self, tasks);
-        watch::heed_duty(self).await;
+        watch::apply_lifecycle_state(self).await;
         Ok(())
     }
 
     /// Transfers leaderships, ends `tasks`, syncs everything and closes the transport.
     pub async fn stop(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
-        self.hand_over().await;
+        self.transfer_leadership().await;
         let close = async {
             tasks.shutdown().await;
             if let Err(error) = self.groups.checkpoint().await {
@@ -73,12 +73,12 @@ impl Cluster {
             self.groups.shutdown().await;
             replicas
         };
-        let Ok(replicas) = tokio::time::timeout(INDEX_PATIENCE, close).await else {
+        let Ok(replicas) = tokio::time::timeout(INDEX_TIMEOUT, close).await else {
             // Nothing was acknowledged on it: the next start finds what a crash would have left.
             tracing::error!("the index does not come to an end; the node stops without it");
             return;
         };
-        let _ = tokio::time::timeout(STOP_PATIENCE, self.store.blobs().flush()).await;
+        let _ = tokio::time::timeout(STOP_TIMEOUT, self.store.blobs().flush()).await;
         manifests::finish(self, &replicas).await;
         self.transport.shutdown().await;
         tracing::info!("stopped");
@@ -95,18 +95,18 @@ impl Cluster {
         match self.groups.open_group(group, incarnation, kind).await {
             Ok(opened) => {
                 self.health.opened(group);
-                self.attend(&opened, kind, tasks);
+                self.spawn_group_tasks(&opened, kind, tasks);
                 Ok(opened)
             }
             Err(error) => {
                 if let OpenError::NeedsRepair { reason, .. } = &error {
-                    let ailing = Ailing {
+                    let ailing = FailedReplica {
                         group,
                         incarnation,
                         kind,
                         reason: reason.clone(),
                     };
-                    self.ailments.found(ailing, false);
+                    self.repairs.found(ailing, false);
                 }
                 Err(StartError::Storage("group", error.to_string()))
             }
@@ -114,7 +114,7 @@ impl Cluster {
     }
 
     /// Starts what goes with a replica for as long as it is here.
-    pub(crate) fn attend(self: &Arc<Self>, opened: &Group, kind: MachineKind, tasks: &mut JoinSet<()>) {
+    pub(crate) fn spawn_group_tasks(self: &Arc<Self>, opened: &Group, kind: MachineKind, tasks: &mut JoinSet<()>) {
         let (group, incarnation, store) = (opened.group(), opened.incarnation(), self.store.clone());
         tasks.spawn(async move { store.follow(group).await });
         tasks.spawn(manifests::write(Arc::clone(self), group, incarnation, kind));
@@ -124,7 +124,7 @@ impl Cluster {
     /// One group that is not open here does not keep the others from working.
     pub(crate) fn not_opened(&self, group: GroupId, error: &StartError) {
         // One that is repaired was told of.
-        if !self.ailments.contains(group) && self.health.not_opened(group, error.to_string()) {
+        if !self.repairs.contains(group) && self.health.not_opened(group, error.to_string()) {
             tracing::error!(%group, %error, "the group was not opened; it is tried again");
         }
     }
@@ -135,9 +135,9 @@ impl Cluster {
         let life = self.groups.latest(group);
         match self.open_group(group, life, kind, tasks).await {
             Ok(_) => Ok(()),
-            Err(_) if self.ailments.contains(group) => {
+            Err(_) if self.repairs.contains(group) => {
                 if let Some(opened) = repair::until_open(self, group).await {
-                    self.attend(&opened, kind, tasks);
+                    self.spawn_group_tasks(&opened, kind, tasks);
                     repair::until_current(self, group).await;
                 }
                 Ok(())
@@ -147,7 +147,7 @@ impl Cluster {
     }
 
     /// Hands every group that this node leads to another live voter, so that nobody has to wait for an election.
-    async fn hand_over(&self) {
+    async fn transfer_leadership(&self) {
         let handing = self
             .groups
             .list()
@@ -159,7 +159,7 @@ impl Cluster {
                     .into_iter()
                     .find(|node| *node != self.identity.node() && self.transport.is_reachable(*node));
                 if let Some(to) = to {
-                    let _ = tokio::time::timeout(HAND_OVER_PATIENCE, group.transfer_leader(to)).await;
+                    let _ = tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, group.transfer_leader(to)).await;
                 }
             });
         futures_util::future::join_all(handing).await;
@@ -167,8 +167,8 @@ impl Cluster {
 }
 
 /// How long the blob journal may take to become files when the node stops. What is left is taken up at the next start.
-const STOP_PATIENCE: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a node that stops waits for its index, which may hang: long enough for one write that is only slow, and one more.
-const INDEX_PATIENCE: Duration = Duration::from_secs(2 * limits::INDEX_WRITE_TIME_MAX.as_secs());
+const INDEX_TIMEOUT: Duration = Duration::from_secs(2 * limits::INDEX_WRITE_TIME_MAX.as_secs());
 /// How long a leader may take to hand over.
-const HAND_OVER_PATIENCE: Duration = Duration::from_secs(1);
+const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);

@@ -22,20 +22,20 @@ use transport::Rpc;
 use crate::Cluster;
 use crate::membership::watch::Removal;
 use crate::placement::closed::Closed;
-use crate::placement::reach::Reach;
+use crate::placement::reachability::Reachability;
 
 /// What was found last.
 #[derive(Debug, Default)]
 pub struct Health {
     found: Mutex<Found>,
     /// For how long nodes have not been reached.
-    pub(crate) reach: Reach,
+    pub(crate) reach: Reachability,
     /// Which replicas are closed, and for how long.
     pub(crate) closed: Closed,
     /// Whether this node is a member still.
     pub removal: Removal,
     /// Scans the queues.
-    pub queues: queue::Surveyor,
+    pub queues: queue::Scanner,
     /// Of mirrors.
     pub mirrors: crate::sites::Mirrors,
 }
@@ -156,7 +156,7 @@ impl Health {
     }
 
     /// Groups with changes that could not be submitted for merge, and why.
-    pub fn all_not_handed_in(&self) -> Vec<(GroupId, String)> {
+    pub fn all_unmerged(&self) -> Vec<(GroupId, String)> {
         let found = self.lock();
         let all = found.not_handed_in.iter();
         all.map(|(group, reason)| (*group, reason.clone())).collect()
@@ -227,7 +227,7 @@ pub async fn watch_syncs(cluster: &Arc<Cluster>) -> String {
             if let Some(error) = cluster.log.failure() {
                 return error.to_string();
             }
-            tokio::time::sleep(FAILURE_LOOK).await;
+            tokio::time::sleep(FAILURE_POLL).await;
         }
     };
     let mut told = cluster.sync_failure.subscribe();
@@ -268,7 +268,7 @@ async fn refetch(cluster: Arc<Cluster>) {
 
 async fn scrub(cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(cluster.rhythm.scrub).await;
+        tokio::time::sleep(cluster.intervals.scrub).await;
         match cluster.store.blobs().scrub_pass(SCRUB_BYTES_PER_SECOND).await {
             Ok(report) => tracing::info!(checked = report.checked, corrupt = report.corrupt, "scrubbed"),
             Err(error) => tracing::warn!(%error, "scrubbing ended early"),
@@ -279,7 +279,7 @@ async fn scrub(cluster: Arc<Cluster>) {
 /// Removes blobs that nothing refers to, only while every group of the node is open and well.
 async fn collect(cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(cluster.rhythm.collect).await;
+        tokio::time::sleep(cluster.intervals.collect).await;
         let groups = cluster.groups.list();
         let well = groups.iter().all(|group| {
             let status = group.status();
@@ -301,7 +301,7 @@ async fn collect(cluster: Arc<Cluster>) {
             own.retain(|group| group.group() != GroupId::DIRECTORY);
         }
         for group in own {
-            well = well && group.read_barrier(BARRIER_PATIENCE).await.is_ok();
+            well = well && group.read_barrier(BARRIER_TIMEOUT).await.is_ok();
         }
         let placed = crate::membership::watch::placed_here(&cluster).await;
         let placed: BTreeSet<GroupId> = placed.into_iter().map(|(group, _)| group).collect();
@@ -309,8 +309,8 @@ async fn collect(cluster: Arc<Cluster>) {
         // node did alone.
         let is_handed_in = cluster.groups.ended().is_empty()
             && cluster.survivors.copied().await == 0
-            && cluster.survivors.not_handed_in().await == 0
-            && cluster.survivors.lonely().is_empty();
+            && cluster.survivors.unmerged_groups().await == 0
+            && cluster.survivors.island_statuses().is_empty();
         let all_placed = !ids.is_empty() && is_handed_in && placed == ids.iter().copied().collect();
         let is_referenced = mailstore::is_referenced(cluster.store.groups(), ids.clone(), cluster.store.spool());
         match cluster
@@ -335,7 +335,7 @@ async fn collect(cluster: Arc<Cluster>) {
 /// Lets the groups that this node leads forget what is past its time.
 async fn prune(cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(cluster.rhythm.prune).await;
+        tokio::time::sleep(cluster.intervals.prune).await;
         for group in cluster.groups.list() {
             let id = group.group();
             if id == GroupId::DIRECTORY || !group.is_leader() {
@@ -369,14 +369,14 @@ async fn keep_connections(cluster: Arc<Cluster>) {
             // Asking is enough: a member that is not connected is dialled.
             let _ = member == cluster.identity.node() || cluster.transport.is_reachable(member);
         }
-        tokio::time::sleep(CONNECTIONS_LOOK).await;
+        tokio::time::sleep(CONNECTIONS_POLL).await;
     }
 }
 
 /// Has groups that keep old segments of the log from being let go make a snapshot.
 async fn release_log(cluster: Arc<Cluster>) {
     loop {
-        tokio::time::sleep(LOG_LOOK).await;
+        tokio::time::sleep(LOG_POLL).await;
         if cluster.log.segment_count() <= LOG_SEGMENTS_KEPT {
             continue;
         }
@@ -389,9 +389,9 @@ async fn release_log(cluster: Arc<Cluster>) {
 }
 
 /// Between two looks at the log's health. A failed write fails its requests at once; this only stops the node.
-const FAILURE_LOOK: Duration = Duration::from_millis(100);
+const FAILURE_POLL: Duration = Duration::from_millis(100);
 /// How long a confirmation by the majority may take.
-const BARRIER_PATIENCE: Duration = Duration::from_secs(5);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Damaged blobs that wait to be fetched.
 const REFETCH_WAITING_MAX: usize = 1024;
 /// How fast blobs are scrubbed: a tenth of what an ordinary disk reads.
@@ -403,8 +403,8 @@ const PRUNE_PAUSE: Duration = Duration::from_millis(50);
 /// Between two syncs of the manifests.
 const MANIFEST_SYNC_EVERY: Duration = Duration::from_secs(5);
 /// Between two looks at the connections.
-const CONNECTIONS_LOOK: Duration = Duration::from_secs(1);
+const CONNECTIONS_POLL: Duration = Duration::from_secs(1);
 /// Between two looks at the size of the log.
-const LOG_LOOK: Duration = Duration::from_secs(30);
+const LOG_POLL: Duration = Duration::from_secs(30);
 /// Segments of the log that may stand before snapshots are asked for.
 const LOG_SEGMENTS_KEPT: usize = 4;

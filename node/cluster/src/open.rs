@@ -9,14 +9,14 @@ use consensus::Consensus;
 use core_types::{BlockingPool, Clock, Disk, DiskError, Entropy, NodeId, WatchedDisk};
 use directory::{Directory, OpIds, PasswordCost};
 use listener::Stopper;
-use mailstore::{HomeService, MailStore, Spool, SpoolService};
+use mailstore::{MailStore, RemoteService, Spool, SpoolService};
 use raft::Groups;
 use raft::log::{LogConfig, SharedLog};
-use raft::survivor::Survivors;
+use raft::survivor::GroupRouter;
 use tokio::sync::{Semaphore, watch};
 use transport::{NodeIdentity, Rpc, ServiceId, Transport};
 
-use crate::environment::{Machine, Network};
+use crate::environment::{Environment, Network};
 use crate::files::{self, IDENTITY, PLACES, Places, SEED, Seed};
 use crate::maintenance::manifests::Manifests;
 use crate::membership::fence::{Fence, GatedRpc, GatedService};
@@ -43,20 +43,20 @@ impl Cluster {
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
-    pub async fn open(config: Config, machine: Machine) -> Result<(Arc<Self>, ShutdownGuard), StartError> {
-        let Machine {
+    pub async fn open(config: Config, environment: Environment) -> Result<(Arc<Self>, ShutdownGuard), StartError> {
+        let Environment {
             disk,
             pool,
             clock,
             entropy,
             engine,
             network,
-            scale,
-        } = machine;
+            tuning,
+        } = environment;
         let (disk, sync_failure) = watched(disk);
         let identity = load_identity(disk.as_ref(), &config.data_dir)?;
         let node = identity.node();
-        let log = open_log(node, scale.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
+        let log = open_log(node, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
         let members = Arc::new(load_members(node, disk.as_ref())?);
         let transport = Arc::new(start_transport(
             &config,
@@ -81,10 +81,10 @@ impl Cluster {
             rpc: Arc::clone(&rpc),
             log: log.clone(),
         };
-        let groups = open_groups((scale.raft)(node), raft, &transport, &fence);
-        let (blobs, manifest, spool) = open_messages(scale.blobs, &disk, &pool, &entropy).await?;
+        let groups = open_groups((tuning.raft)(node), raft, &transport, &fence);
+        let (blobs, manifest, spool) = open_messages(tuning.blobs, &disk, &pool, &entropy).await?;
 
-        let survivors = Survivors::new(groups.clone(), Arc::clone(&clock), entropy.as_ref());
+        let survivors = GroupRouter::new(groups.clone(), Arc::clone(&clock), entropy.as_ref());
         let consensus: Arc<dyn Consensus> = Arc::new(survivors.clone());
         let op_ids = OpIds::new(node, entropy.as_ref());
         let directory = Directory::new(directory::Dependencies {
@@ -112,7 +112,7 @@ impl Cluster {
         answer_for(&store, &transport);
         let cluster = Arc::new(Self {
             moves: watch::Sender::new(0),
-            rests: uplinks::Rests::default(),
+            rests: uplinks::DrainedUplinks::default(),
             repair_turns: Semaphore::new(maintenance::copies::TURNS),
             config,
             identity,
@@ -130,10 +130,10 @@ impl Cluster {
             clock,
             entropy,
             network,
-            rhythm: scale.care,
+            intervals: tuning.intervals,
             health: maintenance::Health::default(),
             sync_failure,
-            ailments: repair::Ailments::default(),
+            repairs: repair::Repairs::default(),
             fence,
             shutdown,
         });
@@ -183,7 +183,7 @@ fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
 fn load_members(node: NodeId, disk: &dyn Disk) -> Result<Members, StartError> {
     let places: Places = files::read_value(disk, PLACES).ok().flatten().unwrap_or_default();
     let members = Members::of_seed(node, &load_seed(disk)?, &places);
-    members.keyring().load(disk, !members.doors().is_empty());
+    members.keyring().load(disk, !members.gateway_nodes().is_empty());
     Ok(members)
 }
 
@@ -261,7 +261,7 @@ fn answer_for(store: &MailStore, transport: &Transport) {
     let blobs = BlobService::new(store.blobs().clone()).with_references(mailstore::references_of(store.groups()));
     transport.register(ServiceId::BLOB, Arc::new(blobs));
     transport.register(ServiceId::SPOOL, Arc::new(SpoolService(store.clone())));
-    transport.register(ServiceId::STORE, Arc::new(HomeService(store.clone())));
+    transport.register(ServiceId::STORE, Arc::new(RemoteService(store.clone())));
 }
 
 /// The groups, none of them open yet. Nothing of theirs passes to or from a node that was not heard.

@@ -9,7 +9,7 @@
 
 pub(crate) mod closed;
 pub(crate) mod plan;
-pub(crate) mod reach;
+pub(crate) mod reachability;
 pub(crate) mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +24,8 @@ use state::rows::{GroupRow, MirrorRow, NodeDuty, NodeRow, RecoveredGroupRow, Rem
 use state::{DirectoryOp, GroupOp, Outcome};
 use transport::Rpc;
 
-use self::plan::{Member, Picture, preferred_leader};
-use self::steps::{Scene, Step};
+use self::plan::{Member, PlanInput, preferred_leader};
+use self::steps::{Step, StepInput};
 use crate::repair::incarnations;
 use crate::{Cluster, leads};
 
@@ -261,7 +261,7 @@ fn plans_for_site(cluster: &Cluster, known: &Known) -> bool {
     planner == Some(cluster.identity.node())
 }
 
-fn picture(cluster: &Cluster, known: &Known) -> Picture {
+fn picture(cluster: &Cluster, known: &Known) -> PlanInput {
     let voting = known.groups.iter().filter_map(|row| {
         let group = cluster.groups.group(row.group)?;
         Some((row.group, group.membership().voters))
@@ -289,7 +289,7 @@ fn picture(cluster: &Cluster, known: &Known) -> Picture {
         None => leads_directory,
         Some(site) => site == cluster.identity.site() && !known.unfounded.contains(&row.group),
     };
-    Picture {
+    PlanInput {
         groups: known.groups.clone(),
         voting: voting.collect(),
         pinned: known.pinned.clone(),
@@ -344,7 +344,7 @@ async fn reconcile(
     let id = group.group();
     let Some(row) = known.group(id) else { return Ok(()) };
     if group.incarnation() > row.incarnation {
-        return incarnations::note_life(cluster, group).await;
+        return incarnations::note_incarnation(cluster, group).await;
     }
     if group.incarnation() < row.incarnation {
         // The plan is that of a later life. This one ends within a moment.
@@ -361,7 +361,7 @@ async fn reconcile(
     } else {
         cluster.health.waits(id, None);
     }
-    let was_mirror = |node: &NodeId| row.site.is_some() && cluster.transport.is_far(*node) && !wanted.contains(node);
+    let was_mirror = |node: &NodeId| row.site.is_some() && cluster.transport.is_remote(*node) && !wanted.contains(node);
     let learners = membership.learners.iter().copied();
     let mut gone: BTreeSet<NodeId> = learners
         .filter(|node| known.removed.contains(node) || was_mirror(node))
@@ -486,7 +486,7 @@ async fn next_step(
         .filter(|node| replicas.caught_up(*node) >= membership.index)
         .collect();
     let everybody = wanted.union(&membership.voters).copied();
-    steps::next(&Scene {
+    steps::next(&StepInput {
         me: cluster.identity.node(),
         voting: membership.voters.clone(),
         ready,

@@ -13,36 +13,36 @@ use std::time::Duration;
 
 use consensus::Consensus as _;
 use core_types::{GroupId, NodeId};
-use raft::{Ailing, Group, RepairError};
+use raft::{FailedReplica, Group, RepairError};
 use tokio::task::JoinSet;
 
 use crate::Cluster;
 
-/// The replicas that are being repaired.
+/// The replicas under repair.
 #[derive(Debug, Default)]
-pub struct Ailments(Mutex<BTreeMap<GroupId, Ailment>>);
+pub struct Repairs(Mutex<BTreeMap<GroupId, RepairState>>);
 
 #[derive(Clone, Debug)]
-struct Ailment {
-    ailing: Ailing,
+struct RepairState {
+    ailing: FailedReplica,
     /// It was open when it was found: what attends to its group goes on with the new replica.
     is_attended: bool,
     /// Why it did not work the last time.
     wanting: Option<String>,
 }
 
-impl Ailments {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Ailment>> {
+impl Repairs {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, RepairState>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// A replica was found that cannot go on, while it was open or when it was to be opened.
-    pub(crate) fn found(&self, ailing: Ailing, was_open: bool) {
-        let mut ailments = self.lock();
+    pub(crate) fn found(&self, ailing: FailedReplica, was_open: bool) {
+        let mut repairs = self.lock();
         let group = ailing.group;
-        ailments.entry(group).or_insert_with(|| {
+        repairs.entry(group).or_insert_with(|| {
             tracing::error!(%group, reason = ailing.reason, "the replica cannot go on; it is being repaired from the others");
-            Ailment {
+            RepairState {
                 ailing,
                 is_attended: was_open,
                 wanting: None,
@@ -51,7 +51,7 @@ impl Ailments {
     }
 
     /// Its replica is open again; gives whether its group is attended to already.
-    fn is_well(&self, group: GroupId) -> bool {
+    fn mark_healthy(&self, group: GroupId) -> bool {
         self.lock().remove(&group).is_some_and(|ailment| ailment.is_attended)
     }
 
@@ -73,27 +73,24 @@ impl Ailments {
     /// Returns once this group's replica is among them.
     pub async fn has(&self, group: GroupId) {
         while !self.contains(group) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
     /// The groups concerned, each with what is wrong and what becomes of it.
     pub fn all(&self) -> Vec<(GroupId, String)> {
-        let text = |ailment: &Ailment| {
+        let text = |ailment: &RepairState| {
             let reason = &ailment.ailing.reason;
             match &ailment.wanting {
                 None => format!("{reason}; being repaired from the others"),
                 Some(wanting) => format!("{reason}; to be repaired from the others, but not yet possible: {wanting}"),
             }
         };
-        let ailments = self.lock();
-        ailments
-            .iter()
-            .map(|(group, ailment)| (*group, text(ailment)))
-            .collect()
+        let repairs = self.lock();
+        repairs.iter().map(|(group, ailment)| (*group, text(ailment))).collect()
     }
 
-    fn list(&self) -> Vec<Ailing> {
+    fn list(&self) -> Vec<FailedReplica> {
         self.lock().values().map(|ailment| ailment.ailing.clone()).collect()
     }
 }
@@ -102,10 +99,10 @@ impl Ailments {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let mut attendants = JoinSet::new();
     loop {
-        for ailing in cluster.groups.ailing() {
-            cluster.ailments.found(ailing, true);
+        for ailing in cluster.groups.failed_replicas() {
+            cluster.repairs.found(ailing, true);
         }
-        let repairs = cluster.ailments.list().into_iter().map(|ailing| {
+        let repairs = cluster.repairs.list().into_iter().map(|ailing| {
             let cluster = Arc::clone(&cluster);
             async move {
                 let repaired = once(&cluster, &ailing).await?;
@@ -114,7 +111,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         });
         for (ailing, repaired) in futures_util::future::join_all(repairs).await.into_iter().flatten() {
             if let Repaired::Unattended(opened) = repaired {
-                cluster.attend(&opened, ailing.kind, &mut attendants);
+                cluster.spawn_group_tasks(&opened, ailing.kind, &mut attendants);
             }
         }
         tokio::time::sleep(PAUSE).await;
@@ -132,7 +129,7 @@ enum Repaired {
 pub(crate) async fn until_open(cluster: &Arc<Cluster>, group: GroupId) -> Option<Group> {
     loop {
         let ailing = cluster
-            .ailments
+            .repairs
             .list()
             .into_iter()
             .find(|ailing| ailing.group == group)?;
@@ -146,22 +143,22 @@ pub(crate) async fn until_open(cluster: &Arc<Cluster>, group: GroupId) -> Option
 /// Returns once a group that was repaired shows what the others have. It reads its log from the beginning: what it says before it has all of it was
 /// true once. It may have to be repaired more than once for that, and a disk that goes on refusing closes it, and it is opened again.
 pub(crate) async fn until_current(cluster: &Arc<Cluster>, group: GroupId) {
-    while cluster.groups.read_barrier(group, CURRENT_LOOK).await.is_err() {
+    while cluster.groups.read_barrier(group, CURRENT_POLL).await.is_err() {
         for ailing in cluster
             .groups
-            .ailing()
+            .failed_replicas()
             .into_iter()
             .filter(|ailing| ailing.group == group)
         {
-            cluster.ailments.found(ailing, true);
+            cluster.repairs.found(ailing, true);
         }
         // What attends to it goes on with the new one.
         until_open(cluster, group).await;
-        tokio::time::sleep(CURRENT_LOOK).await;
+        tokio::time::sleep(CURRENT_POLL).await;
     }
 }
 
-async fn once(cluster: &Arc<Cluster>, ailing: &Ailing) -> Option<Repaired> {
+async fn once(cluster: &Arc<Cluster>, ailing: &FailedReplica) -> Option<Repaired> {
     let node = cluster.identity.node();
     let members = cluster.members.seed().nodes;
     let others: Vec<NodeId> = members
@@ -173,22 +170,22 @@ async fn once(cluster: &Arc<Cluster>, ailing: &Ailing) -> Option<Repaired> {
         Ok(opened) => {
             tracing::info!(group = %ailing.group, "the replica is begun anew and fetches everything from the others");
             cluster.health.opened(ailing.group);
-            Some(match cluster.ailments.is_well(ailing.group) {
+            Some(match cluster.repairs.mark_healthy(ailing.group) {
                 true => Repaired::Attended,
                 false => Repaired::Unattended(opened),
             })
         }
         Err(error) => {
-            cluster.ailments.wants(ailing.group, &error);
+            cluster.repairs.wants(ailing.group, &error);
             None
         }
     }
 }
 
 /// Between two looks whether a repaired replica has everything, and how long each takes.
-const CURRENT_LOOK: Duration = Duration::from_millis(500);
+const CURRENT_POLL: Duration = Duration::from_millis(500);
 /// Between two looks for a replica that is ailing.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -201,34 +198,33 @@ mod tests {
 
     #[test]
     fn what_is_wrong_and_what_is_wanting_are_said_together() {
-        let ailments = Ailments::default();
-        let ailing = |reason: &str| Ailing {
+        let repairs = Repairs::default();
+        let ailing = |reason: &str| FailedReplica {
             group: GroupId(3),
             incarnation: Incarnation(1),
             kind: MachineKind::Mailbox,
             reason: reason.to_owned(),
         };
-        ailments.found(
+        repairs.found(
             ailing("log damaged: a record is damaged, at offset 512 of log/1.seg"),
             false,
         );
-        ailments.found(ailing("something later"), true);
-        let said = ailments.all();
+        repairs.found(ailing("something later"), true);
+        let said = repairs.all();
         assert_eq!(said[0].0, GroupId(3));
         assert_eq!(
             said[0].1,
             "log damaged: a record is damaged, at offset 512 of log/1.seg; being repaired from the others"
         );
-        ailments.wants(GroupId(3), &RepairError::Open(OpenError::IsOpen(GroupId(3))));
+        repairs.wants(GroupId(3), &RepairError::Open(OpenError::IsOpen(GroupId(3))));
+        assert!(repairs.all()[0].1.contains("not yet possible: group 3 is open already"));
+        assert!(repairs.contains(GroupId(3)));
         assert!(
-            ailments.all()[0]
-                .1
-                .contains("not yet possible: group 3 is open already")
+            !repairs.mark_healthy(GroupId(3)),
+            "it was found when it was to be opened"
         );
-        assert!(ailments.contains(GroupId(3)));
-        assert!(!ailments.is_well(GroupId(3)), "it was found when it was to be opened");
-        ailments.found(ailing("something else"), true);
-        assert!(ailments.is_well(GroupId(3)));
-        assert!(ailments.all().is_empty());
+        repairs.found(ailing("something else"), true);
+        assert!(repairs.mark_healthy(GroupId(3)));
+        assert!(repairs.all().is_empty());
     }
 }

@@ -18,7 +18,7 @@ use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
 
 use crate::Cluster;
 use crate::placement::Replicas;
-use crate::uplinks::{self, Link, Waiting, Way};
+use crate::uplinks::{self, Link, PathInfo, Waiting};
 
 /// What is asked.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -50,7 +50,7 @@ enum Request {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-enum Answer {
+enum Response {
     Report(NodeReport),
     /// After which entry, when it is known.
     Mailboxes(Option<u64>, Vec<MailboxDigest>),
@@ -60,7 +60,7 @@ enum Answer {
     SetAside(u64),
     Alone(u64),
     Leaving(bool),
-    Ways(Vec<Way>),
+    Ways(Vec<PathInfo>),
     /// Whether it has that uplink.
     Rest(bool),
     Resting(Vec<String>),
@@ -70,7 +70,7 @@ enum Answer {
 
 /// Why there is no answer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum Unanswered {
+enum RequestError {
     /// Its program is older than the question.
     #[error("its program does not know the question: {0}")]
     Unknown(String),
@@ -152,10 +152,10 @@ pub(crate) struct BlobReport {
 }
 
 /// Answers other nodes.
-pub(crate) struct Reporting(pub(crate) Arc<Cluster>);
+pub(crate) struct ReportService(pub(crate) Arc<Cluster>);
 
 #[async_trait]
-impl Service for Reporting {
+impl Service for ReportService {
     async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
         let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
         let request: Request = codec::decode(VERSION, &request, REQUEST_BYTES_MAX).map_err(|error| refused(&error))?;
@@ -165,37 +165,42 @@ impl Service for Reporting {
     }
 }
 
-async fn answer(cluster: &Cluster, request: Request) -> Answer {
+async fn answer(cluster: &Cluster, request: Request) -> Response {
     match request {
-        Request::Report { afresh } => Answer::Report(here(cluster, afresh).await),
+        Request::Report { afresh } => Response::Report(here(cluster, afresh).await),
         Request::Mailboxes { group } => {
             let (index, mailboxes) = mailboxes_here(cluster, group).await;
-            Answer::Mailboxes(index, mailboxes)
+            Response::Mailboxes(index, mailboxes)
         }
-        Request::Closed => Answer::Closed(cluster.health.closed.here()),
+        Request::Closed => Response::Closed(cluster.health.closed.here()),
         Request::Spool => {
             let status = cluster.store.spool().status();
-            Answer::Spool(SpoolReport {
+            Response::Spool(SpoolReport {
                 messages: status.messages,
                 alone: status.alone,
                 damaged: 0,
             })
         }
-        Request::SetAside => Answer::SetAside(cluster.store.spool().status().damaged),
+        Request::SetAside => Response::SetAside(cluster.store.spool().status().damaged),
         Request::Alone => {
-            let lonely: u64 = cluster.survivors.lonely().iter().map(|lonely| lonely.ops).sum();
+            let lonely: u64 = cluster
+                .survivors
+                .island_statuses()
+                .iter()
+                .map(|lonely| lonely.ops)
+                .sum();
             let alone = lonely.saturating_add(cluster.survivors.just_merged().await);
             // Of a replica that is still to be handed in nobody knows how many there are.
             let ended = cluster.groups.ended().len() as u64;
-            let held = cluster.survivors.copied().await + cluster.survivors.not_handed_in().await;
-            Answer::Alone(alone.saturating_add(ended).saturating_add(held))
+            let held = cluster.survivors.copied().await + cluster.survivors.unmerged_groups().await;
+            Response::Alone(alone.saturating_add(ended).saturating_add(held))
         }
-        Request::Leaving => Answer::Leaving(cluster.store.spool().is_closed()),
-        Request::Ways => Answer::Ways(uplinks::ways(cluster)),
-        Request::Rest { uplink, time } => Answer::Rest(uplinks::rest(cluster, &uplink, time)),
-        Request::Resting => Answer::Resting(uplinks::resting(cluster)),
-        Request::Links => Answer::Links(uplinks::links(cluster)),
-        Request::Waiting => Answer::Waiting(uplinks::waiting(cluster).await),
+        Request::Leaving => Response::Leaving(cluster.store.spool().is_closed()),
+        Request::Ways => Response::Ways(uplinks::ways(cluster)),
+        Request::Rest { uplink, time } => Response::Rest(uplinks::rest(cluster, &uplink, time)),
+        Request::Resting => Response::Resting(uplinks::resting(cluster)),
+        Request::Links => Response::Links(uplinks::links(cluster)),
+        Request::Waiting => Response::Waiting(uplinks::waiting(cluster).await),
     }
 }
 
@@ -225,7 +230,7 @@ async fn here(cluster: &Cluster, afresh: bool) -> NodeReport {
             .health
             .all_not_opened()
             .into_iter()
-            .chain(cluster.ailments.all())
+            .chain(cluster.repairs.all())
             .collect(),
         last_look,
         wanted_look,
@@ -299,25 +304,25 @@ pub(crate) async fn of_all(
 ) -> BTreeMap<NodeId, Result<NodeReport, String>> {
     let asked = members.iter().map(|node| async move {
         let (answer, leaving, alone) = tokio::join!(
-            ask(cluster, *node, Request::Report { afresh }, PATIENCE),
-            ask(cluster, *node, Request::Leaving, PATIENCE),
-            ask(cluster, *node, Request::Alone, PATIENCE),
+            ask(cluster, *node, Request::Report { afresh }, TIMEOUT),
+            ask(cluster, *node, Request::Leaving, TIMEOUT),
+            ask(cluster, *node, Request::Alone, TIMEOUT),
         );
         // Afterwards: what comes into its spool still was announced by these answers.
         let (spool, aside) = tokio::join!(
-            ask(cluster, *node, Request::Spool, PATIENCE),
-            ask(cluster, *node, Request::SetAside, PATIENCE),
+            ask(cluster, *node, Request::Spool, TIMEOUT),
+            ask(cluster, *node, Request::SetAside, TIMEOUT),
         );
         let spool = spool_of(spool, aside);
         // A program that does not know the question does not say it either.
-        let is_leaving = matches!(leaving, Ok(Answer::Leaving(true)) | Err(Unanswered::Unknown(_)));
+        let is_leaving = matches!(leaving, Ok(Response::Leaving(true)) | Err(RequestError::Unknown(_)));
         let alone = match alone {
-            Ok(Answer::Alone(ops)) => Some(ops),
-            Err(Unanswered::Unknown(_)) => Some(0),
+            Ok(Response::Alone(ops)) => Some(ops),
+            Err(RequestError::Unknown(_)) => Some(0),
             _ => None,
         };
         let report = match answer {
-            Ok(Answer::Report(report)) => Ok(NodeReport {
+            Ok(Response::Report(report)) => Ok(NodeReport {
                 spool,
                 alone,
                 is_leaving,
@@ -332,15 +337,15 @@ pub(crate) async fn of_all(
 }
 
 /// What a node says of its spool; `None` when it does not. A program that does not know a question has nothing to tell there.
-fn spool_of(spool: Result<Answer, Unanswered>, aside: Result<Answer, Unanswered>) -> Option<SpoolReport> {
+fn spool_of(spool: Result<Response, RequestError>, aside: Result<Response, RequestError>) -> Option<SpoolReport> {
     let spool = match spool {
-        Ok(Answer::Spool(spool)) => spool,
-        Err(Unanswered::Unknown(_)) => SpoolReport::default(),
+        Ok(Response::Spool(spool)) => spool,
+        Err(RequestError::Unknown(_)) => SpoolReport::default(),
         _ => return None,
     };
     let damaged = match aside {
-        Ok(Answer::SetAside(damaged)) => damaged,
-        Err(Unanswered::Unknown(_)) => 0,
+        Ok(Response::SetAside(damaged)) => damaged,
+        Err(RequestError::Unknown(_)) => 0,
         _ => return None,
     };
     Some(SpoolReport { damaged, ..spool })
@@ -352,8 +357,8 @@ pub(crate) async fn mailboxes(
     node: NodeId,
     group: GroupId,
 ) -> Result<(Option<u64>, Vec<MailboxDigest>), String> {
-    match ask(cluster, node, Request::Mailboxes { group }, MAILBOXES_PATIENCE).await {
-        Ok(Answer::Mailboxes(index, mailboxes)) => Ok((index, mailboxes)),
+    match ask(cluster, node, Request::Mailboxes { group }, MAILBOXES_TIMEOUT).await {
+        Ok(Response::Mailboxes(index, mailboxes)) => Ok((index, mailboxes)),
         Ok(_) => Err("an answer to another question".to_owned()),
         Err(error) => Err(error.to_string()),
     }
@@ -361,21 +366,21 @@ pub(crate) async fn mailboxes(
 
 /// The mail for other sites in the queues of a node, if it says.
 pub(crate) async fn waiting(cluster: &Cluster, node: NodeId) -> Option<Waiting> {
-    match ask(cluster, node, Request::Waiting, CLOSED_PATIENCE).await {
-        Ok(Answer::Waiting(waiting)) => waiting,
+    match ask(cluster, node, Request::Waiting, CLOSED_TIMEOUT).await {
+        Ok(Response::Waiting(waiting)) => waiting,
         _ => None,
     }
 }
 
 /// The paths of a node to other sites.
 pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, String> {
-    let answer = match ask(cluster, node, Request::Links, CLOSED_PATIENCE).await {
-        Err(Unanswered::Unknown(_)) => ask(cluster, node, Request::Ways, CLOSED_PATIENCE).await,
+    let answer = match ask(cluster, node, Request::Links, CLOSED_TIMEOUT).await {
+        Err(RequestError::Unknown(_)) => ask(cluster, node, Request::Ways, CLOSED_TIMEOUT).await,
         answer => answer,
     };
     match answer {
-        Ok(Answer::Links(links)) => Ok(links),
-        Ok(Answer::Ways(ways)) => Ok(ways.into_iter().map(Link::from).collect()),
+        Ok(Response::Links(links)) => Ok(links),
+        Ok(Response::Ways(ways)) => Ok(ways.into_iter().map(Link::from).collect()),
         Ok(_) => Err("an answer to another question".to_owned()),
         Err(error) => Err(error.to_string()),
     }
@@ -384,22 +389,22 @@ pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, 
 /// How long a node takes to answer.
 pub(crate) async fn ping(cluster: &Cluster, node: NodeId) -> Result<Duration, String> {
     let begun = Instant::now();
-    let answer = ask(cluster, node, Request::Resting, CLOSED_PATIENCE).await;
+    let answer = ask(cluster, node, Request::Resting, CLOSED_TIMEOUT).await;
     answer.map(|_| begun.elapsed()).map_err(|error| error.to_string())
 }
 
 /// The uplinks of a node that rest; none where it does not say.
 pub(crate) async fn rests(cluster: &Cluster, node: NodeId) -> Vec<String> {
-    match ask(cluster, node, Request::Resting, CLOSED_PATIENCE).await {
-        Ok(Answer::Resting(names)) => names,
+    match ask(cluster, node, Request::Resting, CLOSED_TIMEOUT).await {
+        Ok(Response::Resting(names)) => names,
         _ => Vec::new(),
     }
 }
 
 /// Has an uplink of a node rest for so long; whether it has one of that name.
 pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duration) -> Result<bool, String> {
-    match ask(cluster, node, Request::Rest { uplink, time }, PATIENCE).await {
-        Ok(Answer::Rest(is_known)) => Ok(is_known),
+    match ask(cluster, node, Request::Rest { uplink, time }, TIMEOUT).await {
+        Ok(Response::Rest(is_known)) => Ok(is_known),
         Ok(_) => Err("an answer to another question".to_owned()),
         Err(error) => Err(error.to_string()),
     }
@@ -408,8 +413,8 @@ pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duratio
 /// The replicas that are closed on these nodes, each with for how long. A node that does not answer says nothing.
 pub(crate) async fn closed(cluster: &Cluster, nodes: &[NodeId]) -> Vec<(GroupId, NodeId, Duration)> {
     let asked = nodes.iter().map(|node| async move {
-        match ask(cluster, *node, Request::Closed, CLOSED_PATIENCE).await {
-            Ok(Answer::Closed(closed)) => closed.into_iter().map(|(group, time)| (group, *node, time)).collect(),
+        match ask(cluster, *node, Request::Closed, CLOSED_TIMEOUT).await {
+            Ok(Response::Closed(closed)) => closed.into_iter().map(|(group, time)| (group, *node, time)).collect(),
             _ => Vec::new(),
         }
     });
@@ -420,20 +425,20 @@ pub(crate) async fn closed(cluster: &Cluster, nodes: &[NodeId]) -> Vec<(GroupId,
         .collect()
 }
 
-async fn ask(cluster: &Cluster, node: NodeId, request: Request, patience: Duration) -> Result<Answer, Unanswered> {
-    let failed = |error: &dyn std::fmt::Display| Unanswered::Failed(error.to_string());
+async fn ask(cluster: &Cluster, node: NodeId, request: Request, timeout: Duration) -> Result<Response, RequestError> {
+    let failed = |error: &dyn std::fmt::Display| RequestError::Failed(error.to_string());
     if node == cluster.identity.node() {
         return Ok(answer(cluster, request).await);
     }
     let bytes = codec::encode(VERSION, &request, REQUEST_BYTES_MAX).map_err(|error| failed(&error))?;
     let asked = cluster
         .transport
-        .call(node, Class::Store, ServiceId::REPORT, Bytes::from(bytes), patience)
+        .call(node, Class::Store, ServiceId::REPORT, Bytes::from(bytes), timeout)
         .await;
     let bytes = asked.map_err(|error| match error {
         // What is refused is what cannot be read. A node that starts does not have the service yet, and says so in its own way.
-        CallError::Refused(reason) if reason.starts_with(NO_SERVICE) => Unanswered::Starting,
-        CallError::Refused(reason) => Unanswered::Unknown(reason),
+        CallError::Refused(reason) if reason.starts_with(NO_SERVICE) => RequestError::Starting,
+        CallError::Refused(reason) => RequestError::Unknown(reason),
         error => failed(&error),
     })?;
     codec::decode(VERSION, &bytes, FRAME_BYTES_MAX).map_err(|error| failed(&error))
@@ -448,11 +453,11 @@ const VERSION: u8 = 1;
 /// Octets of a question.
 const REQUEST_BYTES_MAX: u64 = 1024;
 /// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for what it knows without looking.
-const CLOSED_PATIENCE: Duration = Duration::from_secs(1);
+const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node may take to read all mailboxes of a group.
-const MAILBOXES_PATIENCE: Duration = Duration::from_secs(30);
+const MAILBOXES_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
@@ -465,9 +470,9 @@ mod tests {
             alone: 1,
             damaged: 0,
         };
-        let (spool, aside) = (|| Ok(Answer::Spool(held)), || Ok(Answer::SetAside(2)));
-        let unknown = || Err(Unanswered::Unknown("variant 3".to_owned()));
-        let late = || Err(Unanswered::Failed("no answer in time".to_owned()));
+        let (spool, aside) = (|| Ok(Response::Spool(held)), || Ok(Response::SetAside(2)));
+        let unknown = || Err(RequestError::Unknown("variant 3".to_owned()));
+        let late = || Err(RequestError::Failed("no answer in time".to_owned()));
         assert_eq!(spool_of(spool(), aside()), Some(SpoolReport { damaged: 2, ..held }));
         assert_eq!(spool_of(spool(), unknown()), Some(held));
         assert_eq!(spool_of(unknown(), unknown()), Some(SpoolReport::default()));

@@ -2,16 +2,16 @@
 //!
 //! Not here: the ways between them (`uplinks`); which nodes hold replicas (`placement`).
 
-mod ending;
+mod decommission;
+mod failover;
 mod lag;
 pub(crate) mod seal_keys;
-mod takeover;
 mod wire;
 
-pub use ending::{closure, mirror_waits};
+pub use decommission::{closure, mirror_waits};
+pub use failover::fail_over;
 pub use lag::mirrors;
 pub(crate) use lag::until_mirrored;
-pub use takeover::fail_over;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -71,11 +71,11 @@ impl Mirrors {
 pub(crate) fn offer(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     cluster
         .transport
-        .register(ServiceId::SITES, Arc::new(wire::Answering(Arc::clone(cluster))));
+        .register(ServiceId::SITES, Arc::new(wire::SitesService(Arc::clone(cluster))));
     let cluster = Arc::clone(cluster);
     tasks.spawn(async move {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             if let Err(error) = look(&cluster).await {
                 tracing::debug!(%error, "the mirrors were not looked at now");
             }
@@ -88,11 +88,11 @@ async fn look(cluster: &Arc<Cluster>) -> Result<(), AdminError> {
     known
         .mirrors
         .retain(|(mirror, _)| mirror.concerns(cluster.identity.site()));
-    takeover::where_due(cluster, &known).await;
+    failover::where_due(cluster, &known).await;
     let mirrors = lag::of(cluster, &known).await?;
-    let checks = lag::checks(&mirrors, |group| takeover::has_witness(&known, group));
+    let checks = lag::checks(&mirrors, |group| failover::has_witness(&known, group));
     *cluster.health.mirrors.seen() = (mirrors, checks);
-    ending::let_go(cluster, &known).await.map_err(failed)
+    decommission::let_go(cluster, &known).await.map_err(failed)
 }
 
 async fn known(cluster: &Cluster) -> Result<Known, AdminError> {
@@ -104,6 +104,6 @@ fn failed(reason: String) -> AdminError {
 }
 
 /// Between two looks.
-const LOOK: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 /// Mirrors that fetch at a time: one with much to copy does not hold up all others.
 const TURNS: usize = 2;

@@ -110,12 +110,12 @@ pub async fn agreement(cluster: &Cluster) -> Result<api::Agreement, AdminError> 
         };
         let mut agreement = consistency::judge(&evidence);
         let is_certain = agreement.groups.iter().any(|group| differs(group).is_some());
-        let patience = if reports.values().all(Result::is_ok) {
-            PATIENCE
+        let timeout = if reports.values().all(Result::is_ok) {
+            TIMEOUT
         } else {
-            PATIENCE_WITH_NODES_AWAY
+            TIMEOUT_WITH_NODES_DOWN
         };
-        if (agreement.agree && agreement.complete) || is_certain || begun.elapsed() >= patience {
+        if (agreement.agree && agreement.complete) || is_certain || begun.elapsed() >= timeout {
             for group in &mut agreement.groups {
                 if let Some((one, others)) = differs(group) {
                     group.mailboxes = different_mailboxes(cluster, GroupId(group.group), one, &others).await;
@@ -192,7 +192,7 @@ pub fn check_setting(name: &str, value: Option<&str>) -> Result<(), AdminError> 
             None | Some(Ok(1..)) => Ok(()),
             Some(_) => usage(format!("{name} is a number of recipients, 1 at least")),
         },
-        _ if is_of_domain(name, PACE_PREFIX) => match value.map(queue::parse_pace) {
+        _ if is_of_domain(name, PACE_PREFIX) => match value.map(queue::parse_rate_limit) {
             None | Some(Some(_)) => Ok(()),
             Some(None) => usage(format!("{name} is a number of attempts a minute, 1 at least")),
         },
@@ -240,9 +240,9 @@ fn is_of_domain(name: &str, prefix: &str) -> bool {
 }
 
 /// How long the copies are looked at: less than the command line waits.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 /// The same while a node does not answer: the result will not be complete.
-const PATIENCE_WITH_NODES_AWAY: Duration = Duration::from_secs(10);
+const TIMEOUT_WITH_NODES_DOWN: Duration = Duration::from_secs(10);
 /// Between two questions.
 const PAUSE: Duration = Duration::from_millis(400);
 /// Mailboxes that are named for one group.

@@ -23,7 +23,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (tell, settings) = watch::channel(Settings {
         after: None,
-        after_if_behind: cluster.rhythm.alone_if_behind,
+        after_if_behind: cluster.intervals.alone_if_behind,
         is_stranger: false,
     });
     let follow = async {

@@ -3,13 +3,13 @@
 //! Not here: which of them carries what (`transport`); how other nodes are reached (`members`).
 
 mod checks;
+mod drain;
 mod links;
-mod rests;
 
 pub use checks::checks;
+pub(crate) use drain::DrainedUplinks;
 pub use links::metrics;
-pub(crate) use links::{Link, Waiting, Way, links, waiting, ways};
-pub(crate) use rests::Rests;
+pub(crate) use links::{Link, PathInfo, Waiting, links, waiting, ways};
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -66,7 +66,7 @@ pub async fn of_all(cluster: &Cluster) -> Result<Vec<api::NodeUplinks>, AdminErr
         .query(|reader| Ok((reader.nodes()?, reader.sites()?, reader.uplinks()?)));
     let (nodes, sites, uplinks) = read.await?;
     // Only another site can probe an uplink.
-    let probes = match cluster.members.doors().is_empty() {
+    let probes = match cluster.members.gateway_nodes().is_empty() {
         true => Vec::new(),
         false => cluster.store.directory().query(|reader| reader.inlets()).await?,
     };
@@ -97,7 +97,7 @@ pub async fn of_all(cluster: &Cluster) -> Result<Vec<api::NodeUplinks>, AdminErr
             .find(|of| of.node == row.node)
             .map(|of| of.uplinks.as_slice());
         let links = answer.as_deref().ok();
-        let ways: Option<Vec<Way>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
+        let ways: Option<Vec<PathInfo>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
         let uplink = |uplink: &NodeUplink| api::Uplink {
             name: uplink.name.clone(),
             address: uplink.address.clone(),
@@ -170,7 +170,7 @@ pub fn resting(cluster: &Cluster) -> Vec<String> {
 }
 
 /// How an uplink is, by the ways that go over it.
-fn state_of(uplink: &NodeUplink, ways: &[Way], has_others: bool) -> &'static str {
+fn state_of(uplink: &NodeUplink, ways: &[PathInfo], has_others: bool) -> &'static str {
     if ways.iter().any(|way| way.uplink == uplink.name && !way.is_silent) {
         "works"
     } else if has_others && is_needed(uplink.is_metered, ways) {
@@ -181,7 +181,7 @@ fn state_of(uplink: &NodeUplink, ways: &[Way], has_others: bool) -> &'static str
 }
 
 /// Whether an uplink should lead anywhere, by all ways of its node: a metered one is dialled only where nothing else does.
-fn is_needed(is_metered: bool, ways: &[Way]) -> bool {
+fn is_needed(is_metered: bool, ways: &[PathInfo]) -> bool {
     !is_metered || ways.iter().all(|way| way.is_silent)
 }
 
@@ -192,7 +192,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     loop {
         if close_dead(&cluster, &mut worked) {
             // At the next look its address is free.
-            open_at = Instant::now() + LOOK / 2;
+            open_at = Instant::now() + POLL_INTERVAL / 2;
         }
         if cluster.rests.take_over() {
             open_at = Instant::now();
@@ -213,14 +213,14 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         if let Err(error) = seal_keys::rotate_if_due(&cluster).await {
             tracing::debug!(error, "what crosses sites has no new key yet");
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Closes the sockets of uplinks by which nothing has been reached for long, so that they are opened anew: the device or the address to
 /// which one is bound may have gone and come again. Returns whether there was any.
 fn close_dead(cluster: &Cluster, worked: &mut BTreeMap<String, Instant>) -> bool {
-    if cluster.members.doors().is_empty() {
+    if cluster.members.gateway_nodes().is_empty() {
         // Nobody is there yet who could be reached, and the first node of another site may come at any time.
         worked.clear();
         return false;
@@ -245,8 +245,8 @@ fn keep_open(cluster: &Cluster) {
     if !keeps_open(cluster) {
         return;
     }
-    for doors in cluster.members.doors() {
-        for node in doors.into_iter().take(DOORS) {
+    for doors in cluster.members.gateway_nodes() {
+        for node in doors.into_iter().take(GATEWAYS) {
             // To ask is to want it.
             let _ = cluster.transport.is_reachable(node);
         }
@@ -258,7 +258,7 @@ fn keeps_open(cluster: &Cluster) -> bool {
 }
 
 /// Brings the directory to what is so.
-async fn publish(cluster: &Cluster, sightings: &mut BTreeMap<String, Sighting>) -> Result<(), String> {
+async fn publish(cluster: &Cluster, sightings: &mut BTreeMap<String, ObservedAddress>) -> Result<(), String> {
     let (this, directory) = (cluster.identity.node(), cluster.store.directory());
     let read = directory
         .query(|reader| Ok((reader.node(this)?, reader.uplinks()?)))
@@ -297,7 +297,7 @@ async fn publish(cluster: &Cluster, sightings: &mut BTreeMap<String, Sighting>) 
 }
 
 /// The uplinks as the directory is to know them; `known` is what it says.
-fn uplinks_of(config: &Config, sightings: &BTreeMap<String, Sighting>, known: &[NodeUplink]) -> Vec<NodeUplink> {
+fn uplinks_of(config: &Config, sightings: &BTreeMap<String, ObservedAddress>, known: &[NodeUplink]) -> Vec<NodeUplink> {
     let uplink = |uplink: &config::Uplink| {
         let advertised = uplink.advertised.as_deref();
         let address = match advertised.and_then(|address| address.strip_prefix(':')) {
@@ -336,14 +336,14 @@ fn is_somewhere(address: &str) -> bool {
 
 /// Where other sites see an uplink of this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Sighting {
+struct ObservedAddress {
     address: IpAddr,
     /// Another address, of which the last look was the first to tell.
     next: Option<IpAddr>,
 }
 
 /// Takes over what other sites see. What is said differently than before counts when it is said twice.
-fn learn<'a>(sightings: &mut BTreeMap<String, Sighting>, paths: impl Iterator<Item = &'a PathStatus>) {
+fn learn<'a>(sightings: &mut BTreeMap<String, ObservedAddress>, paths: impl Iterator<Item = &'a PathStatus>) {
     let mut votes: BTreeMap<&str, BTreeMap<IpAddr, usize>> = BTreeMap::new();
     for path in paths.filter(|path| !path.is_silent) {
         if let Ok(observed) = path.observed.parse::<SocketAddr>() {
@@ -363,11 +363,11 @@ fn learn<'a>(sightings: &mut BTreeMap<String, Sighting>, paths: impl Iterator<It
         };
         let sighting = sightings
             .entry(uplink.to_owned())
-            .or_insert(Sighting { address, next: None });
+            .or_insert(ObservedAddress { address, next: None });
         if sighting.address == address {
             sighting.next = None;
         } else if sighting.next == Some(address) {
-            *sighting = Sighting { address, next: None };
+            *sighting = ObservedAddress { address, next: None };
         } else {
             sighting.next = Some(address);
         }
@@ -379,9 +379,9 @@ const DEAD_AFTER: Duration = Duration::from_secs(180);
 /// Between two attempts to open an uplink.
 const OPEN_AGAIN: Duration = Duration::from_secs(30);
 /// Between two looks at how this node is reached; well within the time for which a connection is kept up.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Nodes of each other site to which a connection is kept: two, so that one may die.
-const DOORS: usize = 2;
+const GATEWAYS: usize = 2;
 
 #[cfg(test)]
 mod tests {
@@ -411,7 +411,7 @@ mod tests {
         let config = "data_dir = \"/x\"\n[listen]\n[[uplink]]\nname = \"dsl\"\nlisten = \"192.0.2.1:7433\"\nadvertised = \":7500\"\n";
         let config = Config::parse(config, std::path::Path::new("c"), std::iter::empty()).unwrap();
         let mut sightings = BTreeMap::new();
-        let published = |sightings: &BTreeMap<String, Sighting>, known: &[NodeUplink]| {
+        let published = |sightings: &BTreeMap<String, ObservedAddress>, known: &[NodeUplink]| {
             uplinks_of(&config, sightings, known).remove(0).address
         };
         assert_eq!(published(&sightings, &[]), None);

@@ -12,9 +12,9 @@ use cluster::repair::incarnations;
 use cluster::{Cluster, report, survey, uplinks};
 use core_types::{Domain, GroupId, NodeId, SiteId, UnixMillis};
 use egress::Egress;
-use queue::{Counts, Routes, Standing, Survey};
+use queue::{Counts, QueueSummary, Routes, Standing};
 use raft::Role;
-use raft::survivor::{Lonely, Merge};
+use raft::survivor::{IslandStatus, Merge};
 use relay::Relay;
 use state::rows::{NodeDuty, NodeRow, UplinksRow};
 use transport::{Authority, JoinToken};
@@ -22,7 +22,7 @@ use transport::{Authority, JoinToken};
 use crate::health;
 
 /// How long `status` waits for the digest of one group.
-const DIGEST_PATIENCE: Duration = Duration::from_secs(1);
+const DIGEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The node as the admin API sees it.
 pub struct Backend {
@@ -70,12 +70,12 @@ impl admin::Node for Backend {
         for group in cluster.groups.list() {
             groups.push(group_status(&group).await);
         }
-        for lonely in cluster.survivors.lonely() {
+        for lonely in cluster.survivors.island_statuses() {
             if let Some(group) = groups.iter_mut().find(|group| group.group == lonely.group.0) {
                 group.alone = Some(alone_status(&lonely));
             }
         }
-        for (id, survivor) in cluster.survivors.served_through() {
+        for (id, survivor) in cluster.survivors.proxied_groups() {
             if let Some(group) = groups.iter_mut().find(|group| group.group == id.0) {
                 group.through = Some(survivor.0);
             }
@@ -85,7 +85,7 @@ impl admin::Node for Backend {
                 group.merged = Some(merge_status(&merge));
             }
         }
-        for (group, text) in cluster.ailments.all() {
+        for (group, text) in cluster.repairs.all() {
             match groups.iter_mut().find(|known| known.group == group.0) {
                 Some(known) => known.closed = Some(text),
                 None => groups.push(closed_status(group, text)),
@@ -284,10 +284,10 @@ async fn is_directory_closed(cluster: &Cluster) -> bool {
     let Some(replica) = cluster.groups.group(GroupId::DIRECTORY) else {
         return true;
     };
-    cluster.ailments.contains(GroupId::DIRECTORY) || replica.read(&mut |_| ()).await.is_err()
+    cluster.repairs.contains(GroupId::DIRECTORY) || replica.read(&mut |_| ()).await.is_err()
 }
 
-fn queue_status(survey: &Survey, counts: Counts, now: UnixMillis) -> QueueStatus {
+fn queue_status(survey: &QueueSummary, counts: Counts, now: UnixMillis) -> QueueStatus {
     let count = |standing| survey.counts.get(&standing).copied().unwrap_or(0);
     QueueStatus {
         waiting: count(Standing::Waiting),
@@ -321,7 +321,7 @@ async fn group_status(group: &raft::Group) -> GroupStatus {
     let mut digest = None;
     // A closed replica's rows are not to be trusted. While a large merge is written they cannot be read for seconds, and the rest is worth saying.
     let _ = tokio::time::timeout(
-        DIGEST_PATIENCE,
+        DIGEST_TIMEOUT,
         group.read(&mut |view| digest = state::digest::stored(view).ok()),
     )
     .await;
@@ -354,7 +354,7 @@ async fn group_status(group: &raft::Group) -> GroupStatus {
     }
 }
 
-fn alone_status(lonely: &Lonely) -> api::Alone {
+fn alone_status(lonely: &IslandStatus) -> api::Alone {
     let (accounts_merged, accounts) = lonely.merged.unwrap_or_default();
     api::Alone {
         since: lonely.begun.map(|time| time.0),

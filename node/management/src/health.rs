@@ -44,9 +44,9 @@ fn of_nodes(nodes: &[NodeStatus], checks: &mut Vec<Check>) {
 }
 
 fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>) {
-    let ailments = cluster.ailments.all();
+    let repairs = cluster.repairs.all();
     for group in groups {
-        if let Some((_, text)) = ailments.iter().find(|(id, _)| id.0 == group.group) {
+        if let Some((_, text)) = repairs.iter().find(|(id, _)| id.0 == group.group) {
             checks.push(check(
                 "REPLICA_REPAIRING",
                 Health::Error,
@@ -87,7 +87,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
             "Bring the other nodes back. Do not remove that one before.",
         ));
     }
-    for lonely in cluster.survivors.lonely() {
+    for lonely in cluster.survivors.island_statuses() {
         let (group, ops) = (lonely.group, lonely.ops);
         let (message, advice) = if lonely.is_returning {
             let (merged, accounts) = lonely.merged.unwrap_or_default();
@@ -110,7 +110,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
         };
         checks.push(check("GROUP_ALONE", Health::Warning, message, advice));
     }
-    for (group, reason) in cluster.health.all_not_handed_in() {
+    for (group, reason) in cluster.health.all_unmerged() {
         checks.push(check(
             "NOT_HANDED_IN",
             Health::Warning,

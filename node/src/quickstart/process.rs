@@ -106,9 +106,9 @@ pub(crate) async fn stop_all(dir: &Path, nodes: &[NodeEntry]) {
         }
         signal(entry, Signal::TERM);
         let mut waited = Duration::ZERO;
-        while runs(dir, entry) && waited < STOP_PATIENCE {
-            tokio::time::sleep(LOOK).await;
-            waited += LOOK;
+        while runs(dir, entry) && waited < STOP_TIMEOUT {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            waited += POLL_INTERVAL;
         }
         if runs(dir, entry) {
             ctl::output::note(&format!("node {} did not end in time and is killed", entry.id));
@@ -125,6 +125,6 @@ fn signal(entry: &NodeEntry, signal: Signal) {
 }
 
 /// How long a node may take to stop.
-const STOP_PATIENCE: Duration = Duration::from_secs(20);
+const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// Between two looks.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);

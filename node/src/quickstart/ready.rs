@@ -11,7 +11,7 @@ use super::process::Children;
 
 /// Waits until a node's admin socket answers.
 pub(crate) async fn answers(layout: &Layout, node: u64, children: &mut Children) -> Result<(), Failure> {
-    let deadline = Instant::now() + ANSWER_PATIENCE;
+    let deadline = Instant::now() + ANSWER_TIMEOUT;
     loop {
         if layout.client(node).get::<Status>("/v1/status").await.is_ok() {
             return Ok(());
@@ -31,13 +31,13 @@ pub(crate) async fn answers(layout: &Layout, node: u64, children: &mut Children)
                 format!("node {node} does not answer; its log is {}", log.display()),
             ));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// With so many nodes, and so many at each site: waits until every group has its voters and every node knows a leader of every group.
 pub(crate) async fn all_serve(layout: &Layout, (all, of_site): (u64, u64), mailbox_groups: u32) -> Result<(), Failure> {
-    let deadline = Instant::now() + SERVE_PATIENCE;
+    let deadline = Instant::now() + SERVE_TIMEOUT;
     let mut shown = Instant::now();
     loop {
         let mut waiting = None;
@@ -58,7 +58,7 @@ pub(crate) async fn all_serve(layout: &Layout, (all, of_site): (u64, u64), mailb
             output::note(&format!("waiting: {waiting}"));
             shown = Instant::now();
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -91,10 +91,10 @@ fn lacks(status: &Status, (all, of_site): (u64, u64), mailbox_groups: u32) -> Op
 }
 
 /// How long a node may take to answer: it may have a long log to read.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the site may take to become whole.
-const SERVE_PATIENCE: Duration = Duration::from_secs(120);
+const SERVE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Between two looks.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two lines of progress.
 const SHOW_EVERY: Duration = Duration::from_secs(2);

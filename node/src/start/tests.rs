@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use blobstore::{Manifest, ManifestLine};
-use cluster::environment::Scale;
+use cluster::environment::Tuning;
 use cluster::maintenance::manifests::last_mark;
 use config::{Listen, Log, PasswordHash, PlainLogin, Relay};
 use core_types::{Disk, OpenMode};
@@ -14,7 +14,7 @@ use state::manifest;
 use tokio::time::timeout;
 
 use super::*;
-use crate::commands::Newborn;
+use crate::commands::JoiningNode;
 use crate::system::SystemNetwork;
 
 #[test]
@@ -47,12 +47,12 @@ async fn a_clean_stop_leaves_whole_manifests_that_the_next_start_goes_on_with() 
     let engine = Arc::new(MemoryEngine::default());
     let mut lines_before = Vec::new();
     for life in 0..2 {
-        let machine = machine(&disk, &engine);
+        let environment = environment(&disk, &engine);
         let config = alone();
         if life == 0 {
             found(&disk);
         }
-        let node = Node::start_on(config, machine).await.unwrap();
+        let node = Node::start_on(config, environment).await.unwrap();
         let replicas = node.groups().list();
         assert_eq!(replicas.len(), 2);
         // A start returns before the first entries are applied.
@@ -61,7 +61,7 @@ async fn a_clean_stop_leaves_whole_manifests_that_the_next_start_goes_on_with() 
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        timeout(PATIENCE, has_begun).await.unwrap();
+        timeout(TIMEOUT, has_begun).await.unwrap();
         node.stop().await;
         let manifest = open(&disk).await;
         for replica in replicas {
@@ -86,14 +86,14 @@ async fn any_sync_that_fails_stops_the_node() {
     let disk = FaultyDisk::new();
     let engine = Arc::new(MemoryEngine::default());
     found(&disk);
-    let node = Node::start_on(alone(), machine(&disk, &engine)).await.unwrap();
+    let node = Node::start_on(alone(), environment(&disk, &engine)).await.unwrap();
     disk.add_rule(
         FaultRule::always(Fault::Eio)
             .under("manifest")
             .on(&[CallClass::Sync])
             .times(1),
     );
-    let reason = timeout(PATIENCE, node.failed()).await.unwrap();
+    let reason = timeout(TIMEOUT, node.failed()).await.unwrap();
     assert!(
         reason.contains("manifest") && reason.contains("sync failed"),
         "{reason}"
@@ -102,7 +102,7 @@ async fn any_sync_that_fails_stops_the_node() {
     // A directory that waits to be repaired from nodes that are not there.
     let (disk, engine) = (FaultyDisk::new(), Arc::new(MemoryEngine::default()));
     found(&disk);
-    Node::start_on(alone(), machine(&disk, &engine))
+    Node::start_on(alone(), environment(&disk, &engine))
         .await
         .unwrap()
         .stop()
@@ -116,33 +116,33 @@ async fn any_sync_that_fails_stops_the_node() {
             .on(&[CallClass::Sync])
             .times(1),
     );
-    let started = timeout(PATIENCE, Node::start_on(alone(), machine(&disk, &engine))).await;
+    let started = timeout(TIMEOUT, Node::start_on(alone(), environment(&disk, &engine))).await;
     let error = started.unwrap().err().unwrap().to_string();
     assert!(error.contains("sync failed"), "{error}");
 }
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-fn machine(disk: &FaultyDisk, engine: &Arc<MemoryEngine>) -> Machine {
-    Machine {
+fn environment(disk: &FaultyDisk, engine: &Arc<MemoryEngine>) -> Environment {
+    Environment {
         disk: Arc::new(disk.clone()),
         pool: Arc::new(TokioPool::new(tokio::runtime::Handle::current())),
         clock: Arc::new(SystemClock),
         entropy: Arc::new(SystemEntropy),
         engine: Arc::clone(engine) as Arc<_>,
         network: Arc::new(SystemNetwork),
-        scale: Scale::default(),
+        tuning: Tuning::default(),
     }
 }
 
 fn found(disk: &FaultyDisk) {
-    let newborn = Newborn {
+    let newborn = JoiningNode {
         disk,
         clock: Arc::new(SystemClock),
         entropy: &SystemEntropy,
         address: "127.0.0.1:1".to_owned(),
     };
-    newborn.found_cluster("node-1", "site-1", 1).unwrap();
+    newborn.bootstrap_cluster("node-1", "site-1", 1).unwrap();
 }
 
 /// A node without anybody to talk to.

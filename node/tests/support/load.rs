@@ -317,7 +317,7 @@ pub(crate) async fn repair_group(running: &Running, group: GroupId, voters: &BTr
     let mut repair = Repair::new(running.blobs.clone(), Arc::clone(&running.rpc), group);
     repair.set_members(voters, &BTreeSet::new());
     while repair.compare(references.as_ref()).await.unwrap() != Compared::End {}
-    repair.mend(references.as_ref()).await.unwrap();
+    repair.repair_missing(references.as_ref()).await.unwrap();
     repair.report()
 }
 

@@ -121,7 +121,7 @@ impl Rpc for LifeRpc {
         _: Class,
         service: ServiceId,
         request: Bytes,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Bytes, CallError> {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let Some(service) = self
@@ -135,7 +135,7 @@ impl Rpc for LifeRpc {
         let from = self.node;
         // A request goes on at the other end when its asker has given it up.
         let mut served = tokio::spawn(async move { service.serve(from, request).await });
-        let answer = timeout(patience, &mut served).await;
+        let answer = timeout(time_limit, &mut served).await;
         if answer.is_err() {
             // It may wait for ever at a node without power; a live one ends it by itself.
             tokio::spawn(async move { timeout(Duration::from_secs(60), served).await });

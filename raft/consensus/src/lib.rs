@@ -44,7 +44,7 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Whether people can be served from the replica here. One that is being repaired, or has come lately and does not have everything yet,
     /// cannot: other nodes are asked meanwhile.
-    fn is_fit(&self, group: GroupId) -> bool {
+    fn can_serve(&self, group: GroupId) -> bool {
         self.groups().contains(&group)
     }
 
@@ -77,7 +77,12 @@ pub trait Consensus: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`Unavailable`] when that is not so in time.
-    async fn look_barrier(&self, group: GroupId, _account: AccountId, timeout: Duration) -> Result<(), Unavailable> {
+    async fn account_read_barrier(
+        &self,
+        group: GroupId,
+        _account: AccountId,
+        timeout: Duration,
+    ) -> Result<(), Unavailable> {
         self.read_barrier(group, timeout).await
     }
 
@@ -100,7 +105,7 @@ pub trait Consensus: Send + Sync + 'static {
     fn effects(&self, group: GroupId) -> Result<broadcast::Receiver<Arc<[Effect]>>, Unavailable>;
 
     /// Rows were found here that do not decode. Whoever keeps them looks whether they are what was written, and has them repaired.
-    fn doubt(&self, _group: GroupId) {}
+    fn request_scrub(&self, _group: GroupId) {}
 
     /// Who votes in the group, as this node knows it.
     ///

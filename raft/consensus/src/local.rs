@@ -152,14 +152,14 @@ impl LocalGroups {
         self.silent.lock().unwrap_or_else(PoisonError::into_inner).insert(group);
     }
 
-    async fn keep_waiting(&self, group: GroupId, patience: Duration) {
+    async fn keep_waiting(&self, group: GroupId, time_limit: Duration) {
         let is_silent = self
             .silent
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .contains(&group);
         if is_silent {
-            tokio::time::sleep(patience).await;
+            tokio::time::sleep(time_limit).await;
         }
     }
 

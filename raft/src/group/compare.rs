@@ -16,12 +16,12 @@ use tokio::time::timeout;
 use transport::Class;
 
 use super::Inner;
-use crate::frame::{Answer, Request};
+use crate::frame::{Request, Response};
 use crate::machine::MachineRow;
 use crate::replica::DigestAt;
 
 /// How long the state is waited for. Reason: who has lost the others asks the same to learn whether this node is there, and waits a second.
-const READ_PATIENCE: Duration = Duration::from_millis(500);
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Inner {
     /// The digests that are kept, and the one after the last applied entry. The error says why the state cannot be read.
@@ -46,7 +46,7 @@ impl Inner {
 
     /// As [`Self::digests`]; without the last one where the state cannot be read just now.
     pub(super) async fn comparable(&self) -> Vec<DigestAt> {
-        match timeout(READ_PATIENCE, self.digests()).await {
+        match timeout(READ_TIMEOUT, self.digests()).await {
             Ok(Ok(digests)) => digests,
             _ => self.replica.digests(),
         }
@@ -73,7 +73,7 @@ impl Inner {
         let answers = join_all(asked).await;
         let mut all: BTreeMap<NodeId, Vec<DigestAt>> = [(self.node(), self.comparable().await)].into();
         for (node, answer) in others.iter().zip(answers) {
-            if let Ok(Answer::Digests(digests)) = answer {
+            if let Ok(Response::Digests(digests)) = answer {
                 all.insert(*node, digests);
             }
         }

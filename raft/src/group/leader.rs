@@ -10,19 +10,19 @@ use openraft::impls::ProgressResponder;
 use openraft::{ChangeMembers, EmptyNode, ReadPolicy};
 use tokio::time::{Instant, timeout_at};
 
-use super::{Ask, Inner};
+use super::{Inner, LeaderRequest};
 use crate::config::{GroupError, Proposed};
-use crate::frame::{Answer, Attempt, Change, Exit};
+use crate::frame::{Attempt, Change, Exit, Response};
 use crate::receipts;
 use crate::space;
 use crate::types::EncodedCommand;
 
 impl Inner {
-    pub(super) async fn answer(&self, ask: Ask, deadline: Instant) -> Answer {
+    pub(super) async fn answer(&self, ask: LeaderRequest, deadline: Instant) -> Response {
         match ask {
-            Ask::Propose(data) => Answer::Proposed(self.propose_here(data, deadline).await),
-            Ask::ReadIndex => Answer::ReadIndex(self.read_here(deadline).await),
-            Ask::Change(change) => Answer::Changed(self.change_here(change, deadline).await),
+            LeaderRequest::Propose(data) => Response::Proposed(self.propose_here(data, deadline).await),
+            LeaderRequest::ReadIndex => Response::ReadIndex(self.read_here(deadline).await),
+            LeaderRequest::Change(change) => Response::Changed(self.change_here(change, deadline).await),
         }
     }
 
@@ -128,7 +128,7 @@ impl Inner {
             return Attempt::NotLeader(other);
         }
         match change {
-            Change::Leader(to) => self.hand_over(to, deadline).await,
+            Change::Leader(to) => self.transfer_leadership(to, deadline).await,
             Change::AddLearner(node) => {
                 let _gate = self.gate.write().await;
                 let added = self.raft.add_learner(node, EmptyNode::new(), false);
@@ -175,13 +175,13 @@ impl Inner {
     }
 
     /// Takes a node whose replica cannot go on out of the members, by a committed change that the others make without it.
-    pub(super) async fn take_out(&self, node: NodeId, deadline: Instant) -> Answer {
-        let attempt = self.take_out_here(node, deadline).await;
+    pub(super) async fn remove_member(&self, node: NodeId, deadline: Instant) -> Response {
+        let attempt = self.remove_member_as_leader(node, deadline).await;
         let voters = self.membership().voters.into_iter().map(|voter| voter.0).collect();
-        Answer::TakenOut { attempt, voters }
+        Response::TakenOut { attempt, voters }
     }
 
-    async fn take_out_here(&self, node: NodeId, deadline: Instant) -> Attempt<Exit> {
+    async fn remove_member_as_leader(&self, node: NodeId, deadline: Instant) -> Attempt<Exit> {
         if let Some(other) = self.other_leader() {
             return Attempt::NotLeader(other);
         }
@@ -259,7 +259,7 @@ impl Inner {
         }
     }
 
-    async fn hand_over(&self, to: u64, deadline: Instant) -> Attempt<()> {
+    async fn transfer_leadership(&self, to: u64, deadline: Instant) -> Attempt<()> {
         if to == self.node().0 {
             return Attempt::Done(());
         }

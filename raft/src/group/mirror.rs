@@ -20,7 +20,7 @@ impl Group {
         }
         let (rpc, membership) = (&self.inner.network.rpc, self.membership());
         let mut members = membership.voters.union(&membership.learners);
-        let is_reached = members.any(|node| rpc.is_far(*node) && rpc.is_reachable(*node));
+        let is_reached = members.any(|node| rpc.is_remote(*node) && rpc.is_reachable(*node));
         let led = Inner::locked(&self.inner.led);
         Some(Mirror {
             is_reached,
@@ -34,7 +34,7 @@ impl Group {
         let (rpc, membership) = (&self.inner.network.rpc, self.membership());
         let members = membership.voters.union(&membership.learners).copied();
         members
-            .filter(|node| *node != rpc.node() && !rpc.is_far(*node))
+            .filter(|node| *node != rpc.node() && !rpc.is_remote(*node))
             .collect()
     }
 }
@@ -55,6 +55,6 @@ impl Inner {
                 .map(NodeId)
         };
         // One is enough: of a voter that was removed from the cluster nobody knows any more where it stood.
-        voters().all(|voter| voter != self.node()) && voters().any(|voter| self.network.rpc.is_far(voter))
+        voters().all(|voter| voter != self.node()) && voters().any(|voter| self.network.rpc.is_remote(voter))
     }
 }

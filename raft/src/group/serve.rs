@@ -9,9 +9,9 @@ use core_types::{Disk, DiskError, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::Instant;
 
-use super::{Ask, Inner};
+use super::{Inner, LeaderRequest};
 use crate::blocking;
-use crate::frame::{Answer, Chunk, Rejection, Reply, Request};
+use crate::frame::{Chunk, Rejection, Reply, Request, Response};
 use crate::network;
 use crate::replica::DigestAt;
 use crate::snapshot::{self, DIRECTORY};
@@ -46,14 +46,14 @@ impl Inner {
                 let mut led = Self::locked(&self.led);
                 (led.is_level, led.was_level) = (is_level, is_level.then(Instant::now).or(led.was_level));
                 drop(led);
-                answer.map(Answer::Append).map_err(|error| self.stopped(&error))
+                answer.map(Response::Append).map_err(|error| self.stopped(&error))
             }
             Request::Vote(request) => {
                 check_sender(from, &request.vote)?;
                 self.raft
                     .vote(request)
                     .await
-                    .map(Answer::Vote)
+                    .map(Response::Vote)
                     .map_err(|error| self.stopped(&error))
             }
             Request::PreVote(request) => {
@@ -61,13 +61,15 @@ impl Inner {
                 self.raft
                     .pre_vote(request)
                     .await
-                    .map(Answer::Vote)
+                    .map(Response::Vote)
                     .map_err(|error| self.stopped(&error))
             }
             Request::TransferLeader(request) => {
                 check_sender(from, request.from_leader())?;
                 let answer = self.raft.handle_transfer_leader(request).await;
-                answer.map(Answer::TransferLeader).map_err(|error| self.stopped(&error))
+                answer
+                    .map(Response::TransferLeader)
+                    .map_err(|error| self.stopped(&error))
             }
             Request::SnapshotChunk(chunk) => {
                 check_sender(from, &chunk.vote)?;
@@ -77,15 +79,21 @@ impl Inner {
                 check_sender(from, &vote)?;
                 self.install(vote, hash).await
             }
-            Request::Propose { command, patience } => Ok(self.answer(Ask::Propose(command), until(patience)).await),
-            Request::ReadIndex { patience } => Ok(self.answer(Ask::ReadIndex, until(patience)).await),
-            Request::Change { change, patience } => Ok(self.answer(Ask::Change(change), until(patience)).await),
-            Request::TakeOut { patience } => Ok(self.take_out(from, until(patience)).await),
+            Request::Propose {
+                command,
+                patience: timeout,
+            } => Ok(self.answer(LeaderRequest::Propose(command), until(timeout)).await),
+            Request::ReadIndex { patience: timeout } => Ok(self.answer(LeaderRequest::ReadIndex, until(timeout)).await),
+            Request::Change {
+                change,
+                patience: timeout,
+            } => Ok(self.answer(LeaderRequest::Change(change), until(timeout)).await),
+            Request::TakeOut { patience: timeout } => Ok(self.remove_member(from, until(timeout)).await),
             Request::Bundle(_) | Request::HandedDown { .. } => Err(Rejection::Invalid("not for a replica".to_owned())),
-            Request::Digests => Ok(Answer::Digests(self.comparable().await)),
+            Request::Digests => Ok(Response::Digests(self.comparable().await)),
             Request::CompareDigest(theirs) => {
                 self.compare_with_majority(theirs).await;
-                Ok(Answer::Compared)
+                Ok(Response::Compared)
             }
             Request::Reverted { index } => {
                 let last = self.raft.metrics().borrow_watched().last_log_index;
@@ -96,7 +104,7 @@ impl Inner {
                     ))
                     .await;
                 }
-                Ok(Answer::Compared)
+                Ok(Response::Compared)
             }
         }
     }
@@ -139,13 +147,13 @@ impl Inner {
     async fn take_chunk(&self, chunk: Chunk) -> Reply {
         let ours = self.vote();
         if ours > chunk.vote {
-            return Ok(Answer::SnapshotChunk { vote: ours, next: 0 });
+            return Ok(Response::SnapshotChunk { vote: ours, next: 0 });
         }
         let mut slot = Arc::clone(&self.incoming).lock_owned().await;
         let known = slot.take().filter(|incoming| incoming.is_of(&chunk));
         if known.is_none() && chunk.offset > 0 {
             // The rest of a transfer that was given up here: the sender begins anew.
-            return Ok(Answer::SnapshotChunk { vote: ours, next: 0 });
+            return Ok(Response::SnapshotChunk { vote: ours, next: 0 });
         }
         let (disk, path) = (Arc::clone(&self.replica.disk), self.incoming_path());
         let taken = blocking::run(&*self.replica.pool, move || {
@@ -162,7 +170,7 @@ impl Inner {
             }
         });
         match taken.await {
-            Ok(next) => Ok(Answer::SnapshotChunk { vote: ours, next }),
+            Ok(next) => Ok(Response::SnapshotChunk { vote: ours, next }),
             Err(error) => Err(Rejection::Invalid(error.to_string())),
         }
     }
@@ -191,7 +199,7 @@ impl Inner {
             };
             let answer = self.raft.install_full_snapshot(vote, snapshot).await;
             answer
-                .map(Answer::SnapshotInstalled)
+                .map(Response::SnapshotInstalled)
                 .map_err(|error| self.stopped(&error))
         } else {
             Err(Rejection::Invalid(
@@ -241,7 +249,7 @@ fn check_sender(from: NodeId, vote: &Vote) -> Result<(), Rejection> {
     }
 }
 
-fn until(patience: u64) -> Instant {
+fn until(timeout: u64) -> Instant {
     // An hour is longer than anybody waits, and keeps the sum in range.
-    Instant::now() + Duration::from_millis(patience.min(3_600_000))
+    Instant::now() + Duration::from_millis(timeout.min(3_600_000))
 }

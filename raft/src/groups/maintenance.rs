@@ -45,7 +45,7 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
         let groups = Groups {
             inner: Arc::clone(&inner),
         };
-        groups.follow_lives().await;
+        groups.follow_incarnations().await;
         let groups = inner.list();
         for group in &groups {
             let replica = &group.inner.replica;
@@ -60,10 +60,10 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
                 continue;
             }
             inner.admit(group).await;
-            if replica.take_doubt() {
+            if replica.take_scrub_request() {
                 tokio::spawn(group.clone().scrub());
             }
-            let is_spoilt = replica.current_snapshot().is_some_and(|file| file.is_spoilt());
+            let is_spoilt = replica.current_snapshot().is_some_and(|file| file.is_corrupt());
             if is_spoilt || *replica.watch_unsaved().borrow() >= config.snapshot_bytes {
                 replica.reset_unsaved();
                 group.trigger_snapshot().await;
@@ -71,14 +71,14 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
         }
         for key in inner.dependencies.log.pinning(config.log_segments_kept) {
             if let Some(group) = groups.iter().find(|group| group.group() == key.group) {
-                group.let_go_of_log().await;
+                group.release_log().await;
             }
         }
         if Instant::now() >= scrub_at {
             let count = groups.len().max(1);
             scrub_at = Instant::now() + config.scrub_interval / u32::try_from(count).unwrap_or(u32::MAX);
             if let Some(group) = groups.get(scrubbed % count) {
-                group.inner.replica.doubt();
+                group.inner.replica.request_scrub();
             }
             scrubbed += 1;
         }

@@ -64,9 +64,9 @@ struct Backlog {
     bytes: usize,
 }
 
-/// Where a damaged index was moved.
+/// Where a corrupt index was quarantined.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SetAside {
+pub struct Quarantined {
     /// The directory that holds the damaged index now; nothing needs it any more.
     pub directory: PathBuf,
     /// What was wrong with it.
@@ -78,7 +78,7 @@ impl SledEngine {
     ///
     /// # Errors
     /// [`KvError::Damaged`] when what is stored does not verify: the caller sets the directory aside and begins anew, see
-    /// [`Self::open_or_set_aside`].
+    /// [`Self::open_or_quarantine`].
     pub fn open(directory: &Path, cache_bytes: u64) -> Result<Self, KvError> {
         Self::open_told(directory, cache_bytes).map(|(engine, _)| engine)
     }
@@ -147,13 +147,13 @@ impl SledEngine {
     ///
     /// # Errors
     /// [`KvError`] when the directory can be neither opened nor moved.
-    pub fn open_or_set_aside(directory: &Path, cache_bytes: u64) -> Result<(Self, Option<SetAside>), KvError> {
+    pub fn open_or_quarantine(directory: &Path, cache_bytes: u64) -> Result<(Self, Option<Quarantined>), KvError> {
         let reason = match Self::open_verified(directory, cache_bytes) {
             Ok(engine) => return Ok((engine, None)),
             Err(KvError::Damaged(reason)) => reason,
             Err(error) => return Err(error),
         };
-        let aside = set_aside(directory, reason)?;
+        let aside = quarantine(directory, reason)?;
         Ok((Self::open(directory, cache_bytes)?, Some(aside)))
     }
 }
@@ -162,7 +162,7 @@ impl SledEngine {
 ///
 /// # Errors
 /// [`KvError::Io`].
-pub fn set_aside(directory: &Path, reason: String) -> Result<SetAside, KvError> {
+pub fn quarantine(directory: &Path, reason: String) -> Result<Quarantined, KvError> {
     let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let aside = (1_u32..)
         .map(|count| directory.with_file_name(format!("{name}.damaged-{count}")))
@@ -170,7 +170,7 @@ pub fn set_aside(directory: &Path, reason: String) -> Result<SetAside, KvError> 
         .ok_or_else(|| KvError::Io("no name left for the damaged index".to_owned()))?;
     fs::rename(directory, &aside).map_err(from_io)?;
     tracing::error!(directory = %aside.display(), reason, "index set aside");
-    Ok(SetAside {
+    Ok(Quarantined {
         directory: aside,
         reason,
     })
@@ -183,7 +183,7 @@ impl SledEngine {
     /// # Errors
     /// [`KvError::Io`] when the system gives no thread.
     pub fn watch(&self, end: impl FnOnce(&str) + Send + 'static) -> Result<(), KvError> {
-        watch::start(Arc::downgrade(&self.writing), watch::Patience::default(), end).map_err(from_io)
+        watch::start(Arc::downgrade(&self.writing), watch::StallLimits::default(), end).map_err(from_io)
     }
 
     /// A call of sled. What it says of damage is remembered; some damage it answers with a panic.
@@ -522,15 +522,15 @@ mod tests {
     async fn a_write_that_holds_the_runtime_is_noticed_from_outside() {
         let directory = tempfile::tempdir().unwrap();
         let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-        let patience = watch::Patience {
+        let timeout = watch::StallLimits {
             most: Duration::from_millis(200),
             pause: Duration::from_millis(10),
         };
         let (tell, told) = std::sync::mpsc::channel();
         let end = move |reason: &str| tell.send(reason.to_owned()).unwrap();
-        watch::start(Arc::downgrade(&engine.writing), patience, end).unwrap();
+        watch::start(Arc::downgrade(&engine.writing), timeout, end).unwrap();
         engine.write(&batch(&[("a", "1")], &[])).unwrap();
-        assert!(told.recv_timeout(patience.most * 2).is_err(), "nobody writes");
+        assert!(told.recv_timeout(timeout.most * 2).is_err(), "nobody writes");
         let mut reason = None;
         engine
             .write_alone(|_| {
@@ -560,9 +560,9 @@ mod tests {
     }
 
     /// Opens an index that this process had open, see [`reopen`].
-    fn open_again(path: &Path) -> (SledEngine, Option<SetAside>) {
+    fn open_again(path: &Path) -> (SledEngine, Option<Quarantined>) {
         for _ in 0..500 {
-            match SledEngine::open_or_set_aside(path, CACHE) {
+            match SledEngine::open_or_quarantine(path, CACHE) {
                 Err(error) if error.to_string().contains("lock") => {
                     std::thread::sleep(Duration::from_millis(10));
                 }
@@ -712,7 +712,7 @@ mod tests {
         fs::write(path.join("conf"), [0x5A; 100]).unwrap();
         let error = SledEngine::open(&path, CACHE).err();
         assert!(matches!(error, Some(KvError::Damaged(_))), "{error:?}");
-        let (engine, aside) = SledEngine::open_or_set_aside(&path, CACHE).unwrap();
+        let (engine, aside) = SledEngine::open_or_quarantine(&path, CACHE).unwrap();
         assert_eq!(aside.unwrap().directory, directory.path().join("index.damaged-1"));
         assert_eq!(engine.get(b"key 1").unwrap(), None);
     }

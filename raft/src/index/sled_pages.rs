@@ -177,7 +177,7 @@ fn run_seed(seed: u64, mixtures: u64, counts: &mut Counts) {
         let directory = root.path().join(format!("mixture-{number}"));
         fs::create_dir(&directory).unwrap();
         mixture(&old, &new, entropy, &directory);
-        let (engine, aside) = SledEngine::open_or_set_aside(&directory, CACHE).unwrap();
+        let (engine, aside) = SledEngine::open_or_quarantine(&directory, CACHE).unwrap();
         match aside {
             None => counts.whole += 1,
             Some(aside) if aside.reason.contains("written together") => counts.refused_by_us += 1,

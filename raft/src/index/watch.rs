@@ -17,14 +17,14 @@ use tokio::time::Instant;
 /// Since when somebody writes.
 pub(super) type Writing = Mutex<Option<Instant>>;
 
-/// When a write counts as one that hangs, and how often that is looked at.
+/// When a write counts as stalled, and how often that is checked.
 #[derive(Clone, Copy)]
-pub(super) struct Patience {
+pub(super) struct StallLimits {
     pub(super) most: Duration,
     pub(super) pause: Duration,
 }
 
-impl Default for Patience {
+impl Default for StallLimits {
     /// The groups notice it earlier where the runtime still works, and the node then ends as after any failure of the disk.
     fn default() -> Self {
         Self {
@@ -37,16 +37,16 @@ impl Default for Patience {
 /// Starts the thread, which lives as long as the engine. It calls `end` once, with the reason.
 pub(super) fn start(
     writing: Weak<Writing>,
-    patience: Patience,
+    timeout: StallLimits,
     end: impl FnOnce(&str) + Send + 'static,
 ) -> io::Result<()> {
     let watch = move || {
         loop {
-            thread::sleep(patience.pause);
+            thread::sleep(timeout.pause);
             let Some(writing) = writing.upgrade() else { return };
             let since = *writing.lock().unwrap_or_else(PoisonError::into_inner);
-            if since.is_some_and(|since| since.elapsed() >= patience.most) {
-                return end(&format!("a write has not ended for {} s", patience.most.as_secs()));
+            if since.is_some_and(|since| since.elapsed() >= timeout.most) {
+                return end(&format!("a write has not ended for {} s", timeout.most.as_secs()));
             }
         }
     };

@@ -1,5 +1,4 @@
-//! Which log the node once began, remembered beside the log: so that one that is gone, or that another took the place of, is
-//! not taken for one that never was.
+//! The log's identity, stored next to the log, to detect a log that is missing or was replaced.
 //!
 //! The file, `log.id`, is a version and the salt of the first log. It is written once, right after that log was begun, and
 //! stays: a log with another salt is one that was begun after a loss. What such a log does not know of a replica says
@@ -40,7 +39,7 @@ pub(crate) fn forget(disk: &dyn Disk, config: &LogConfig) -> Result<(), LogError
 }
 
 /// Sets what cannot be read as a log aside, so that another is begun.
-pub(crate) fn set_aside(disk: &dyn Disk, config: &LogConfig) -> Result<(), LogError> {
+pub(crate) fn quarantine(disk: &dyn Disk, config: &LogConfig) -> Result<(), LogError> {
     let path = path_of(config);
     if let Err(error) = read(disk, &path) {
         if error.kind != DiskErrorKind::NotFound {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use core_types::limits;
 
 use super::record::{Meta, Salt};
-use super::{Damage, GroupKey, GroupState, LogEntry, LogError, LogMark, Place, Record};
+use super::{Damage, GroupKey, GroupState, LogEntry, LogError, LogMark, Position, Record};
 
 #[derive(Default)]
 pub(crate) struct Index {
@@ -39,14 +39,14 @@ struct Slot {
     term: u64,
     /// Tells this entry from a later one with the same index.
     stamp: u64,
-    place: Option<Place>,
+    place: Option<Position>,
     body: Option<Bytes>,
 }
 
 /// An entry as [`Index::find`] finds it.
 pub(crate) enum Found {
     Cached(LogEntry),
-    Stored(LogMark, Place),
+    Stored(LogMark, Position),
 }
 
 impl Found {
@@ -210,7 +210,7 @@ impl Index {
     }
 
     /// Takes a record that was read from the log. `false` when it does not fit the ones before.
-    pub(crate) fn replay(&mut self, key: GroupKey, record: &Record, place: Place) -> bool {
+    pub(crate) fn replay(&mut self, key: GroupKey, record: &Record, place: Position) -> bool {
         self.next_stamp += 1;
         self.apply(key, record, self.next_stamp, Some(place))
     }
@@ -225,7 +225,7 @@ impl Index {
         }
     }
 
-    fn apply(&mut self, key: GroupKey, record: &Record, stamp: u64, place: Option<Place>) -> bool {
+    fn apply(&mut self, key: GroupKey, record: &Record, stamp: u64, place: Option<Position>) -> bool {
         if let Record::Removed = record {
             if let Some(mut group) = self.groups.remove(&key) {
                 self.cached_bytes -= group.clear();
@@ -271,7 +271,7 @@ impl Index {
     }
 
     /// An entry is durable at this place; nothing if it is gone since.
-    pub(crate) fn written(&mut self, key: GroupKey, index: u64, stamp: u64, place: Place) {
+    pub(crate) fn written(&mut self, key: GroupKey, index: u64, stamp: u64, place: Position) {
         if let Some(slot) = self.slot_mut(key, index).filter(|slot| slot.stamp == stamp) {
             slot.place = Some(place);
         }
@@ -365,7 +365,7 @@ impl Index {
     }
 
     #[cfg(test)]
-    pub(crate) fn place(&self, key: GroupKey, index: u64) -> Option<Place> {
+    pub(crate) fn place(&self, key: GroupKey, index: u64) -> Option<Position> {
         self.groups.get(&key)?.slot(index)?.place
     }
 
@@ -390,7 +390,7 @@ impl Index {
     }
 
     /// Marks a group of which an entry cannot be read back, unless that entry is gone meanwhile.
-    pub(crate) fn damage_entry(&mut self, key: GroupKey, index: u64, place: Place, damage: &Arc<Damage>) {
+    pub(crate) fn damage_entry(&mut self, key: GroupKey, index: u64, place: Position, damage: &Arc<Damage>) {
         if self.slot_mut(key, index).is_some_and(|slot| slot.place == Some(place)) {
             self.damage(key, damage);
         }

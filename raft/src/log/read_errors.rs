@@ -1,5 +1,4 @@
-//! Entries that the disk did not read, and since when: a place that it never reads again is damage, though nobody was told
-//! what stands there.
+//! Tracks log entries that the disk fails to read: a read error that persists counts as corruption.
 //!
 //! A disk that reads nothing at all for a while has no damaged place: what it holds comes back with it, and a site whose nodes
 //! share such a disk must not give up all its replicas at once.
@@ -11,13 +10,13 @@ use core_types::DiskError;
 use tokio::time::Instant;
 
 use super::record::SEGMENT_HEADER_BYTES;
-use super::{Damage, GroupKey, Inner, LogError, Place, Segment};
+use super::{Damage, GroupKey, Inner, LogError, Position, Segment};
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(super) struct Unread(BTreeMap<(GroupKey, u64), Instant>);
+pub(super) struct ReadErrors(BTreeMap<(GroupKey, u64), Instant>);
 
-impl Unread {
+impl ReadErrors {
     /// Notes that an entry was not read; whether that has been so for long.
     fn failed(&mut self, key: GroupKey, index: u64) -> bool {
         if self.0.len() >= UNREAD_MAX {
@@ -42,7 +41,7 @@ impl Inner {
         &self,
         key: GroupKey,
         index: u64,
-        place: Place,
+        place: Position,
         segment: &Segment,
         error: DiskError,
     ) -> LogError {

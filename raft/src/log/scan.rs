@@ -14,7 +14,7 @@ use core_types::{Disk, DiskErrorKind, File, OpenMode};
 use super::index::Index;
 use super::record::{self, Context, Marker, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, Stored};
 use super::written::Written;
-use super::{Damage, GroupKey, LogConfig, LogError, Place, Record, Segment, Segments};
+use super::{Damage, GroupKey, LogConfig, LogError, Position, Record, Segment, Segments};
 
 /// The last segment of a log that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -209,7 +209,7 @@ impl Scan {
             };
             batch.push((
                 stored,
-                Place {
+                Position {
                     segment: context.segment,
                     offset: place,
                     length: u32::try_from(length).unwrap_or(u32::MAX),
@@ -226,7 +226,7 @@ impl Scan {
         Ok(end)
     }
 
-    fn take(&mut self, stored: &Stored, place: Place) {
+    fn take(&mut self, stored: &Stored, place: Position) {
         let key = match stored {
             Stored::Boot { .. } | Stored::Oldest { .. } => return self.written.note(stored, place.segment),
             Stored::Group(key, _) | Stored::Carry(key, _) => *key,

@@ -15,7 +15,9 @@ use super::record::{Context, Marker, SEGMENT_HEADER_BYTES, Salt, SegmentHeader, 
 use super::scan::{Scan, Tail};
 use super::spare::{self, Spare, Spares};
 use super::written::Written;
-use super::{Done, GroupKey, Inner, Item, LogConfig, LogError, LogPosition, Place, Record, Segment, Segments, Shared};
+use super::{
+    Done, GroupKey, Inner, Item, LogConfig, LogError, LogPosition, Position, Record, Segment, Segments, Shared,
+};
 
 pub(crate) struct Writer {
     salt: Salt,
@@ -116,7 +118,7 @@ impl Writer {
     }
 
     /// Writes a batch at the end, for which there must be room.
-    fn write(&mut self, batch: &[Stored], sync: bool) -> Result<Vec<Place>, LogError> {
+    fn write(&mut self, batch: &[Stored], sync: bool) -> Result<Vec<Position>, LogError> {
         let Some(segment) = self.segment.clone() else {
             return Ok(Vec::new());
         };
@@ -141,7 +143,7 @@ impl Writer {
             let offset = self.end + bytes.len() as u64;
             let start = bytes.len();
             stored.encode(&mut bytes, context, offset, self.seq);
-            places.push(Place {
+            places.push(Position {
                 segment: self.number,
                 offset,
                 length: u32::try_from(bytes.len() - start).unwrap_or(u32::MAX),
@@ -427,7 +429,7 @@ fn write_items(inner: &Inner, writer: &mut Writer, items: &mut [Item]) -> Result
     Ok(())
 }
 
-fn write_batch(inner: &Inner, writer: &mut Writer, batch: &[Stored]) -> Result<Vec<Place>, LogError> {
+fn write_batch(inner: &Inner, writer: &mut Writer, batch: &[Stored]) -> Result<Vec<Position>, LogError> {
     let need = batch_length(batch);
     let reserve = inner.config.segment_bytes / RESERVE_SHARE;
     if writer.end + need + reserve > writer.capacity {

@@ -1,4 +1,5 @@
-//! Of which mailboxes somebody is told on an island. The merge goes by that: who was shown the island may have seen the trunk's mail vanish.
+//! Tracks which mailboxes an island has exposed to clients.
+//! The merge goes by that: who was shown the island may have seen the trunk's mail vanish.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -9,41 +10,41 @@ use state::island;
 use state::mailbox::Reader;
 use tokio::time::Instant;
 
-use super::Survivors;
-use super::lonely::LOOK;
+use super::GroupRouter;
+use super::quorum_loss::POLL_INTERVAL;
 use consensus::{Consensus, ReadFn, Unavailable};
 
 /// After so long a look is noted once more where there are copies of the journal: one may have been merged meanwhile, and only an island that
 /// has more is merged again. Reason: nobody takes a survivor's place so soon.
 const NOTE_LASTS: Duration = Duration::from_secs(2);
 
-/// What the island's journal is known to say of it.
+/// Which mailboxes the island's journal records as exposed to clients.
 #[derive(Default)]
-pub(super) struct Shown {
+pub(super) struct Exposure {
     mailboxes: BTreeSet<MailboxGuid>,
     noted: Option<Instant>,
 }
 
-/// What a read has to have noted before anybody is told.
+/// What a read must record before its result goes to a client.
 #[derive(Default)]
-pub(super) struct Look {
+pub(super) struct ExposureCheck {
     pub(super) to_note: Vec<MailboxGuid>,
     /// Those of them that never were noted.
-    pub(super) unnoted: Unnoted,
+    pub(super) unnoted: Unrecorded,
     /// The island has changed one of these.
     pub(super) is_changed: bool,
 }
 
 /// Mailboxes, each with its UIDNEXT on the island.
-pub(super) type Unnoted = Vec<(MailboxGuid, Option<Uid>)>;
+pub(super) type Unrecorded = Vec<(MailboxGuid, Option<Uid>)>;
 
-impl Shown {
+impl Exposure {
     /// Calls `read` with the island's state.
-    pub(super) fn look(&self, now: &dyn KvRead, has_copies: bool, read: &mut ReadFn<'_>) -> Look {
-        let view = Noting::new(now);
+    pub(super) fn look(&self, now: &dyn KvRead, has_copies: bool, read: &mut ReadFn<'_>) -> ExposureCheck {
+        let view = RecordingView::new(now);
         read(&view);
         let is_due = has_copies && self.noted.is_none_or(|noted| noted.elapsed() >= NOTE_LASTS);
-        let mut look = Look::default();
+        let mut look = ExposureCheck::default();
         for mailbox in view.into_mailboxes() {
             let is_new = !self.mailboxes.contains(&mailbox);
             if is_new {
@@ -69,14 +70,14 @@ impl Shown {
     }
 }
 
-impl Survivors {
+impl GroupRouter {
     /// While an island is merged nothing is noted any more. A mailbox that it has not changed can be shown all the same, unless the trunk has
     /// mail in it that would vanish, and come back under the same number.
-    pub(super) async fn hides_nothing(&self, group: GroupId, unnoted: Unnoted) -> Result<(), Unavailable> {
+    pub(super) async fn hides_nothing(&self, group: GroupId, unnoted: Unrecorded) -> Result<(), Unavailable> {
         if unnoted.is_empty() {
             return Ok(());
         }
-        self.inner.groups.read_barrier(group, LOOK).await?;
+        self.inner.groups.read_barrier(group, POLL_INTERVAL).await?;
         let mut hides = true;
         let read = &mut |trunk: &dyn KvRead| {
             hides = unnoted.iter().any(|(mailbox, here)| uid_next(trunk, *mailbox) > *here);
@@ -94,13 +95,13 @@ fn uid_next(view: &dyn KvRead, mailbox: MailboxGuid) -> Option<Uid> {
     Some(Reader::new(view).mailbox(mailbox).ok()??.uid_next)
 }
 
-/// A view that notes of which mailboxes it shows something.
-struct Noting<'a> {
+/// A view that records which mailboxes it exposes.
+struct RecordingView<'a> {
     view: &'a dyn KvRead,
     mailboxes: Mutex<BTreeSet<MailboxGuid>>,
 }
 
-impl<'a> Noting<'a> {
+impl<'a> RecordingView<'a> {
     fn new(view: &'a dyn KvRead) -> Self {
         Self {
             view,
@@ -120,7 +121,7 @@ impl<'a> Noting<'a> {
     }
 }
 
-impl KvRead for Noting<'_> {
+impl KvRead for RecordingView<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         self.note(key);
         self.view.get(key)

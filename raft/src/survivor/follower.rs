@@ -4,8 +4,8 @@
 //! a read that must be the latest the survivor is asked how far its journal is. Changes are asked of the survivor, by their own op
 //! ids. What somebody is told here is noted on the island, as if it had been told there: the merge goes by that.
 //!
-//! Not here: the survivor's answers ([`super::service`]); who goes on when the survivor is lost ([`super::stand_in`]); what becomes of the copy when
-//! the majority is back ([`super::inherit`]).
+//! Not here: the survivor's answers ([`super::service`]); who goes on when the survivor is lost ([`super::successor`]); what becomes of the copy when
+//! the majority is back ([`super::replica_merge`]).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,13 +18,13 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use transport::{CallError, Class};
 
-use super::copies::{Copy, Place};
+use super::exposure::{Exposure, ExposureCheck};
 use super::fork::Present;
 use super::journal::{Header, Record};
-use super::lonely::LOOK;
-use super::shown::{Look, Shown};
-use super::wire::{self, Alone, Answer, Request, Through};
-use super::{Standing, Survivors};
+use super::journal_replicas::{Copy, Position};
+use super::quorum_loss::POLL_INTERVAL;
+use super::wire::{self, ProxyResult, Request, Response, SurvivorInfo};
+use super::{GroupRouter, Mode};
 use crate::blocking;
 use crate::generation::{GroupRows, Pin};
 use crate::group::Group;
@@ -34,7 +34,7 @@ use consensus::{ProposeError, ReadFn, Unavailable};
 /// Between two attempts to reach a survivor that does not answer, or takes no changes now.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How long a survivor may take to carry out a change. It is asked again then.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A group as its survivor goes on with it, on a node that follows.
 pub(crate) struct Follower {
@@ -58,12 +58,12 @@ pub(crate) struct Follower {
 #[derive(Default)]
 struct State {
     changes: Batch,
-    place: Place,
+    place: Position,
     /// How many of the survivor's ops are among them, and the last one that changed or showed something of an account.
     ops: u64,
     last_of_accounts: u64,
     /// Of which mailboxes the survivor knows that somebody was told.
-    shown: Shown,
+    shown: Exposure,
     /// Who is to have the bytes of new messages.
     holders: Vec<NodeId>,
 }
@@ -137,22 +137,22 @@ impl Follower {
     }
 }
 
-impl Survivors {
+impl GroupRouter {
     /// Where no leader is heard: looks for a node that goes on alone, and serves the group through it. Where there is a majority again, and the
     /// survivor has merged what it did or does not answer, the majority answers. Whether anybody does.
     pub(super) async fn look_for_survivor(&self, group: &Group) -> bool {
         let id = group.group();
-        let known = match self.standing(id) {
-            Standing::Through(known) if known.stands_on(&group.inner.replica.rows) => Some(known),
-            Standing::Through(_) => {
+        let known = match self.mode(id) {
+            Mode::Proxied(known) if known.stands_on(&group.inner.replica.rows) => Some(known),
+            Mode::Proxied(_) => {
                 // The replica was opened anew, or the group began another life.
-                self.inner.set_standing(id, Standing::Together);
+                self.inner.set_mode(id, Mode::Quorate);
                 None
             }
             _ => None,
         };
         let follows = !group.membership().voters.contains(&group.inner.config.node);
-        if known.is_none() && follows && group.inner.heard_leader() < 2 * LOOK {
+        if known.is_none() && follows && group.inner.heard_leader() < 2 * POLL_INTERVAL {
             return true;
         }
         let found = self
@@ -164,7 +164,7 @@ impl Survivors {
             (_, Some(found)) => match self.follow(group, found).await {
                 Ok(follower) => {
                     tracing::warn!(group = id.0, survivor = %follower.survivor(), "no majority answers: the group is served through a node that goes on alone");
-                    self.inner.set_standing(id, Standing::Through(Arc::new(follower)));
+                    self.inner.set_mode(id, Mode::Proxied(Arc::new(follower)));
                 }
                 Err(reason) => {
                     tracing::warn!(
@@ -176,10 +176,10 @@ impl Survivors {
                 }
             },
             (Some(known), None) => {
-                let is_back = group.read_barrier(LOOK).await.is_ok();
+                let is_back = group.read_barrier(POLL_INTERVAL).await.is_ok();
                 if is_back && self.may_leave(group, &known).await {
                     tracing::info!(group = id.0, survivor = %known.survivor(), "a majority answers for the group again");
-                    self.inner.set_standing(id, Standing::Together);
+                    self.inner.set_mode(id, Mode::Quorate);
                 }
                 return is_back;
             }
@@ -200,21 +200,21 @@ impl Survivors {
     }
 
     /// The node that goes on alone, this one first.
-    async fn find_survivor(&self, group: &Group, first: Option<NodeId>) -> Option<Alone> {
+    async fn find_survivor(&self, group: &Group, first: Option<NodeId>) -> Option<SurvivorInfo> {
         let request = Request::Alone(group.group(), group.incarnation());
-        let ask = async |node: NodeId| match self.ask_island(node, &request, LOOK).await {
-            Ok(Answer::Alone(alone)) => alone.filter(|alone| alone.header.island.replica == node),
+        let ask = async |node: NodeId| match self.ask_island(node, &request, POLL_INTERVAL).await {
+            Ok(Response::Alone(alone)) => alone.filter(|alone| alone.header.island.replica == node),
             _ => None,
         };
         // Also one that has taken a survivor's place.
         let answers = join_all(group.neighbours().into_iter().map(ask)).await;
         // Of several the one that has done the most; they are merged one after the other.
-        let rank = |alone: &Alone| (Some(alone.header.island.replica) == first, alone.end);
+        let rank = |alone: &SurvivorInfo| (Some(alone.header.island.replica) == first, alone.end);
         answers.into_iter().flatten().max_by_key(rank)
     }
 
     /// Begins to show what a survivor does.
-    async fn follow(&self, group: &Group, alone: Alone) -> Result<Follower, String> {
+    async fn follow(&self, group: &Group, alone: SurvivorInfo) -> Result<Follower, String> {
         let (replica, header) = (&group.inner.replica, alone.header);
         if replica.closed().is_some() || !replica.has_what_was_before() {
             return Err("the replica here is not whole".to_owned());
@@ -267,8 +267,8 @@ impl Survivors {
                 header: *header,
                 after: applied,
             };
-            let answer = self.ask_island(header.island.replica, &request, PATIENCE).await;
-            let Answer::Entries { upto, commands } = answer.map_err(|error| error.to_string())? else {
+            let answer = self.ask_island(header.island.replica, &request, TIMEOUT).await;
+            let Response::Entries { upto, commands } = answer.map_err(|error| error.to_string())? else {
                 return Err("an answer to another request".to_owned());
             };
             if upto <= applied || upto > fork {
@@ -286,15 +286,15 @@ impl Survivors {
         &self,
         node: NodeId,
         request: &Request,
-        patience: Duration,
-    ) -> Result<Answer, CallError> {
+        timeout: Duration,
+    ) -> Result<Response, CallError> {
         let rpc = &*self.inner.groups.inner.dependencies.rpc;
-        wire::ask(rpc, node, Class::Store, request, patience).await
+        wire::ask(rpc, node, Class::Store, request, timeout).await
     }
 
     /// Something came to a copy: who looks at the group here sees it.
     pub(super) async fn show_copied(&self, header: &Header) {
-        let Standing::Through(follower) = self.standing(header.group) else {
+        let Mode::Proxied(follower) = self.mode(header.group) else {
             return;
         };
         let Some(group) = self
@@ -315,7 +315,7 @@ impl Survivors {
     }
 
     /// Asks the survivor for a change; `None` when it is to be asked again. Notes in `is_in_doubt` that it may be done.
-    pub(super) async fn propose_through(
+    pub(super) async fn proxy_propose(
         &self,
         group: GroupId,
         follower: &Follower,
@@ -331,9 +331,9 @@ impl Survivors {
             command: encoded,
             is_late: *is_in_doubt,
         };
-        let patience = deadline.saturating_duration_since(Instant::now()).min(PATIENCE);
-        let answer = match self.ask_island(follower.survivor(), &request, patience).await {
-            Ok(Answer::Proposed(answer)) => answer,
+        let timeout = deadline.saturating_duration_since(Instant::now()).min(TIMEOUT);
+        let answer = match self.ask_island(follower.survivor(), &request, timeout).await {
+            Ok(Response::Proposed(answer)) => answer,
             Err(CallError::NoAnswer(_)) => {
                 *is_in_doubt = true;
                 return None;
@@ -341,7 +341,7 @@ impl Survivors {
             Ok(_) | Err(_) => return None,
         };
         Some(match answer {
-            Through::Done(outcome, end) => {
+            ProxyResult::Done(outcome, end) => {
                 // Who asked must see it here.
                 if follower.wait(end, deadline).await {
                     Ok(outcome)
@@ -349,9 +349,9 @@ impl Survivors {
                     Err(ProposeError::Unknown)
                 }
             }
-            Through::NotNow => return None,
-            Through::Unavailable(reason) => Err(Unavailable(group, reason).into()),
-            Through::NotEnoughCopies {
+            ProxyResult::NotNow => return None,
+            ProxyResult::Unavailable(reason) => Err(Unavailable(group, reason).into()),
+            ProxyResult::NotEnoughCopies {
                 present,
                 needed,
                 holders,
@@ -359,29 +359,29 @@ impl Survivors {
                 follower.locked().holders = holders;
                 Err(ProposeError::NotEnoughCopies { present, needed })
             }
-            Through::Full => Err(ProposeError::Full),
-            Through::Unknown => Err(ProposeError::Unknown),
+            ProxyResult::Full => Err(ProposeError::Full),
+            ProxyResult::Unknown => Err(ProposeError::Unknown),
         })
     }
 
     /// Returns when everything is shown here that the survivor has acknowledged; `false` when it does not answer.
-    pub(super) async fn barrier_through(&self, follower: &Follower, deadline: Instant) -> bool {
-        let patience = deadline.saturating_duration_since(Instant::now()).min(PATIENCE);
+    pub(super) async fn proxy_barrier(&self, follower: &Follower, deadline: Instant) -> bool {
+        let timeout = deadline.saturating_duration_since(Instant::now()).min(TIMEOUT);
         let request = Request::End(follower.header);
-        match self.ask_island(follower.survivor(), &request, patience).await {
-            Ok(Answer::End(Some(end))) => follower.wait(end, deadline).await,
+        match self.ask_island(follower.survivor(), &request, timeout).await {
+            Ok(Response::End(Some(end))) => follower.wait(end, deadline).await,
             _ => false,
         }
     }
 
     /// Calls `read` with the island's state. On return the survivor has noted of which mailboxes somebody is told now.
-    pub(super) async fn read_through(
+    pub(super) async fn proxy_read(
         &self,
         group: GroupId,
         follower: &Follower,
         read: &mut ReadFn<'_>,
     ) -> Result<(), Unavailable> {
-        let mut look = Look::default();
+        let mut look = ExposureCheck::default();
         follower
             .fork
             .read(&mut |fork| {
@@ -402,15 +402,15 @@ impl Survivors {
         };
         // A survivor that is silent, or merged just now, confirms no look anyway: what goes on without one is not held up for it.
         let is_renewal = look.unnoted.is_empty();
-        let patience = if is_renewal { LOOK } else { PATIENCE };
-        let answer = self.ask_island(follower.survivor(), &request, patience).await;
-        if is_renewal || matches!(answer, Ok(Answer::Shown(true))) {
+        let timeout = if is_renewal { POLL_INTERVAL } else { TIMEOUT };
+        let answer = self.ask_island(follower.survivor(), &request, timeout).await;
+        if is_renewal || matches!(answer, Ok(Response::Shown(true))) {
             follower.locked().shown.note(&look.to_note);
             return Ok(());
         }
         let reason = match answer {
             // It is merged now.
-            Ok(Answer::Shown(false)) if !look.is_changed => return self.hides_nothing(group, look.unnoted).await,
+            Ok(Response::Shown(false)) if !look.is_changed => return self.hides_nothing(group, look.unnoted).await,
             Ok(_) => "what was done alone is merged with what others did".to_owned(),
             Err(error) => error.to_string(),
         };

@@ -6,7 +6,7 @@
 use core_types::{GroupId, KvError};
 use state::digest;
 
-use super::Survivors;
+use super::GroupRouter;
 use super::island::Island;
 use crate::generation::Pin;
 use crate::machine::MachineRow;
@@ -42,7 +42,7 @@ impl Present {
     }
 }
 
-/// The state after entry `fork`, if it is kept; [`Survivors::may_go_on`] says whether it is whole.
+/// The state after entry `fork`, if it is kept; [`GroupRouter::may_go_on`] says whether it is whole.
 pub(super) async fn kept(replica: &Replica, fork: u64) -> Option<Pin> {
     let (pin, row) = replica.rows.kept()?;
     let row = MachineRow::decode(&row).ok()?;
@@ -51,7 +51,7 @@ pub(super) async fn kept(replica: &Replica, fork: u64) -> Option<Pin> {
     (row.applied?.index == fork && stored == Some(row.digest)).then_some(pin)
 }
 
-impl Survivors {
+impl GroupRouter {
     /// Whether an island can go on from a fork point that was kept. An index proves only its present state when it is opened; and a journal
     /// that has lost its end would give numbers again that are merged.
     pub(super) async fn may_go_on(&self, group: GroupId, island: &Island, fork: &Pin) -> Result<bool, String> {
@@ -59,7 +59,7 @@ impl Survivors {
         for account in island.accounts().await.map_err(|error| error.to_string())? {
             merged = merged.max(self.merged_up_to(group, &island.id(), account).await?);
         }
-        if merged > Some(island.ops()) || scrub::are_spoilt(fork).await.map_err(|error| error.to_string())? {
+        if merged > Some(island.ops()) || scrub::are_corrupt(fork).await.map_err(|error| error.to_string())? {
             return Ok(false);
         }
         tracing::info!(group = group.0, "the index has kept the fork point");

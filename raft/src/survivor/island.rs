@@ -23,9 +23,9 @@ use state::{
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::feeds::Feeds;
+use super::exposure::{Exposure, ExposureCheck, Unrecorded};
 use super::journal::{Durable, Header, Journal, Record, Row};
-use super::shown::{Look, Shown, Unnoted};
+use super::shipping::JournalShipper;
 use crate::generation::{GroupRows, Pin};
 use crate::replica::Failed;
 use consensus::ReadFn;
@@ -68,7 +68,7 @@ pub(crate) struct Island {
     journal: Arc<Journal>,
     pool: Arc<dyn BlockingPool>,
     /// Who else has what is in the journal.
-    pub(super) feeds: Feeds,
+    pub(super) feeds: JournalShipper,
     own: OwnOp,
     /// To be told why the node must stop.
     node: Failed,
@@ -91,7 +91,7 @@ struct State {
     /// Whoever looks at all of them has them as they are then, and does not hold up anybody.
     changes: Arc<Batch>,
     /// Of which mailboxes it is noted that somebody was told.
-    shown: Shown,
+    shown: Exposure,
     bytes: usize,
     ops: u64,
     last: Last,
@@ -119,7 +119,7 @@ impl Default for State {
             merged: None,
             counts: MergeCounts::default(),
             changes: Arc::default(),
-            shown: Shown::default(),
+            shown: Exposure::default(),
             bytes: 0,
             ops: 0,
             last: Last::default(),
@@ -169,7 +169,7 @@ impl Island {
             state: Mutex::new(state),
             journal: Arc::new(journal),
             pool,
-            feeds: Feeds::default(),
+            feeds: JournalShipper::default(),
             own,
             node,
             bytes_max: ISLAND_BYTES_MAX,
@@ -219,7 +219,7 @@ impl Island {
             state: Mutex::new(state),
             journal: Arc::new(journal),
             pool,
-            feeds: Feeds::default(),
+            feeds: JournalShipper::default(),
             own,
             node,
             bytes_max: ISLAND_BYTES_MAX,
@@ -268,12 +268,12 @@ impl Island {
     }
 
     /// Whether the group may have merged some of it already.
-    pub(super) fn is_handed_in(&self) -> bool {
+    pub(super) fn is_submitted(&self) -> bool {
         !self.locked().handed_in.is_empty()
     }
 
     /// From now on the group may have merged this account.
-    pub(super) fn note_handed_in(&self, account: AccountId) {
+    pub(super) fn note_submitted(&self, account: AccountId) {
         self.locked().handed_in.insert(account);
     }
 
@@ -483,8 +483,8 @@ impl Island {
 
     /// Calls `read` with the island's state. On return all of that state is durable: what was shown would be gone after a crash, and its
     /// numbers given again. It is also noted, durably, of which mailboxes somebody is told now, but for those that are given back.
-    pub(super) async fn read(&self, read: &mut ReadFn<'_>) -> Result<Unnoted, IslandError> {
-        let (mut look, mut count, has_copies) = (Look::default(), 0, !self.feeds.is_empty());
+    pub(super) async fn read(&self, read: &mut ReadFn<'_>) -> Result<Unrecorded, IslandError> {
+        let (mut look, mut count, has_copies) = (ExposureCheck::default(), 0, !self.feeds.is_empty());
         self.with_fork(&mut |fork| {
             let state = self.locked();
             // Records are handed over under the same lock.
@@ -498,12 +498,12 @@ impl Island {
         .await;
         self.wait(count).await?;
         if look.to_note.is_empty() {
-            return Ok(Unnoted::new());
+            return Ok(Unrecorded::new());
         }
         match self.show(look.to_note).await {
             // What was not changed here has the numbers of before. Of the rest the merge would not know that somebody was told.
             Err(IslandError::Sealed) if !look.is_changed => Ok(look.unnoted),
-            shown => shown.map(|()| Unnoted::new()),
+            shown => shown.map(|()| Unrecorded::new()),
         }
     }
 

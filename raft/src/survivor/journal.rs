@@ -8,7 +8,7 @@
 //!
 //! Not here: what is in the rows.
 
-mod twin;
+mod duplicate;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -25,8 +25,8 @@ use state::island::IslandId;
 use tokio::sync::{Mutex, watch};
 
 use crate::blocking;
-use twin::Twin;
-pub(crate) use twin::bring_back;
+use duplicate::Duplicate;
+pub(crate) use duplicate::bring_back;
 
 /// Where journals are.
 pub(crate) const DIRECTORY: &str = "islands";
@@ -99,7 +99,7 @@ pub(crate) struct Journal {
     pub(crate) path: String,
     pool: Arc<dyn BlockingPool>,
     file: Arc<dyn File>,
-    twin: Option<Twin>,
+    twin: Option<Duplicate>,
     waiting: Arc<std::sync::Mutex<Waiting>>,
     writer: Arc<Mutex<Writer>>,
     durable: Arc<watch::Sender<Durable>>,
@@ -128,7 +128,7 @@ pub(super) struct Writer {
     pub(super) last: Hash,
     /// A write or a sync failed: what was handed over since may be anywhere, so nothing is written any more.
     pub(super) failed: Option<DiskError>,
-    twin: Option<Twin>,
+    twin: Option<Duplicate>,
 }
 
 /// The name of a journal: they sort by group, then by age.
@@ -163,12 +163,12 @@ pub(crate) fn next_number(
 pub(crate) const fn first_number(incarnation: Incarnation) -> u32 {
     incarnation
         .recoveries()
-        .saturating_mul(ISLANDS_OF_A_LIFE)
+        .saturating_mul(ISLANDS_PER_INCARNATION)
         .saturating_add(1)
 }
 
 /// Islands that one replica can begin at one fork point.
-const ISLANDS_OF_A_LIFE: u32 = 1 << 16;
+const ISLANDS_PER_INCARNATION: u32 = 1 << 16;
 
 /// The oldest journal of a group that is not merged, and where its island left the trunk. Makes disk calls.
 pub(crate) fn oldest(
@@ -213,7 +213,7 @@ pub(crate) fn groups(disk: &dyn Disk) -> Result<BTreeSet<GroupId>, DiskError> {
 pub(crate) fn remove_all(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
     let found = list(disk, group, incarnation)?;
     for name in &found {
-        twin::remove(disk, &name.path)?;
+        duplicate::remove(disk, &name.path)?;
         disk.remove(&name.path)?;
     }
     if found.is_empty() {
@@ -252,7 +252,7 @@ pub(crate) fn is_open(disk: &dyn Disk, header: &Header) -> Result<bool, DiskErro
 /// Keeps a merged journal until the next one of its group is merged. Makes disk calls.
 pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
     let merged = format!("{}{MERGED}", path.strip_suffix(OPEN).unwrap_or(path));
-    twin::remove(disk, path)?;
+    duplicate::remove(disk, path)?;
     disk.rename(path, &merged)?;
     disk.sync_dir(DIRECTORY)?;
     let (prefix, _) = merged.split_at(merged.len().min(path_prefix_length(&merged)));
@@ -268,7 +268,7 @@ pub(crate) fn retire(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
 /// Sets a journal aside of which not even the header can be read, so that somebody may look at it; what a crash left of one that had
 /// just begun is removed. Makes disk calls.
 pub(crate) fn put_away(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
-    twin::remove(disk, path)?;
+    duplicate::remove(disk, path)?;
     if disk.open(path, OpenMode::Read)?.len()? > BEGUN_BYTES_MAX {
         let aside = format!("{}{DAMAGED}", path.strip_suffix(OPEN).unwrap_or(path));
         disk.rename(path, &aside)?;
@@ -349,7 +349,7 @@ impl Journal {
             return Err(error);
         }
         disk.sync_dir(DIRECTORY)?;
-        writer.twin = Twin::make(disk, &path, &writer)?;
+        writer.twin = Duplicate::make(disk, &path, &writer)?;
         Ok(Self::new(path, pool, writer))
     }
 
@@ -391,7 +391,7 @@ impl Journal {
         let (end, twin) = (self.durable.borrow().end, self.twin.clone());
         let read = blocking::run(&*self.pool, move || {
             let mut next = || {
-                twin::next(twin.as_ref(), &mut reader, end)?
+                duplicate::next(twin.as_ref(), &mut reader, end)?
                     .ok_or_else(|| invalid(&path, &"a record is not there any more"))
             };
             let _header = next()?;
@@ -417,8 +417,8 @@ impl Journal {
         let length = file.len()?;
         let mut writer = Writer::new(file);
         let mut header: Option<Header> = None;
-        let twin = Twin::open(disk, path)?;
-        while let Some(payload) = twin::next(twin.as_ref(), &mut writer, length)? {
+        let twin = Duplicate::open(disk, path)?;
+        while let Some(payload) = duplicate::next(twin.as_ref(), &mut writer, length)? {
             if header.is_none() {
                 header = Some(decoded(path, &payload)?);
             } else {
@@ -437,7 +437,7 @@ impl Journal {
         // The last process may have died between a write and its sync.
         writer.file.sync_data()?;
         disk.sync_dir(DIRECTORY)?;
-        writer.twin = Twin::make(disk, path, &writer)?;
+        writer.twin = Duplicate::make(disk, path, &writer)?;
         Ok(Some((Self::new(path.to_owned(), pool, writer), header)))
     }
 

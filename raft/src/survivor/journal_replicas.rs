@@ -1,10 +1,10 @@
-//! Copies of the journals of other survivors: octet for octet what the survivor has, as far as it came.
+//! Replicas of other survivors' island journals: a byte-for-byte prefix of each.
 //!
 //! A copy is a file of its own, which only grows. It is durable before the survivor hears of it, and every record is verified by the
 //! chain that the survivor's own journal has: what does not follow what is here is not taken, and the survivor goes on from
 //! there. So one that was cut off, or started again, goes on from wherever it was.
 //!
-//! Not here: who is sent what ([`super::feeds`]); handing in what a lost survivor did ([`super::inherit`]).
+//! Not here: who is sent what ([`super::shipping`]); handing in what a lost survivor did ([`super::replica_merge`]).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use tokio::sync::{Mutex, MutexGuard};
 use super::journal::{DIRECTORY, Header, Record, Writer, decoded, invalid};
 use crate::blocking;
 
-/// The copies that this node has.
-pub(crate) struct Copies {
+/// The journal replicas on this node.
+pub(crate) struct JournalReplicas {
     disk: Arc<dyn Disk>,
     pool: Arc<dyn BlockingPool>,
     /// By the names of their files; `None` before the first look.
@@ -42,14 +42,14 @@ pub(crate) struct Held {
     /// Whole records, without the header.
     pub(crate) records: u64,
     /// Up to where the blobs were told that its records refer to.
-    told: Place,
+    told: Position,
     /// It was removed: nothing is added.
     is_closed: bool,
 }
 
 /// A place in a copy between two records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     pub(crate) end: u64,
     last: [u8; 32],
 }
@@ -60,7 +60,7 @@ pub struct CopiedBlobs {
     /// Their blobs.
     pub blobs: Vec<BlobId>,
     path: String,
-    told: Place,
+    told: Position,
 }
 
 fn path(header: &Header) -> String {
@@ -78,7 +78,7 @@ fn path(header: &Header) -> String {
 
 const COPY: &str = ".copy";
 
-impl Copies {
+impl JournalReplicas {
     pub(crate) fn new(disk: Arc<dyn Disk>, pool: Arc<dyn BlockingPool>) -> Self {
         Self {
             disk,
@@ -261,7 +261,7 @@ impl Held {
             length: writer.end,
             writer,
             records: 0,
-            told: Place::default(),
+            told: Position::default(),
             is_closed: false,
         }
     }
@@ -328,7 +328,7 @@ impl Held {
     }
 
     /// What records say from a place on, some of them, and the place behind these. Makes disk calls.
-    pub(super) fn read(&self, from: Place) -> Result<(Vec<Record>, Place), DiskError> {
+    pub(super) fn read(&self, from: Position) -> Result<(Vec<Record>, Position), DiskError> {
         let mut reader = Writer::new(Arc::clone(&self.writer.file));
         (reader.end, reader.last) = (from.end, from.last);
         let mut records = Vec::new();
@@ -341,7 +341,7 @@ impl Held {
                 records.push(decoded(&self.path, &payload)?);
             }
         }
-        let place = Place {
+        let place = Position {
             end: reader.end,
             last: reader.last,
         };

@@ -1,4 +1,4 @@
-//! Having the group merge what an island did: its queue, then one account after the other.
+//! Submits an island for merge into the trunk: first its queue, then each account.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use state::island::{IslandAccount, merged_queue};
 use state::{Command, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::time::Instant;
 
-use super::Survivors;
-use super::doubt::MERGE_AWAITED;
+use super::GroupRouter;
 use super::island::Island;
-use super::lonely::hears_majority;
+use super::merge_barrier::MERGE_AWAITED;
+use super::quorum_loss::has_quorum_contact;
 use consensus::Consensus;
 
 /// How long the group may take for one piece of what is merged.
-pub(super) const MERGE_PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const MERGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What an island hands in of its queue.
 #[derive(Debug, Default)]
@@ -25,24 +25,20 @@ pub(super) struct QueueCounts {
     pub(super) settled: usize,
 }
 
-impl Survivors {
-    pub(super) async fn hand_over(
+impl GroupRouter {
+    pub(super) async fn submit_for_merge(
         &self,
         group: GroupId,
         island: &Island,
     ) -> Result<(usize, QueueCounts, MergeCounts), String> {
         island.settle().await.map_err(|error| error.to_string())?;
         // What is in it is under way again while the accounts are merged.
-        let queue = self.hand_over_queue(group, island).await?;
-        let (accounts, counts) = self.hand_over_accounts(group, island).await?;
+        let queue = self.merge_queue(group, island).await?;
+        let (accounts, counts) = self.merge_accounts(group, island).await?;
         Ok((accounts, queue, counts))
     }
 
-    pub(super) async fn hand_over_accounts(
-        &self,
-        group: GroupId,
-        island: &Island,
-    ) -> Result<(usize, MergeCounts), String> {
+    pub(super) async fn merge_accounts(&self, group: GroupId, island: &Island) -> Result<(usize, MergeCounts), String> {
         let accounts = island.accounts().await.map_err(|error| error.to_string())?;
         let mut counts = MergeCounts::default();
         self.catch_up(group).await?;
@@ -52,7 +48,7 @@ impl Survivors {
             island.note_merged(done, accounts.len());
             let merged = self.merged_up_to(group, &island.id(), *account).await?;
             if merged >= Some(island.last_of_accounts()) {
-                island.note_handed_in(*account);
+                island.note_submitted(*account);
                 continue;
             }
             let part = island.hand_in(*account).await.map_err(|error| error.to_string())?;
@@ -67,15 +63,15 @@ impl Survivors {
                 tracing::info!(group = group.0, %account, ops, "an account that was merged before is merged once more");
             }
             self.settle_shared(group, &shared, &mut part).await?;
-            let begin = || island.note_handed_in(*account);
-            let found = self.hand_over_account(group, &part, &begin).await?;
+            let begin = || island.note_submitted(*account);
+            let found = self.merge_account(group, &part, &begin).await?;
             island.count(&found);
             counts.add(&found);
         }
         Ok((accounts.len(), counts))
     }
 
-    pub(super) async fn hand_over_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, String> {
+    pub(super) async fn merge_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, String> {
         let (mut after, mut counts) = (None, QueueCounts::default());
         let merged = self.as_its_queue_was_merged(group, island).await?;
         loop {
@@ -97,7 +93,7 @@ impl Survivors {
 
     /// The replica here may have come back a moment ago, and not know yet what the others have done and merged.
     async fn catch_up(&self, group: GroupId) -> Result<(), String> {
-        let known = self.inner.groups.read_barrier(group, MERGE_PATIENCE).await;
+        let known = self.inner.groups.read_barrier(group, MERGE_TIMEOUT).await;
         known.map_err(|error| error.to_string())
     }
 
@@ -121,7 +117,7 @@ impl Survivors {
     }
 
     /// Has the group merge an account; calls `begin` just before it may do so.
-    pub(super) async fn hand_over_account(
+    pub(super) async fn merge_account(
         &self,
         group: GroupId,
         part: &IslandAccount,
@@ -160,7 +156,7 @@ impl Survivors {
             let asked = Instant::now();
             let answer = self.ask_for(group, &command).await;
             // An account with many changes takes its time, and only the answer to this very command tells what became of them.
-            let is_slow = answer.is_none() && asked.elapsed() >= MERGE_PATIENCE && begun.elapsed() < MERGE_AWAITED;
+            let is_slow = answer.is_none() && asked.elapsed() >= MERGE_TIMEOUT && begun.elapsed() < MERGE_AWAITED;
             if !is_slow || !self.is_majority_heard(group).await {
                 break answer;
             }
@@ -176,7 +172,7 @@ impl Survivors {
 
     async fn is_majority_heard(&self, group: GroupId) -> bool {
         match self.inner.groups.group(group) {
-            Some(group) => hears_majority(&group, true).await.is_some(),
+            Some(group) => has_quorum_contact(&group, true).await.is_some(),
             None => false,
         }
     }
@@ -188,7 +184,7 @@ impl Survivors {
 
     pub(super) async fn ask_for(&self, group: GroupId, command: &Command) -> Option<Outcome> {
         for _ in 0..2 {
-            if let Ok(outcome) = self.inner.groups.propose_by(group, command, MERGE_PATIENCE).await {
+            if let Ok(outcome) = self.inner.groups.propose_by(group, command, MERGE_TIMEOUT).await {
                 return Some(outcome);
             }
         }

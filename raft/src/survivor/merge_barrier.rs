@@ -1,4 +1,4 @@
-//! Whether people can be shown what the majority has.
+//! Read barrier after quorum returns: holds reads until every voter's island is merged or has timed out.
 //!
 //! While there was none, a voter may have gone on alone, and shown people what it did. They are not to see that vanish and come back under the same
 //! numbers: a mail program that goes by numbers would not fetch it again. So a node that was without a majority for a while, or has just
@@ -19,9 +19,9 @@ use transport::CallError;
 
 use super::follower::RETRY_PAUSE;
 use super::journal;
-use super::lonely::LOOK;
-use super::wire::{Answer, Request};
-use super::{Standing, Survivors};
+use super::quorum_loss::POLL_INTERVAL;
+use super::wire::{Request, Response};
+use super::{GroupRouter, Mode};
 use crate::blocking;
 use crate::group::Group;
 use consensus::{Consensus, Unavailable};
@@ -33,12 +33,12 @@ pub(super) const TURN_AWAITED: Duration = Duration::from_secs(5);
 /// How long a voter is waited for that is there and cannot answer yet: it starts, or is of an earlier release.
 const START_AWAITED: Duration = Duration::from_secs(5);
 
-/// The groups of which it is not known whether somebody has gone on alone.
+/// The groups whose reads wait because a voter may hold an unmerged island.
 #[derive(Default)]
-pub(super) struct Doubts(Mutex<BTreeMap<GroupId, Doubt>>);
+pub(super) struct MergeBarriers(Mutex<BTreeMap<GroupId, MergeBarrier>>);
 
 #[derive(Clone, Default)]
-struct Doubt {
+struct MergeBarrier {
     /// How often there was reason to doubt, and how much of that is settled.
     raised: u64,
     settled: u64,
@@ -48,7 +48,7 @@ struct Doubt {
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Doubts {
+impl MergeBarriers {
     /// Somebody may have gone on alone since it was last asked.
     pub(super) fn raise(&self, group: GroupId) {
         let mut doubts = self.locked();
@@ -57,7 +57,7 @@ impl Doubts {
         (doubt.raised, doubt.since) = (doubt.raised + 1, None);
     }
 
-    fn of(&self, group: GroupId) -> Option<Doubt> {
+    fn of(&self, group: GroupId) -> Option<MergeBarrier> {
         let doubt = self.locked().get(&group).cloned();
         doubt.filter(|doubt| doubt.settled < doubt.raised)
     }
@@ -78,30 +78,30 @@ impl Doubts {
         (doubt.settled, doubt.since) = (raised, None);
     }
 
-    fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, Doubt>> {
+    fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, MergeBarrier>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Survivors {
-    /// Returns when people can be shown an account here: [`Consensus::look_barrier`].
-    pub(super) async fn until_shown(
+impl GroupRouter {
+    /// Returns when people can be shown an account here: [`Consensus::account_read_barrier`].
+    pub(super) async fn await_merge_barrier(
         &self,
         group: GroupId,
         account: AccountId,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<(), Unavailable> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         let left = || deadline.saturating_duration_since(Instant::now());
-        let mut standing = self.inner.standing(group);
+        let mut standing = self.inner.mode(group);
         loop {
             let now = standing.borrow_and_update().clone();
             match now {
-                Standing::Together => {
+                Mode::Quorate => {
                     let shown = async {
                         self.inner.groups.read_barrier(group, left()).await?;
                         if self.inner.doubts.of(group).is_some() {
-                            self.settle_doubt(group, deadline).await?;
+                            self.resolve_barrier(group, deadline).await?;
                             // What was merged meanwhile is to be seen.
                             self.inner.groups.read_barrier(group, left()).await?;
                         }
@@ -113,7 +113,7 @@ impl Survivors {
                         Ok(()) = standing.changed() => {}
                     }
                 }
-                Standing::Returning(island) => {
+                Mode::Merging(island) => {
                     // Most merges are over soon. The account's turn may come while it is waited for.
                     let held = island.held_for(account, TURN_AWAITED);
                     if held.is_zero() {
@@ -122,15 +122,15 @@ impl Survivors {
                     if left().is_zero() {
                         return Err(unmerged(group));
                     }
-                    let _ = timeout(held.min(left()).min(LOOK), standing.changed()).await;
+                    let _ = timeout(held.min(left()).min(POLL_INTERVAL), standing.changed()).await;
                 }
-                Standing::Alone(_) | Standing::Through(_) => return self.read_barrier(group, left()).await,
+                Mode::Survivor(_) | Mode::Proxied(_) => return self.read_barrier(group, left()).await,
             }
         }
     }
 
     /// Returns when nobody who goes on alone has anything that people may have been shown and that the majority lacks.
-    async fn settle_doubt(&self, id: GroupId, deadline: Instant) -> Result<(), Unavailable> {
+    async fn resolve_barrier(&self, id: GroupId, deadline: Instant) -> Result<(), Unavailable> {
         let Some(doubt) = self.inner.doubts.of(id) else {
             return Ok(());
         };
@@ -160,11 +160,11 @@ impl Survivors {
         let asked = Instant::now();
         let mut heard = asked;
         loop {
-            match self.ask_island(voter, &request, LOOK).await {
-                Ok(Answer::Unmerged(false)) => return None,
+            match self.ask_island(voter, &request, POLL_INTERVAL).await {
+                Ok(Response::Unmerged(false)) => return None,
                 Ok(_) if since.elapsed() < MERGE_AWAITED => heard = Instant::now(),
                 Err(CallError::Refused(_)) if asked.elapsed() < START_AWAITED => heard = Instant::now(),
-                Err(_) if heard.elapsed() < LOOK => {}
+                Err(_) if heard.elapsed() < POLL_INTERVAL => {}
                 _ => return Some(voter),
             }
             sleep(RETRY_PAUSE).await;
@@ -175,7 +175,7 @@ impl Survivors {
     async fn note_lost_one(&self, group: GroupId, replica: NodeId) -> Result<(), String> {
         let episode = self.lost_episode(group, replica).await?.saturating_add(1);
         let lost = Op::Group(GroupOp::ReplicaLost { replica, episode });
-        match self.ask_for(group, &self.inner.own_for_look(lost)).await {
+        match self.ask_for(group, &self.inner.own_for_read(lost)).await {
             Some(Outcome::Done) => Ok(()),
             other => Err(format!("that node {replica} is lost is not written down: {other:?}")),
         }

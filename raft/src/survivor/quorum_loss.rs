@@ -1,4 +1,4 @@
-//! Noticing that a group's majority is gone, and that it is back.
+//! Quorum-loss detector: enters survivor mode when a group loses its quorum, and leaves it when quorum returns.
 //!
 //! A replica is alone when for the set time it has heard of no majority of the group's voters, directly or through another node. Where a
 //! majority answers it waits, also without a leader: there will be one. A node that stood still itself has heard nobody for that reason,
@@ -22,15 +22,15 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use transport::Class;
 
-use super::doubt::TURN_AWAITED;
-use super::feeds::Feeds;
 use super::follower::Follower;
 use super::fork::{self, Present};
-use super::hand_over::MERGE_PATIENCE;
-use super::inherit::Awaited;
 use super::island::Island;
 use super::journal::{self, Header, Record};
-use super::{Merge, Standing, Survivors, own_ops};
+use super::merge::MERGE_TIMEOUT;
+use super::merge_barrier::TURN_AWAITED;
+use super::replica_merge::AbsentSurvivors;
+use super::shipping::JournalShipper;
+use super::{GroupRouter, Merge, Mode, own_ops};
 use crate::blocking;
 use crate::frame::Request;
 use crate::group::Group;
@@ -51,7 +51,7 @@ pub struct Settings {
 }
 
 /// Between two looks.
-pub(super) const LOOK: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// When a look that should have taken this long at most took longer, this node stood still.
 const STALL: Duration = Duration::from_secs(4);
 /// How often a journal is looked for before people are served; then it is looked for on and on.
@@ -93,7 +93,7 @@ impl Known {
     }
 
     /// How long a majority is waited for.
-    pub(super) fn patience(&mut self, after: Duration, if_behind: Duration) -> Duration {
+    pub(super) fn quorum_timeout(&mut self, after: Duration, if_behind: Duration) -> Duration {
         self.parted.retain(|begun| begun.elapsed() < FLAPPING);
         let further = self.parted.len().saturating_sub(ISLANDS_AT_ONCE - 1);
         let longer = (0..further).fold(after, |longer, _| longer.saturating_mul(2).min(SURVIVOR_PATIENCE_MAX));
@@ -106,7 +106,7 @@ impl Known {
     }
 }
 
-impl Survivors {
+impl GroupRouter {
     /// Finds what an earlier process did without the others, before anybody is shown anything.
     pub async fn resume_all(&self) {
         for group in self.inner.groups.list() {
@@ -148,7 +148,7 @@ impl Survivors {
         let mut last = Instant::now();
         let mut known = Known::new();
         self.inner.doubts.raise(id);
-        let mut awaited = Awaited::new();
+        let mut awaited = AbsentSurvivors::new();
         let mut looks = looks();
         loop {
             looks.tick().await;
@@ -165,14 +165,14 @@ impl Survivors {
             if let Some(group) = self.inner.groups.group(id) {
                 self.look(&group, &mut known, now).await;
             }
-            let tended = self.tend_copies(id, &mut awaited);
+            let tended = self.maintain_journal_replicas(id, &mut awaited);
             match self.inner.groups.group(id) {
                 Some(group) => tokio::select! {
                     biased;
                     () = tended => {}
                     // Others may be lost while a large copy is handed in.
                     never = async {
-                        tokio::time::sleep(LOOK).await;
+                        tokio::time::sleep(POLL_INTERVAL).await;
                         self.go_on_noting(&group, &mut known, now.after).await
                     } => match never {},
                 },
@@ -183,12 +183,12 @@ impl Survivors {
 }
 
 fn looks() -> Interval {
-    let mut looks = tokio::time::interval(LOOK);
+    let mut looks = tokio::time::interval(POLL_INTERVAL);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     looks
 }
 
-impl Survivors {
+impl GroupRouter {
     async fn look(&self, group: &Group, known: &mut Known, settings: Settings) {
         let (id, after) = (group.group(), settings.after);
         // Not while the group begins another life.
@@ -198,36 +198,36 @@ impl Survivors {
         if present.is_none_or(|now| now.incarnation() != group.incarnation()) {
             return;
         }
-        if let Standing::Alone(island) | Standing::Returning(island) = self.standing(id)
+        if let Mode::Survivor(island) | Mode::Merging(island) = self.mode(id)
             && island.header.incarnation != group.incarnation()
         {
             // The group was recovered elsewhere. What was done here is handed in from the journal.
             island.end().await;
-            self.inner.set_standing(id, Standing::Together);
+            self.inner.set_mode(id, Mode::Quorate);
         }
-        if let Standing::Alone(island) | Standing::Returning(island) = self.standing(id)
+        if let Mode::Survivor(island) | Mode::Merging(island) = self.mode(id)
             && !island.stands_on(&group.inner.replica.rows)
         {
             // What it was pinned to is not kept any more. What it has done is in its journal.
             island.end().await;
             known.is_resumed = self.resume(group).await;
         }
-        if !known.is_resumed && matches!(self.standing(id), Standing::Together) {
+        if !known.is_resumed && matches!(self.mode(id), Mode::Quorate) {
             known.is_resumed = self.resume(group).await;
         }
-        let standing = self.standing(id);
-        if (after.is_none() || group.inner.is_mirror()) && matches!(standing, Standing::Together) {
+        let mode = self.mode(id);
+        if (after.is_none() || group.inner.is_mirror()) && matches!(mode, Mode::Quorate) {
             known.heard = Instant::now();
             return;
         }
         let node = group.inner.config.node;
-        let follows = matches!(standing, Standing::Together) && !group.membership().voters.contains(&node);
-        if follows || matches!(standing, Standing::Through(_)) {
+        let follows = matches!(mode, Mode::Quorate) && !group.membership().voters.contains(&node);
+        if follows || matches!(mode, Mode::Proxied(_)) {
             let asked = Instant::now();
             let is_answered = self.look_for_survivor(group).await;
             // Otherwise it stood still while it asked.
             if asked.elapsed() <= STALL {
-                self.stand_in(group, known, settings, is_answered).await;
+                self.succeed_survivor(group, known, settings, is_answered).await;
             } else {
                 known.heard = Instant::now();
             }
@@ -235,8 +235,8 @@ impl Survivors {
         }
         let is_closed = group.inner.replica.closed().is_some();
         let asked = Instant::now();
-        let is_island = !matches!(standing, Standing::Together);
-        let heard = hears_majority(group, is_island).await;
+        let is_island = !matches!(mode, Mode::Quorate);
+        let heard = has_quorum_contact(group, is_island).await;
         known.heard = known.heard.max(heard.unwrap_or(known.heard));
         let is_heard = heard.is_some();
         if is_closed {
@@ -252,24 +252,24 @@ impl Survivors {
             // It stood still while it asked.
             known.heard = Instant::now();
         }
-        match standing {
-            Standing::Together if is_heard => {
+        match mode {
+            Mode::Quorate if is_heard => {
                 if let Some(after) = after {
                     self.note_lost(group, known, after / 3).await;
                 }
             }
             // In a larger site a node that follows may have taken the place of a survivor that died.
-            Standing::Together if Self::copiers(group).next().is_some() && self.look_for_survivor(group).await => {
+            Mode::Quorate if Self::copiers(group).next().is_some() && self.look_for_survivor(group).await => {
                 known.heard = Instant::now();
             }
-            Standing::Together => {
-                let is_alone =
-                    after.is_some_and(|after| known.heard.elapsed() >= known.patience(after, settings.after_if_behind));
+            Mode::Quorate => {
+                let silence = known.heard.elapsed();
+                let is_alone = after.is_some_and(|at| silence >= known.quorum_timeout(at, settings.after_if_behind));
                 if is_alone && known.is_resumed && !settings.is_stranger && self.begin(group, None).await {
                     known.parted.push(Instant::now());
                 }
             }
-            Standing::Alone(island) | Standing::Returning(island) if is_heard => {
+            Mode::Survivor(island) | Mode::Merging(island) if is_heard => {
                 let merged = tokio::select! {
                     biased;
                     merged = self.merge(group, &island) => merged,
@@ -280,18 +280,18 @@ impl Survivors {
                 known.is_resumed = !merged;
             }
             // A replica that was opened a moment ago did not know yet who follows.
-            Standing::Alone(island) => self.feed(group, &island),
-            Standing::Returning(island) if is_left_again(group, &island, known, settings) => {
+            Mode::Survivor(island) => self.feed(group, &island),
+            Mode::Merging(island) if is_left_again(group, &island, known, settings) => {
                 self.go_on(group, &island).await;
             }
             // The others are not there: the wait for a merge begins when they are.
-            Standing::Returning(island) if known.heard.elapsed() >= TURN_AWAITED => island.note_others(false),
-            Standing::Returning(_) | Standing::Through(_) => {}
+            Mode::Merging(island) if known.heard.elapsed() >= TURN_AWAITED => island.note_others(false),
+            Mode::Merging(_) | Mode::Proxied(_) => {}
         }
     }
 
-    pub(super) fn standing(&self, group: GroupId) -> Standing {
-        self.inner.standing(group).borrow().clone()
+    pub(super) fn mode(&self, group: GroupId) -> Mode {
+        self.inner.mode(group).borrow().clone()
     }
 
     /// [`Self::note_lost`] again and again.
@@ -324,7 +324,7 @@ impl Survivors {
             )
         });
         // A mirror may take over. Its heartbeats may be too slow to count.
-        let mirrors = membership.learners.iter().filter(|node| rpc.is_far(**node));
+        let mirrors = membership.learners.iter().filter(|node| rpc.is_remote(**node));
         let all: Vec<_> = voters
             .chain(mirrors.map(|node| (*node, !rpc.is_reachable(*node))))
             .collect();
@@ -343,7 +343,12 @@ impl Survivors {
                 let op = Op::Group(GroupOp::ReplicaLost { replica, episode });
                 // A leader that has just lost its majority must not spend the time here in which it would notice.
                 let command = self.inner.own_note(op);
-                match self.inner.groups.propose_by(group.group(), &command, LOOK / 2).await {
+                match self
+                    .inner
+                    .groups
+                    .propose_by(group.group(), &command, POLL_INTERVAL / 2)
+                    .await
+                {
                     Ok(_) => drop(known.lost.insert(replica)),
                     Err(_) => return,
                 }
@@ -368,7 +373,7 @@ impl Survivors {
                     let lost = survivor.survivor();
                     tracing::warn!(group = group.group().0, %lost, "this node takes the place of the one through which it served the group");
                 }
-                self.inner.set_standing(group.group(), Standing::Alone(island));
+                self.inner.set_mode(group.group(), Mode::Survivor(island));
                 true
             }
             Ok(None) => false,
@@ -392,14 +397,13 @@ impl Survivors {
         self.feed(group, island);
         island.feeds.gather().await;
         island.go_on().await;
-        self.inner
-            .set_standing(group.group(), Standing::Alone(Arc::clone(island)));
+        self.inner.set_mode(group.group(), Mode::Survivor(Arc::clone(island)));
     }
 
     /// Has others copy what is done here.
     fn feed(&self, group: &Group, island: &Arc<Island>) {
         let rpc = &self.inner.groups.inner.dependencies.rpc;
-        Feeds::add(island, rpc, Self::copiers(group));
+        JournalShipper::add(island, rpc, Self::copiers(group));
     }
 
     /// On return it is durable here how far the group is known to have decided: after a crash this replica comes as far by itself.
@@ -537,13 +541,13 @@ impl Survivors {
                 let island = Arc::new(island);
                 let standing = if has_met_others {
                     island.note_found_in_merge();
-                    Standing::Returning(island)
+                    Mode::Merging(island)
                 } else {
                     self.feed(group, &island);
                     island.feeds.gather().await;
-                    Standing::Alone(island)
+                    Mode::Survivor(island)
                 };
-                self.inner.set_standing(id, standing);
+                self.inner.set_mode(id, standing);
                 true
             }
             // It has no header, and was put away: there may be another one.
@@ -560,17 +564,17 @@ impl Survivors {
         let id = group.group();
         island.seal(true);
         island.note_others(true);
-        self.inner.set_standing(id, Standing::Returning(Arc::clone(island)));
+        self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
         let merged = async {
             island.share_queue().await.map_err(|error| error.to_string())?;
-            if !island.is_handed_in() {
+            if !island.is_submitted() {
                 self.note_absence(group).await?;
             }
-            let merged = self.hand_over(id, island).await?;
+            let merged = self.submit_for_merge(id, island).await?;
             self.note_taken_over(id, island).await?;
             // If all nodes lose their power now, and this one comes back alone, it has to know of the merge: it would give those numbers
             // again.
-            let known = group.read_barrier(MERGE_PATIENCE).await;
+            let known = group.read_barrier(MERGE_TIMEOUT).await;
             known.map_err(|error| error.to_string())?;
             self.keep_decisions(group).await.map_err(|error| error.to_string())?;
             Ok::<_, String>(merged)
@@ -609,7 +613,7 @@ impl Survivors {
                     accounts: accounts as u64,
                     counts,
                 });
-                self.inner.set_standing(id, Standing::Together);
+                self.inner.set_mode(id, Mode::Quorate);
                 let (disk, path) = (Arc::clone(&group.inner.replica.disk), island.path().to_owned());
                 let retired = blocking::run(&*group.inner.replica.pool, move || journal::retire(&*disk, &path)).await;
                 if let Err(error) = retired {
@@ -624,11 +628,11 @@ impl Survivors {
                     "what this node did without the others is not merged yet"
                 );
                 // Where a majority answers that only has no room, this node does not part from it again.
-                let is_alone = hears_majority(group, true).await.is_none();
+                let is_alone = has_quorum_contact(group, true).await.is_none();
                 if is_alone {
                     island.note_others(false);
                     // Whoever waits for the merge looks again.
-                    self.inner.set_standing(id, Standing::Returning(Arc::clone(island)));
+                    self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
                 }
                 if island.is_whole() && is_alone {
                     self.go_on(group, island).await;
@@ -674,7 +678,7 @@ fn replay(fork: &dyn KvRead, slot: Slot, tail: &[Logged], records: &mut Vec<Reco
 
 /// When a majority of the group's voters answered for it last, this replica among them where it votes; `None` when none answers now.
 /// `is_island`: this node goes on alone, or is about to, also where it only follows.
-pub(super) async fn hears_majority(group: &Group, is_island: bool) -> Option<Instant> {
+pub(super) async fn has_quorum_contact(group: &Group, is_island: bool) -> Option<Instant> {
     let inner = &group.inner;
     let voters = group.membership().voters;
     let node = inner.config.node;
@@ -689,12 +693,16 @@ pub(super) async fn hears_majority(group: &Group, is_island: bool) -> Option<Ins
     // Of three, a leader and this replica are a majority.
     let followed = (votes && voters.len() <= 3).then(|| inner.heard_leader());
     let silence = led.into_iter().chain(followed).min();
-    if let Some(silence) = silence.filter(|silence| *silence < 2 * LOOK) {
+    if let Some(silence) = silence.filter(|silence| *silence < 2 * POLL_INTERVAL) {
         return now.checked_sub(silence);
     }
     let others = voters.iter().filter(|voter| **voter != node);
-    let asked = others.map(|voter| inner.network.call(*voter, Class::Control, Request::Digests, LOOK));
-    let (barrier, answers) = tokio::join!(group.read_barrier(LOOK), join_all(asked));
+    let asked = others.map(|voter| {
+        inner
+            .network
+            .call(*voter, Class::Control, Request::Digests, POLL_INTERVAL)
+    });
+    let (barrier, answers) = tokio::join!(group.read_barrier(POLL_INTERVAL), join_all(asked));
     let answered = answers.into_iter().filter(Result::is_ok).count() + usize::from(votes);
     (barrier.is_ok() || answered > voters.len() / 2).then_some(now)
 }
@@ -707,20 +715,20 @@ mod tests {
     async fn a_majority_is_waited_for_longer_while_it_comes_and_goes() {
         let mut known = Known::new();
         known.behind = 0;
-        let patience = |known: &mut Known, after| {
+        let timeout = |known: &mut Known, after| {
             known
-                .patience(Duration::from_secs(after), SURVIVOR_PATIENCE_MAX)
+                .quorum_timeout(Duration::from_secs(after), SURVIVOR_PATIENCE_MAX)
                 .as_secs()
         };
         let mut waits = Vec::new();
         for _ in 0..9 {
-            waits.push(patience(&mut known, 10));
+            waits.push(timeout(&mut known, 10));
             known.parted.push(Instant::now());
         }
         assert_eq!(waits, [10, 10, 20, 40, 80, 160, 300, 300, 300]);
-        assert_eq!(patience(&mut known, 600), 600);
+        assert_eq!(timeout(&mut known, 600), 600);
         tokio::time::advance(FLAPPING).await;
-        assert_eq!(patience(&mut known, 10), 10);
+        assert_eq!(timeout(&mut known, 10), 10);
     }
 
     #[tokio::test(start_paused = true)]
@@ -729,7 +737,7 @@ mod tests {
         let mut waits = |behind: u32, after: u64| {
             known.behind = behind;
             known
-                .patience(Duration::from_secs(after), SURVIVOR_PATIENCE_MAX)
+                .quorum_timeout(Duration::from_secs(after), SURVIVOR_PATIENCE_MAX)
                 .as_secs()
         };
         let cases = [(LOOKS_BEHIND, 10), (LOOKS_BEHIND - 1, 10), (0, 10), (u32::MAX, 600)];

@@ -13,20 +13,20 @@ use futures_util::future::join_all;
 use state::rows::RecoveryRow;
 use transport::Class;
 
-use super::{Standing, Survivors};
+use super::{GroupRouter, Mode};
 use crate::blocking;
 use crate::frame::Request;
 use crate::group::Group;
-use crate::recovery::Alone;
-use crate::replica::Ties;
+use crate::recovery::IslandChanges;
+use crate::replica::ReplicaHandles;
 use crate::survivor::journal;
 
 /// How long another voter may take to say that it is there.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What is left of a group here.
+/// What a recovery from the local replica would start from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remains {
+pub struct RecoveryPreview {
     /// Which group.
     pub group: GroupId,
     /// Its life.
@@ -45,7 +45,7 @@ pub struct Remains {
     pub last_change: Option<UnixMillis>,
 }
 
-impl Remains {
+impl RecoveryPreview {
     /// Whether the group can go on as it is.
     #[must_use]
     pub fn has_majority(&self) -> bool {
@@ -67,12 +67,12 @@ pub enum RecoverError {
     Failed(GroupId, String),
 }
 
-impl Survivors {
+impl GroupRouter {
     /// What a recovery of the group would begin with.
     ///
     /// # Errors
     /// [`RecoverError::Unusable`].
-    pub async fn remains(&self, id: GroupId) -> Result<Remains, RecoverError> {
+    pub async fn remains(&self, id: GroupId) -> Result<RecoveryPreview, RecoverError> {
         let unusable = |reason: String| RecoverError::Unusable(id, reason);
         let Some(group) = self.inner.groups.group(id) else {
             return Err(unusable("this node has no replica of it that is open".to_owned()));
@@ -90,15 +90,15 @@ impl Survivors {
             .applied
             .ok_or_else(|| unusable("the replica here has nothing yet".to_owned()))?;
         let voters: Vec<NodeId> = status.membership.voters.into_iter().collect();
-        let mut alone = match self.standing(id) {
-            Standing::Together | Standing::Through(_) => 0,
-            Standing::Alone(island) | Standing::Returning(island) => island.ops(),
+        let mut alone = match self.mode(id) {
+            Mode::Quorate | Mode::Proxied(_) => 0,
+            Mode::Survivor(island) | Mode::Merging(island) => island.ops(),
         };
         let copies = self.inner.copies.list(Some(id)).await;
         for (_, copy) in copies.map_err(|error| unusable(error.to_string()))? {
             alone += copy.lock().await.records;
         }
-        Ok(Remains {
+        Ok(RecoveryPreview {
             group: id,
             incarnation: group.incarnation(),
             answering: answering(&group, &voters).await,
@@ -122,17 +122,17 @@ impl Survivors {
             return Err(RecoverError::HasMajority(id));
         }
         let failed = |error: String| RecoverError::Failed(id, error);
-        let island = match self.standing(id) {
-            Standing::Alone(island) | Standing::Returning(island) => Some(island),
-            Standing::Together | Standing::Through(_) => None,
+        let island = match self.mode(id) {
+            Mode::Survivor(island) | Mode::Merging(island) => Some(island),
+            Mode::Quorate | Mode::Proxied(_) => None,
         };
         if let Some(island) = &island {
             // From here on changes wait for the new life.
             island.seal(true);
-            self.inner.set_standing(id, Standing::Returning(Arc::clone(island)));
+            self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
             if let Err(error) = island.settle().await {
                 island.seal(false);
-                self.inner.set_standing(id, Standing::Alone(Arc::clone(island)));
+                self.inner.set_mode(id, Mode::Survivor(Arc::clone(island)));
                 return Err(failed(error.to_string()));
             }
         }
@@ -143,15 +143,15 @@ impl Survivors {
         };
         let alone = island.as_ref().and_then(|island| {
             let (fork, changes) = island.whole()?;
-            Some(Alone {
+            Some(IslandChanges {
                 island: island.id(),
                 fork,
                 changes,
             })
         });
-        let begun = inner.begin_life(&closed, alone, self.inner.clock.now()).await;
+        let begun = inner.begin_incarnation(&closed, alone, self.inner.clock.now()).await;
         let replica = &closed.inner.replica;
-        let ties = Ties {
+        let ties = ReplicaHandles {
             may_pass: Arc::default(),
             ..replica.ties.clone()
         };
@@ -172,7 +172,7 @@ impl Survivors {
             "the group was recovered from this replica alone"
         );
         if let Some(island) = island {
-            self.inner.set_standing(id, Standing::Together);
+            self.inner.set_mode(id, Mode::Quorate);
             if row.island == Some(island.id()) {
                 let (disk, path) = (Arc::clone(&replica.disk), island.path().to_owned());
                 // Merged once more it would change nothing.
@@ -195,7 +195,7 @@ async fn answering(group: &Group, voters: &[NodeId]) -> Vec<NodeId> {
         let network = &group.inner.network;
         let is_there = *voter == node
             || network
-                .call(*voter, Class::Control, Request::Digests, PATIENCE)
+                .call(*voter, Class::Control, Request::Digests, TIMEOUT)
                 .await
                 .is_ok();
         is_there.then_some(*voter)

@@ -1,4 +1,4 @@
-//! Handing in what a replica had when its group's life ended, since the group was recovered from another one.
+//! Merges what a replica held when its incarnation ended because the group was recovered from another replica.
 //!
 //! Three things are merged, each as an island is: what the replica had applied beyond the point from which the new life goes on; the end
 //! of its log, of which nobody knows any more whether it was acknowledged; and what was done on islands. Accounts come first, so that their mail has a
@@ -19,20 +19,20 @@ use state::{Command, DirectoryOp, MachineKind, MailboxOp, Op, Outcome, Overlay, 
 use tokio::time::Instant;
 
 use super::island::Island;
-use super::{Survivors, journal, own_ops};
+use super::{GroupRouter, journal, own_ops};
 use crate::blocking;
 use crate::group::Group;
 use crate::groups;
-use crate::lives::kind_of;
+use crate::incarnations::kind_of;
 use crate::log::GroupKey;
 use crate::recovery::{Left, Logged, apply_all};
-use crate::replica::Ties;
+use crate::replica::ReplicaHandles;
 use consensus::Consensus;
 
 /// So much of an address is in the one that takes its place. Reason: with the rest it stays within 64 octets.
 const NAME_CHARS: usize = 40;
 
-impl Survivors {
+impl GroupRouter {
     /// Hands in what the replica of an ended life had; gives the entries of its queue that the new life does not have. Afterwards, and
     /// once these are safe, [`crate::Groups::forget`] lets go of it.
     ///
@@ -41,28 +41,28 @@ impl Survivors {
     pub async fn hand_in(&self, key: GroupKey) -> Result<Vec<QueueEntry>, String> {
         let trunk = self.inner.groups.group(key.group).ok_or("no replica here")?;
         // What is compared with must be what the group has now.
-        let patience = trunk.inner.config.request_timeout;
-        trunk.read_barrier(patience).await.map_err(|error| error.to_string())?;
+        let timeout = trunk.inner.config.request_timeout;
+        trunk.read_barrier(timeout).await.map_err(|error| error.to_string())?;
         let lives = self.recoveries(key.group).await?;
         let is_ours = |row: &RecoveryRow| row.ended == key.incarnation && row.by == trunk.inner.config.node;
         if lives.iter().any(|(_, row)| is_ours(row)) {
             // The new life began with all that the replica had, but for islands that had left it earlier.
-            self.hand_in_journals(key).await?;
+            self.merge_journals(key).await?;
             return Ok(Vec::new());
         }
         let opened = {
             let inner = &self.inner.groups.inner;
             let _opening = inner.opening.lock().await;
-            let ties = Ties::new(inner.failed.clone());
+            let ties = ReplicaHandles::new(inner.failed.clone());
             let opened = inner.open_replica(key.group, key.incarnation, kind_of(key.group), ties, false);
             opened.await.map_err(|error| error.to_string())?
         };
-        let handed = self.hand_in_replica(&opened, &lives).await;
+        let handed = self.merge_replica(&opened, &lives).await;
         groups::stop(&opened).await;
         opened.inner.replica.end();
         drop(opened.inner.replica.busy.lock().await);
         let left = handed?;
-        self.hand_in_journals(key).await?;
+        self.merge_journals(key).await?;
         if trunk.inner.is_mirror() {
             *self.inner.handed_abroad.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
         }
@@ -77,7 +77,7 @@ impl Survivors {
         lives.map_err(|error| error.to_string())
     }
 
-    async fn hand_in_replica(
+    async fn merge_replica(
         &self,
         old: &Group,
         lives: &[(Incarnation, RecoveryRow)],
@@ -149,11 +149,11 @@ impl Survivors {
         // An account that is on its way here has to wait, and the others do not.
         let mut all = Ok(());
         for part in parts {
-            if let Err(error) = self.hand_over_account(group, &part, &|| {}).await {
-                let patience = self.inner.groups.inner.config.request_timeout;
+            if let Err(error) = self.merge_account(group, &part, &|| {}).await {
+                let timeout = self.inner.groups.inner.config.request_timeout;
                 self.inner
                     .groups
-                    .read_barrier(group, patience)
+                    .read_barrier(group, timeout)
                     .await
                     .map_err(|_| error.clone())?;
                 all = all.and(Err(error));
@@ -267,7 +267,7 @@ impl Survivors {
     }
 
     /// Islands that were not merged when the life ended.
-    async fn hand_in_journals(&self, key: GroupKey) -> Result<(), String> {
+    async fn merge_journals(&self, key: GroupKey) -> Result<(), String> {
         let GroupKey { group, incarnation } = key;
         let inner = &self.inner.groups.inner;
         let (disk, pool) = (&inner.dependencies.disk, &inner.dependencies.pool);
@@ -283,7 +283,7 @@ impl Survivors {
             let ties = (own_ops(&self.inner), inner.failed.clone());
             let read = blocking::run(&**pool, move || Island::resume(&*files, for_island, &name, None, ties));
             if let Some(island) = read.await.map_err(|error| error.to_string())? {
-                self.hand_over(group, &island).await?;
+                self.submit_for_merge(group, &island).await?;
             }
             let files = Arc::clone(disk);
             let retired = blocking::run(&**pool, move || journal::retire(&*files, &path));
@@ -400,8 +400,8 @@ impl Survivors {
     }
 
     async fn carry_out(&self, group: GroupId, command: Command) -> Result<Outcome, String> {
-        let patience = self.inner.groups.inner.config.request_timeout;
-        let done = self.inner.groups.propose_by(group, &command, patience).await;
+        let timeout = self.inner.groups.inner.config.request_timeout;
+        let done = self.inner.groups.propose_by(group, &command, timeout).await;
         done.map_err(|error| error.to_string())
     }
 }

@@ -1,4 +1,4 @@
-//! Handing in what a survivor did from a copy, when the majority is back and the survivor is not.
+//! Merges an island from a journal replica when quorum has returned but the survivor has not.
 //!
 //! The survivor does it itself where it can: it may have more than its copies, and what is handed in twice gets new UIDs twice. So a
 //! node with a copy waits for it for [`ISLAND_HAND_IN_AFTER`], but not for one that is no member any more, or that says that it has
@@ -22,18 +22,18 @@ use state::{GroupOp, Op, Outcome};
 use tokio::time::Instant;
 use transport::Class;
 
-use super::copies::{CopiedBlobs, Copy};
 use super::island::Island;
 use super::journal::{self, Header};
-use super::lonely::LOOK;
-use super::wire::{self, Answer, Has, Request};
-use super::{Merge, Survivors, own_ops};
+use super::journal_replicas::{CopiedBlobs, Copy};
+use super::quorum_loss::POLL_INTERVAL;
+use super::wire::{self, IslandProgress, Request, Response};
+use super::{GroupRouter, Merge, own_ops};
 use crate::blocking;
 use crate::group::Group;
 use consensus::Consensus;
 
-/// Survivors that are not back, and the majority is.
-pub(super) type Awaited = BTreeMap<IslandId, Wait>;
+/// Survivors that are still absent after quorum has returned.
+pub(super) type AbsentSurvivors = BTreeMap<IslandId, Wait>;
 
 /// How far a node with a copy is with a survivor that is not back.
 pub(super) struct Wait {
@@ -43,16 +43,16 @@ pub(super) struct Wait {
     has_accounts: bool,
 }
 
-/// What it is for this node to hand in now.
+/// What this node has to submit for merge now.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Turn {
+enum MergeDuty {
     Nothing,
     /// The survivor may still send what is in the queue.
     Accounts,
     Everything,
 }
 
-impl Survivors {
+impl GroupRouter {
     /// How many changes there are in copies here of what other nodes did without their majorities. They are not merged yet, as far as this
     /// node knows.
     pub async fn copied(&self) -> u64 {
@@ -82,7 +82,7 @@ impl Survivors {
     }
 
     /// Hands in what is here of lost survivors of a group, and lets go of copies of what is merged.
-    pub(super) async fn tend_copies(&self, id: GroupId, awaited: &mut Awaited) {
+    pub(super) async fn maintain_journal_replicas(&self, id: GroupId, awaited: &mut AbsentSurvivors) {
         let copies = match self.inner.copies.list(Some(id)).await {
             Ok(copies) => copies,
             Err(error) => {
@@ -94,7 +94,7 @@ impl Survivors {
             awaited.clear();
             return;
         };
-        if group.read_barrier(LOOK).await.is_err() {
+        if group.read_barrier(POLL_INTERVAL).await.is_err() {
             // Without a majority there is nobody to hand it in to, and nobody is late.
             awaited.clear();
             return;
@@ -109,10 +109,10 @@ impl Survivors {
                 has_accounts: false,
             });
             let turn = self.turn(&group, &header, &copy, wait).await;
-            if turn == Turn::Nothing || turn == Turn::Accounts && wait.has_accounts {
+            if turn == MergeDuty::Nothing || turn == MergeDuty::Accounts && wait.has_accounts {
                 continue;
             }
-            match self.inherit(id, &header, &copy, turn).await {
+            match self.merge_from_replica(id, &header, &copy, turn).await {
                 Ok(()) => wait.has_accounts = true,
                 Err(error) => {
                     tracing::warn!(group = id.0, survivor = %header.island.replica, error, "what a lost node did alone is not handed in yet");
@@ -122,7 +122,7 @@ impl Survivors {
     }
 
     /// Whether it is for this node to hand in the island now, or for somebody else.
-    async fn turn(&self, group: &Group, header: &Header, copy: &Copy, wait: &mut Wait) -> Turn {
+    async fn turn(&self, group: &Group, header: &Header, copy: &Copy, wait: &mut Wait) -> MergeDuty {
         let survivor = header.island.replica;
         let membership = group.membership();
         let members = || membership.voters.iter().chain(&membership.learners).copied();
@@ -132,7 +132,7 @@ impl Survivors {
                     since: Instant::now(),
                     has_accounts: false,
                 };
-                return Turn::Nothing;
+                return MergeDuty::Nothing;
             }
             // It has merged it, or lost it.
             Some(_) => false,
@@ -140,17 +140,17 @@ impl Survivors {
         };
         let waited = wait.since.elapsed();
         if may_work_queue && waited < ISLAND_HAND_IN_AFTER {
-            return Turn::Nothing;
+            return MergeDuty::Nothing;
         }
         // One that cannot do it is not waited for longer than the survivor.
         let records = copy.lock().await.records;
         if waited < 2 * ISLAND_HAND_IN_AFTER && !self.has_best_copy(group, header, records, |_| true).await {
-            return Turn::Nothing;
+            return MergeDuty::Nothing;
         }
         if may_work_queue && waited < QUEUE_TAKEOVER {
-            return Turn::Accounts;
+            return MergeDuty::Accounts;
         }
-        Turn::Everything
+        MergeDuty::Everything
     }
 
     /// Whether no other node that answers and `counts` has a longer copy of an island than this one, or one as long and a lower number.
@@ -159,7 +159,7 @@ impl Survivors {
         group: &Group,
         header: &Header,
         records: u64,
-        counts: impl Fn(&Has) -> bool,
+        counts: impl Fn(&IslandProgress) -> bool,
     ) -> bool {
         let (node, others) = (group.inner.config.node, group.neighbours().into_iter());
         let others = others.filter(|other| *other != header.island.replica);
@@ -175,10 +175,10 @@ impl Survivors {
     }
 
     /// What another node has of an island; `None` when it does not answer.
-    pub(super) async fn has(&self, node: NodeId, header: &Header) -> Option<Has> {
+    pub(super) async fn has(&self, node: NodeId, header: &Header) -> Option<IslandProgress> {
         let rpc = &*self.inner.groups.inner.dependencies.rpc;
-        match wire::ask(rpc, node, Class::Control, &Request::Has(*header), LOOK).await {
-            Ok(Answer::Has(has)) => Some(has),
+        match wire::ask(rpc, node, Class::Control, &Request::Has(*header), POLL_INTERVAL).await {
+            Ok(Response::Has(has)) => Some(has),
             _ => None,
         }
     }
@@ -201,7 +201,13 @@ impl Survivors {
     }
 
     /// Has the group merge what is in a copy, unless it has, and removes the copy when that is all.
-    async fn inherit(&self, id: GroupId, header: &Header, copy: &Copy, turn: Turn) -> Result<(), String> {
+    async fn merge_from_replica(
+        &self,
+        id: GroupId,
+        header: &Header,
+        copy: &Copy,
+        turn: MergeDuty,
+    ) -> Result<(), String> {
         let inner = &self.inner.groups.inner;
         let (disk, pool) = (&inner.dependencies.disk, &inner.dependencies.pool);
         let (files, for_island) = (Arc::clone(disk), Arc::clone(pool));
@@ -217,7 +223,7 @@ impl Survivors {
         let ops = island.as_ref().map_or(0, Island::ops);
         if let Some(island) = island {
             self.count_as_lost(id, header.island.replica).await?;
-            let (accounts, counts) = self.hand_over_accounts(id, &island).await?;
+            let (accounts, counts) = self.merge_accounts(id, &island).await?;
             self.note_taken_over(id, &island).await?;
             tracing::info!(
                 group = id.0,
@@ -236,10 +242,10 @@ impl Survivors {
                 accounts: accounts as u64,
                 counts,
             });
-            if turn == Turn::Accounts && island.has_queue().await.map_err(|error| error.to_string())? {
+            if turn == MergeDuty::Accounts && island.has_queue().await.map_err(|error| error.to_string())? {
                 return Ok(());
             }
-            self.hand_over_queue(id, &island).await?;
+            self.merge_queue(id, &island).await?;
         }
         let removed = self.inner.copies.remove(header, ops).await;
         removed.map_err(|error| error.to_string())
@@ -282,7 +288,7 @@ impl Survivors {
     }
 
     /// What this node has of an island.
-    pub(super) async fn has_here(&self, header: Header) -> Result<Has, core_types::DiskError> {
+    pub(super) async fn has_here(&self, header: Header) -> Result<IslandProgress, core_types::DiskError> {
         let inner = &self.inner.groups.inner;
         let disk = Arc::clone(&inner.dependencies.disk);
         // One that cannot read its journal is waited for no longer than one that does not answer. It goes on trying, for it may have more.
@@ -296,7 +302,7 @@ impl Survivors {
             .is_some_and(|group| group.inner.replica.closed().is_none());
         let copied = self.inner.copies.records(&header).await?;
         let applied = group.as_ref().and_then(|group| group.inner.replica.applied());
-        Ok(Has {
+        Ok(IslandProgress {
             is_level: applied.is_some_and(|applied| applied >= header.island.fork),
             is_survivor,
             copied: copied.filter(|_| can_hand_in),

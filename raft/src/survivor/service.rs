@@ -8,17 +8,17 @@ use core_types::{GroupId, NodeId};
 use state::Command;
 use transport::{Refused, Service};
 
-use super::doubt::MERGE_AWAITED;
 use super::island::{Island, IslandError};
 use super::journal::Header;
-use super::wire::{self, Alone, Answer, Request, Through};
-use super::{Standing, Survivors};
+use super::merge_barrier::MERGE_AWAITED;
+use super::wire::{self, ProxyResult, Request, Response, SurvivorInfo};
+use super::{GroupRouter, Mode};
 use crate::log::GroupKey;
 use crate::types::EncodedCommand;
 use consensus::{ProposeError, Unavailable};
 
 #[async_trait]
-impl Service for Survivors {
+impl Service for GroupRouter {
     async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
         let request = wire::decode(&request).map_err(|error| Refused(error.to_string()))?;
         let answer = self.answer(from, request).await.map_err(Refused)?;
@@ -26,8 +26,8 @@ impl Service for Survivors {
     }
 }
 
-impl Survivors {
-    async fn answer(&self, from: NodeId, request: Request) -> Result<Answer, String> {
+impl GroupRouter {
+    async fn answer(&self, from: NodeId, request: Request) -> Result<Response, String> {
         match request {
             Request::Copy {
                 header,
@@ -43,43 +43,45 @@ impl Survivors {
                     return Err("the node does not follow that life of the group".to_owned());
                 }
                 let taken = self.inner.copies.take(&header, offset, bytes, is_whole).await;
-                if matches!(self.standing(header.group), Standing::Through(_)) {
+                if matches!(self.mode(header.group), Mode::Proxied(_)) {
                     let this = self.clone();
                     // The survivor does not wait for those who look here.
                     tokio::spawn(async move { this.show_copied(&header).await });
                 }
-                taken.map(Answer::Copied).map_err(|error| error.to_string())
+                taken.map(Response::Copied).map_err(|error| error.to_string())
             }
             Request::Has(header) => {
                 let has = self.has_here(header).await;
-                has.map(Answer::Has).map_err(|error| error.to_string())
+                has.map(Response::Has).map_err(|error| error.to_string())
             }
             Request::Alone(group, incarnation) => {
                 let island = self
                     .island(group)
                     .filter(|island| island.header.incarnation == incarnation);
-                Ok(Answer::Alone(island.map(|island| Alone {
+                Ok(Response::Alone(island.map(|island| SurvivorInfo {
                     header: island.header,
                     end: island.durable_end(),
                     holders: island.holders(),
                 })))
             }
             Request::Entries { header, after } => self.entries(&header, after).await,
-            Request::Unmerged(group, incarnation) => self.has_unmerged(group, incarnation).await.map(Answer::Unmerged),
+            Request::Unmerged(group, incarnation) => {
+                self.has_unmerged(group, incarnation).await.map(Response::Unmerged)
+            }
             Request::End(header) => {
                 // While it is merged, and accounts may be shown as the group has them, nobody is told that the island is the latest.
                 let island = self
                     .island_of(&header)
                     .filter(|island| !island.is_outdated(MERGE_AWAITED));
-                Ok(Answer::End(island.map(|island| island.durable_end())))
+                Ok(Response::End(island.map(|island| island.durable_end())))
             }
             Request::Show { header, mailboxes } => {
                 let Some(island) = self.island_of(&header) else {
-                    return Ok(Answer::Shown(false));
+                    return Ok(Response::Shown(false));
                 };
                 match island.show(mailboxes).await {
-                    Ok(()) => Ok(Answer::Shown(true)),
-                    Err(IslandError::Sealed) => Ok(Answer::Shown(false)),
+                    Ok(()) => Ok(Response::Shown(true)),
+                    Err(IslandError::Sealed) => Ok(Response::Shown(false)),
                     Err(error) => Err(error.to_string()),
                 }
             }
@@ -89,7 +91,7 @@ impl Survivors {
                 is_late,
             } => {
                 let command = command.decode().map_err(|error| error.to_string())?;
-                Ok(Answer::Proposed(self.propose_for(&header, &command, is_late).await))
+                Ok(Response::Proposed(self.propose_for(&header, &command, is_late).await))
             }
         }
     }
@@ -97,9 +99,9 @@ impl Survivors {
     /// The island on which this node goes on alone with a group, or which is merged just now.
     fn island(&self, group: GroupId) -> Option<Arc<Island>> {
         self.inner.groups.group(group)?;
-        match self.standing(group) {
-            Standing::Alone(island) | Standing::Returning(island) => Some(island).filter(|island| island.is_whole()),
-            Standing::Together | Standing::Through(_) => None,
+        match self.mode(group) {
+            Mode::Survivor(island) | Mode::Merging(island) => Some(island).filter(|island| island.is_whole()),
+            Mode::Quorate | Mode::Proxied(_) => None,
         }
     }
 
@@ -108,7 +110,7 @@ impl Survivors {
     }
 
     /// Entries that this replica had applied when it left the trunk: they are committed.
-    async fn entries(&self, header: &Header, after: u64) -> Result<Answer, String> {
+    async fn entries(&self, header: &Header, after: u64) -> Result<Response, String> {
         let group = self.inner.groups.group(header.group);
         let (Some(group), Some(_)) = (group, self.island_of(header)) else {
             return Err("the island is none any more".to_owned());
@@ -136,28 +138,32 @@ impl Survivors {
             .some_entries(&group.inner.replica, range)
             .await?;
         let commands = logged.iter().map(|logged| EncodedCommand::encode(&logged.command));
-        Ok(Answer::Entries {
+        Ok(Response::Entries {
             upto: next.saturating_sub(1),
             commands: commands.collect::<Result<_, _>>().map_err(|error| error.to_string())?,
         })
     }
 
     /// Carries out a command of somebody at another node.
-    async fn propose_for(&self, header: &Header, command: &Command, is_late: bool) -> Through {
+    async fn propose_for(&self, header: &Header, command: &Command, is_late: bool) -> ProxyResult {
         let Some(island) = self.island_of(header) else {
-            return Through::NotNow;
+            return ProxyResult::NotNow;
         };
-        match self.inner.propose_alone(header.group, &island, command, is_late).await {
-            None => Through::NotNow,
-            Some(Ok(outcome)) => Through::Done(outcome, island.durable_end()),
-            Some(Err(ProposeError::Unavailable(Unavailable(_, reason)))) => Through::Unavailable(reason),
-            Some(Err(ProposeError::NotEnoughCopies { present, needed })) => Through::NotEnoughCopies {
+        match self
+            .inner
+            .propose_on_island(header.group, &island, command, is_late)
+            .await
+        {
+            None => ProxyResult::NotNow,
+            Some(Ok(outcome)) => ProxyResult::Done(outcome, island.durable_end()),
+            Some(Err(ProposeError::Unavailable(Unavailable(_, reason)))) => ProxyResult::Unavailable(reason),
+            Some(Err(ProposeError::NotEnoughCopies { present, needed })) => ProxyResult::NotEnoughCopies {
                 present,
                 needed,
                 holders: island.holders(),
             },
-            Some(Err(ProposeError::Full)) => Through::Full,
-            Some(Err(_)) => Through::Unknown,
+            Some(Err(ProposeError::Full)) => ProxyResult::Full,
+            Some(Err(_)) => ProxyResult::Unknown,
         }
     }
 }

@@ -1,11 +1,11 @@
-//! Sending what is done on an island to other live nodes, so that it outlives the survivor.
+//! Journal shipping: replicates an island's journal to other live nodes, so that it outlives the survivor.
 //!
 //! Every node that follows the group is sent the journal, from wherever its copy ends. One that has everything is *in step*: from
 //! then on a change is acknowledged only when [`ISLAND_COPIES`] of those in step have it too, or all of them. Who takes longer than
 //! [`ISLAND_COPY_TIMEOUT`] falls out of step, and the survivor goes on without it. Only what is durable here is sent, so a copy is
 //! always a beginning of the journal, whoever of the two crashes.
 //!
-//! Not here: the other end ([`super::copies`]); bytes of messages, which are stored on those in step as on voters.
+//! Not here: the other end ([`super::journal_replicas`]); bytes of messages, which are stored on those in step as on voters.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -22,16 +22,16 @@ use transport::{Class, Rpc};
 
 use super::island::Island;
 use super::journal::Durable;
-use super::wire::{self, Answer, Request};
+use super::wire::{self, Request, Response};
 
 /// How long a node that is out of step may take for a piece.
-const CATCH_UP_PATIENCE: Duration = Duration::from_secs(10);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Between two attempts to reach a node.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Who else has what is done on an island.
+/// Ships an island's journal to other nodes, and tracks how much each has.
 #[derive(Default)]
-pub(crate) struct Feeds {
+pub(crate) struct JournalShipper {
     state: Mutex<State>,
     /// Changes with the state.
     moved: watch::Sender<()>,
@@ -40,13 +40,13 @@ pub(crate) struct Feeds {
 
 #[derive(Default)]
 struct State {
-    feeds: BTreeMap<NodeId, Feed>,
+    feeds: BTreeMap<NodeId, ShippingTarget>,
     /// Up to which record everything may have been acknowledged.
     released: u64,
 }
 
 #[derive(Default)]
-struct Feed {
+struct ShippingTarget {
     /// Records that it has.
     copied: u64,
     is_in_step: bool,
@@ -54,7 +54,7 @@ struct Feed {
 }
 
 impl State {
-    fn in_step(&self) -> impl Iterator<Item = (&NodeId, &Feed)> {
+    fn in_step(&self) -> impl Iterator<Item = (&NodeId, &ShippingTarget)> {
         self.feeds.iter().filter(|(_, feed)| feed.is_in_step)
     }
 
@@ -65,13 +65,13 @@ impl State {
     }
 }
 
-impl Feeds {
+impl JournalShipper {
     /// Sends the island's journal to these nodes for as long as there is the island.
     pub(crate) fn add(island: &Arc<Island>, rpc: &Arc<dyn Rpc>, nodes: impl IntoIterator<Item = NodeId>) {
         let (mut state, mut tasks) = (island.feeds.locked(), lock(&island.feeds.tasks));
         for node in nodes {
             if let Entry::Vacant(new) = state.feeds.entry(node) {
-                new.insert(Feed::default());
+                new.insert(ShippingTarget::default());
                 tasks.spawn(feed(Arc::downgrade(island), Arc::clone(rpc), node));
             }
         }
@@ -206,10 +206,10 @@ async fn send(
     now: Durable,
     is_in_step: bool,
 ) -> Result<(), String> {
-    let patience = if is_in_step {
+    let timeout = if is_in_step {
         ISLAND_COPY_TIMEOUT
     } else {
-        CATCH_UP_PATIENCE
+        CATCH_UP_TIMEOUT
     };
     // A copy that ends within a record that came only in part is cut once.
     let mut cuts = 0;
@@ -229,8 +229,8 @@ async fn send(
             is_whole: upto == now.end,
             bytes: Bytes::from(bytes),
         };
-        let answer = wire::ask(rpc, to, Class::Log, &request, patience).await;
-        let Answer::Copied(end) = answer.map_err(|error| error.to_string())? else {
+        let answer = wire::ask(rpc, to, Class::Log, &request, timeout).await;
+        let Response::Copied(end) = answer.map_err(|error| error.to_string())? else {
             return Err("an answer to another request".to_owned());
         };
         cuts += u32::from(end < upto);

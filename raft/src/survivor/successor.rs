@@ -1,4 +1,4 @@
-//! Taking the place of a survivor that dies, at a node that served the group through it.
+//! Survivor failover: a node that proxied a group through a failed survivor becomes its successor.
 //!
 //! It begins an island of its own, in its own lanes, that has all that the other one did, as far as it was copied here. So whoever moves from
 //! there to here finds everything that was acknowledged while this node was in step. The survivor may be alive behind a cut, or come back, and go on with
@@ -16,34 +16,40 @@ use tokio::time::Instant;
 use super::follower::Follower;
 use super::island::Island;
 use super::journal::{Record, Row};
-use super::lonely::{Known, Settings, hears_majority};
-use super::{Standing, Survivors};
+use super::quorum_loss::{Known, Settings, has_quorum_contact};
+use super::{GroupRouter, Mode};
 use crate::generation::Pin;
 use crate::group::Group;
 
 /// Octets of rows in one record of what is taken over.
 const RECORD_BYTES: usize = 1024 * 1024;
 
-impl Survivors {
+impl GroupRouter {
     /// Goes on in place of a survivor that has been silent for long. `is_answered`: it is not, or a majority is there.
-    pub(super) async fn stand_in(&self, group: &Group, known: &mut Known, settings: Settings, is_answered: bool) {
+    pub(super) async fn succeed_survivor(
+        &self,
+        group: &Group,
+        known: &mut Known,
+        settings: Settings,
+        is_answered: bool,
+    ) {
         let Some(after) = settings.after.filter(|_| !is_answered && !settings.is_stranger) else {
             known.heard = Instant::now();
             return;
         };
-        let (silent, patience) = (known.heard.elapsed(), known.patience(after, after));
-        let Standing::Through(survivor) = self.standing(group.group()) else {
+        let (silent, timeout) = (known.heard.elapsed(), known.quorum_timeout(after, after));
+        let Mode::Proxied(survivor) = self.mode(group.group()) else {
             return;
         };
-        if silent < patience || !known.is_resumed {
+        if silent < timeout || !known.is_resumed {
             return;
         }
-        if let Some(heard) = hears_majority(group, true).await {
+        if let Some(heard) = has_quorum_contact(group, true).await {
             known.heard = known.heard.max(heard);
             return;
         }
         // One that has a longer copy and does not go on is not waited for any longer.
-        let is_late = silent >= 2 * patience;
+        let is_late = silent >= 2 * timeout;
         if (is_late || self.is_next(group, &survivor).await) && self.begin(group, Some(&survivor)).await {
             known.parted.push(Instant::now());
         }
@@ -109,7 +115,7 @@ impl Survivors {
                     messages: Vec::new(),
                     subscriptions: Vec::new(),
                 };
-                self.hand_over_account(id, &nothing_more, &|| {}).await?;
+                self.merge_account(id, &nothing_more, &|| {}).await?;
             }
         }
         Ok(())

@@ -49,11 +49,11 @@ pub(crate) enum Request {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     /// So many octets of the journal are durable.
     Copied(u64),
-    Has(Has),
-    Alone(Option<Alone>),
+    Has(IslandProgress),
+    Alone(Option<SurvivorInfo>),
     Entries {
         /// The last of them.
         upto: u64,
@@ -63,13 +63,13 @@ pub(crate) enum Answer {
     End(Option<u64>),
     /// It is noted; `false`: too late, the island is merged.
     Shown(bool),
-    Proposed(Through),
+    Proposed(ProxyResult),
     Unmerged(bool),
 }
 
-/// A node that goes on alone with a group.
+/// A node that serves a group in survivor mode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Alone {
+pub(crate) struct SurvivorInfo {
     pub(crate) header: Header,
     /// Octets of its journal.
     pub(crate) end: u64,
@@ -77,9 +77,9 @@ pub(crate) struct Alone {
     pub(crate) holders: Vec<NodeId>,
 }
 
-/// What came of a command that was asked of a survivor.
+/// The result of a command that was proxied to a survivor.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Through {
+pub(crate) enum ProxyResult {
     /// It is in the journal, before this octet.
     Done(Outcome, u64),
     /// Nothing was done: the island is merged now, or is none any more.
@@ -96,9 +96,9 @@ pub(crate) enum Through {
     Unknown,
 }
 
-/// What a node has of an island.
+/// How much of an island a node holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Has {
+pub(crate) struct IslandProgress {
     /// The journal itself, which is not merged yet: it hands it in.
     pub(crate) is_survivor: bool,
     /// It has applied what the survivor had when it left the trunk: it can go on from there, and others can follow it.
@@ -121,9 +121,9 @@ pub(crate) async fn ask(
     to: NodeId,
     class: Class,
     request: &Request,
-    patience: Duration,
-) -> Result<Answer, CallError> {
+    timeout: Duration,
+) -> Result<Response, CallError> {
     let bytes = encode(request).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
-    let answer = rpc.call(to, class, ServiceId::ISLAND, bytes, patience).await?;
+    let answer = rpc.call(to, class, ServiceId::ISLAND, bytes, timeout).await?;
     decode(&answer).map_err(|error| CallError::Refused(error.to_string()))
 }

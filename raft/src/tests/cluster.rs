@@ -20,7 +20,7 @@ async fn a_command_from_any_replica_is_shown_by_all() {
         let proposed = cluster.set(node, &name, "1").await.unwrap();
         assert_eq!(proposed.outcome, Outcome::Done);
         for other in 1..=3 {
-            cluster.group(other).read_barrier(PATIENCE).await.unwrap();
+            cluster.group(other).read_barrier(TIMEOUT).await.unwrap();
             assert_eq!(cluster.shown(other, &name).await.as_deref(), Some("1"));
         }
     }
@@ -56,7 +56,7 @@ async fn a_leader_that_is_cut_off_is_replaced_and_nothing_acknowledged_is_lost()
     );
     cluster.net.heal();
     // The same op again, elsewhere: it happens once, whatever became of the first attempt.
-    cluster.group(other).propose(&command, PATIENCE).await.unwrap();
+    cluster.group(other).propose(&command, TIMEOUT).await.unwrap();
     cluster.settle().await;
     for node in 1..=3 {
         for (name, value) in [("before", "1"), ("during", "2"), ("nowhere", "3")] {
@@ -117,8 +117,8 @@ async fn a_repeated_op_has_one_effect_and_other_content_is_refused() {
     let mut cluster = Cluster::start(3, 3).await;
     let mut effects = cluster.running[&1].effects(GROUP).unwrap();
     let command = cluster.command("a", "1");
-    let first = cluster.group(1).propose(&command, PATIENCE).await.unwrap();
-    let second = cluster.group(2).propose(&command, PATIENCE).await.unwrap();
+    let first = cluster.group(1).propose(&command, TIMEOUT).await.unwrap();
+    let second = cluster.group(2).propose(&command, TIMEOUT).await.unwrap();
     assert_eq!(first.outcome, second.outcome);
     assert!(second.index > first.index);
     let mut other = command.clone();
@@ -126,7 +126,7 @@ async fn a_repeated_op_has_one_effect_and_other_content_is_refused() {
         name: "a".to_owned(),
         value: Some("2".to_owned()),
     });
-    let refused = cluster.group(3).propose(&other, PATIENCE).await.unwrap();
+    let refused = cluster.group(3).propose(&other, TIMEOUT).await.unwrap();
     assert_eq!(refused.outcome, Outcome::Refused(state::Refusal::OpIdReused));
     cluster.settle().await;
     assert_eq!(cluster.shown(1, "a").await.as_deref(), Some("1"));
@@ -163,14 +163,14 @@ async fn the_face_of_the_layers_above_shows_its_own_writes() {
         let groups: Arc<dyn Consensus> = Arc::new(cluster.running[&node].clone());
         let name = format!("n{node}");
         let command = cluster.command(&name, "x");
-        assert_eq!(groups.propose(GROUP, command, PATIENCE).await.unwrap(), Outcome::Done);
+        assert_eq!(groups.propose(GROUP, command, TIMEOUT).await.unwrap(), Outcome::Done);
         let seen = groups
             .query(GROUP, |view| state::directory::Reader::new(view).setting(&name))
             .await;
         assert_eq!(seen.unwrap().as_deref(), Some("x"));
         assert_eq!(groups.groups(), [GROUP]);
         assert_eq!(groups.membership(GROUP).unwrap().voters, [1, 2, 3].map(NodeId));
-        assert!(groups.read_barrier(GroupId(5), PATIENCE).await.is_err());
+        assert!(groups.read_barrier(GroupId(5), TIMEOUT).await.is_err());
     }
 }
 
@@ -206,21 +206,21 @@ async fn the_leader_checks_receipts_against_the_present_membership() {
     let mut cluster = Cluster::start(4, 3).await;
     let index = cluster.group(1).membership().index;
     let few = delivery(&mut cluster, index, &[1, 2], &[]);
-    let error = cluster.group(2).propose(&few, PATIENCE).await.unwrap_err();
+    let error = cluster.group(2).propose(&few, TIMEOUT).await.unwrap_err();
     assert_eq!(error, GroupError::NotEnoughCopies { wanted: 3, have: 2 });
     let enough = delivery(&mut cluster, index, &[1, 2], &[3]);
-    cluster.group(2).propose(&enough, PATIENCE).await.unwrap();
+    cluster.group(2).propose(&enough, TIMEOUT).await.unwrap();
     let leader = cluster.leader().await;
     assert_eq!(cluster.group(leader).status().not_taking_blobs, [NodeId(3)].into());
     let all = delivery(&mut cluster, index, &[1, 2, 3], &[]);
-    cluster.group(2).propose(&all, PATIENCE).await.unwrap();
+    cluster.group(2).propose(&all, TIMEOUT).await.unwrap();
     assert_eq!(cluster.group(leader).status().not_taking_blobs, BTreeSet::new());
 
     cluster.group(2).add_learner(NodeId(4)).await.unwrap();
     let now = cluster.group(leader).membership().index;
     assert!(now > index);
     let late = delivery(&mut cluster, index, &[1, 2, 3], &[]);
-    let error = cluster.group(2).propose(&late, PATIENCE).await.unwrap_err();
+    let error = cluster.group(2).propose(&late, TIMEOUT).await.unwrap_err();
     assert_eq!(
         error,
         GroupError::StaleMembership {
@@ -229,7 +229,7 @@ async fn the_leader_checks_receipts_against_the_present_membership() {
         }
     );
     let late = delivery(&mut cluster, index, &[1, 2, 3], &[]);
-    let above = cluster.running[&1].propose(GROUP, late, PATIENCE).await.unwrap_err();
+    let above = cluster.running[&1].propose(GROUP, late, TIMEOUT).await.unwrap_err();
     assert_eq!(above, ProposeError::StaleMembership);
 }
 
@@ -393,5 +393,5 @@ async fn a_snapshot_that_was_damaged_at_rest_is_made_anew_for_who_needs_it() {
         .await;
     assert_eq!(cluster.shown(4, "s0").await.as_deref(), Some("1"));
     let made_anew = cluster.group(leader).inner.replica.current_snapshot().unwrap();
-    assert!(file.is_spoilt() && !made_anew.is_spoilt());
+    assert!(file.is_corrupt() && !made_anew.is_corrupt());
 }

@@ -21,7 +21,7 @@ async fn a_leader_without_room_refuses_and_takes_ops_again_when_there_is_room() 
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(cluster.set(1, "refused", "x").await, Err(GroupError::Full));
     let command = cluster.command("refused", "x");
-    let above = cluster.running[&1].propose(GROUP, command, PATIENCE).await;
+    let above = cluster.running[&1].propose(GROUP, command, TIMEOUT).await;
     assert_eq!(above, Err(ProposeError::Full));
     assert_eq!(cluster.shown(1, "before").await.as_deref(), Some("x"));
     assert_eq!(cluster.group(1).status().closed, None);
@@ -163,7 +163,7 @@ async fn damage_that_is_met_in_the_index_stops_the_node() {
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(group.status().closed, None);
     *engine.damage.lock().unwrap() = Some("a page is rotten".to_owned());
-    let reason = timeout(PATIENCE, groups.failed()).await.unwrap();
+    let reason = timeout(TIMEOUT, groups.failed()).await.unwrap();
     assert_eq!(
         reason,
         "the index is damaged (a page is rotten); it is made anew at the next start"
@@ -182,7 +182,7 @@ async fn an_index_that_hangs_stops_the_node_though_everything_waits_for_it() {
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(!threads.waiting.lock().unwrap().is_empty());
     *engine.damage.lock().unwrap() = Some("a write has not ended".to_owned());
-    let reason = timeout(PATIENCE, groups.failed()).await.unwrap();
+    let reason = timeout(TIMEOUT, groups.failed()).await.unwrap();
     assert!(reason.contains("a write has not ended"), "{reason}");
 }
 
@@ -200,10 +200,10 @@ async fn a_checkpoint_without_room_is_tried_again_and_any_other_failure_stops_th
     assert_eq!(group.status().closed, None);
     *engine.answer.lock().unwrap() = None;
     groups.checkpoint().await.unwrap();
-    assert!(timeout(PATIENCE, groups.failed()).await.is_err());
+    assert!(timeout(TIMEOUT, groups.failed()).await.is_err());
     *engine.answer.lock().unwrap() = Some(KvError::Io("injected".to_owned()));
     groups.checkpoint().await.unwrap_err();
-    assert!(timeout(PATIENCE, groups.failed()).await.unwrap().contains("injected"));
+    assert!(timeout(TIMEOUT, groups.failed()).await.unwrap().contains("injected"));
     assert!(group.status().closed.is_some());
 }
 
@@ -213,7 +213,7 @@ async fn a_snapshot_that_cannot_be_synced_stops_the_node() {
     cluster.set(1, "a", "x").await.unwrap();
     cluster.machines[&1].disk.fail_syncs(1);
     cluster.group(1).trigger_snapshot().await;
-    let reason = timeout(PATIENCE, cluster.running[&1].failed()).await.unwrap();
+    let reason = timeout(TIMEOUT, cluster.running[&1].failed()).await.unwrap();
     assert!(
         reason.starts_with("snapshots/") && reason.contains("sync failed"),
         "{reason}"
@@ -295,14 +295,14 @@ async fn a_received_snapshot_that_cannot_be_synced_stops_the_node() {
     let disk = cluster.machines[&away].disk.clone();
     disk.add_rule(fault.on(&[CallClass::Sync]).times(1));
     cluster.net.heal();
-    let failed = timeout(PATIENCE * 4, cluster.running[&away].failed());
+    let failed = timeout(TIMEOUT * 4, cluster.running[&away].failed());
     let reason = failed.await.unwrap();
     assert!(
         reason.contains("incoming") && reason.contains("sync failed"),
         "{reason}"
     );
     // The leader sends it again, and the disk would now say that it is synced.
-    tokio::time::sleep(PATIENCE * 4).await;
+    tokio::time::sleep(TIMEOUT * 4).await;
     assert_eq!(cluster.group(away).status().snapshot, None);
 }
 
@@ -387,10 +387,10 @@ async fn a_replica_whose_index_failed_a_write_is_open_again() {
             value: Some("x".to_owned()),
         }),
     };
-    assert!(group.propose(&command, PATIENCE).await.is_err());
+    assert!(group.propose(&command, TIMEOUT).await.is_err());
     assert!(group.status().closed.is_some());
     tokio::time::sleep(Duration::from_secs(10)).await;
     let again = groups.group(GROUP).unwrap();
     assert_eq!(again.status().closed, None);
-    again.propose(&command, PATIENCE).await.unwrap();
+    again.propose(&command, TIMEOUT).await.unwrap();
 }

@@ -57,7 +57,7 @@ async fn merge_unheard(site: &mut Site) {
     }
     site.cluster.net.cut_off(3);
     *site.cluster.net.loses_answer.lock().unwrap() = None;
-    assert!(site.faces[&3].lonely()[0].is_returning);
+    assert!(site.faces[&3].island_statuses()[0].is_returning);
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,7 +126,7 @@ async fn no_island_begins_beside_a_journal_that_cannot_be_read() {
     site.boot(3).await;
     site.settings.send_modify(|settings| settings.after_if_behind = AFTER);
     tokio::time::sleep(AFTER * 3 / 2).await;
-    assert_eq!(site.faces[&3].lonely(), []);
+    assert_eq!(site.faces[&3].island_statuses(), []);
     assert_eq!(site.faces[&3].unread().len(), 1);
 }
 
@@ -142,10 +142,10 @@ async fn a_crash_while_an_island_begins_does_not_hide_what_was_acknowledged_last
         let disk = site.cluster.machines[&3].disk.clone();
         disk.power_off_after(calls);
         tokio::time::sleep(AFTER / 2).await;
-        let has_begun = !site.faces[&3].lonely().is_empty();
+        let has_begun = !site.faces[&3].island_statuses().is_empty();
         site.crash(3).await;
         site.boot(3).await;
-        if !site.faces[&3].lonely().is_empty() {
+        if !site.faces[&3].island_statuses().is_empty() {
             assert_eq!(site.seen(3).await.len(), 1, "after {calls} calls");
         }
         if has_begun {

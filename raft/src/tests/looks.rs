@@ -22,7 +22,7 @@ impl Program {
     /// Looks at a node once.
     async fn look(&mut self, site: &Site, node: u64) -> Result<(), Unavailable> {
         let face: Arc<dyn Consensus> = Arc::new(site.faces[&node].clone());
-        face.look_barrier(MAIL, ANN, Duration::from_secs(14)).await?;
+        face.account_read_barrier(MAIL, ANN, Duration::from_secs(14)).await?;
         let rows = face
             .query(MAIL, |view| {
                 state::mailbox::Reader::new(view).messages(INBOX, Uid(0), usize::MAX)
@@ -44,7 +44,7 @@ impl Program {
             for node in nodes {
                 let _ = self.look(site, *node).await;
             }
-            if site.faces.values().all(|face| face.lonely().is_empty()) {
+            if site.faces.values().all(|face| face.island_statuses().is_empty()) {
                 together.get_or_insert_with(Instant::now);
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

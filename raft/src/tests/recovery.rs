@@ -7,7 +7,7 @@ use core_types::Uid;
 use super::survivors::{AFTER, MAIL, Site};
 use super::*;
 use crate::config::OpenError;
-use crate::repair::Ailing;
+use crate::repair::FailedReplica;
 use crate::snapshot;
 use crate::survivor::RecoverError;
 
@@ -38,7 +38,7 @@ impl Site {
     async fn until_following(&self, nodes: &[u64]) {
         for id in [GROUP, MAIL] {
             let first = self.cluster.running[&3].group(id).unwrap();
-            first.read_barrier(PATIENCE).await.unwrap();
+            first.read_barrier(TIMEOUT).await.unwrap();
             for node in nodes {
                 let follows = || {
                     let group = self.cluster.running[node].group(id)?;
@@ -84,7 +84,7 @@ async fn the_last_one_of_three_goes_on_for_good_and_takes_new_ones_in() {
     assert_eq!((remains.voters.len(), &remains.answering[..]), (3, &[NodeId(3)][..]));
     assert!(remains.alone > 0 && remains.last_change.is_some(), "{remains:?}");
     site.recover().await;
-    assert!(site.faces[&3].lonely().is_empty());
+    assert!(site.faces[&3].island_statuses().is_empty());
     assert_eq!(site.cluster.shown(3, "a").await.as_deref(), Some("1"));
     site.cluster.set(3, "b", "2").await.unwrap();
     let uid = site.deliver(3, 3).await.unwrap();
@@ -240,7 +240,7 @@ async fn a_replica_that_needs_repair_follows_a_group_that_was_recovered_without_
     let Err(OpenError::NeedsRepair { reason, .. }) = opened else {
         panic!("{opened:?}");
     };
-    let ailing = Ailing {
+    let ailing = FailedReplica {
         group: GROUP,
         incarnation: LIFE,
         kind: MachineKind::Directory,

@@ -5,9 +5,9 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::raft::VoteRequest;
 
 use super::*;
-use crate::Ailing;
+use crate::FailedReplica;
 use crate::config::{OpenError, RepairError};
-use crate::frame::{self, Answer, Frame, Rejection, Reply, Request};
+use crate::frame::{self, Frame, Rejection, Reply, Request, Response};
 use crate::log::GroupKey;
 use crate::types::{TypeConfig, Vote, log_id};
 use consensus::Consensus;
@@ -17,8 +17,8 @@ const KEY: GroupKey = GroupKey {
     incarnation: LIFE,
 };
 
-fn ailing(reason: &str) -> Ailing {
-    Ailing {
+fn failed_replicas(reason: &str) -> FailedReplica {
+    FailedReplica {
         group: GROUP,
         incarnation: LIFE,
         kind: MachineKind::Directory,
@@ -71,7 +71,7 @@ async fn followers(cluster: &Cluster) -> (u64, u64) {
 }
 
 /// As the node does it: again, until it works.
-async fn repair(groups: &Groups, ailing: &Ailing, others: &[NodeId]) -> Group {
+async fn repair(groups: &Groups, ailing: &FailedReplica, others: &[NodeId]) -> Group {
     for _ in 0..50 {
         match groups.repair_group(ailing, others).await {
             Ok(opened) => return opened,
@@ -130,7 +130,7 @@ async fn a_replica_with_a_damaged_log_is_taken_out_and_comes_back_whole() {
         cluster.set(well, "meanwhile", "x").await.unwrap();
         cluster.running.insert(damaged, groups.clone());
 
-        repair(&groups, &ailing(&reason), &others(damaged, 3)).await;
+        repair(&groups, &failed_replicas(&reason), &others(damaged, 3)).await;
         let membership = cluster.group(well).membership();
         assert_eq!(membership.voters, others(damaged, 3).into_iter().collect());
         assert!(membership.learners.is_empty());
@@ -168,7 +168,7 @@ async fn a_replica_whose_log_is_gone_is_taken_out_and_comes_back_whole() {
     cluster.crash(lost).await;
     let groups = cluster.boot_without_group(lost);
     let reason = refused(&cluster, lost).await;
-    let opened = repair(&groups, &ailing(&reason), &others(lost, 3)).await;
+    let opened = repair(&groups, &failed_replicas(&reason), &others(lost, 3)).await;
     assert_eq!(opened.status().last_log, None);
     add_again(&cluster, well, lost).await;
     assert_eq!(cluster.shown(lost, "n19").await.as_deref(), Some("x"));
@@ -194,7 +194,7 @@ async fn a_log_of_which_nothing_can_be_read_is_set_aside_as_lost() {
         "{:?}",
         disk.paths()
     );
-    repair(&groups, &ailing(&reason), &others(lost, 3)).await;
+    repair(&groups, &failed_replicas(&reason), &others(lost, 3)).await;
     add_again(&cluster, lost, lost).await;
     assert_eq!(cluster.shown(lost, "a").await.as_deref(), Some("1"));
 }
@@ -214,17 +214,17 @@ async fn damage_that_is_found_while_a_replica_runs_closes_it_and_it_is_repaired_
     assert!(log.read(KEY, 0..20, usize::MAX).is_err());
     cluster
         .until("the replica closes", |cluster| {
-            !cluster.running[&damaged].ailing().is_empty()
+            !cluster.running[&damaged].failed_replicas().is_empty()
         })
         .await;
-    let found = cluster.running[&damaged].ailing();
+    let found = cluster.running[&damaged].failed_replicas();
     assert!(found[0].reason.contains(&segment), "{found:?}");
     let mut effects = cluster.group(damaged).effects();
     cluster.running[&damaged]
         .repair_group(&found[0], &others(damaged, 3))
         .await
         .unwrap();
-    assert!(cluster.running[&damaged].ailing().is_empty());
+    assert!(cluster.running[&damaged].failed_replicas().is_empty());
     add_again(&cluster, other, damaged).await;
     assert_eq!(cluster.shown(damaged, "n3").await.as_deref(), Some("x"));
     // Whoever watched it goes on watching, and was told to look at everything anew.
@@ -256,15 +256,15 @@ async fn rows_that_changed_on_the_disk_are_found_in_their_turn_and_when_somebody
         let (damaged, whole) = followers(&cluster).await;
         spoil(&cluster, damaged).await;
         if is_met {
-            Consensus::doubt(&cluster.running[&damaged], GROUP);
-            Consensus::doubt(&cluster.running[&whole], GROUP);
+            Consensus::request_scrub(&cluster.running[&damaged], GROUP);
+            Consensus::request_scrub(&cluster.running[&whole], GROUP);
         }
         let begun = tokio::time::Instant::now();
-        while cluster.running[&damaged].ailing().is_empty() {
+        while cluster.running[&damaged].failed_replicas().is_empty() {
             assert!(begun.elapsed() < Duration::from_secs(25), "not found");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        assert!(cluster.running[&whole].ailing().is_empty());
+        assert!(cluster.running[&whole].failed_replicas().is_empty());
     }
 }
 
@@ -273,9 +273,9 @@ async fn of_few_voters_one_with_spoilt_rows_goes_on() {
     let mut cluster = Cluster::start(1, 1).await;
     cluster.set(1, "before", "x").await.unwrap();
     spoil(&cluster, 1).await;
-    Consensus::doubt(&cluster.running[&1], GROUP);
+    Consensus::request_scrub(&cluster.running[&1], GROUP);
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert!(cluster.running[&1].ailing().is_empty());
+    assert!(cluster.running[&1].failed_replicas().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -292,7 +292,7 @@ async fn a_replica_whose_rows_changed_on_the_disk_is_repaired_when_a_command_mee
         })
         .await;
     let groups = cluster.running[&damaged].clone();
-    let found = groups.ailing();
+    let found = groups.failed_replicas();
     assert!(found[0].reason.contains("not what was written"), "{found:?}");
     repair(&groups, &found[0], &others(damaged, 3)).await;
     let leader = cluster.leader().await;
@@ -309,7 +309,7 @@ async fn a_new_replica_votes_in_no_term_in_which_the_one_before_may_have_voted()
     cluster.stop(damaged).await;
     cluster.machines[&damaged].disk.remove_dir_all("log").unwrap();
     let groups = cluster.boot_without_group(damaged);
-    repair(&groups, &ailing("lost"), &others(damaged, 3)).await;
+    repair(&groups, &failed_replicas("lost"), &others(damaged, 3)).await;
     let term = cluster.group(leader).status().term;
     let request = |term| {
         Request::Vote(VoteRequest::<TypeConfig> {
@@ -322,7 +322,7 @@ async fn a_new_replica_votes_in_no_term_in_which_the_one_before_may_have_voted()
         })
     };
     let granted = |reply: Reply| match reply {
-        Ok(Answer::Vote(response)) => response.vote_granted,
+        Ok(Response::Vote(response)) => response.vote_granted,
         other => panic!("{other:?}"),
     };
     // Nor in any other before it knows the members of now. Also after a crash.
@@ -362,7 +362,7 @@ async fn the_founder_that_begins_anew_does_not_elect_itself() {
     cluster.machines[&1].disk.remove_dir_all("log").unwrap();
     let leader = cluster.leader().await;
     let groups = cluster.boot_without_group(1);
-    repair(&groups, &ailing("lost"), &others(1, 3)).await;
+    repair(&groups, &failed_replicas("lost"), &others(1, 3)).await;
     let term = cluster.group(leader).status().term;
     // What reaches it first is the beginning of the log.
     let first = cluster.log(leader).read(KEY, 0..2, usize::MAX).unwrap();
@@ -378,7 +378,7 @@ async fn the_founder_that_begins_anew_does_not_elect_itself() {
         entries,
     };
     let reply = ask(&cluster, leader, 1, Request::Append(beginning)).await;
-    assert!(matches!(reply, Ok(Answer::Append(_))), "{reply:?}");
+    assert!(matches!(reply, Ok(Response::Append(_))), "{reply:?}");
     assert_eq!(cluster.group(1).membership().voters, [NodeId(1)].into());
     cluster.net.cut_off(1);
     tokio::time::sleep(Duration::from_secs(5)).await;
@@ -412,7 +412,7 @@ async fn without_a_majority_of_the_others_nothing_is_removed() {
     let reason = refused(&cluster, damaged).await;
     let before = cluster.log(damaged).state(KEY).unwrap();
     let error = groups
-        .repair_group(&ailing(&reason), &others(damaged, 3))
+        .repair_group(&failed_replicas(&reason), &others(damaged, 3))
         .await
         .unwrap_err();
     let RepairError::NotTakenOut { detail, .. } = &error else {
@@ -426,7 +426,7 @@ async fn without_a_majority_of_the_others_nothing_is_removed() {
     cluster.boot(other).await;
     let leader = cluster.leader().await;
     cluster.running.insert(damaged, groups.clone());
-    repair(&groups, &ailing(&reason), &others(damaged, 3)).await;
+    repair(&groups, &failed_replicas(&reason), &others(damaged, 3)).await;
     add_again(&cluster, leader, damaged).await;
 }
 
@@ -437,7 +437,10 @@ async fn of_two_voters_a_damaged_one_stays_closed_and_says_so() {
     cluster.stop(2).await;
     cluster.machines[&2].disk.remove_dir_all("log").unwrap();
     let groups = cluster.boot_without_group(2);
-    let error = groups.repair_group(&ailing("lost"), &[NodeId(1)]).await.unwrap_err();
+    let error = groups
+        .repair_group(&failed_replicas("lost"), &[NodeId(1)])
+        .await
+        .unwrap_err();
     assert!(
         error
             .to_string()
@@ -470,10 +473,10 @@ async fn a_repair_that_a_crash_cut_short_begins_again() {
     cluster.machines[&damaged].disk.crash_strictly();
     let groups = cluster.boot_without_group(damaged);
     assert_eq!(refused(&cluster, damaged).await, "for a test");
-    repair(&groups, &ailing("for a test"), &others(damaged, 3)).await;
+    repair(&groups, &failed_replicas("for a test"), &others(damaged, 3)).await;
     add_again(&cluster, other, damaged).await;
     // A second request after it is a voter is refused where it is well: it is open.
-    let again = groups.repair_group(&ailing("no"), &others(damaged, 3)).await;
+    let again = groups.repair_group(&failed_replicas("no"), &others(damaged, 3)).await;
     assert!(
         matches!(again, Err(RepairError::Open(OpenError::IsOpen(_)))),
         "{again:?}"
@@ -506,7 +509,7 @@ async fn a_node_on_an_older_image_has_all_its_replicas_repaired() {
     groups.fence("an older image", 41).await.unwrap();
     assert_eq!((log.position().boot, log.found().boot), (42, 42));
     // What it has it does not vote with, and what it does not know may be what the image lacks.
-    let found = groups.ailing();
+    let found = groups.failed_replicas();
     assert_eq!(found[0].reason, "an older image");
     let later = groups.open_group(GroupId(7), LIFE, MachineKind::Directory).await;
     assert!(matches!(later, Err(OpenError::NeedsRepair { .. })), "{later:?}");
@@ -536,8 +539,10 @@ async fn a_replica_that_lost_what_it_had_acknowledged_is_told_by_the_leader_and_
     cluster.machines[&reverted].disk.restore(&image);
     cluster.boot(reverted).await;
     let groups = cluster.running[&reverted].clone();
-    cluster.until("it is told", |_| !groups.ailing().is_empty()).await;
-    let found = groups.ailing();
+    cluster
+        .until("it is told", |_| !groups.failed_replicas().is_empty())
+        .await;
+    let found = groups.failed_replicas();
     assert!(
         found[0].reason.contains("had acknowledged entry"),
         "{}",
@@ -566,8 +571,10 @@ async fn a_learner_whose_answers_take_longer_than_a_heartbeat_is_told_too_that_i
     cluster.machines[&learner].disk.restore(&image);
     cluster.boot(learner).await;
     let groups = cluster.running[&learner].clone();
-    cluster.until("it is told", |_| !groups.ailing().is_empty()).await;
-    assert!(groups.ailing()[0].reason.contains("had acknowledged entry"));
+    cluster
+        .until("it is told", |_| !groups.failed_replicas().is_empty())
+        .await;
+    assert!(groups.failed_replicas()[0].reason.contains("had acknowledged entry"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -582,7 +589,7 @@ async fn a_replica_that_has_the_entry_is_not_talked_into_losing_it() {
         .await
         .unwrap();
     assert_eq!(cluster.group(follower).status().closed, None);
-    assert!(cluster.running[&follower].ailing().is_empty());
+    assert!(cluster.running[&follower].failed_replicas().is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -608,7 +615,7 @@ async fn a_log_that_begins_behind_everything_the_replica_has_is_repaired() {
     let groups = cluster.boot_without_group(node);
     let reason = refused(&cluster, node).await;
     assert!(reason.contains("begins behind entry"), "{reason}");
-    repair(&groups, &ailing(&reason), &others(node, 3)).await;
+    repair(&groups, &failed_replicas(&reason), &others(node, 3)).await;
     let leader = cluster.leader().await;
     add_again(&cluster, leader, node).await;
     cluster.settle().await;
@@ -624,7 +631,7 @@ async fn a_replica_that_begins_anew_shows_nothing_older_than_the_one_before_it()
     cluster.group(damaged).inner.replica.close_for_repair("for a test");
     let mut effects = cluster.group(damaged).effects();
     let groups = cluster.running[&damaged].clone();
-    repair(&groups, &ailing("for a test"), &others(damaged, 3)).await;
+    repair(&groups, &failed_replicas("for a test"), &others(damaged, 3)).await;
     let read = || async {
         let mut was_called = false;
         let answer = cluster.group(damaged).read(&mut |_| was_called = true).await;
@@ -660,10 +667,10 @@ async fn whoever_watches_a_replica_hears_on_after_attempts_that_failed() {
     let mut effects = cluster.group(damaged).effects();
     let groups = cluster.running[&damaged].clone();
     for _ in 0..3 {
-        let failed = groups.repair_group(&ailing("for a test"), &[]).await;
+        let failed = groups.repair_group(&failed_replicas("for a test"), &[]).await;
         assert!(matches!(failed, Err(RepairError::NotTakenOut { .. })), "{failed:?}");
     }
-    repair(&groups, &ailing("for a test"), &others(damaged, 3)).await;
+    repair(&groups, &failed_replicas("for a test"), &others(damaged, 3)).await;
     add_again(&cluster, other, damaged).await;
     assert!(effects.try_recv().unwrap().contains(&state::Effect::Replaced));
 }
@@ -683,7 +690,7 @@ async fn rows_of_the_replica_before_it_do_not_come_back_with_the_power() {
         cluster.settle().await;
         cluster.group(damaged).inner.replica.close_for_repair("for a test");
         let groups = cluster.running[&damaged].clone();
-        repair(&groups, &ailing("for a test"), &others(damaged, 3)).await;
+        repair(&groups, &failed_replicas("for a test"), &others(damaged, 3)).await;
         cluster.crash(damaged).await;
         let left = kept.after_power_loss(&SeededEntropy::new(seed)).unwrap();
         cluster.machines.get_mut(&damaged).unwrap().left = Some(left);

@@ -84,7 +84,7 @@ async fn a_damaged_index_is_set_aside_and_made_again() {
     cluster.set(1, "a", "1").await.unwrap();
     cluster.stop(1).await;
     std::fs::write(index.join("conf"), [0x5A; 100]).unwrap();
-    let (engine, aside) = crate::index::SledEngine::open_or_set_aside(&index, 4 << 20).unwrap();
+    let (engine, aside) = crate::index::SledEngine::open_or_quarantine(&index, 4 << 20).unwrap();
     assert!(aside.is_some());
     drop(engine);
     cluster.boot(1).await;
@@ -276,7 +276,7 @@ async fn a_quiet_group_does_not_keep_the_log_of_the_busy_ones() {
         .unwrap();
     quiet.initialize(&[NodeId(1)].into()).await.unwrap();
     let command = cluster.command("quiet", "x");
-    quiet.propose(&command, PATIENCE).await.unwrap();
+    quiet.propose(&command, TIMEOUT).await.unwrap();
     for round in 0..100 {
         cluster
             .set(1, &format!("n{}", round % 5), &"x".repeat(100_000))
@@ -292,7 +292,7 @@ async fn a_quiet_group_does_not_keep_the_log_of_the_busy_ones() {
         .open_group(GroupId(1), LIFE, MachineKind::Directory)
         .await
         .unwrap();
-    quiet.read_barrier(PATIENCE).await.unwrap();
+    quiet.read_barrier(TIMEOUT).await.unwrap();
     let mut seen = None;
     quiet
         .read(&mut |view| seen = state::directory::Reader::new(view).setting("quiet").unwrap())
@@ -315,7 +315,7 @@ async fn a_closed_replica_that_keeps_the_log_growing_is_named() {
         .unwrap();
     closed.initialize(&[NodeId(1)].into()).await.unwrap();
     let command = cluster.command("closed", "x");
-    closed.propose(&command, PATIENCE).await.unwrap();
+    closed.propose(&command, TIMEOUT).await.unwrap();
     closed.inner.replica.close_for_repair("for a test");
     assert_eq!(cluster.running[&1].holding_log(), None);
     for round in 0..100 {

@@ -7,7 +7,7 @@ use openraft::raft::AppendEntriesRequest;
 use state::{Applied, ApplyError};
 
 use super::*;
-use crate::frame::{self, Answer, Chunk, Frame, Rejection, Reply, Request};
+use crate::frame::{self, Chunk, Frame, Rejection, Reply, Request, Response};
 use crate::group::Role;
 use crate::snapshot;
 use crate::types::{Entry, TypeConfig, Vote, log_id};
@@ -86,7 +86,7 @@ async fn quic_append_gap() {
         append(vote, Some((term, last + 5)), &[(term, last + 6)]),
     )
     .await;
-    assert!(matches!(reply, Ok(Answer::Append(response)) if response.is_conflict()));
+    assert!(matches!(reply, Ok(Response::Append(response)) if response.is_conflict()));
     // Nobody speaks for another node.
     let reply = ask(&cluster, other, other, append(vote, prev, &[(term, last + 1)])).await;
     assert!(matches!(reply, Err(Rejection::Invalid(_))), "{reply:?}");
@@ -176,7 +176,7 @@ async fn quic_snapshot_cut() {
     };
     let install = || Request::SnapshotInstall { vote, hash: file.hash };
     let next = |reply: Reply| match reply {
-        Ok(Answer::SnapshotChunk { next, .. }) => next,
+        Ok(Response::SnapshotChunk { next, .. }) => next,
         other => panic!("{other:?}"),
     };
     let left = |cluster: &Cluster| {
@@ -236,7 +236,7 @@ async fn quic_snapshot_cut() {
     );
     assert!(matches!(
         ask(&cluster, leader, other, install()).await,
-        Ok(Answer::SnapshotInstalled(_))
+        Ok(Response::SnapshotInstalled(_))
     ));
     assert!(left(&cluster).len() <= 1);
     cluster.set(leader, "b", "1").await.unwrap();
@@ -257,7 +257,7 @@ async fn quic_stale_leader_read() {
     assert!(cluster.group(old).read_barrier(Duration::from_secs(1)).await.is_err());
     assert!(!cluster.group(old).confirm_leadership(Duration::from_millis(300)).await);
     cluster.net.heal();
-    cluster.group(old).read_barrier(PATIENCE).await.unwrap();
+    cluster.group(old).read_barrier(TIMEOUT).await.unwrap();
     assert_eq!(cluster.shown(old, "a").await.as_deref(), Some("2"));
 }
 

@@ -76,9 +76,9 @@ async fn a_voter_abroad_is_in_no_bundle_and_a_learner_reads_as_soon() {
             cluster.command("read", &node.to_string()),
         );
         // It is committed at home, and has only just left.
-        tokio::spawn(async move { leader.propose(&command, PATIENCE).await });
+        tokio::spawn(async move { leader.propose(&command, TIMEOUT).await });
         let begun = Instant::now();
-        cluster.group(node).read_barrier(PATIENCE).await.unwrap();
+        cluster.group(node).read_barrier(TIMEOUT).await.unwrap();
         times.push(begun.elapsed());
         assert_eq!(cluster.shown(node, "read").await, Some(node.to_string()));
     }
@@ -98,5 +98,5 @@ async fn a_learner_that_lost_its_disk_is_found_out_and_no_other() {
     // The relay needs no replica.
     cluster.running[&4].close_group(GROUP).await;
     let index = cluster.set(1, "a", "1").await.unwrap().index;
-    cluster.group(6).wait_applied(index, PATIENCE).await.unwrap();
+    cluster.group(6).wait_applied(index, TIMEOUT).await.unwrap();
 }

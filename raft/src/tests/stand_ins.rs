@@ -12,7 +12,11 @@ impl Site {
     /// Waits until a node goes on by itself.
     async fn until_on_its_own(&self, node: u64) {
         let begun = Instant::now();
-        while !self.faces[&node].lonely().iter().any(|lonely| lonely.group == MAIL) {
+        while !self.faces[&node]
+            .island_statuses()
+            .iter()
+            .any(|lonely| lonely.group == MAIL)
+        {
             assert!(begun.elapsed() < 4 * AFTER, "node {node}");
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -80,7 +84,7 @@ async fn of_several_the_one_with_the_longest_copy_goes_on_and_the_others_follow_
     site.deliver_again(5, 6).await;
     site.deliver_again(4, 7).await;
     assert_eq!(site.seen(4).await.len(), 7);
-    assert!(site.faces[&4].lonely().is_empty());
+    assert!(site.faces[&4].island_statuses().is_empty());
     // The next one takes its place.
     site.crash(5).await;
     site.until_on_its_own(4).await;

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::survivor::{Settings, Survivors};
+use crate::survivor::{GroupRouter, Settings};
 use consensus::{Consensus, ProposeError};
 
 pub(super) const MAIL: GroupId = GroupId(7);
@@ -22,7 +22,7 @@ const AFTER_IF_BEHIND: Duration = Duration::from_secs(60);
 
 pub(super) struct Site {
     pub(super) cluster: Cluster,
-    pub(super) faces: BTreeMap<u64, Survivors>,
+    pub(super) faces: BTreeMap<u64, GroupRouter>,
     tasks: BTreeMap<u64, JoinHandle<()>>,
     pub(super) settings: watch::Sender<Settings>,
     seq: u64,
@@ -85,7 +85,7 @@ impl Site {
         let life = groups.latest(MAIL);
         groups.open_group(MAIL, life, MachineKind::Mailbox).await.unwrap();
         let clock = Arc::new(ManualClock::new(UnixMillis(1_700_000_000_000)));
-        let face = Survivors::new(groups, clock, &SeededEntropy::new(node * 100 + self.cluster.boots));
+        let face = GroupRouter::new(groups, clock, &SeededEntropy::new(node * 100 + self.cluster.boots));
         face.resume_all().await;
         let looking = face.clone().run(self.settings.subscribe());
         self.tasks.insert(node, tokio::spawn(looking));
@@ -119,7 +119,7 @@ impl Site {
             time: UnixMillis(1_700_000_000_000 + self.seq),
             op,
         };
-        self.faces[&node].propose(MAIL, command, PATIENCE * 3).await
+        self.faces[&node].propose(MAIL, command, TIMEOUT * 3).await
     }
 
     pub(super) async fn done(&mut self, node: u64, op: Op) {
@@ -171,7 +171,7 @@ impl Site {
     /// What a client sees at a node: the message of each UID.
     pub(super) async fn seen(&self, node: u64) -> BTreeMap<Uid, u8> {
         let face: Arc<dyn Consensus> = Arc::new(self.faces[&node].clone());
-        face.read_barrier(MAIL, PATIENCE).await.unwrap();
+        face.read_barrier(MAIL, TIMEOUT).await.unwrap();
         let rows = face
             .query(MAIL, |view| Reader::new(view).messages(INBOX, Uid(0), usize::MAX))
             .await
@@ -182,11 +182,17 @@ impl Site {
     pub(super) async fn until_together(&self) {
         for _ in 0..60 {
             tokio::time::sleep(Duration::from_secs(1)).await;
-            if self.faces.values().all(|face| face.lonely().is_empty()) {
+            if self.faces.values().all(|face| face.island_statuses().is_empty()) {
                 return;
             }
         }
-        panic!("{:?}", self.faces.values().map(Survivors::lonely).collect::<Vec<_>>());
+        panic!(
+            "{:?}",
+            self.faces
+                .values()
+                .map(GroupRouter::island_statuses)
+                .collect::<Vec<_>>()
+        );
     }
 
     /// All nodes show the same, and it is these messages.
@@ -241,7 +247,7 @@ async fn who_may_have_missed_what_the_others_did_waits_longer_for_them() {
     // After a failure of the power the machine that was away is up first.
     site.boot(3).await;
     let begun = tokio::time::Instant::now();
-    while site.faces[&3].lonely().is_empty() {
+    while site.faces[&3].island_statuses().is_empty() {
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     let waited = begun.elapsed();
@@ -264,7 +270,7 @@ async fn who_is_called_a_stranger_never_goes_on_alone() {
     site.crash(1).await;
     site.crash(2).await;
     tokio::time::sleep(AFTER_IF_BEHIND * 2).await;
-    assert_eq!(site.faces[&3].lonely(), []);
+    assert_eq!(site.faces[&3].island_statuses(), []);
     site.settings.send_modify(|settings| settings.is_stranger = false);
     site.deliver(3, 1).await.unwrap();
 }
@@ -430,7 +436,7 @@ async fn what_the_others_did_after_a_shared_op_stays_though_the_survivor_hears_o
         time: UnixMillis(1_700_000_000_000),
         op: store(Flags::FLAGGED),
     };
-    let asked = tokio::spawn(async move { face.propose(MAIL, command, PATIENCE * 3).await });
+    let asked = tokio::spawn(async move { face.propose(MAIL, command, TIMEOUT * 3).await });
     tokio::time::sleep(Duration::from_millis(200)).await;
     site.cluster.net.cut_off(3);
     *site.cluster.net.loses_answer.lock().unwrap() = None;
@@ -485,7 +491,7 @@ async fn a_majority_without_a_leader_is_waited_for() {
     }
     site.crash(1).await;
     tokio::time::sleep(3 * AFTER).await;
-    assert!(site.faces.values().all(|face| face.lonely().is_empty()));
+    assert!(site.faces.values().all(|face| face.island_statuses().is_empty()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -496,7 +502,7 @@ async fn a_link_that_comes_and_goes_does_not_part_a_site_each_time() {
     for _ in 0..4 {
         site.cluster.net.cut_off(3);
         let begun = tokio::time::Instant::now();
-        while site.faces[&3].lonely().is_empty() {
+        while site.faces[&3].island_statuses().is_empty() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         waits.push(begun.elapsed().as_secs());
@@ -530,7 +536,7 @@ async fn numbers_that_were_merged_are_not_given_again_when_all_nodes_die_right_a
     let alone = site.deliver(3, 2).await.unwrap();
     site.boot(1).await;
     site.boot(2).await;
-    while !site.faces[&3].lonely().is_empty() {
+    while !site.faces[&3].island_statuses().is_empty() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     for node in [3, 1, 2] {
@@ -550,7 +556,7 @@ async fn since_when_a_node_is_alone_is_told_also_after_a_restart_and_then_what_w
     site.crash(1).await;
     site.crash(2).await;
     site.deliver(3, 2).await.unwrap();
-    let begun = |site: &Site| site.faces[&3].lonely().first().and_then(|lonely| lonely.begun);
+    let begun = |site: &Site| site.faces[&3].island_statuses().first().and_then(|lonely| lonely.begun);
     let first = begun(&site).unwrap();
     tokio::time::sleep(Duration::from_secs(100)).await;
     site.crash(3).await;
@@ -626,7 +632,12 @@ async fn a_survivor_does_not_part_again_from_a_majority_that_has_no_room() {
     tokio::time::sleep(AFTER).await;
     for _ in 0..100 {
         tokio::time::sleep(Duration::from_millis(100)).await;
-        assert!(site.faces[&3].lonely().iter().all(|lonely| lonely.is_returning));
+        assert!(
+            site.faces[&3]
+                .island_statuses()
+                .iter()
+                .all(|lonely| lonely.is_returning)
+        );
     }
     assert_eq!(site.seen(3).await.len(), 2, "what it has is shown meanwhile");
     for node in 1..=3 {

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use transport::{CallError, Class};
 
 use super::{Append, Tree, millis, recent};
-use crate::frame::{self, Answer, Bundle, Carried, Fate, Frame, Rejection, Reply, Request};
+use crate::frame::{self, Bundle, BundleResult, Carried, Frame, Rejection, Reply, Request, Response};
 use crate::log::GroupKey;
 use crate::network::exchange;
 
@@ -31,52 +31,53 @@ impl Tree {
             group: frame.group,
             incarnation: frame.incarnation,
         };
-        let (append, targets, patience) = match frame.request {
+        let (append, targets, time_limit) = match frame.request {
             Request::Bundle(bundle) if bundle.vote.leader_id.voted_for == from.0 => match self.unpack(&bundle).await? {
                 Some(append) => (append, bundle.targets, bundle.patience),
-                None => return Ok(Answer::LacksEntries),
+                None => return Ok(Response::LacksEntries),
             },
             // A neighbour is trusted with the leader's name, as it is when the transport takes a hop through it.
             Request::HandedDown {
                 append,
                 targets,
-                patience,
-            } if self.rpc.far_site(from).is_none() => (append, targets, patience),
+                patience: time_limit,
+            } if self.rpc.remote_site(from).is_none() => (append, targets, time_limit),
             Request::Bundle(_) | Request::HandedDown { .. } => {
                 return Err(Rejection::Invalid(format!("node {from} speaks for another node")));
             }
             request => return here(from, request).await,
         };
         let leader = NodeId(append.vote.leader_id.voted_for);
-        if self.rpc.far_site(leader).is_none() || targets.len() > limits::TREE_NODES_MAX {
+        if self.rpc.remote_site(leader).is_none() || targets.len() > limits::TREE_NODES_MAX {
             return Err(Rejection::Invalid(
                 "a bundle from this site, or for too many nodes".to_owned(),
             ));
         }
         let (this, begun) = (self.rpc.node(), Instant::now());
-        let deadline = begun + Duration::from_millis(patience).min(self.timeout);
+        let deadline = begun + Duration::from_millis(time_limit).min(self.timeout);
         let own = async {
             // Nothing is taken from a leader that is behind the fence, whoever brings it.
             if !targets.contains(&this) || !self.rpc.admits(leader) {
                 return None;
             }
             match timeout_at(deadline, here(leader, Request::Append(append.clone()))).await {
-                Ok(Ok(Answer::Append(response))) => Some(Fate::Said(Ok(response))),
+                Ok(Ok(Response::Append(response))) => Some(BundleResult::Said(Ok(response))),
                 Ok(Ok(_)) => None,
-                Ok(Err(rejection)) => Some(Fate::Said(Err(rejection))),
-                Err(_) => Some(Fate::Late),
+                Ok(Err(rejection)) => Some(BundleResult::Said(Err(rejection))),
+                Err(_) => Some(BundleResult::Late),
             }
         };
         let is_below =
-            |node: &NodeId| *node != this && self.rpc.far_site(*node).is_none() && self.rpc.is_reachable(*node);
+            |node: &NodeId| *node != this && self.rpc.remote_site(*node).is_none() && self.rpc.is_reachable(*node);
         let below: Vec<NodeId> = targets.iter().copied().filter(is_below).collect();
         let branches = below.chunks(below.len().div_ceil(DEGREE).max(1));
         let branches = join_all(branches.map(|branch| self.hand_down(key, &append, branch, deadline)));
         let (branches, own) = join(branches, own).await;
-        let mut fates: BTreeMap<NodeId, Fate> = targets.iter().map(|node| (*node, Fate::Direct)).collect();
+        let mut fates: BTreeMap<NodeId, BundleResult> =
+            targets.iter().map(|node| (*node, BundleResult::Direct)).collect();
         fates.extend(branches.into_iter().flatten().chain(own.map(|fate| (this, fate))));
         let took = millis(begun.elapsed());
-        Ok(Answer::Gathered { fates, took })
+        Ok(Response::Gathered { fates, took })
     }
 
     /// The append that a bundle stands for; `None` when it names an entry that is not here.
@@ -119,7 +120,7 @@ impl Tree {
         append: &Append,
         mut branch: &[NodeId],
         deadline: Instant,
-    ) -> BTreeMap<NodeId, Fate> {
+    ) -> BTreeMap<NodeId, BundleResult> {
         let class = if append.entries.is_empty() {
             Class::Control
         } else {
@@ -134,7 +135,7 @@ impl Tree {
                 patience: millis(if rest.is_empty() { left } else { left * 3 / 4 }),
             };
             match exchange(&*self.rpc, key, *head, class, request, left).await {
-                Ok(Ok(Answer::Gathered { mut fates, .. })) => {
+                Ok(Ok(Response::Gathered { mut fates, .. })) => {
                     fates.retain(|node, _| branch.contains(node));
                     return fates;
                 }
@@ -144,8 +145,8 @@ impl Tree {
                     branch = rest
                 }
                 _ => {
-                    let rest = rest.iter().map(|node| (*node, Fate::Again));
-                    return rest.chain([(*head, Fate::Late)]).collect();
+                    let rest = rest.iter().map(|node| (*node, BundleResult::Again));
+                    return rest.chain([(*head, BundleResult::Late)]).collect();
                 }
             }
         }

@@ -88,12 +88,12 @@ impl Rpc for Wire {
         _: Class,
         _: ServiceId,
         request: Bytes,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<Bytes, CallError> {
         if !self.is_reachable(to) {
             return Err(CallError::Unreachable(to));
         }
-        let (world, is_far) = (&self.1, self.far_site(to).is_some());
+        let (world, is_far) = (&self.1, self.remote_site(to).is_some());
         let frame: Frame = frame::decode(&request).unwrap();
         *world.state().asked.entry(self.0).or_default() += 1;
         if is_far {
@@ -119,7 +119,9 @@ impl Rpc for Wire {
             pass(if is_far { WAN } else { LAN }).await;
             Ok(answer)
         };
-        timeout(patience, served).await.unwrap_or(Err(CallError::NoAnswer(to)))
+        timeout(time_limit, served)
+            .await
+            .unwrap_or(Err(CallError::NoAnswer(to)))
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {
@@ -130,7 +132,7 @@ impl Rpc for Wire {
         !self.1.state().fenced.contains(&(self.0, to.0))
     }
 
-    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
         (node.0 / 100 != self.0 / 100).then(|| SiteId((node.0 / 100).try_into().unwrap()))
     }
 }
@@ -181,12 +183,12 @@ impl World {
         loop {
             let now = *log.wait_for(|now| *now != told).await.unwrap();
             let append = append(told.0, now);
-            let reply = match tree.rpc.far_site(to).filter(|_| has_tree) {
+            let reply = match tree.rpc.remote_site(to).filter(|_| has_tree) {
                 Some(site) => tree.append(KEY, (site, to), Class::Log, append).await,
                 None => exchange(&*tree.rpc, KEY, to, Class::Log, Request::Append(append), SECOND).await,
             };
             match reply {
-                Ok(Ok(Answer::Append(AppendEntriesResponse::Success))) => told = now,
+                Ok(Ok(Response::Append(AppendEntriesResponse::Success))) => told = now,
                 _ => pass(500).await,
             }
             // The lock is held, so that a failure ends the test.
@@ -208,7 +210,7 @@ impl World {
             self.state()
                 .logs
                 .insert(node, (last, append.leader_commit.unwrap().index));
-            Ok(Answer::Append(AppendEntriesResponse::Success))
+            Ok(Response::Append(AppendEntriesResponse::Success))
         };
         let tree = Arc::clone(&self.state().trees[&node]);
         let GroupKey { group, incarnation } = KEY;
@@ -314,7 +316,7 @@ async fn a_relay_is_not_waited_for_once_the_transport_has_lost_it() {
         world.state().faults.insert(200, Fault::Dead);
     };
     let (took, ()) = tokio::join!(world.change(&[200]), dies);
-    assert!(took <= usual + millis(LOOK + LINGER), "{took}");
+    assert!(took <= usual + millis(POLL_INTERVAL + LINGER), "{took}");
 }
 
 #[tokio::test(start_paused = true)]

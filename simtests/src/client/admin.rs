@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use admin_api as api;
 
-use super::stream::{PATIENCE, Stream};
+use super::stream::{Stream, TIMEOUT};
 use super::{Answer, Failure};
 use crate::host::port;
 
@@ -14,21 +14,21 @@ use crate::host::port;
 /// # Errors
 /// [`Failure::Refused`] for any status but 2xx.
 pub async fn request(node: IpAddr, method: &str, path: &str, body: &str) -> Answer<String> {
-    request_within(node, method, path, body, PATIENCE).await
+    request_within(node, method, path, body, TIMEOUT).await
 }
 
 /// The same, for what takes its time: the answer begins within so long.
 ///
 /// # Errors
 /// As [`request`].
-pub async fn request_within(node: IpAddr, method: &str, path: &str, body: &str, patience: Duration) -> Answer<String> {
+pub async fn request_within(node: IpAddr, method: &str, path: &str, body: &str, timeout: Duration) -> Answer<String> {
     let mut stream = Stream::connect(node, port::ADMIN).await?;
     let head = format!(
         "{method} {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
     stream.send(head.as_bytes()).await?;
-    if !stream.ready_within(patience).await {
+    if !stream.ready_within(timeout).await {
         return Err(Failure::Unknown(format!("{method} {path}: no answer")));
     }
     let status = stream.text_line().await?;

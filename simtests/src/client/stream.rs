@@ -10,13 +10,13 @@ use turmoil::net::TcpStream;
 use super::{Answer, Failure};
 
 /// How long a client waits for anything.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
-const CONNECT_PATIENCE: Duration = Duration::from_secs(5);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Stream(BufReader<TcpStream>);
 
-async fn limited<T>(step: &str, patience: Duration, work: impl Future<Output = std::io::Result<T>>) -> Answer<T> {
-    match timeout(patience, work).await {
+async fn limited<T>(step: &str, time_limit: Duration, work: impl Future<Output = std::io::Result<T>>) -> Answer<T> {
+    match timeout(time_limit, work).await {
         Ok(Ok(value)) => Ok(value),
         Ok(Err(error)) => Err(Failure::Unknown(format!("{step}: {error}"))),
         Err(_) => Err(Failure::Unknown(format!("{step}: no answer"))),
@@ -27,7 +27,7 @@ impl Stream {
     pub(crate) async fn connect(address: IpAddr, port: u16) -> Answer<Self> {
         let stream = limited(
             "connecting",
-            CONNECT_PATIENCE,
+            CONNECT_TIMEOUT,
             TcpStream::connect(SocketAddr::new(address, port)),
         )
         .await?;
@@ -39,7 +39,7 @@ impl Stream {
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> Answer<()> {
-        limited("sending", PATIENCE, async {
+        limited("sending", TIMEOUT, async {
             self.0.write_all(bytes).await?;
             self.0.flush().await
         })
@@ -48,7 +48,7 @@ impl Stream {
 
     /// The next line without its end.
     pub(crate) async fn line(&mut self) -> Answer<Vec<u8>> {
-        limited("waiting", PATIENCE, async {
+        limited("waiting", TIMEOUT, async {
             let mut line = Vec::new();
             self.0.read_until(b'\n', &mut line).await?;
             if !line.ends_with(b"\r\n") {
@@ -61,8 +61,8 @@ impl Stream {
     }
 
     /// Whether there is something to read, or the end, within so long. Nothing is taken.
-    pub(crate) async fn ready_within(&mut self, patience: Duration) -> bool {
-        timeout(patience, self.0.fill_buf()).await.is_ok()
+    pub(crate) async fn ready_within(&mut self, time_limit: Duration) -> bool {
+        timeout(time_limit, self.0.fill_buf()).await.is_ok()
     }
 
     pub(crate) async fn text_line(&mut self) -> Answer<String> {
@@ -70,7 +70,7 @@ impl Stream {
     }
 
     pub(crate) async fn octets(&mut self, count: usize) -> Answer<Vec<u8>> {
-        limited("reading", PATIENCE, async {
+        limited("reading", TIMEOUT, async {
             let mut bytes = vec![0; count];
             self.0.read_exact(&mut bytes).await?;
             Ok(bytes)
@@ -79,7 +79,7 @@ impl Stream {
     }
 
     pub(crate) async fn rest(&mut self) -> Answer<Vec<u8>> {
-        limited("reading", PATIENCE, async {
+        limited("reading", TIMEOUT, async {
             let mut bytes = Vec::new();
             self.0.read_to_end(&mut bytes).await?;
             Ok(bytes)

@@ -143,7 +143,7 @@ impl Durable {
         let copy = FaultyDisk::new();
         copy.restore(image);
         let disk: Arc<dyn Disk> = Arc::new(copy.clone());
-        let blobs = Audit::of(disk, Arc::new(SeededEntropy::new(1)), host::scale().blobs).ok()?;
+        let blobs = Audit::of(disk, Arc::new(SeededEntropy::new(1)), host::tuning().blobs).ok()?;
         Some(Self {
             node: NodeId(node),
             copy,
@@ -178,7 +178,7 @@ impl Durable {
     /// Where an entry that names a blob stands in the log, and up to where each group's log was purged.
     fn entries(&self, blob: BlobId) -> Entries {
         let config = LogConfig {
-            segment_bytes: host::scale().log_segment_bytes,
+            segment_bytes: host::tuning().log_segment_bytes,
             ..LogConfig::new(self.node)
         };
         let disk: Arc<dyn Disk> = Arc::new(self.copy.clone());

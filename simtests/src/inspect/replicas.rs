@@ -12,7 +12,7 @@ use oracle::Violation;
 use oracle::raft::{Replica, Replicas};
 use oracle::time::Time;
 use raft::log::GroupKey;
-use raft::{Group, Groups, outside};
+use raft::{Group, Groups, inspection};
 use state::digest;
 
 use crate::host::Host;
@@ -28,7 +28,7 @@ const ROWS_TOLD: usize = 8;
 #[derive(Default)]
 pub struct Watch {
     replicas: Replicas,
-    openings: BTreeMap<(u64, GroupId), outside::Opening>,
+    openings: BTreeMap<(u64, GroupId), inspection::Opening>,
     nodes: BTreeMap<u64, NodeId>,
     /// Up to where entries were seen, by node and group.
     seen: BTreeMap<(NodeId, Life), u64>,
@@ -79,7 +79,7 @@ impl Watch {
             for group in (0..=host.groups()).map(GroupId).filter(|group| !odd.contains(group)) {
                 let incarnation = rot::life(&*index, group);
                 let life = (group.0, incarnation.0);
-                let Some(kept) = outside::kept(Arc::clone(&index), group, incarnation) else {
+                let Some(kept) = inspection::kept(Arc::clone(&index), group, incarnation) else {
                     continue;
                 };
                 let Some(applied) = kept.applied else { continue };
@@ -117,7 +117,7 @@ impl Watch {
         if log.damage.is_some() {
             return Vec::new();
         }
-        let vote = log.vote.as_deref().and_then(outside::vote);
+        let vote = log.vote.as_deref().and_then(inspection::vote);
         let term = vote.map_or(0, |vote| vote.term);
         let own = vote.and_then(|vote| {
             // Whoever follows a leader has not changed its vote.
@@ -160,7 +160,7 @@ impl Watch {
             // Few answers are lost at the right moment, and few of these ops show it to a client when they are done twice.
             if group.is_leader()
                 && status.applied == Some(index)
-                && outside::repeated(host.index(), id, status.incarnation, entry)
+                && inspection::repeated(host.index(), id, status.incarnation, entry)
                     .is_some_and(|again| !again.effects.is_empty())
             {
                 let what = format!("group {id}: the op of entry {index} would be done again if it came again");
@@ -213,7 +213,7 @@ pub fn differences(hosts: &[Host]) -> Vec<String> {
             .filter_map(|host| {
                 let life = host.running()?.groups.group(group)?.incarnation();
                 lives.insert(life.0);
-                let kept = outside::kept(host.index(), group, life)?;
+                let kept = inspection::kept(host.index(), group, life)?;
                 Some(Rows {
                     node: host.name(),
                     applied: kept.applied,

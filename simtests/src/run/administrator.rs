@@ -18,7 +18,7 @@ use crate::workload::address;
 const LOOK: Duration = Duration::from_millis(300);
 
 /// How long a machine may try to join with a token.
-const TOKEN_PATIENCE: Duration = Duration::from_secs(20);
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What is to be done.
 #[derive(Clone, Copy, Debug)]
@@ -105,8 +105,8 @@ impl Administrator {
                 Err(failure) => return Err(failure),
             }
             // A token may be no good where wall clocks jump by hours: then another is asked for, as a person would.
-            let patience = tokio::time::Instant::now() + TOKEN_PATIENCE;
-            while tokio::time::Instant::now() < patience {
+            let timeout = tokio::time::Instant::now() + TOKEN_TIMEOUT;
+            while tokio::time::Instant::now() < timeout {
                 if host.running().is_some() && host.node_id().is_some() {
                     return Ok(());
                 }

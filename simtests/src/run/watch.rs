@@ -52,7 +52,7 @@ impl Watch {
         }
         for host in hosts {
             let Some(running) = host.running() else { continue };
-            let lonely = running.survivors.lonely();
+            let lonely = running.survivors.island_statuses();
             self.alone.retain(|(machine, group)| {
                 *machine != host.number() || lonely.iter().any(|other| other.group == *group)
             });

@@ -9,7 +9,7 @@ use super::Totals;
 /// Between two lines where stderr is no terminal.
 const EVERY: Duration = Duration::from_secs(30);
 /// What is over sooner needs no progress.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) struct Progress {
     begin: Instant,
@@ -39,7 +39,7 @@ impl Progress {
 
     pub(super) fn show(&self, totals: &Totals) {
         let elapsed = self.begin.elapsed();
-        if elapsed < PATIENCE {
+        if elapsed < TIMEOUT {
             return;
         }
         let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);

@@ -101,7 +101,7 @@ impl Attempt<'_> {
             let rest = open.split_off(open.len().min(RELAY_RECIPIENTS_MAX));
             let envelope = self.envelope(&open);
             let times = Times {
-                reply: self.patience(target.others),
+                reply: self.timeout(target.others),
                 end: self.end,
             };
             let transacted = session.transact(envelope, &self.task, times).await;
@@ -140,7 +140,7 @@ impl Attempt<'_> {
 
     /// How long opening a connection may take, and each reply up to the message, where so many others may have to be tried: who
     /// accepts and says nothing does not get the time of the whole attempt.
-    fn patience(&self, others: usize) -> Duration {
+    fn timeout(&self, others: usize) -> Duration {
         let left = self.end.saturating_duration_since(Instant::now());
         let shares = u64::try_from(others).unwrap_or(u64::MAX).saturating_add(1);
         let share = left.saturating_sub(RELAY_END_OF_DATA_TIMEOUT).as_secs() / shares;
@@ -148,10 +148,10 @@ impl Attempt<'_> {
     }
 
     async fn open_in_time(&self, target: &Target<'_>) -> Result<Session, Outcome> {
-        let patience = self.patience(target.others);
-        let opening = tokio::time::timeout(patience, self.open(target.server, target.address));
+        let timeout = self.timeout(target.others);
+        let opening = tokio::time::timeout(timeout, self.open(target.server, target.address));
         opening.await.unwrap_or_else(|_| {
-            let text = format!("no reply within the {patience:?} that there are to open a connection");
+            let text = format!("no reply within the {timeout:?} that there are to open a connection");
             Err(Outcome::unreached(Status(4, 4, 2), text))
         })
     }

@@ -108,7 +108,7 @@ impl RelayClient {
     ///
     /// # Errors
     /// What went wrong last.
-    pub async fn knock(&self, domain: &Domain) -> Result<String, String> {
+    pub async fn probe(&self, domain: &Domain) -> Result<String, String> {
         let finder = self.finder();
         let servers = finder.servers(domain, &Route::Mx, false).await;
         let (mut failure, mut left) = (format!("{domain} has no mail server"), RELAY_ADDRESSES_MAX);

@@ -190,7 +190,7 @@ impl Session {
         self.times = None;
         self.handle(Input::Quit);
         let farewell = async { while !matches!(self.next().await, Event::Ended(_)) {} };
-        let _ = tokio::time::timeout(QUIT_PATIENCE, farewell).await;
+        let _ = tokio::time::timeout(QUIT_TIMEOUT, farewell).await;
     }
 
     /// The message, and its end when that is permitted.
@@ -286,7 +286,7 @@ impl Session {
         if let Err(error) = written {
             // What the server said before it closed is worth more than that it did.
             while self.client.phase() != Phase::Ended {
-                self.read_within(LAST_WORDS_PATIENCE, &error.to_string()).await;
+                self.read_within(FINAL_REPLY_TIMEOUT, &error.to_string()).await;
             }
         }
     }
@@ -330,18 +330,15 @@ impl Session {
     }
 
     async fn read(&mut self) {
-        let patience = match self.client.phase() {
+        let timeout = match self.client.phase() {
             Phase::Data => RELAY_DATA_TIMEOUT,
             Phase::EndOfData => RELAY_END_OF_DATA_TIMEOUT,
             Phase::Reply | Phase::Caller | Phase::Ended => self.times.map_or(RELAY_REPLY_TIMEOUT, |times| times.reply),
         };
         let left = self.time_left();
-        match left.filter(|left| *left < patience) {
+        match left.filter(|left| *left < timeout) {
             Some(left) => self.read_within(left, "the time for this attempt is over").await,
-            None => {
-                self.read_within(patience, &format!("no reply within {patience:?}"))
-                    .await
-            }
+            None => self.read_within(timeout, &format!("no reply within {timeout:?}")).await,
         }
     }
 
@@ -350,10 +347,10 @@ impl Session {
             .map(|times| times.end.saturating_duration_since(Instant::now()))
     }
 
-    async fn read_within(&mut self, patience: Duration, too_late: &str) {
+    async fn read_within(&mut self, timeout: Duration, too_late: &str) {
         let mut buffer = [0; SMTP_REPLY_LINE_BYTES_MAX];
         let read = match &mut self.stream {
-            Some(stream) => tokio::time::timeout(patience, stream.read(&mut buffer)).await,
+            Some(stream) => tokio::time::timeout(timeout, stream.read(&mut buffer)).await,
             None => Ok(Ok(0)),
         };
         match read {
@@ -399,6 +396,6 @@ async fn write_some(writer: &mut (impl tokio::io::AsyncWrite + Unpin), octets: &
 /// than the end.
 const TAIL_BYTES: usize = 16 * 1024;
 /// How long the answer to QUIT is waited for.
-const QUIT_PATIENCE: Duration = Duration::from_secs(2);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the last words of a server are waited for that does not read any more.
-const LAST_WORDS_PATIENCE: Duration = Duration::from_secs(1);
+const FINAL_REPLY_TIMEOUT: Duration = Duration::from_secs(1);

@@ -22,14 +22,14 @@ use tokio::time::{Instant, sleep, timeout};
 use transport::Rpc;
 
 use super::tunnel::Through;
-use super::{LOOK, outbound_by, public_address, published};
+use super::{POLL_INTERVAL, outbound_by, public_address, published};
 use crate::Egress;
 use admin_api::check;
 use cluster::leads;
 
-/// What came of connecting.
+/// The result of an inbound probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Knocked {
+pub(super) enum ProbeResult {
     Greeted,
     /// Something answers, but no mail server that is ready.
     Rejected,
@@ -41,30 +41,30 @@ pub(super) enum Knocked {
 ///
 /// # Errors
 /// This machine cannot try.
-pub(super) async fn knock(outbound: &dyn Outbound, to: SocketAddr) -> io::Result<Knocked> {
+pub(super) async fn probe(outbound: &dyn Outbound, to: SocketAddr) -> io::Result<ProbeResult> {
     let greeting = async {
         let (mut stream, mut code) = (outbound.connect(to).await?, [0; 3]);
         let is_greeted = stream.read_exact(&mut code).await.is_ok() && code == *b"220";
         let _ = stream.write_all(b"QUIT\r\n").await;
         io::Result::Ok(if is_greeted {
-            Knocked::Greeted
+            ProbeResult::Greeted
         } else {
-            Knocked::Rejected
+            ProbeResult::Rejected
         })
     };
     let knocked = timeout(RELAY_CONNECT_TIMEOUT, greeting).await;
     knocked
-        .unwrap_or(Ok(Knocked::Silence))
+        .unwrap_or(Ok(ProbeResult::Silence))
         .or_else(|error| match error.kind() {
-            ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => Ok(Knocked::Rejected),
-            ErrorKind::TimedOut | ErrorKind::HostUnreachable => Ok(Knocked::Silence),
+            ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => Ok(ProbeResult::Rejected),
+            ErrorKind::TimedOut | ErrorKind::HostUnreachable => Ok(ProbeResult::Silence),
             _ => Err(error),
         })
 }
 
-/// Who connects.
+/// The node that probes.
 #[derive(Debug)]
-struct Tester {
+struct Prober {
     node: NodeId,
     /// Empty: as its system routes.
     uplink: String,
@@ -83,7 +83,7 @@ pub(crate) struct Known {
 impl Known {
     /// Nothing where there is no other site.
     pub(crate) async fn read(egress: &Egress) -> Result<Self, LookupError> {
-        if egress.cluster.members.doors().is_empty() {
+        if egress.cluster.members.gateway_nodes().is_empty() {
             return Ok(Self::default());
         }
         let read = egress
@@ -113,7 +113,7 @@ impl Known {
     }
 
     /// Who may test an exit of `node`, the best first: each site has its turn before any has a second one.
-    fn testers(&self, node: NodeId, is_ipv6: bool) -> Vec<Tester> {
+    fn testers(&self, node: NodeId, is_ipv6: bool) -> Vec<Prober> {
         let mut all = Vec::new();
         for (&other, _) in self
             .sites
@@ -122,14 +122,14 @@ impl Known {
         {
             let exits = self.exits.get(&other).into_iter().flatten();
             let good = exits.filter(|exit| exit.trouble.is_none() && !exit.is_metered && exit.is_ipv6 == is_ipv6);
-            all.extend(good.map(|exit| Tester {
+            all.extend(good.map(|exit| Prober {
                 node: other,
                 uplink: exit.uplink.clone(),
                 gets_out: true,
             }));
             let mut found = self.inlets.values().flatten();
             let gets_out = found.any(|inlet| inlet.seen_by == other && inlet.address.is_ipv6() == is_ipv6);
-            all.push(Tester {
+            all.push(Prober {
                 node: other,
                 uplink: String::new(),
                 gets_out,
@@ -137,7 +137,7 @@ impl Known {
         }
         all.sort_by_key(|tester| !tester.gets_out);
         let mut turns = BTreeMap::new();
-        let turn = |tester: Tester| {
+        let turn = |tester: Prober| {
             (
                 *turns
                     .entry(self.sites.get(&tester.node))
@@ -159,13 +159,13 @@ impl Known {
         exit: &Exit,
         public: Option<IpAddr>,
     ) -> Option<Inlet> {
-        let is_there = |tester: &Tester| {
+        let is_there = |tester: &Prober| {
             tester.node == egress.cluster.identity.node() || egress.cluster.transport.is_reachable(tester.node)
         };
         let testers = self.testers(node, exit.is_ipv6).into_iter().filter(is_there);
-        let testers: Vec<Tester> = testers.take(INBOUND_TESTERS_MAX).collect();
+        let testers: Vec<Prober> = testers.take(INBOUND_TESTERS_MAX).collect();
         let by = |tester| async move {
-            let (address, knocked) = timeout(PATIENCE, ask(egress, tester, exit, public)).await.ok()??;
+            let (address, knocked) = timeout(TIMEOUT, ask(egress, tester, exit, public)).await.ok()??;
             finding(tester, exit, address, &knocked)
         };
         let first = by(testers.first()?).await;
@@ -178,16 +178,16 @@ impl Known {
     }
 }
 
-fn finding(tester: &Tester, exit: &Exit, address: IpAddr, knocked: &Knocked) -> Option<Inlet> {
-    (tester.gets_out || *knocked != Knocked::Silence).then(|| Inlet {
+fn finding(tester: &Prober, exit: &Exit, address: IpAddr, knocked: &ProbeResult) -> Option<Inlet> {
+    (tester.gets_out || *knocked != ProbeResult::Silence).then(|| Inlet {
         uplink: exit.uplink.clone(),
         address,
         seen_by: tester.node,
-        is_open: *knocked == Knocked::Greeted,
+        is_open: *knocked == ProbeResult::Greeted,
     })
 }
 
-async fn ask(egress: &Egress, tester: &Tester, exit: &Exit, public: Option<IpAddr>) -> Option<(IpAddr, Knocked)> {
+async fn ask(egress: &Egress, tester: &Prober, exit: &Exit, public: Option<IpAddr>) -> Option<(IpAddr, ProbeResult)> {
     let through = Through {
         rpc: Arc::clone(&egress.cluster.transport) as Arc<dyn Rpc>,
         entropy: Arc::clone(&egress.cluster.entropy),
@@ -216,8 +216,8 @@ async fn ask(egress: &Egress, tester: &Tester, exit: &Exit, public: Option<IpAdd
     };
     let to = SocketAddr::new(address, settings.port);
     let knocked = match is_here {
-        true => knock(outbound_by(egress, &tester.uplink)?.as_ref(), to).await.ok()?,
-        false => through.knock(to).await?,
+        true => probe(outbound_by(egress, &tester.uplink)?.as_ref(), to).await.ok()?,
+        false => through.probe(to).await?,
     };
     Some((address, knocked))
 }
@@ -229,7 +229,7 @@ type Line = (String, String, bool, Option<IpAddr>);
 pub(super) async fn run(egress: Arc<Egress>) {
     let mut found = BTreeMap::new();
     loop {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
         if leads(&egress.cluster.groups, GroupId::DIRECTORY)
             && let Err(error) = renew(&egress, &mut found).await
         {
@@ -288,7 +288,7 @@ async fn renew(egress: &Egress, found: &mut BTreeMap<Line, (Instant, Option<Inle
 }
 
 /// How long one tester may take, with DNS.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 /// For how long an uplink that lets mail in is not tested again.
 const OPEN_FOR: Duration = Duration::from_secs(60);
 /// The same where that is paid for.
@@ -342,13 +342,13 @@ mod tests {
                 &knocked,
             )
         };
-        assert_eq!(found(&known, Knocked::Silence), None);
-        assert!(!found(&known, Knocked::Rejected).unwrap().is_open);
+        assert_eq!(found(&known, ProbeResult::Silence), None);
+        assert!(!found(&known, ProbeResult::Rejected).unwrap().is_open);
         for (knocked, checks) in [
-            (Knocked::Greeted, 0),
-            (Knocked::Silence, 1),
-            (Knocked::Silence, 1),
-            (Knocked::Greeted, 0),
+            (ProbeResult::Greeted, 0),
+            (ProbeResult::Silence, 1),
+            (ProbeResult::Silence, 1),
+            (ProbeResult::Greeted, 0),
         ] {
             known.inlets.insert(NodeId(1), vec![found(&known, knocked).unwrap()]);
             assert_eq!(known.checks().len(), checks);
@@ -372,13 +372,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_a_greeting_shows_that_mail_gets_in() {
         for (says, knocked) in [
-            (Ok("220 mx\r\n"), Some(Knocked::Greeted)),
-            (Ok("554 no\r\n"), Some(Knocked::Rejected)),
-            (Ok(""), Some(Knocked::Silence)),
-            (Err(ErrorKind::ConnectionRefused), Some(Knocked::Rejected)),
+            (Ok("220 mx\r\n"), Some(ProbeResult::Greeted)),
+            (Ok("554 no\r\n"), Some(ProbeResult::Rejected)),
+            (Ok(""), Some(ProbeResult::Silence)),
+            (Err(ErrorKind::ConnectionRefused), Some(ProbeResult::Rejected)),
             (Err(ErrorKind::NetworkUnreachable), None),
         ] {
-            assert_eq!(knock(&Server(says), SocketAddr::new(ADDRESS, 25)).await.ok(), knocked);
+            assert_eq!(probe(&Server(says), SocketAddr::new(ADDRESS, 25)).await.ok(), knocked);
         }
     }
 }

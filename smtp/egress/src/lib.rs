@@ -6,10 +6,10 @@
 //!
 //! Not here: SMTP (`relay`); when a message is tried (`queue`).
 
-mod choice;
 mod client;
 mod inbound;
 mod names;
+mod selection;
 mod tunnel;
 
 use std::collections::BTreeMap;
@@ -30,8 +30,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use transport::{Peers, Rpc, ServiceId};
 
-use self::choice::{Blocked, Candidate, Distance};
 pub use self::client::relay_client;
+use self::selection::{Blocked, Candidate, Distance};
 use self::tunnel::{Through, Tunnels};
 use admin_api::check;
 use cluster::uplinks;
@@ -130,7 +130,7 @@ impl Relay for Egress {
             Err(error) => return not_tried(&task, error.to_string()),
         };
         let (mut first, mut in_vain) = (None, Vec::new());
-        for candidate in choice::for_one_attempt(all, self.cluster.entropy.as_ref()) {
+        for candidate in selection::for_one_attempt(all, self.cluster.entropy.as_ref()) {
             let _turn = match candidate.distance {
                 Distance::Here => None,
                 Distance::Site | Distance::Far => match timeout(TURN_AWAITED, self.turns.acquire()).await {
@@ -139,11 +139,11 @@ impl Relay for Egress {
                 },
             };
             let outcomes = client(self, &candidate).hand_over(task).await;
-            if !choice::is_in_vain(&outcomes) {
+            if !selection::is_futile(&outcomes) {
                 self.blocked.note(&candidate, &outcomes, &in_vain);
                 return outcomes;
             }
-            if choice::is_unconnected(&outcomes) {
+            if selection::is_unconnected(&outcomes) {
                 in_vain.push(candidate);
             }
             first.get_or_insert(outcomes);
@@ -155,12 +155,12 @@ impl Relay for Egress {
 /// A smart host may stand in this LAN, and does not go by the names of addresses: as the system routes, then by this node's own exits.
 async fn to_smart_host(egress: &Egress, task: Task<'_>) -> Vec<Outcome> {
     let first = egress.plain.hand_over(task).await;
-    if choice::is_unconnected(&first) {
+    if selection::is_unconnected(&first) {
         let resting = uplinks::resting(&egress.cluster);
         let own = egress.own.iter().filter(|own| !resting.contains(&own.exit.uplink));
         for own in own.take(EXITS_PER_ATTEMPT_MAX).collect::<Vec<_>>() {
             let outcomes = own.client.hand_over(task).await;
-            if !choice::is_in_vain(&outcomes) {
+            if !selection::is_futile(&outcomes) {
                 return outcomes;
             }
         }
@@ -190,7 +190,7 @@ async fn candidates(egress: &Egress) -> Result<Vec<Candidate>, LookupError> {
     let candidate = |node: NodeId, exit: Exit| {
         let (distance, is_there) = match node == this {
             true => (Distance::Here, !resting.contains(&exit.uplink)),
-            false if egress.cluster.members.is_far(node) => {
+            false if egress.cluster.members.is_remote(node) => {
                 (Distance::Far, egress.cluster.transport.is_reachable(node))
             }
             false => (Distance::Site, egress.cluster.transport.is_reachable(node)),
@@ -260,7 +260,7 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
     ending.spawn(async move {
         shutdown.stopped().await;
         // What a server is taking just now would be sent again if its answer did not get through.
-        let _ = timeout(STOP_PATIENCE, held.until_none()).await;
+        let _ = timeout(STOP_TIMEOUT, held.until_none()).await;
     });
     tasks.spawn(inbound::run(Arc::clone(egress)));
     let egress = Arc::clone(egress);
@@ -272,7 +272,7 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
             if let Err(error) = publish(&egress).await {
                 tracing::debug!(error, "the exits of this node were not written down yet");
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     });
 }
@@ -340,7 +340,7 @@ pub async fn test(egress: &Egress, domain: &Domain) -> Result<Vec<api::UplinkTes
         let client = client(egress, &candidate);
         let named = names::trouble(egress.plain.dns().as_ref(), &candidate.exit, address);
         let inlet = known.test(egress, candidate.node, &candidate.exit, address);
-        let (named, knocked, inlet) = tokio::join!(named, client.knock(domain), inlet);
+        let (named, knocked, inlet) = tokio::join!(named, client.probe(domain), inlet);
         let troubles = named.unwrap_or_else(Some).into_iter().chain(knocked.clone().err());
         api::UplinkTested {
             node: candidate.node.0,
@@ -396,7 +396,7 @@ pub async fn checks(egress: &Egress) -> Vec<api::Check> {
 
 const NO_EXIT: &str = "no uplink that passes its tests is there for mail to other domains";
 /// Between two looks at this node's exits.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// For how long names that are right are not asked for again.
 const GOOD_FOR: Duration = Duration::from_secs(600);
 /// The same for others: somebody may be mending them.
@@ -404,4 +404,4 @@ const AGAIN: Duration = Duration::from_secs(30);
 /// How long an attempt waits for others that leave through other nodes: it needs the rest of its time itself.
 const TURN_AWAITED: Duration = Duration::from_secs(300);
 /// How long a node that stops holds connections for others.
-const STOP_PATIENCE: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);

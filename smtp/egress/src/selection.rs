@@ -1,4 +1,4 @@
-//! In which order exits are tried, and what an attempt says of one.
+//! Egress selection: the order in which uplinks are tried, and what the result of an attempt says about one.
 //!
 //! Whether port 25 is open cannot be asked without somebody to connect to, and no stranger is called for that. The mail itself tells: an exit
 //! that got no connection where the next one did is *blocked*, and comes last for a while.
@@ -66,7 +66,7 @@ fn ranked(mut all: Vec<Candidate>) -> Vec<Candidate> {
 }
 
 /// Whether no server heard of the message, for a reason that may be the exit's: no connection, no DNS, no address of its kind.
-pub(super) fn is_in_vain(outcomes: &[Outcome]) -> bool {
+pub(super) fn is_futile(outcomes: &[Outcome]) -> bool {
     let is_of_the_way = |outcome: &Outcome| matches!(outcome.status, Status(4, 4, 1 | 3 | 4));
     outcomes
         .iter()
@@ -75,7 +75,7 @@ pub(super) fn is_in_vain(outcomes: &[Outcome]) -> bool {
 
 /// Whether that was for want of a connection.
 pub(super) fn is_unconnected(outcomes: &[Outcome]) -> bool {
-    is_in_vain(outcomes) && outcomes.iter().all(|outcome| outcome.status == Status(4, 4, 1))
+    is_futile(outcomes) && outcomes.iter().all(|outcome| outcome.status == Status(4, 4, 1))
 }
 
 /// Since when exits have been blocked.
@@ -187,10 +187,10 @@ mod tests {
             is_busy: false,
         };
         assert!(is_unconnected(&[outcome(1, true)]));
-        assert!(is_in_vain(&[outcome(3, true)]) && !is_unconnected(&[outcome(3, true)]));
-        assert!(!is_in_vain(&[outcome(2, false)]), "the answer to its end was lost");
+        assert!(is_futile(&[outcome(3, true)]) && !is_unconnected(&[outcome(3, true)]));
+        assert!(!is_futile(&[outcome(2, false)]), "the answer to its end was lost");
         assert!(
-            !is_in_vain(&[outcome(1, true), outcome(1, false)]),
+            !is_futile(&[outcome(1, true), outcome(1, false)]),
             "a server says so of those behind it"
         );
     }

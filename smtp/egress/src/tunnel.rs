@@ -21,7 +21,7 @@ use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep, timeout};
 use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
 
-use super::inbound::{Knocked, knock};
+use super::inbound::{ProbeResult, probe};
 
 #[derive(Serialize, Deserialize)]
 enum Request {
@@ -35,7 +35,7 @@ enum Request {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Answer {
+enum Response {
     MailExchangers(Vec<(u16, String)>),
     Addresses(Vec<IpAddr>, Option<String>),
     NoSuchName,
@@ -44,7 +44,7 @@ enum Answer {
     Octets(Bytes),
     /// The server is slow: ask again.
     NotYet,
-    Knocked(Knocked),
+    Knocked(ProbeResult),
 }
 
 /// An exit of another node.
@@ -57,33 +57,33 @@ pub(super) struct Through {
 }
 
 impl Through {
-    async fn ask(&self, request: &Request) -> Result<Answer, CallError> {
+    async fn ask(&self, request: &Request) -> Result<Response, CallError> {
         let malformed = |error: codec::CodecError| CallError::Refused(error.to_string());
         let bytes = codec::encode(VERSION, request, MESSAGE_BYTES_MAX).map_err(malformed)?;
         let asked = self
             .rpc
-            .call(self.node, Class::Blob, ServiceId::EXIT, bytes.into(), PATIENCE);
+            .call(self.node, Class::Blob, ServiceId::EXIT, bytes.into(), TIMEOUT);
         codec::decode(VERSION, &asked.await?, MESSAGE_BYTES_MAX).map_err(malformed)
     }
 
     /// Has the node try whether a mail server greets; nothing where it does not say.
-    pub(super) async fn knock(&self, to: SocketAddr) -> Option<Knocked> {
+    pub(super) async fn probe(&self, to: SocketAddr) -> Option<ProbeResult> {
         let uplink = self.uplink.clone();
         match self.ask(&Request::Knock { uplink, to }).await {
-            Ok(Answer::Knocked(knocked)) => Some(knocked),
+            Ok(Response::Knocked(knocked)) => Some(knocked),
             _ => None,
         }
     }
 
     /// Asks until it is done, or the node has not been heard for long: a connection that ends behind the final dot has a message sent twice.
-    async fn insist(&self, request: &Request) -> io::Result<Answer> {
+    async fn insist(&self, request: &Request) -> io::Result<Response> {
         let mut heard = Instant::now();
         loop {
             match self.ask(request).await {
-                Ok(Answer::NotYet) => heard = Instant::now(),
+                Ok(Response::NotYet) => heard = Instant::now(),
                 Ok(answer) => return Ok(answer),
                 Err(CallError::Refused(why)) => return Err(io::Error::other(why)),
-                Err(error) if heard.elapsed() >= FORSAKEN_AFTER => return Err(io::Error::other(error)),
+                Err(error) if heard.elapsed() >= ABANDONED_AFTER => return Err(io::Error::other(error)),
                 Err(_) => sleep(PAUSE).await,
             }
         }
@@ -128,7 +128,7 @@ impl Through {
 
     async fn receive(&self, id: u128, mut to: WriteHalf<DuplexStream>) -> io::Result<()> {
         let mut offset = 0;
-        while let Answer::Octets(bytes) = self.insist(&Request::Read { id, offset }).await?
+        while let Response::Octets(bytes) = self.insist(&Request::Read { id, offset }).await?
             && !bytes.is_empty()
         {
             to.write_all(&bytes).await?;
@@ -137,9 +137,9 @@ impl Through {
         Ok(())
     }
 
-    fn unanswered(&self, answer: Result<Answer, CallError>) -> DnsError {
+    fn unanswered(&self, answer: Result<Response, CallError>) -> DnsError {
         match answer {
-            Ok(Answer::NoSuchName) => DnsError::NoSuchName,
+            Ok(Response::NoSuchName) => DnsError::NoSuchName,
             Ok(_) => DnsError::Unavailable(format!("node {} answers something else", self.node)),
             Err(error) => DnsError::Unavailable(format!("through node {}: {error}", self.node)),
         }
@@ -162,14 +162,14 @@ impl Dns for Through {
     async fn mail_exchangers(&self, domain: &Domain) -> Result<Vec<MailExchanger>, DnsError> {
         let record = |(preference, host)| MailExchanger { preference, host };
         match self.ask(&Request::MailExchangers(domain.clone())).await {
-            Ok(Answer::MailExchangers(records)) => Ok(records.into_iter().map(record).collect()),
+            Ok(Response::MailExchangers(records)) => Ok(records.into_iter().map(record).collect()),
             other => Err(self.unanswered(other)),
         }
     }
 
     async fn addresses(&self, host: &str) -> Result<Addresses, DnsError> {
         match self.ask(&Request::Addresses(host.to_owned())).await {
-            Ok(Answer::Addresses(known, missing)) => Ok(Addresses { known, missing }),
+            Ok(Response::Addresses(known, missing)) => Ok(Addresses { known, missing }),
             other => Err(self.unanswered(other)),
         }
     }
@@ -208,7 +208,7 @@ impl Tunnels {
 
     /// Closes those of nodes that do not ask for them any more.
     pub(super) fn close_forsaken(&self) {
-        self.locked().retain(|_, (asked, _)| asked.elapsed() < FORSAKEN_AFTER);
+        self.locked().retain(|_, (asked, _)| asked.elapsed() < ABANDONED_AFTER);
     }
 
     /// Returns when none is held.
@@ -222,11 +222,11 @@ impl Tunnels {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn answer(&self, from: NodeId, request: Request) -> io::Result<Answer> {
-        let slow = |_| Ok(Answer::NotYet);
+    async fn answer(&self, from: NodeId, request: Request) -> io::Result<Response> {
+        let slow = |_| Ok(Response::NotYet);
         match request {
             Request::MailExchangers(domain) => of_dns(self.dns.mail_exchangers(&domain).await, |records| {
-                Answer::MailExchangers(
+                Response::MailExchangers(
                     records
                         .into_iter()
                         .map(|record| (record.preference, record.host))
@@ -234,7 +234,7 @@ impl Tunnels {
                 )
             }),
             Request::Addresses(host) => of_dns(self.dns.addresses(&host).await, |found| {
-                Answer::Addresses(found.known, found.missing)
+                Response::Addresses(found.known, found.missing)
             }),
             Request::Open { id, uplink, to } => {
                 let opened = self.open((from, id), &uplink, to).await;
@@ -252,14 +252,14 @@ impl Tunnels {
                     .await
                     .unwrap_or_else(slow)
             }
-            Request::Knock { uplink, to } => knock(self.way(&uplink, to)?.as_ref(), to).await.map(Answer::Knocked),
+            Request::Knock { uplink, to } => probe(self.way(&uplink, to)?.as_ref(), to).await.map(Response::Knocked),
             Request::Close { id } => {
                 let closed = self.locked().remove(&(from, id));
                 // A read that waits holds it open for a while.
                 if let Some(tunnel) = closed.as_ref().and_then(|(_, tunnel)| tunnel.get()) {
                     tunnel.writing.lock().await.0.shutdown().await?;
                 }
-                Ok(Answer::Done)
+                Ok(Response::Done)
             }
         }
     }
@@ -274,7 +274,7 @@ impl Tunnels {
         (self.by)(uplink).ok_or_else(|| io::Error::other(format!("uplink {uplink} is out of use")))
     }
 
-    async fn open(&self, key: (NodeId, u128), uplink: &str, to: SocketAddr) -> io::Result<Answer> {
+    async fn open(&self, key: (NodeId, u128), uplink: &str, to: SocketAddr) -> io::Result<Response> {
         let outbound = self.way(uplink, to)?;
         let tunnel = {
             let mut open = self.locked();
@@ -290,7 +290,7 @@ impl Tunnels {
                 writing: Mutex::new((writing, 0)),
             })
         });
-        connected.await.map(|_| Answer::Done)
+        connected.await.map(|_| Response::Done)
     }
 
     fn find(&self, key: (NodeId, u128)) -> io::Result<Arc<OnceCell<Tunnel>>> {
@@ -303,13 +303,13 @@ impl Tunnels {
 
 /// Both may be given up at any point, and asked again.
 impl Tunnel {
-    async fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<Answer> {
+    async fn write(&self, offset: u64, bytes: &[u8]) -> io::Result<Response> {
         let (stream, written) = &mut *self.writing.lock().await;
         loop {
             let done = written.checked_sub(offset).ok_or_else(out_of_order)?;
             let rest = usize::try_from(done).ok().and_then(|done| bytes.get(done..));
             let Some(rest @ [_, ..]) = rest else {
-                return Ok(Answer::Done);
+                return Ok(Response::Done);
             };
             match stream.write(rest).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
@@ -318,7 +318,7 @@ impl Tunnel {
         }
     }
 
-    async fn read(&self, offset: u64) -> io::Result<Answer> {
+    async fn read(&self, offset: u64) -> io::Result<Response> {
         let (stream, begins, last) = &mut *self.reading.lock().await;
         if offset == *begins + last.len() as u64 {
             let mut piece = BytesMut::with_capacity(PIECE_BYTES);
@@ -326,7 +326,7 @@ impl Tunnel {
             (*begins, *last) = (offset, piece.freeze());
         }
         (offset == *begins)
-            .then(|| Answer::Octets(last.clone()))
+            .then(|| Response::Octets(last.clone()))
             .ok_or_else(out_of_order)
     }
 }
@@ -342,10 +342,10 @@ impl Service for Tunnels {
     }
 }
 
-fn of_dns<T>(found: Result<T, DnsError>, answer: impl FnOnce(T) -> Answer) -> io::Result<Answer> {
+fn of_dns<T>(found: Result<T, DnsError>, answer: impl FnOnce(T) -> Response) -> io::Result<Response> {
     match found {
         Ok(found) => Ok(answer(found)),
-        Err(DnsError::NoSuchName) => Ok(Answer::NoSuchName),
+        Err(DnsError::NoSuchName) => Ok(Response::NoSuchName),
         Err(DnsError::Unavailable(why)) => Err(io::Error::other(why)),
     }
 }
@@ -366,9 +366,9 @@ const MESSAGE_BYTES_MAX: u64 = 4 * PIECE_BYTES as u64;
 /// How long a request waits for the server.
 const WAIT: Duration = Duration::from_secs(10);
 /// How long its answer is waited for.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// After so long without a word of the other node either one gives a connection up.
-const FORSAKEN_AFTER: Duration = Duration::from_secs(90);
+const ABANDONED_AFTER: Duration = Duration::from_secs(90);
 /// Before a node that was not reached is asked again.
 const PAUSE: Duration = Duration::from_millis(250);
 /// For how long a server is still heard that takes nothing more.

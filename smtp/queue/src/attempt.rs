@@ -17,14 +17,14 @@ use state::{MailboxOp, Refusal};
 use tokio::time::Instant;
 
 use crate::dsn::{Action, Origin, Reported};
-use crate::finish::{AttemptReport, Finished, Untold};
-use crate::lanes::{End, EntryRef, Silence, Start};
-use crate::remote::HandedOver;
+use crate::finish::{AttemptReport, Finished, UncommittedResult};
+use crate::remote::RelayResult;
 use crate::report::{Elsewhere, Reporter};
 use crate::schedule::{is_expired, is_late, millis, pause, until_news, vary};
+use crate::scheduler::{End, EntryRef, Silence, Start};
 use crate::times::Times;
 use crate::worker::Worker;
-use crate::{local, remote, takeover};
+use crate::{claim, local, remote};
 
 /// An entry with what is to be done for it now.
 struct Attempt<'a> {
@@ -47,7 +47,7 @@ pub(crate) async fn attempt(
     worker: &Worker,
     times: &Times,
     start: &Start,
-) -> Result<(End, Option<Untold>), StoreError> {
+) -> Result<(End, Option<UncommittedResult>), StoreError> {
     let EntryRef { group, id } = start.entry;
     let groups = worker.store.groups();
     let read = || groups.query(group, |view| Reader::new(view).queue_entry(id));
@@ -72,16 +72,16 @@ pub(crate) async fn attempt(
         Ok(None) | Err(StoreError::Refused(Refusal::InUse(_))) => Ok(None),
         Err(error) => Err(error),
     };
-    let is_free = || takeover::is_free(groups.as_ref(), group, id);
+    let is_free = || claim::is_free(groups.as_ref(), group, id);
     let entry = match announced {
         Ok(Some(entry)) if is_free().await => entry,
         // The others went away meanwhile, and may not have heard of it.
-        Ok(Some(_)) => return Ok((End::NotTried, Some(Untold::abandoned(deadline)))),
+        Ok(Some(_)) => return Ok((End::NotTried, Some(UncommittedResult::abandoned(deadline)))),
         Ok(None) => return Ok((End::NotTried, None)),
         Err(error) => {
             tracing::warn!(%group, queue_id = %id, %error, "attempt not announced");
             // It may have been committed all the same: nobody is to wait for its deadline.
-            return Ok((End::NotTried, Some(Untold::abandoned(deadline))));
+            return Ok((End::NotTried, Some(UncommittedResult::abandoned(deadline))));
         }
     };
     let attempt = Attempt {
@@ -105,9 +105,9 @@ pub(crate) async fn attempt(
 }
 
 impl Attempt<'_> {
-    async fn run(&self, silence: Option<&Silence>) -> (End, Option<Untold>) {
+    async fn run(&self, silence: Option<&Silence>) -> (End, Option<UncommittedResult>) {
         let (worker, group) = (self.worker, self.start.entry.group);
-        let HandedOver {
+        let RelayResult {
             mut outcomes,
             message_id,
             is_interrupted,
@@ -151,12 +151,12 @@ impl Attempt<'_> {
             .propose(&worker.store, group, now, (self.deadline, false))
             .await;
         if let Some(reason) = &finished.put_off {
-            self.put_off(&mut outcomes, reason);
+            self.defer(&mut outcomes, reason);
         }
         self.log(&outcomes, message_id.as_deref());
         let untold = told.err().map(|error| {
             tracing::warn!(queue_id = %self.entry.id, %error, "an attempt's end is not written down yet");
-            Untold::finished(finished, self.deadline)
+            UncommittedResult::finished(finished, self.deadline)
         });
         let end = match (silence, silent) {
             _ if self.is_here => End::NotTried,
@@ -173,7 +173,7 @@ impl Attempt<'_> {
         (end, untold)
     }
 
-    async fn deliver(&self) -> HandedOver {
+    async fn deliver(&self) -> RelayResult {
         let until = self.deadline - MARGIN;
         match &self.entry.destination {
             Destination::Remote(domain) if !self.is_here => {
@@ -227,14 +227,14 @@ impl Attempt<'_> {
             }),
             Err(error) => {
                 tracing::warn!(queue_id = %self.entry.id, %error, "no report could be written; to be tried again");
-                self.put_off(outcomes, &error.to_string());
+                self.defer(outcomes, &error.to_string());
                 None
             }
         }
     }
 
     /// What the sender could not be told of is tried again. What another server has must not be sent again for a report's sake.
-    fn put_off(&self, outcomes: &mut [Outcome], reason: &str) {
+    fn defer(&self, outcomes: &mut [Outcome], reason: &str) {
         let again = |outcome: &&mut Outcome| self.is_here || outcome.fate == Fate::Never;
         for outcome in outcomes.iter_mut().filter(again) {
             *outcome = remote::later(Status(4, 3, 0), format!("no report could be sent: {reason}"));
@@ -257,7 +257,7 @@ impl Attempt<'_> {
 
     async fn write_report(&self, reported: &[Reported<'_>]) -> Result<Option<ToQueue>, StoreError> {
         let (worker, group) = (self.worker, self.start.entry.group);
-        if !takeover::is_free(worker.store.groups().as_ref(), group, self.entry.id).await {
+        if !claim::is_free(worker.store.groups().as_ref(), group, self.entry.id).await {
             return Err(StoreError::Unavailable("the others may report it".to_owned()));
         }
         let reporter = Reporter {
@@ -321,8 +321,8 @@ impl Attempt<'_> {
     }
 }
 
-fn without_message(outcomes: Vec<Outcome>) -> HandedOver {
-    HandedOver {
+fn without_message(outcomes: Vec<Outcome>) -> RelayResult {
+    RelayResult {
         outcomes,
         message_id: None,
         is_interrupted: false,

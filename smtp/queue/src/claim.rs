@@ -1,4 +1,4 @@
-//! What a node may do with a queue entry while it is alone.
+//! Queue claims: which entries a node may deliver while in survivor mode.
 //!
 //! A group that has lost its majority may go on at the node that is left. Entries that came there first are that node's alone, and are
 //! worked at once. All others may have them too, and may be working them behind a cut: they are left to them for [`QUEUE_TAKEOVER`]. After

@@ -126,13 +126,13 @@ impl StatusReport<'_> {
     pub fn to_message(&self) -> Vec<u8> {
         let boundary = format!("report-{}", self.id);
         let mut text = String::new();
-        self.for_people(&mut text);
+        self.human_readable_part(&mut text);
         let mut out = format!(
             "--{boundary}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: {}\r\n\r\n{text}",
             encoding(text.as_bytes())
         );
         let mut status = String::new();
-        self.for_programs(&mut status);
+        self.machine_readable_part(&mut status);
         // RFC 6533 3: what is not ASCII needs the newer type.
         let status_type = if status.is_ascii() {
             "message/delivery-status"
@@ -196,7 +196,7 @@ impl StatusReport<'_> {
         )
     }
 
-    fn for_people(&self, out: &mut String) {
+    fn human_readable_part(&self, out: &mut String) {
         out.push_str(&format!("This is the mail server {}.\r\n\r\n", self.hostname));
         for reported in self.recipients {
             let address = line(&reported.address.to_string());
@@ -227,7 +227,7 @@ impl StatusReport<'_> {
         });
     }
 
-    fn for_programs(&self, out: &mut String) {
+    fn machine_readable_part(&self, out: &mut String) {
         if let Some(envelope_id) = self.origin.envelope_id {
             out.push_str(&format!("Original-Envelope-Id: {}\r\n", line(envelope_id)));
         }

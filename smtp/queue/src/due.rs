@@ -6,7 +6,7 @@
 //!
 //! What another node was trying is not due here before an attempt's whole time has gone by since this node took the lead, by its own
 //! measure: a clock that was ahead may have moved the group's time past the deadline while that node still waits for an answer. So
-//! it is with what a node that is alone leaves to the others for a while (`takeover`).
+//! it is with what a node that is alone leaves to the others for a while (`claim`).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -20,10 +20,10 @@ use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry};
 use tokio::time::Instant;
 
-use crate::lanes::{Due, EntryRef, Lane, Lanes};
+use crate::claim;
 use crate::routes::Routes;
 use crate::schedule::{is_expired, is_late};
-use crate::takeover;
+use crate::scheduler::{DestinationKey, Due, EntryRef, Scheduler};
 use crate::times::Times;
 use crate::worker::Worker;
 
@@ -66,7 +66,7 @@ impl GroupQueue {
         (group, times): (GroupId, &Times),
         alone: Option<Alone>,
         routes: &Routes,
-        lanes: &mut Lanes,
+        lanes: &mut Scheduler,
     ) -> Result<Option<Duration>, QueryError> {
         let now = Instant::now();
         let leads_since = *self.leads_since.get_or_insert(now);
@@ -101,7 +101,7 @@ impl GroupQueue {
                 if self.damaged.insert(id) && !told.contains(&id) {
                     tracing::error!(%group, queue_id = %id, %error, "an entry of the queue is damaged; the others go on");
                     worker.counters.damaged.fetch_add(1, Ordering::Relaxed);
-                    groups.doubt(group);
+                    groups.request_scrub(group);
                 }
             }
             let sites = sites_of(worker, &part.due).await;
@@ -156,7 +156,7 @@ fn read_part(
     };
     for (_, id) in ids.into_iter().filter(|(_, id)| !is_known(*id)) {
         match reader.queue_entry(id) {
-            Ok(Some(entry)) => part.due.push((entry, takeover::free_at(view, alone, id)?)),
+            Ok(Some(entry)) => part.due.push((entry, claim::free_at(view, alone, id)?)),
             Ok(None) => part
                 .damaged
                 .push((id, ReadError::Corrupt("it is due, and not there".to_owned()))),
@@ -193,7 +193,7 @@ fn due((group, site): (GroupId, Option<SiteId>), routes: &Routes, entry: &QueueE
     Due {
         entry: EntryRef { group, id: entry.id },
         lane: match &entry.destination {
-            Destination::Local => site.map_or(Lane::Here(group), Lane::Site),
+            Destination::Local => site.map_or(DestinationKey::Here(group), DestinationKey::Site),
             Destination::Remote(domain) => routes.lane(domain),
         },
         wanted: entry

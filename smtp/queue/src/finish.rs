@@ -2,7 +2,7 @@
 //!
 //! First the report to the sender comes into the same queue, then the end of the attempt is written down: nobody is called failed of whom the
 //! sender does not hear. What breaks in between has the attempt made again, and the same report has the same id then, so that the queue takes
-//! it once. The group is told again and again until the attempt's deadline ([`tell`]): only when that fails too is anything sent a second time.
+//! it once. The group is told again and again until the attempt's deadline ([`commit_result`]): only when that fails too is anything sent a second time.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use state::mailbox::Reader;
 use state::rows::{QueueEntry, RecipientState};
 use tokio::time::{Instant, timeout_at};
 
-use crate::lanes::EntryRef;
 use crate::schedule::millis;
+use crate::scheduler::EntryRef;
 use crate::times::Times;
 use crate::worker::Worker;
 
@@ -95,7 +95,7 @@ impl Finished {
     /// Whether the entry is there still, and nobody holds it.
     async fn is_wanted(&self, store: &MailStore, group: GroupId) -> Result<bool, StoreError> {
         let groups = store.groups();
-        groups.read_barrier(group, LOOK_PATIENCE).await?;
+        groups.read_barrier(group, QUERY_TIMEOUT).await?;
         let entry = groups.query(group, |view| Reader::new(view).queue_entry(self.entry));
         Ok(entry.await?.is_some_and(|entry| entry.held.is_none()))
     }
@@ -141,41 +141,46 @@ impl Finished {
     }
 }
 
-/// What a group was not told yet.
-pub(crate) struct Untold {
-    word: Word,
+/// The result of an attempt that the group has not committed yet.
+pub(crate) struct UncommittedResult {
+    word: AttemptResult,
     /// When it is told no more: from then on anybody may try the entry.
     deadline: Instant,
 }
 
-enum Word {
+enum AttemptResult {
     Finished(Finished),
     /// There was no attempt, whatever was announced.
     Abandoned,
 }
 
-impl Untold {
+impl UncommittedResult {
     pub(crate) fn finished(finished: Finished, deadline: Instant) -> Self {
-        let word = Word::Finished(finished);
+        let word = AttemptResult::Finished(finished);
         Self { word, deadline }
     }
 
     pub(crate) fn abandoned(deadline: Instant) -> Self {
-        let word = Word::Abandoned;
+        let word = AttemptResult::Abandoned;
         Self { word, deadline }
     }
 }
 
 /// Tells a group what came of an attempt, until it knows or the deadline has come; whether the entry needs no other look. Nobody
 /// may try it meanwhile.
-pub(crate) async fn tell(worker: &Worker, times: &Times, entry: EntryRef, mut untold: Untold) -> bool {
+pub(crate) async fn commit_result(
+    worker: &Worker,
+    times: &Times,
+    entry: EntryRef,
+    mut untold: UncommittedResult,
+) -> bool {
     let EntryRef { group, id } = entry;
     let (store, begun) = (&worker.store, Instant::now());
     while Instant::now() + TELL_AGAIN_AFTER < untold.deadline {
         tokio::time::sleep(TELL_AGAIN_AFTER).await;
         let now = times.now(store, group).await;
         let told = match &mut untold.word {
-            Word::Finished(finished) => {
+            AttemptResult::Finished(finished) => {
                 // It may have been told the first time, though no answer came; then another node may be trying the entry by now.
                 let shown = store
                     .groups()
@@ -188,7 +193,7 @@ pub(crate) async fn tell(worker: &Worker, times: &Times, entry: EntryRef, mut un
                 // Not before this node has let go of it.
                 let soonest = now.saturating_add(millis(QUEUE_FIRST_RETRY));
                 finished.next_attempt = finished.next_attempt.max(soonest);
-                let is_last = begun.elapsed() >= REPORT_PATIENCE || Instant::now() + REPORT_PATIENCE >= untold.deadline;
+                let is_last = begun.elapsed() >= REPORT_TIMEOUT || Instant::now() + REPORT_TIMEOUT >= untold.deadline;
                 let limits = (untold.deadline, is_last);
                 let told = finished.propose(store, group, now, limits).await.map(|()| true);
                 if let Some(reason) = finished.put_off.as_ref().filter(|_| told.is_ok()) {
@@ -197,7 +202,7 @@ pub(crate) async fn tell(worker: &Worker, times: &Times, entry: EntryRef, mut un
                 told
             }
             // An announcement in doubt may become ours yet, and what was never tried may be due still.
-            Word::Abandoned => {
+            AttemptResult::Abandoned => {
                 let abandoned = MailboxOp::AbandonAttempts {
                     node: worker.node,
                     entries: vec![id],
@@ -215,9 +220,9 @@ pub(crate) async fn tell(worker: &Worker, times: &Times, entry: EntryRef, mut un
 }
 
 /// How long it is waited for what the group knows of an entry.
-const LOOK_PATIENCE: Duration = Duration::from_secs(20);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long it is tried to put a report into the queue before an attempt's end is written down without it. Reason: a node that dies
 /// meanwhile has the message sent again.
-const REPORT_PATIENCE: Duration = Duration::from_secs(20);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The pause before the group is told again.
 const TELL_AGAIN_AFTER: Duration = Duration::from_secs(1);

@@ -10,21 +10,21 @@
 
 mod attempt;
 mod body;
+mod claim;
 mod counters;
 mod dsn;
 mod due;
 mod finish;
-mod lanes;
 mod local;
-mod pace;
 mod probe;
+mod rate_limit;
 mod remote;
 mod report;
 mod route;
 mod routes;
+mod scan;
 mod schedule;
-mod survey;
-mod takeover;
+mod scheduler;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod times;
@@ -32,14 +32,14 @@ mod worker;
 
 pub use counters::{Counters, Counts};
 pub use dsn::{Action, Origin, Reported, Returned, StatusReport};
-pub use pace::{PACE_PREFIX, parse_pace};
 pub use probe::{Probe, probe};
+pub use rate_limit::{PACE_PREFIX, parse_rate_limit};
 pub use relay::Status;
 pub use report::{Elsewhere, Reporter};
 pub use route::{ROUTE_PREFIX, RouteError, format_route, parse_route};
 pub use routes::{ALL_DOMAINS, Routes, SavedRoute};
-pub use survey::{
-    ALL_ENTRIES, LATE_HERE, MANY_DOMAINS, STUCK_ATTEMPTS_MIN, Seen, Standing, StuckRoute, Survey, Surveyor,
+pub use scan::{
+    ALL_ENTRIES, LATE_HERE, MANY_DOMAINS, QueueSummary, STUCK_ATTEMPTS_MIN, Scanner, Seen, Standing, StuckRoute,
     for_each_entry,
 };
 pub use worker::{Leads, Worker, run};

@@ -64,7 +64,7 @@ pub(crate) async fn deliver(worker: &Worker, entry: &QueueEntry, waiting: &[(u32
 /// and others for that.
 async fn take_those_away(worker: &Worker, groups: &mut BTreeMap<GroupId, Targets>) -> BTreeMap<Target, Outcome> {
     let asked = groups.keys().map(|group| async {
-        let answer = worker.store.try_group(*group, ANSWER_PATIENCE).await;
+        let answer = worker.store.try_group(*group, ANSWER_TIMEOUT).await;
         Some((*group, answer.err()?))
     });
     let away = join_all(asked).await;
@@ -167,4 +167,4 @@ fn not_now(reason: &str) -> Outcome {
 }
 
 /// How long a group may take to answer at all.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(2);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);

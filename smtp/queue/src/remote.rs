@@ -13,12 +13,12 @@ use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::time::Instant;
 
 use crate::body::QueuedBody;
+use crate::claim;
 use crate::route::route_to;
-use crate::takeover;
 use crate::worker::{Leads, Worker};
 
-/// What came of handing a message over.
-pub(crate) struct HandedOver {
+/// The result of relaying a message.
+pub(crate) struct RelayResult {
     /// In the recipients' order.
     pub(crate) outcomes: Vec<Outcome>,
     /// The message's Message-ID, if it was read.
@@ -34,10 +34,10 @@ pub(crate) async fn hand_over(
     entry: &QueueEntry,
     (domain, waiting): (&Domain, &[(u32, &QueuedRecipient)]),
     deadline: Instant,
-) -> HandedOver {
+) -> RelayResult {
     let not_now = |status, reason: String| vec![later(status, reason); waiting.len()];
     // This says nothing about the domain.
-    let not_tried = |status, reason| HandedOver {
+    let not_tried = |status, reason| RelayResult {
         outcomes: not_now(status, reason),
         message_id: None,
         is_interrupted: false,
@@ -53,7 +53,7 @@ pub(crate) async fn hand_over(
     let mut envelope = envelope(entry, waiting);
     // RFC 6531 3.4: the sender's program may have said it for nothing.
     envelope.smtputf8 &= !body.has_ascii_header;
-    let permission = StillOurs {
+    let permission = LeadershipCheck {
         store: worker.store.clone(),
         leads: Arc::clone(&worker.leads),
         node: worker.node,
@@ -77,7 +77,7 @@ pub(crate) async fn hand_over(
         ),
         Err(_) => not_now(Status(4, 4, 2), "the attempt took too long".to_owned()),
     };
-    HandedOver {
+    RelayResult {
         outcomes,
         message_id: body.message_id,
         is_interrupted: permission.is_refused.into_inner(),
@@ -141,7 +141,7 @@ fn envelope(entry: &QueueEntry, waiting: &[(u32, &QueuedRecipient)]) -> Envelope
 
 /// Asks the group's majority whether this node still leads it, and whether the attempt is still its own: the entry may have been
 /// held or dropped meanwhile. A node that is alone has nobody to ask, and gives away only what is left to it.
-struct StillOurs {
+struct LeadershipCheck {
     store: MailStore,
     leads: Leads,
     node: NodeId,
@@ -151,7 +151,7 @@ struct StillOurs {
 }
 
 #[async_trait]
-impl Permission for StillOurs {
+impl Permission for LeadershipCheck {
     async fn may_finish(&self) -> bool {
         let may = self.is_ours().await;
         self.is_refused.fetch_or(!may, Ordering::Relaxed);
@@ -159,7 +159,7 @@ impl Permission for StillOurs {
     }
 }
 
-impl StillOurs {
+impl LeadershipCheck {
     async fn is_ours(&self) -> bool {
         let groups = self.store.groups();
         if groups.read_barrier(self.group, CONFIRM_TIMEOUT).await.is_err() || !(self.leads)(self.group) {
@@ -171,7 +171,7 @@ impl StillOurs {
             .ok()
             .flatten()
             .is_some_and(|entry| entry.held.is_none() && entry.attempt.is_some_and(|(node, _)| node == self.node));
-        is_ours && takeover::is_free(groups.as_ref(), self.group, self.entry).await
+        is_ours && claim::is_free(groups.as_ref(), self.group, self.entry).await
     }
 }
 

@@ -49,7 +49,7 @@ impl Reporter<'_> {
         let Some(Report { message, from, to }) = self.make(origin, recipients, elsewhere).await? else {
             return Ok(());
         };
-        match self.store.deliver_own(&message, &from, &[to], false).await.pop() {
+        match self.store.deliver_internal(&message, &from, &[to], false).await.pop() {
             Some(Err(StoreError::Refused(refusal))) => tracing::warn!(%refusal, "the sender does not take the report"),
             Some(Err(error)) => return Err(error),
             Some(Ok(_)) | None => tracing::info!(blob = %origin.blob, recipients = recipients.len(), "report sent"),

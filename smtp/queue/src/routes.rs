@@ -6,8 +6,8 @@ use core_types::Domain;
 use directory::{Directory, LookupError};
 use relay::{Route, SmartHost};
 
-use crate::lanes::Lane;
 use crate::route::{ROUTE_PREFIX, RouteError, parse_route};
+use crate::scheduler::DestinationKey;
 
 /// The domain of the route for all domains without one of their own.
 pub const ALL_DOMAINS: &str = "*";
@@ -49,13 +49,13 @@ impl Routes {
     }
 
     /// What the mail for a domain waits for: where one host takes that of many, they share it.
-    pub(crate) fn lane(&self, domain: &Domain) -> Lane {
+    pub(crate) fn lane(&self, domain: &Domain) -> DestinationKey {
         match self.of(domain).map(|saved| &saved.route) {
             Some(Ok(Route::SmartHost(SmartHost { host, port, login, .. }))) => {
                 let user = login.as_ref().map(|login| login.user.clone());
-                Lane::SmartHost(host.clone(), *port, user)
+                DestinationKey::SmartHost(host.clone(), *port, user)
             }
-            Some(Ok(Route::Mx) | Err(_)) | None => Lane::Domain(domain.clone()),
+            Some(Ok(Route::Mx) | Err(_)) | None => DestinationKey::Domain(domain.clone()),
         }
     }
 }

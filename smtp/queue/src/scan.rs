@@ -1,4 +1,4 @@
-//! Looking at whole queues: where their entries stand, and what should not be so.
+//! Queue scans: the state of every entry, and the problems among them.
 //!
 //! A queue may hold tens of thousands of entries. It is read a part at a time, so that its group's replica goes on meanwhile, and
 //! nothing is kept but what is counted. An entry whose row is damaged is counted and passed over.
@@ -56,7 +56,7 @@ pub enum Seen<'a> {
 }
 
 /// Shows the entries of a group's queue whose ids lie in a range, in their order, both ends included; whether all were shown. They were not when
-/// the group's rows cannot be read for longer than `patience`: a large merge takes that long.
+/// the group's rows cannot be read for longer than `time_limit`: a large merge takes that long.
 ///
 /// # Errors
 /// [`QueryError`]; some may have been shown.
@@ -64,7 +64,7 @@ pub async fn for_each_entry(
     groups: &dyn Consensus,
     group: GroupId,
     (first, last): (QueueId, QueueId),
-    patience: Duration,
+    time_limit: Duration,
     visit: &mut (dyn FnMut(Seen<'_>) + Send),
 ) -> Result<bool, QueryError> {
     let mut after = u128::from_be_bytes(first.0)
@@ -85,7 +85,7 @@ pub async fn for_each_entry(
             }
             Ok(ids.last().copied().filter(|_| ids.len() == PART_MAX))
         });
-        let Ok(shown) = timeout(patience, shown).await else {
+        let Ok(shown) = timeout(time_limit, shown).await else {
             return Ok(false);
         };
         match shown? {
@@ -98,9 +98,9 @@ pub async fn for_each_entry(
 /// All ids.
 pub const ALL_ENTRIES: (QueueId, QueueId) = (QueueId([0; 16]), QueueId([0xff; 16]));
 
-/// The queues of all groups of a site, in short.
+/// A summary of the queues of all groups of a site.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Survey {
+pub struct QueueSummary {
     /// How many entries stand where.
     pub counts: BTreeMap<Standing, u64>,
     /// Entries whose rows are damaged.
@@ -130,7 +130,7 @@ pub struct StuckRoute {
     pub reply: String,
 }
 
-impl Survey {
+impl QueueSummary {
     /// All entries.
     #[must_use]
     pub fn entries(&self) -> u64 {
@@ -182,17 +182,18 @@ fn last_reply(entry: &QueueEntry) -> Option<&str> {
     })
 }
 
-/// Makes surveys. One that took long is told again for a while, however often it is asked for: looking costs a twentieth of the
+/// Scans the queues.
+/// One that took long is told again for a while, however often it is asked for: looking costs a twentieth of the
 /// time at most.
 #[derive(Debug, Default)]
-pub struct Surveyor {
-    last: Mutex<Option<(Survey, Instant)>>,
+pub struct Scanner {
+    last: Mutex<Option<(QueueSummary, Instant)>>,
 }
 
-impl Surveyor {
+impl Scanner {
     /// The queues as this node knows them now, or a little while ago. What cannot be read is left out; what cannot be read for the moment is told
     /// as it was.
-    pub async fn look(&self, groups: &dyn Consensus, now: UnixMillis, routes: &Routes) -> Survey {
+    pub async fn look(&self, groups: &dyn Consensus, now: UnixMillis, routes: &Routes) -> QueueSummary {
         let mut last = self.last.lock().await;
         let begun = Instant::now();
         if let Some((survey, good_until)) = &*last
@@ -200,7 +201,7 @@ impl Surveyor {
         {
             return survey.clone();
         }
-        let mut survey = Survey::default();
+        let mut survey = QueueSummary::default();
         for group in groups.groups_at_home() {
             let mut visit = |seen: Seen<'_>| match seen {
                 Seen::Entry(entry, standing) => survey.add(group, entry, standing, now, routes),

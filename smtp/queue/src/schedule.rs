@@ -1,6 +1,6 @@
 //! When to try an entry again, when its sender hears of a delay, and when it is given up.
 //!
-//! All times of an entry are its group's. Not here: which entry's turn it is (`lanes`).
+//! All times of an entry are its group's. Not here: which entry's turn it is (`scheduler`).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What to try next: entries that are due, by destination, apart from IO and clocks.
+//! The scheduler: picks the next due entry from per-destination queues, without IO or clocks.
 //!
 //! A lane holds what is due for one destination. Lanes take turns, and each has its own bounds, so that none delays another:
 //! - a lane begins with one attempt at a time and gets one more with each that is answered, up to [`RELAY_PER_DOMAIN_MAX`], or
@@ -6,7 +6,7 @@
 //! - one whose server says of itself that it wants less goes back to one at a time, and begins the next a moment later
 //!   ([`RELAY_BUSY_PAUSE`]); one with a pace that an administrator has set never begins more of them in a minute;
 //! - one whose servers could not be reached rests, each time for twice as long, for an hour at most, and a smart host for some
-//!   minutes. What is due for it meanwhile is put off to the end of that without being tried ([`Lanes::take_postponed`]). How often an
+//!   minutes. What is due for it meanwhile is put off to the end of that without being tried ([`Scheduler::take_postponed`]). How often an
 //!   entry was tried has no part in it: one old message must not keep back all others. A new message is tried all the same when the
 //!   last attempt was a while ago ([`RELAY_PROBE_AFTER`]), since the servers may be back, and so is what an administrator wants tried,
 //!   up to the first attempt that finds out;
@@ -15,7 +15,7 @@
 //!
 //! Memory: a lane holds no more entries, those that are being put off included, than a sixteenth of the room that is left, so that
 //! one that is slow, silent or has very many leaves room for all others. What finds no room stays in the group's state, and is offered
-//! again ([`Lanes::wants_offers`]).
+//! again ([`Scheduler::wants_offers`]).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -31,7 +31,7 @@ use core_types::{Domain, GroupId, QueueId, SiteId};
 use relay::Outcome;
 use tokio::time::Instant;
 
-use crate::pace::Paces;
+use crate::rate_limit::RateLimits;
 
 /// An entry of a group's queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,9 +40,9 @@ pub(crate) struct EntryRef {
     pub(crate) id: QueueId,
 }
 
-/// Which entries wait for each other.
+/// The destination queue to which an entry belongs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lane {
+pub(crate) enum DestinationKey {
     /// Those of a group for mailboxes here.
     Here(GroupId),
     /// Those for mailboxes at another site.
@@ -59,7 +59,7 @@ pub(crate) enum Lane {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Due {
     pub(crate) entry: EntryRef,
-    pub(crate) lane: Lane,
+    pub(crate) lane: DestinationKey,
     /// How long ago an administrator wanted it tried, whatever was known of its destination then.
     pub(crate) wanted: Option<Duration>,
     /// It was neither tried nor put off yet.
@@ -110,29 +110,29 @@ pub(crate) enum End {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Postponed {
     pub(crate) group: GroupId,
-    pub(crate) lane: Lane,
+    pub(crate) lane: DestinationKey,
     pub(crate) entries: Vec<QueueId>,
     pub(crate) silence: Arc<Silence>,
 }
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Lanes {
-    lanes: BTreeMap<Lane, State>,
+pub(crate) struct Scheduler {
+    lanes: BTreeMap<DestinationKey, State>,
     /// Lanes that have something to start, by their class.
-    turns: BTreeMap<Class, VecDeque<Lane>>,
+    turns: BTreeMap<Class, VecDeque<DestinationKey>>,
     /// Those whose turn has come too early, by when they may start something.
-    paused: BTreeSet<(Instant, Lane)>,
-    paces: Paces,
+    paused: BTreeSet<(Instant, DestinationKey)>,
+    paces: RateLimits,
     /// Attempts under way, by the class that their lane was of.
     counts: BTreeMap<Class, usize>,
     /// With their lanes as they were when they began, and when that was.
-    under_way: BTreeMap<EntryRef, (Lane, Class, Instant)>,
+    under_way: BTreeMap<EntryRef, (DestinationKey, Class, Instant)>,
     postponed: VecDeque<Postponed>,
     /// Everything that waits, is under way, or is being put off.
     known: BTreeSet<EntryRef>,
     /// Lanes that had no room for all that was offered.
-    overflowed: BTreeSet<Lane>,
+    overflowed: BTreeSet<DestinationKey>,
     wants_offers: bool,
     /// Whose turn it was last, so that no class waits for another.
     last: Option<Class>,
@@ -159,7 +159,7 @@ struct State {
     silence: Option<Arc<Silence>>,
     /// When the last attempt began that reached no server.
     found_silent: Option<Instant>,
-    /// In [`Lanes::turns`] or [`Lanes::paused`].
+    /// In [`Scheduler::turns`] or [`Scheduler::paused`].
     has_turn: bool,
     /// Before this it starts nothing.
     next_start: Instant,
@@ -175,7 +175,7 @@ struct Waiting {
     is_wanted: bool,
 }
 
-impl Lanes {
+impl Scheduler {
     /// Whether an entry waits or is under way here, and need not be offered.
     pub(crate) fn knows(&self, entry: EntryRef) -> bool {
         self.known.contains(&entry)
@@ -213,7 +213,7 @@ impl Lanes {
         let is_probe = is_new && now >= state.heard + RELAY_PROBE_AFTER;
         let silence = state.rests_until(now).cloned().filter(|_| !is_probe);
         let holder = match silence {
-            Some(_) if has_news => Lane::News(entry.group),
+            Some(_) if has_news => DestinationKey::News(entry.group),
             // It cannot be put off, and is offered again.
             Some(_) if wanted.is_some() => return,
             _ => lane.clone(),
@@ -237,7 +237,7 @@ impl Lanes {
             is_wanted: wanted.is_some(),
         };
         match (silence, self.lanes.get_mut(&lane)) {
-            (Some(silence), _) => self.put_off(&lane, waiting, &silence, now),
+            (Some(silence), _) => self.defer(&lane, waiting, &silence, now),
             (None, Some(state)) if is_urgent => state.waiting.push_front(waiting),
             (None, Some(state)) => state.waiting.push_back(waiting),
             (None, None) => {}
@@ -246,16 +246,16 @@ impl Lanes {
     }
 
     /// What administrators have set; from the next start on.
-    pub(crate) fn set_paces(&mut self, paces: Paces) {
+    pub(crate) fn set_rate_limits(&mut self, paces: RateLimits) {
         self.paces = paces;
     }
 
-    /// When [`Lanes::next`] may have something for which it is too early now.
+    /// When [`Scheduler::next`] may have something for which it is too early now.
     pub(crate) fn next_start(&self) -> Option<Instant> {
         self.paused.first().map(|(at, _)| *at)
     }
 
-    /// What is to begin now, if anything; it counts as under way until [`Lanes::ended`].
+    /// What is to begin now, if anything; it counts as under way until [`Scheduler::ended`].
     pub(crate) fn next(&mut self, now: Instant) -> Option<Start> {
         while self.next_start().is_some_and(|at| at <= now) {
             let Some((_, lane)) = self.paused.pop_first() else {
@@ -362,7 +362,7 @@ impl Lanes {
                 state.silence = Some(Arc::clone(&silence));
                 state.found_silent = state.found_silent.max(Some(begun));
                 for waiting in std::mem::take(&mut state.waiting) {
-                    self.put_off(&lane, waiting, &silence, now);
+                    self.defer(&lane, waiting, &silence, now);
                 }
             }
             End::NotTried => {}
@@ -372,13 +372,13 @@ impl Lanes {
         self.look_for_room(&lane);
     }
 
-    /// Entries that are to be put off in one op; they are known until [`Lanes::were_put_off`].
+    /// Entries that are to be put off in one op; they are known until [`Scheduler::were_deferred`].
     pub(crate) fn take_postponed(&mut self) -> Option<Postponed> {
         self.postponed.pop_front()
     }
 
     /// It was done, or could not be done: then what is due still is to be offered again.
-    pub(crate) fn were_put_off(&mut self, postponed: &Postponed, done: bool) {
+    pub(crate) fn were_deferred(&mut self, postponed: &Postponed, done: bool) {
         for id in &postponed.entries {
             self.known.remove(&EntryRef {
                 group: postponed.group,
@@ -444,22 +444,22 @@ impl Lanes {
     }
 
     /// Entries that a lane holds and has not begun with.
-    fn held(&self, lane: &Lane) -> usize {
+    fn held(&self, lane: &DestinationKey) -> usize {
         self.lanes.get(lane).map_or(0, State::held)
     }
 
-    fn has_room_again(&self, lane: &Lane) -> bool {
+    fn has_room_again(&self, lane: &DestinationKey) -> bool {
         self.held(lane) <= self.room() / 2
     }
 
-    fn look_for_room(&mut self, lane: &Lane) {
+    fn look_for_room(&mut self, lane: &DestinationKey) {
         if self.overflowed.contains(lane) && self.has_room_again(lane) {
             self.wants_offers = true;
         }
     }
 
     /// Has the last one of those that wait, and that nobody asked for, wait in its group's state alone; whether there was one.
-    fn give_up_place(&mut self, lane: &Lane) -> bool {
+    fn give_up_place(&mut self, lane: &DestinationKey) -> bool {
         let waiting = self.lanes.get_mut(lane).map(|state| &mut state.waiting);
         let last = waiting.and_then(|waiting| {
             let may_go = waiting.back().is_some_and(|last| !last.is_wanted);
@@ -468,24 +468,24 @@ impl Lanes {
         last.is_some_and(|last| self.known.remove(&last.start.entry))
     }
 
-    fn give_turn(&mut self, lane: &Lane) {
+    fn give_turn(&mut self, lane: &DestinationKey) {
         let Some(state) = self.lanes.get_mut(lane) else { return };
         if state.has_turn || state.waiting.is_empty() || state.under_way >= state.allowed {
             return;
         }
         let class = match lane {
-            Lane::Here(_) | Lane::Site(_) | Lane::News(_) => Class::Here,
-            Lane::Domain(_) | Lane::SmartHost(..) if state.answers => Class::Proven,
-            Lane::Domain(_) | Lane::SmartHost(..) => Class::Unproven,
+            DestinationKey::Here(_) | DestinationKey::Site(_) | DestinationKey::News(_) => Class::Here,
+            DestinationKey::Domain(_) | DestinationKey::SmartHost(..) if state.answers => Class::Proven,
+            DestinationKey::Domain(_) | DestinationKey::SmartHost(..) => Class::Unproven,
         };
         state.has_turn = true;
         self.turns.entry(class).or_default().push_back(lane.clone());
     }
 
-    fn put_off(&mut self, lane: &Lane, waiting: Waiting, silence: &Arc<Silence>, now: Instant) {
+    fn defer(&mut self, lane: &DestinationKey, waiting: Waiting, silence: &Arc<Silence>, now: Instant) {
         let entry = waiting.start.entry;
         if waiting.has_news {
-            let lane = Lane::News(entry.group);
+            let lane = DestinationKey::News(entry.group);
             let state = self.lanes.entry(lane.clone()).or_insert_with(|| State::new(&lane, now));
             let start = Start {
                 silence: Some(Arc::clone(silence)),
@@ -520,7 +520,7 @@ impl Lanes {
     }
 }
 
-impl fmt::Display for Lane {
+impl fmt::Display for DestinationKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Here(group) | Self::News(group) => write!(f, "group {group}"),
@@ -531,7 +531,7 @@ impl fmt::Display for Lane {
     }
 }
 
-impl Lane {
+impl DestinationKey {
     /// Attempts that may be under way at a time.
     const fn most(&self) -> usize {
         match self {
@@ -553,14 +553,14 @@ impl Lane {
 }
 
 impl State {
-    fn new(lane: &Lane, now: Instant) -> Self {
+    fn new(lane: &DestinationKey, now: Instant) -> Self {
         Self {
             waiting: VecDeque::new(),
             postponed: 0,
             under_way: 0,
             allowed: match lane {
-                Lane::Here(_) | Lane::Site(_) | Lane::News(_) => lane.most(),
-                Lane::Domain(_) | Lane::SmartHost(..) => 1,
+                DestinationKey::Here(_) | DestinationKey::Site(_) | DestinationKey::News(_) => lane.most(),
+                DestinationKey::Domain(_) | DestinationKey::SmartHost(..) => 1,
             },
             answers: false,
             silence: None,
@@ -588,7 +588,7 @@ impl State {
             .filter(|silence| now + NEARLY_OVER < silence.until)
     }
 
-    fn next_rest(&self, lane: &Lane, now: Instant) -> Duration {
+    fn next_rest(&self, lane: &DestinationKey, now: Instant) -> Duration {
         // Who looks whether it is over makes it no longer.
         if let Some(silence) = self.rests_until(now) {
             return silence.rest;

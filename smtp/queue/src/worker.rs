@@ -1,8 +1,8 @@
 //! Looks after the queues of the groups that this node leads, as long as the node runs.
 //!
-//! It reads which entries are due, has [`Lanes`] say which of them to try, and starts the attempts. Memory: what `Lanes` holds,
+//! It reads which entries are due, has [`Scheduler`] say which of them to try, and starts the attempts. Memory: what `Scheduler` holds,
 //! and one entry for each attempt under way; everything else stays in the groups' states, so that a restart goes on where it was.
-//! Not here: one attempt (`attempt`), turns and bounds (`lanes`).
+//! Not here: one attempt (`attempt`), turns and bounds (`scheduler`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
@@ -25,11 +25,11 @@ use tokio::time::Instant;
 use crate::attempt;
 use crate::counters::Counters;
 use crate::due::GroupQueue;
-use crate::finish::{self, Untold};
-use crate::lanes::{End, EntryRef, Lanes, Postponed, Start};
-use crate::pace::Paces;
+use crate::finish::{self, UncommittedResult};
+use crate::rate_limit::RateLimits;
 use crate::routes::Routes;
 use crate::schedule::millis;
+use crate::scheduler::{End, EntryRef, Postponed, Scheduler, Start};
 use crate::times::Times;
 
 /// Whether this node leads a group now, as far as it knows. A wrong answer costs work, never a double delivery.
@@ -71,7 +71,7 @@ pub async fn run(mut worker: Worker, shutdown: Shutdown) {
     let mut rounds = Rounds {
         worker,
         times: Arc::default(),
-        lanes: Lanes::default(),
+        lanes: Scheduler::default(),
         tasks: JoinSet::new(),
         groups: BTreeMap::new(),
         routes: Routes::default(),
@@ -103,7 +103,7 @@ pub async fn run(mut worker: Worker, shutdown: Shutdown) {
 struct Rounds {
     worker: Worker,
     times: Arc<Times>,
-    lanes: Lanes,
+    lanes: Scheduler,
     tasks: JoinSet<Ended>,
     groups: BTreeMap<GroupId, Known>,
     /// As they were at the last look.
@@ -133,7 +133,7 @@ enum Group {
 
 /// What a task did.
 enum Ended {
-    Attempt(EntryRef, End, Option<Box<Untold>>),
+    Attempt(EntryRef, End, Option<Box<UncommittedResult>>),
     /// Whether the group knows of its last attempt.
     Told(EntryRef, bool),
     Postponed(Postponed, bool),
@@ -151,8 +151,8 @@ impl Rounds {
             Ok(routes) => self.routes = routes,
             Err(error) => tracing::debug!(%error, "the routes cannot be read now"),
         }
-        match Paces::read(self.worker.store.directory()).await {
-            Ok(paces) => self.lanes.set_paces(paces),
+        match RateLimits::read(self.worker.store.directory()).await {
+            Ok(paces) => self.lanes.set_rate_limits(paces),
             Err(error) => tracing::debug!(%error, "the paces cannot be read now"),
         }
         for id in self.worker.store.groups().groups() {
@@ -269,13 +269,13 @@ impl Rounds {
                     self.lanes.keep(entry);
                     let (worker, times) = (self.worker.clone(), Arc::clone(&self.times));
                     self.tasks.spawn(async move {
-                        let is_told = finish::tell(&worker, &times, entry, *untold).await;
+                        let is_told = finish::commit_result(&worker, &times, entry, *untold).await;
                         Ended::Told(entry, is_told)
                     });
                 }
             }
             Ok(Ended::Told(entry, is_told)) => self.lanes.let_go(entry, is_told),
-            Ok(Ended::Postponed(postponed, done)) => self.lanes.were_put_off(&postponed, done),
+            Ok(Ended::Postponed(postponed, done)) => self.lanes.were_deferred(&postponed, done),
             Ok(Ended::Released(group, alone, done)) => {
                 if let Some(known) = self.groups.get_mut(&group) {
                     let is_said = done && known.alone == alone;

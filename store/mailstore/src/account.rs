@@ -15,17 +15,17 @@ use state::outcome::Placed;
 use state::rows::{MailboxRow, MessageRow, SpecialUse};
 use state::{MailboxOp, Outcome, ReadError, Refusal, relocation};
 
-use crate::deliver::Terms;
-use crate::home::{Following, Look, Messages, Whereabouts};
+use crate::deliver::DeliveryOptions;
+use crate::remote::{AccountLocation, Messages, Query, Redirects};
 use crate::watch::Topic;
-use crate::{GROUP_PATIENCE, Ingested, MailStore, StoreError, Watch};
+use crate::{GROUP_TIMEOUT, Ingested, MailStore, StoreError, Watch};
 
 /// An account's mail, as one session uses it.
 #[derive(Clone)]
 pub struct AccountMail {
     store: MailStore,
     account: Account,
-    pub(crate) whereabouts: Arc<Whereabouts>,
+    pub(crate) whereabouts: Arc<AccountLocation>,
 }
 
 /// A mailbox with its messages, all of one moment.
@@ -61,7 +61,7 @@ pub struct Copied {
 )]
 impl AccountMail {
     pub(crate) fn new(store: MailStore, account: Account, is_asked_for: bool) -> Self {
-        let whereabouts = Arc::new(Whereabouts::at(account.group, is_asked_for));
+        let whereabouts = Arc::new(AccountLocation::at(account.group, is_asked_for));
         Self {
             store,
             account,
@@ -83,22 +83,22 @@ impl AccountMail {
 
     /// Makes the replica here as new as everything that was acknowledged anywhere before the call; but see [`Self::as_of`].
     pub async fn sync(&self) -> Result<(), StoreError> {
-        let mut following = Following::default();
+        let mut following = Redirects::default();
         loop {
-            match self.sync_there().await {
+            match self.sync_remote_account().await {
                 Err(error) => self.follow(error, &mut following).await?,
                 synced => return synced,
             }
         }
     }
 
-    async fn sync_there(&self) -> Result<(), StoreError> {
+    async fn sync_remote_account(&self) -> Result<(), StoreError> {
         let group = self.group();
-        if !self.is_here() && self.store.is_here(group) {
+        if !self.is_local() && self.store.is_local(group) {
             if self.comes_back(group).await {
                 return Ok(());
             }
-            return self.store.sync_elsewhere(group, SYNC_TIMEOUT).await;
+            return self.store.sync_remote(group, SYNC_TIMEOUT).await;
         }
         if self.falls_back().await {
             return Ok(());
@@ -111,26 +111,26 @@ impl AccountMail {
 
     /// The mailboxes, by name.
     pub async fn mailboxes(&self) -> Result<Vec<MailboxRow>, StoreError> {
-        self.look(Look::Mailboxes, |reader| reader.mailboxes(self.account.id))
+        self.look(Query::Mailboxes, |reader| reader.mailboxes(self.account.id))
             .await
     }
 
     /// The names subscribed to; not all need exist.
     pub async fn subscriptions(&self) -> Result<Vec<MailboxName>, StoreError> {
-        self.look(Look::Subscriptions, |reader| reader.subscriptions(self.account.id))
+        self.look(Query::Subscriptions, |reader| reader.subscriptions(self.account.id))
             .await
     }
 
     /// The mailbox of a name.
     pub async fn mailbox_by_name(&self, name: &MailboxName) -> Result<Option<MailboxRow>, StoreError> {
-        let look = Look::MailboxByName(name.clone());
+        let look = Query::MailboxByName(name.clone());
         self.look(look, |reader| reader.mailbox_by_name(self.account.id, name))
             .await
     }
 
     /// A mailbox; `None` when it was deleted.
     pub async fn mailbox(&self, mailbox: MailboxGuid) -> Result<Option<MailboxRow>, StoreError> {
-        self.look(Look::Mailbox(mailbox), |reader| {
+        self.look(Query::Mailbox(mailbox), |reader| {
             Ok(reader.mailbox(mailbox)?.filter(|row| row.account == self.account.id))
         })
         .await
@@ -138,7 +138,7 @@ impl AccountMail {
 
     /// A mailbox with all its messages, of one moment.
     pub async fn select(&self, name: &MailboxName) -> Result<Option<Selected>, StoreError> {
-        let mut following = Following::default();
+        let mut following = Redirects::default();
         loop {
             let selected = self.read(|reader| {
                 let Some(mailbox) = reader.mailbox_by_name(self.account.id, name)? else {
@@ -157,32 +157,32 @@ impl AccountMail {
     /// Messages with a UID of at least `from`, at most `limit`, ascending. Fewer are all that there were at one moment, unless there are
     /// so many that another node needs several answers for them.
     pub async fn messages(&self, mailbox: MailboxGuid, from: Uid, limit: usize) -> Result<Vec<MessageRow>, StoreError> {
-        let mut following = Following::default();
+        let mut following = Redirects::default();
         loop {
-            match self.messages_there(mailbox, from, limit).await {
+            match self.remote_messages(mailbox, from, limit).await {
                 Err(error) => self.follow(error, &mut following).await?,
                 messages => return messages,
             }
         }
     }
 
-    async fn messages_there(
+    async fn remote_messages(
         &self,
         mailbox: MailboxGuid,
         from: Uid,
         limit: usize,
     ) -> Result<Vec<MessageRow>, StoreError> {
-        if self.is_here() {
+        if self.is_local() {
             return self.read(|reader| reader.messages(mailbox, from, limit)).await;
         }
         let (mut rows, mut from) = (Vec::new(), from);
         while rows.len() < limit {
-            let look = Look::Messages {
+            let look = Query::Messages {
                 mailbox,
                 from,
                 limit: u32::try_from(limit - rows.len()).unwrap_or(u32::MAX),
             };
-            let answer: Messages = self.look_elsewhere(look).await?;
+            let answer: Messages = self.query_remote(look).await?;
             // Who asked on behind the last one would get what has come since.
             let last = answer.rows.last().filter(|_| !answer.is_all).map(|last| last.uid);
             rows.extend(answer.rows);
@@ -194,7 +194,7 @@ impl AccountMail {
 
     /// The message with this identity, wherever in the account it is now.
     pub async fn message_by_guid(&self, guid: MessageGuid) -> Result<Option<(MailboxGuid, MessageRow)>, StoreError> {
-        let look = Look::MessageByGuid(guid);
+        let look = Query::MessageByGuid(guid);
         self.look(look, |reader| reader.message_by_guid(self.account.id, guid))
             .await
     }
@@ -207,7 +207,7 @@ impl AccountMail {
         limit: usize,
     ) -> Result<Option<Changes>, StoreError> {
         let rows = u32::try_from(limit).unwrap_or(u32::MAX);
-        let look = Look::Changes {
+        let look = Query::Changes {
             mailbox,
             since,
             limit: rows,
@@ -218,13 +218,13 @@ impl AccountMail {
 
     /// How much the account keeps and may keep.
     pub async fn quota(&self) -> Result<Quota, StoreError> {
-        let mut following = Following::default();
+        let mut following = Redirects::default();
         loop {
-            let quota = if self.is_here() {
+            let quota = if self.is_local() {
                 let quota = self.read(|reader| reader.quota(self.account.id)).await;
                 quota.and_then(|quota| quota.ok_or(StoreError::Refused(Refusal::NoSuchAccount)))
             } else {
-                self.look_elsewhere(Look::Quota).await
+                self.query_remote(Query::Quota).await
             };
             match quota {
                 Err(error) => self.follow(error, &mut following).await?,
@@ -234,8 +234,8 @@ impl AccountMail {
     }
 
     /// The same, where this node knows it by itself: nobody who brings mail waits for another site.
-    pub async fn quota_here(&self) -> Option<Quota> {
-        if self.is_here() { self.quota().await.ok() } else { None }
+    pub async fn local_quota(&self) -> Option<Quota> {
+        if self.is_local() { self.quota().await.ok() } else { None }
     }
 
     /// Sets how many octets the account may keep, or lifts the limit. What it has stays.
@@ -261,14 +261,14 @@ impl AccountMail {
     #[must_use]
     pub fn watch_mailbox(&self, mailbox: MailboxGuid) -> Watch {
         let watch = self.store.inner.watchers.watch(Topic::Mailbox(mailbox));
-        watch.hearing(self.store.hear(self.group(), self.account.id))
+        watch.hearing(self.store.subscription_for(self.group(), self.account.id))
     }
 
     /// Watches the list of mailboxes and subscriptions.
     #[must_use]
     pub fn watch_list(&self) -> Watch {
         let watch = self.store.inner.watchers.watch(Topic::Account(self.account.id));
-        watch.hearing(self.store.hear(self.group(), self.account.id))
+        watch.hearing(self.store.subscription_for(self.group(), self.account.id))
     }
 
     /// Makes a mailbox, and its superiors where they are missing.
@@ -337,15 +337,17 @@ impl AccountMail {
             mailbox: Some(mailbox),
             flags,
         };
-        let terms = Terms {
+        let terms = DeliveryOptions {
             internal_date: internal_date.unwrap_or_else(|| self.store.inner.clock.now()),
             enforce_quota: true,
-            patience: APPEND_TIMEOUT,
+            timeout: APPEND_TIMEOUT,
         };
-        let mut following = Following::default();
+        let mut following = Redirects::default();
         loop {
             let targets = vec![target.clone()];
-            let placed = self.store.deliver_home(self.group(), message, targets, terms, true);
+            let placed = self
+                .store
+                .deliver_with_redirects(self.group(), message, targets, terms, true);
             match placed.await {
                 Err(error) => self.follow(error, &mut following).await?,
                 Ok(placed) => {
@@ -455,7 +457,7 @@ impl AccountMail {
 
     async fn propose(&self, op: MailboxOp) -> Result<Outcome, StoreError> {
         self.check_writable()?;
-        let mut following = Following::default();
+        let mut following = Redirects::default();
         loop {
             match self.store.propose(self.group(), op.clone()).await {
                 Err(error) => self.follow(error, &mut following).await?,
@@ -472,15 +474,15 @@ impl AccountMail {
     /// A look at the replica here, or at one elsewhere, which is asked for the same.
     pub(crate) async fn look<T: DeserializeOwned + Send>(
         &self,
-        look: Look,
+        look: Query,
         read: impl Fn(&Reader<'_>) -> Result<T, ReadError> + Send + Sync,
     ) -> Result<T, StoreError> {
-        let mut following = Following::default();
+        let mut following = Redirects::default();
         loop {
-            let seen = if self.is_here() {
+            let seen = if self.is_local() {
                 self.read(&read).await
             } else {
-                self.look_elsewhere(look.clone()).await
+                self.query_remote(look.clone()).await
             };
             match seen {
                 Err(error) => self.follow(error, &mut following).await?,
@@ -530,6 +532,6 @@ pub(crate) fn new_account_op(account: AccountId, quota_bytes: Option<u64>, entro
 }
 
 /// How long a command waits for the majority before it is refused as unavailable. Longer than a change of leader takes.
-const SYNC_TIMEOUT: Duration = GROUP_PATIENCE;
+const SYNC_TIMEOUT: Duration = GROUP_TIMEOUT;
 /// The same for an APPEND, whose blob has to be stored too.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(15);

@@ -18,8 +18,8 @@ use state::{Command, MailboxOp, Op, Outcome, Refusal};
 use tokio::time::Instant;
 
 use crate::enqueue::Waiting;
-use crate::home::Following;
-use crate::{GROUP_PATIENCE, Ingested, MailStore, StoreError};
+use crate::remote::Redirects;
+use crate::{GROUP_TIMEOUT, Ingested, MailStore, StoreError};
 
 /// One accepted recipient of a transaction.
 #[derive(Clone, Debug)]
@@ -53,13 +53,13 @@ pub struct EnvelopeFrom {
     pub submitter: Option<AccountId>,
 }
 
-/// On what terms accounts of a group get a message.
+/// How a message is delivered to the accounts of one group.
 #[derive(Clone, Copy)]
-pub(crate) struct Terms {
+pub(crate) struct DeliveryOptions {
     pub internal_date: UnixMillis,
     /// Whether an account that is full refuses it.
     pub enforce_quota: bool,
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// What became of one recipient. Durable, or an error.
@@ -90,11 +90,11 @@ impl MailStore {
             let closed = StoreError::Unavailable("this site is being removed".to_owned());
             return vec![Err(closed); recipients.len()];
         };
-        self.deliver_own(message, from, recipients, enforce_quota).await
+        self.deliver_internal(message, from, recipients, enforce_quota).await
     }
 
     /// The same for what this system has to say of mail that it accepted: that goes on while the [`crate::Intake`] is closed.
-    pub async fn deliver_own(
+    pub async fn deliver_internal(
         &self,
         message: &Ingested,
         from: &EnvelopeFrom,
@@ -111,18 +111,18 @@ impl MailStore {
         // Nobody waits for another site: the queue here hands it over.
         let mut far = BTreeSet::new();
         for group in guids.values().map(|(group, _)| *group).collect::<BTreeSet<_>>() {
-            if self.is_far(group).await {
+            if self.is_remote(group).await {
                 far.insert(group);
             }
         }
         let near = guids.iter().filter(|(_, (group, _))| !far.contains(group));
         let near = near.map(|(account, home)| (*account, *home)).collect();
-        let mut placed = self.place(message, &near, enforce_quota).await;
+        let mut placed = self.deliver_to_groups(message, &near, enforce_quota).await;
         let again: BTreeMap<_, _> = overrun(recipients, &placed)
             .into_iter()
             .filter_map(|account| Some((account, *guids.get(&account)?)))
             .collect();
-        placed.extend(self.place(message, &again, false).await);
+        placed.extend(self.deliver_to_groups(message, &again, false).await);
 
         let mut results: Vec<Option<Result<Delivered, StoreError>>> = Vec::with_capacity(recipients.len());
         let mut waiting = Waiting::new(far);
@@ -158,7 +158,7 @@ impl MailStore {
     }
 
     /// Has each account's group take the message.
-    async fn place(
+    async fn deliver_to_groups(
         &self,
         message: &Ingested,
         guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
@@ -168,10 +168,10 @@ impl MailStore {
         for (account, (group, guid)) in guids {
             groups.entry(*group).or_default().push(target(*account, *guid));
         }
-        let terms = Terms {
+        let terms = DeliveryOptions {
             internal_date: message.received_at(),
             enforce_quota,
-            patience: DELIVER_TIMEOUT,
+            timeout: DELIVER_TIMEOUT,
         };
         // What one op may have.
         let pieces = groups.iter().flat_map(|(group, targets)| {
@@ -180,7 +180,7 @@ impl MailStore {
         });
         let deliveries = pieces.map(|(group, targets)| async move {
             let accounts: Vec<AccountId> = targets.iter().map(|target| target.account).collect();
-            let placed = self.deliver_home(group, message, targets, terms, false);
+            let placed = self.deliver_with_redirects(group, message, targets, terms, false);
             let each = match placed.await {
                 Ok(placed) => placed
                     .into_iter()
@@ -195,22 +195,22 @@ impl MailStore {
     }
 
     /// [`Self::deliver_to_group`]; those who live in another group by now get it there, at another site only where `may_be_far`.
-    pub(crate) async fn deliver_home(
+    pub(crate) async fn deliver_with_redirects(
         &self,
         group: GroupId,
         message: &Ingested,
         targets: Vec<DeliveryTarget>,
-        terms: Terms,
+        terms: DeliveryOptions,
         may_be_far: bool,
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
         let deliver = |group, targets| self.deliver_to_group(group, message, targets, terms);
         let mut placed = deliver(group, targets.clone()).await?;
         for (placed, target) in placed.iter_mut().zip(targets) {
-            let (mut home, mut following) = (group, Following::default());
+            let (mut home, mut following) = (group, Redirects::default());
             while let Err(refusal) = placed {
                 let next = self.next_home(home, target.account, refusal, &mut following).await;
                 let Some(next) = next else { break };
-                if next != home && !may_be_far && self.is_far(next).await {
+                if next != home && !may_be_far && self.is_remote(next).await {
                     break;
                 }
                 home = next;
@@ -227,10 +227,10 @@ impl MailStore {
         group: GroupId,
         message: &Ingested,
         targets: Vec<DeliveryTarget>,
-        terms: Terms,
+        terms: DeliveryOptions,
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
-        if !self.is_here(group) {
-            return self.deliver_elsewhere(group, message, targets, terms).await;
+        if !self.is_local(group) {
+            return self.forward_delivery(group, message, targets, terms).await;
         }
         let email_id = targets
             .first()
@@ -243,7 +243,7 @@ impl MailStore {
             structure: message.structure.clone(),
         };
         let outcome = self
-            .propose_with_blob(group, message, terms.patience, |receipts, _| {
+            .propose_with_blob(group, message, terms.timeout, |receipts, _| {
                 MailboxOp::Deliver(Delivery {
                     message: new_message.clone(),
                     receipts,
@@ -394,7 +394,7 @@ pub(crate) fn target(account: AccountId, guid: MessageGuid) -> DeliveryTarget {
 }
 
 /// How long a delivery waits for its group before it is queued elsewhere. Longer than a change of leader takes.
-pub(crate) const DELIVER_TIMEOUT: Duration = GROUP_PATIENCE;
+pub(crate) const DELIVER_TIMEOUT: Duration = GROUP_TIMEOUT;
 /// The pause before a blob is stored again under a new membership.
 const STORE_AGAIN_AFTER: Duration = Duration::from_millis(50);
 /// How long a group is asked at least. Reason: one that has a leader answers sooner.

@@ -275,7 +275,7 @@ impl MailStore {
         groups.sort_by_key(|group| homes.contains(group));
         let mut last = StoreError::Unavailable("no mailbox group on this node".to_owned());
         // Usually the first one answers. Where it does not, the others are not asked one after the other.
-        let first = Instant::now() + FIRST_GROUP_PATIENCE;
+        let first = Instant::now() + FIRST_GROUP_TIMEOUT;
         // Who answers and then takes no op is not asked a second time.
         let mut took_none = None;
         for (asked, until) in [(groups.get(..1), first.min(deadline)), (Some(&groups[..]), deadline)] {
@@ -385,7 +385,12 @@ impl MailStore {
             .into_iter()
             .filter(|group| *group != GroupId::DIRECTORY)
         {
-            if self.is_far(group).await { &mut far } else { &mut near }.push(group);
+            if self.is_remote(group).await {
+                &mut far
+            } else {
+                &mut near
+            }
+            .push(group);
         }
         if near.is_empty() { far } else { near }
     }
@@ -438,4 +443,4 @@ const STEP_BYTES_MAX: usize = ENTRY_BYTES_MAX as usize - 2 * STRUCTURE_BYTES_MAX
 /// How long one group is tried for a queue entry.
 const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the first group is asked alone whether it has a majority.
-const FIRST_GROUP_PATIENCE: Duration = Duration::from_secs(1);
+const FIRST_GROUP_TIMEOUT: Duration = Duration::from_secs(1);

@@ -10,13 +10,13 @@ mod account;
 mod deliver;
 mod enqueue;
 mod error;
-mod home;
 mod ingest;
 mod intake;
 mod message;
 mod redeliver;
 mod references;
 mod relocate;
+mod remote;
 mod spool;
 mod submission;
 #[cfg(feature = "testing")]
@@ -26,12 +26,12 @@ mod watch;
 pub use account::{AccountMail, Selected};
 pub use deliver::{DeliverTo, Delivered, EnvelopeFrom};
 pub use error::StoreError;
-pub use home::HomeService;
 pub use ingest::{Ingest, Ingested};
 pub use intake::Intake;
 pub use message::MessageBytes;
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
+pub use remote::RemoteService;
 pub use spool::{Spool, SpoolService, SpoolStatus};
 pub use watch::Watch;
 
@@ -65,15 +65,15 @@ struct Inner {
     entropy: Arc<dyn Entropy>,
     op_ids: Arc<OpIds>,
     watchers: Arc<watch::Watchers>,
-    counted_here: submission::CountedHere,
+    counted_here: submission::LocalCounts,
     /// Groups without a replica here.
-    asking: home::Asking,
-    listening: home::Listening,
-    structures: home::Structures,
-    bodies: home::Bodies,
+    asking: remote::RemotePeers,
+    listening: remote::Subscriptions,
+    structures: remote::Structures,
+    bodies: remote::Bodies,
     /// For nodes without a replica of the groups here.
-    coming: home::Coming,
-    told: home::TellTale,
+    coming: remote::InFlight,
+    told: remote::ChangeFeed,
     /// For accounts that come from other groups.
     moving: tokio::sync::Semaphore,
 }
@@ -120,7 +120,7 @@ impl MailStore {
             op_ids,
         } = dependencies;
         let watchers = Arc::default();
-        let told = home::TellTale::new(op_ids.boot());
+        let told = remote::ChangeFeed::new(op_ids.boot());
         let inner = Inner {
             groups,
             directory,
@@ -134,12 +134,12 @@ impl MailStore {
             op_ids,
             watchers,
             intake: Intake::default(),
-            counted_here: submission::CountedHere::default(),
-            asking: home::Asking::default(),
-            listening: home::Listening::default(),
-            structures: home::Structures::default(),
-            bodies: home::Bodies::default(),
-            coming: home::Coming::default(),
+            counted_here: submission::LocalCounts::default(),
+            asking: remote::RemotePeers::default(),
+            listening: remote::Subscriptions::default(),
+            structures: remote::Structures::default(),
+            bodies: remote::Bodies::default(),
+            coming: remote::InFlight::default(),
             told,
             moving: tokio::sync::Semaphore::new(relocate::MOVES_TOGETHER),
         };
@@ -245,7 +245,7 @@ impl MailStore {
         group: GroupId,
         op: Op,
         time: UnixMillis,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Outcome, StoreError> {
         let ticket = self.inner.op_ids.next(group);
         let command = Command {
@@ -254,7 +254,7 @@ impl MailStore {
             time,
             op,
         };
-        match self.commit(group, command, patience).await? {
+        match self.commit(group, command, timeout).await? {
             Outcome::Refused(refusal) => Err(refusal.into()),
             outcome => Ok(outcome),
         }
@@ -280,7 +280,7 @@ impl MailStore {
 }
 
 /// How long a client's change may take before its outcome is called unknown. A change of leader takes less.
-const PROPOSE_TIMEOUT: Duration = GROUP_PATIENCE;
+const PROPOSE_TIMEOUT: Duration = GROUP_TIMEOUT;
 /// How long people wait for a group that does not answer. A survivor goes on without the others after some eleven seconds: until then
 /// they are held, not refused.
-pub(crate) const GROUP_PATIENCE: Duration = Duration::from_secs(14);
+pub(crate) const GROUP_TIMEOUT: Duration = Duration::from_secs(14);

@@ -56,7 +56,7 @@ impl MessageBytes {
             // The one here may be good, and would be opened again.
             Err(error @ BlobError::Disk(_)) => {
                 tracing::warn!(blob = %self.blob, %error, "read from a peer instead");
-                let elsewhere = self.fetcher.open_elsewhere(self.blob, &self.nodes).await;
+                let elsewhere = self.fetcher.open_remote(self.blob, &self.nodes).await;
                 elsewhere.map_err(|_| error)?
             }
             piece => return Ok(piece?.unwrap_or_default()),
@@ -129,7 +129,7 @@ impl MailStore {
         }
         let learners = learners.difference(&voters);
         let mut nodes: Vec<NodeId> = voters.iter().chain(learners).copied().collect();
-        nodes.sort_by_key(|node| self.inner.rpc.is_far(*node));
+        nodes.sort_by_key(|node| self.inner.rpc.is_remote(*node));
         nodes
     }
 }
@@ -140,10 +140,10 @@ impl AccountMail {
     /// # Errors
     /// As [`MailStore::open_blob`].
     pub async fn open(&self, message: &MessageRow) -> Result<MessageBytes, StoreError> {
-        if self.is_here() {
+        if self.is_local() {
             return self.store().open_blob(message.blob).await;
         }
-        self.open_elsewhere(message).await
+        self.open_remote(message).await
     }
 
     /// A message's part tree and envelope: from the index, or made from its bytes where the index does not keep it or
@@ -152,13 +152,13 @@ impl AccountMail {
     /// # Errors
     /// As [`MailStore::open_blob`].
     pub async fn structure(&self, message: &MessageRow) -> Result<Structure, StoreError> {
-        let here = match self.is_here() {
+        let here = match self.is_local() {
             true => Some(self.read(|reader| reader.structure_of_blob(message.blob)).await),
             false => None,
         };
         let kept = match here {
             // It lives elsewhere by now.
-            None | Some(Err(StoreError::Refused(_))) => self.structure_elsewhere(message).await?,
+            None | Some(Err(StoreError::Refused(_))) => self.remote_structure(message).await?,
             Some(kept) => kept?,
         };
         if let Some(structure) = kept

@@ -8,7 +8,7 @@ use state::outcome::Placed;
 use state::rows::QueueEntry;
 use state::{MailboxOp, Op, Outcome, Refusal};
 
-use crate::deliver::{DELIVER_TIMEOUT, Terms, target};
+use crate::deliver::{DELIVER_TIMEOUT, DeliveryOptions, target};
 use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
 
 /// A message that is to come into a group's queue, with its entries there.
@@ -74,12 +74,12 @@ impl MailStore {
         targets: &[(AccountId, MessageGuid)],
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
         let targets = targets.iter().map(|(account, guid)| target(*account, *guid)).collect();
-        let terms = Terms {
+        let terms = DeliveryOptions {
             internal_date,
             enforce_quota: false,
-            patience: DELIVER_TIMEOUT,
+            timeout: DELIVER_TIMEOUT,
         };
-        self.deliver_home(group, message, targets, terms, true).await
+        self.deliver_with_redirects(group, message, targets, terms, true).await
     }
 
     /// Has a group carry out an op on its queue; an entry that is not there any more is no error. The op's times are as far from

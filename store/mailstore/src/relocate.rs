@@ -4,7 +4,7 @@
 //! little, it takes no changes for a moment, the rest is brought, and it lives in the other group, with everything as it was
 //! ([`state::relocation`]). Each step can be done again, by another node too: whoever begins, begins with what is there.
 //!
-//! Not here: which accounts are to move (the directory), and following one that has moved (`home`).
+//! Not here: which accounts are to move (the directory), and following one that has moved (`remote`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -20,7 +20,7 @@ use state::rows::{AccountRow, ArrivingRow, RelocationRow};
 use state::{DirectoryOp, MailboxOp, Outcome, ReadError, Refusal};
 use tokio::time::Instant;
 
-use crate::home::OfAccount;
+use crate::remote::RelocationRequest;
 use crate::{MailStore, StoreError};
 
 /// An account on its way.
@@ -57,8 +57,10 @@ impl MailStore {
         let mut has_left = row.is_there;
         if !has_left {
             // Where the old group does not answer, nothing is written in the new one again and again.
-            has_left =
-                mover.ask::<Option<Refusal>>(OfAccount::Refusal(row.account)).await? == Some(Refusal::Moved(row.to));
+            has_left = mover
+                .ask::<Option<Refusal>>(RelocationRequest::Refusal(row.account))
+                .await?
+                == Some(Refusal::Moved(row.to));
         }
         let is_there = !mover.prepare().await?;
         // Then the group was recovered from a replica that had not heard that the account had left it, some time ago.
@@ -83,7 +85,7 @@ impl MailStore {
             return Err(StoreError::Unavailable(text));
         }
         if !is_there {
-            match mover.bring_there().await {
+            match mover.copy_to_target().await {
                 Err(StoreError::Refused(Refusal::NoSuchAccount)) => {
                     mover.clear(row.to).await?;
                     mover.end().await?;
@@ -197,12 +199,16 @@ impl MailStore {
     /// # Errors
     /// [`StoreError`].
     pub async fn arriving(&self, to: GroupId, account: AccountId) -> Result<Option<ArrivingRow>, StoreError> {
-        self.ask_of_account(to, OfAccount::Arriving(account)).await
+        self.call_relocation(to, RelocationRequest::Arriving(account)).await
     }
 
     /// What other nodes ask of a group here that an account leaves, or to which it goes.
-    pub(crate) async fn answer_of_account(&self, group: GroupId, question: OfAccount) -> Result<Vec<u8>, StoreError> {
-        if matches!(question, OfAccount::Refusal(_) | OfAccount::Arriving(_)) {
+    pub(crate) async fn serve_relocation(
+        &self,
+        group: GroupId,
+        question: RelocationRequest,
+    ) -> Result<Vec<u8>, StoreError> {
+        if matches!(question, RelocationRequest::Refusal(_) | RelocationRequest::Arriving(_)) {
             return self.find_of_account(group, question).await;
         }
         // What a node did without the others is to be merged first, and what it shows meanwhile lacks what they did.
@@ -218,13 +224,13 @@ impl MailStore {
         Ok(found)
     }
 
-    async fn find_of_account(&self, group: GroupId, question: OfAccount) -> Result<Vec<u8>, StoreError> {
-        use crate::home::encode;
+    async fn find_of_account(&self, group: GroupId, question: RelocationRequest) -> Result<Vec<u8>, StoreError> {
+        use crate::remote::encode;
         match question {
-            OfAccount::Mailboxes(account) => {
+            RelocationRequest::Mailboxes(account) => {
                 encode(&self.look_at(group, |view| relocation::mailboxes(view, account)).await?)
             }
-            OfAccount::Differing(known) => {
+            RelocationRequest::Differing(known) => {
                 let mut differing = Vec::new();
                 for (place, known) in known.iter().enumerate() {
                     // One by one: the replica is held meanwhile.
@@ -234,11 +240,11 @@ impl MailStore {
                 }
                 encode(&differing)
             }
-            OfAccount::Rows(span) => {
+            RelocationRequest::Rows(span) => {
                 let rows = self.look_at(group, |view| relocation::rows(view, &span, ROWS_BYTES));
                 encode(&rows.await?)
             }
-            OfAccount::Memories {
+            RelocationRequest::Memories {
                 account,
                 mailboxes,
                 span,
@@ -250,13 +256,13 @@ impl MailStore {
                 });
                 encode(&read.await?)
             }
-            OfAccount::Marks(mailboxes) => {
+            RelocationRequest::Marks(mailboxes) => {
                 encode(&self.look_at(group, |view| relocation::marks(view, &mailboxes)).await?)
             }
-            OfAccount::Refusal(account) => {
+            RelocationRequest::Refusal(account) => {
                 encode(&self.look_at(group, |view| relocation::refusal(view, account)).await?)
             }
-            OfAccount::Arriving(account) => {
+            RelocationRequest::Arriving(account) => {
                 encode(&self.look_at(group, |view| relocation::arriving(view, account)).await?)
             }
         }
@@ -282,9 +288,9 @@ impl Mover<'_> {
     }
 
     /// Has the account live in the other group.
-    async fn bring_there(&self) -> Result<(), StoreError> {
+    async fn copy_to_target(&self) -> Result<(), StoreError> {
         let (account, turn) = (self.account, self.turn);
-        let refusal: Option<Refusal> = self.ask(OfAccount::Refusal(account)).await?;
+        let refusal: Option<Refusal> = self.ask(RelocationRequest::Refusal(account)).await?;
         let mut begun = UnixMillis::default();
         // Who has left waits for nobody else.
         if !matches!(refusal, Some(Refusal::Moved(to)) if to == self.to) {
@@ -292,14 +298,14 @@ impl Mover<'_> {
             for _ in 0..PASSES_MAX {
                 self.check_wanted().await?;
                 let pass = Instant::now();
-                if self.bring_all().await? <= FEW_ROWS && pass.elapsed() < SHORT {
+                if self.copy_all().await? <= FEW_ROWS && pass.elapsed() < SHORT {
                     break;
                 }
             }
             (_, begun) = self.read_memories(&[]).await?;
             self.bring_memories().await?;
             let pass = Instant::now();
-            self.bring_all().await?;
+            self.copy_all().await?;
             if pass.elapsed() >= SHORT {
                 // As long as that people would have to wait.
                 return Err(StoreError::Unavailable(
@@ -313,17 +319,17 @@ impl Mover<'_> {
             // Whoever let it go had brought everything. But what is there may be from before that, after a recovery.
             let (_, now) = self.read_memories(&[]).await?;
             let (due, _) = self.read_memories(&relocation::memories_since(now, now)).await?;
-            self.bring_all().await?;
+            self.copy_all().await?;
             self.bring_memories().await?;
             self.bring_rows_to_remember(&due).await?;
         } else {
-            self.bring_rest(begun).await?;
+            self.copy_rest(begun).await?;
         }
         self.step(self.to, Step::Receive { account, turn, row }).await.map(drop)
     }
 
     /// Brings what is left while the account takes no changes, and has it leave. Gives signs of life meanwhile, since people wait.
-    async fn bring_rest(&self, begun: UnixMillis) -> Result<(), StoreError> {
+    async fn copy_rest(&self, begun: UnixMillis) -> Result<(), StoreError> {
         let (account, turn) = (self.account, self.turn);
         let mut beats = vec![turn];
         let ended = {
@@ -331,19 +337,19 @@ impl Mover<'_> {
                 let (_, now) = self.read_memories(&[]).await?;
                 // Read before the rows and brought after them: what either group lets go of meanwhile is let go of by the other one, too.
                 let (late, _) = self.read_memories(&relocation::memories_since(begun, now)).await?;
-                self.bring_all().await?;
+                self.copy_all().await?;
                 self.bring_rows_to_remember(&late).await?;
                 // Whoever began after this one is heard of here, before the account is let go.
                 self.bring(relocation::memories_span(), Vec::new(), News::default())
                     .await?;
                 self.step(self.from, Step::Send { account, turn }).await.map(drop)
             });
-            let mut left = (HELD_MAX.as_millis() / BEAT.as_millis()).max(1);
+            let mut left = (HELD_MAX.as_millis() / LEASE_RENEWAL.as_millis()).max(1);
             loop {
                 tokio::select! {
                     biased;
                     ended = &mut rest => break ended,
-                    () = tokio::time::sleep(BEAT) => {}
+                    () = tokio::time::sleep(LEASE_RENEWAL) => {}
                 }
                 left -= 1;
                 if left == 0 {
@@ -367,7 +373,7 @@ impl Mover<'_> {
 
     /// What the old group remembers to let go of, in these spans, and its time before they were read; with none, only that.
     async fn read_memories(&self, spans: &[Span]) -> Result<(Vec<Row>, UnixMillis), StoreError> {
-        let mailboxes: BTreeSet<MailboxGuid> = self.ask(OfAccount::Mailboxes(self.account)).await?;
+        let mailboxes: BTreeSet<MailboxGuid> = self.ask(RelocationRequest::Mailboxes(self.account)).await?;
         let nothing = [Span {
             from: relocation::memories_span().from,
             to: relocation::memories_span().from,
@@ -390,7 +396,7 @@ impl Mover<'_> {
 
     /// Brings all that the old group remembers to let go of.
     async fn bring_memories(&self) -> Result<(), StoreError> {
-        let mailboxes: BTreeSet<MailboxGuid> = self.ask(OfAccount::Mailboxes(self.account)).await?;
+        let mailboxes: BTreeSet<MailboxGuid> = self.ask(RelocationRequest::Mailboxes(self.account)).await?;
         let mut span = relocation::memories_span();
         while !span.is_empty() {
             let (rows, part, _) = self.some_memories(&mailboxes, &span).await?;
@@ -405,7 +411,7 @@ impl Mover<'_> {
         mailboxes: &BTreeSet<MailboxGuid>,
         span: &Span,
     ) -> Result<(Vec<Row>, Span, UnixMillis), StoreError> {
-        let question = OfAccount::Memories {
+        let question = RelocationRequest::Memories {
             account: self.account,
             mailboxes: mailboxes.clone(),
             span: span.clone(),
@@ -423,10 +429,10 @@ impl Mover<'_> {
     }
 
     /// Brings whatever differs; how many rows that were.
-    async fn bring_all(&self) -> Result<usize, StoreError> {
+    async fn copy_all(&self) -> Result<usize, StoreError> {
         let (store, account) = (self.store, self.account);
-        let mut mailboxes: BTreeSet<MailboxGuid> = self.ask(OfAccount::Mailboxes(account)).await?;
-        let marks: Marks = self.ask(OfAccount::Marks(mailboxes.clone())).await?;
+        let mut mailboxes: BTreeSet<MailboxGuid> = self.ask(RelocationRequest::Mailboxes(account)).await?;
+        let marks: Marks = self.ask(RelocationRequest::Marks(mailboxes.clone())).await?;
         let known = store.look_at(self.to, |view| {
             let known = relocation::mailboxes(view, account)?;
             Ok((relocation::marks(view, &known)?, known))
@@ -449,11 +455,11 @@ impl Mover<'_> {
                 span.from.clone_from(&first.span.to);
                 known.push(first);
                 if known.len() >= SPANS_COMPARED {
-                    brought += self.bring_differing(std::mem::take(&mut known)).await?;
+                    brought += self.copy_differing(std::mem::take(&mut known)).await?;
                 }
             }
         }
-        brought += self.bring_differing(known).await?;
+        brought += self.copy_differing(known).await?;
         *self.marks() = marks;
         Ok(brought)
     }
@@ -462,22 +468,22 @@ impl Mover<'_> {
         self.marks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn bring_differing(&self, known: Vec<Known>) -> Result<usize, StoreError> {
+    async fn copy_differing(&self, known: Vec<Known>) -> Result<usize, StoreError> {
         let mut brought = 0;
-        let differing: Vec<u32> = self.ask(OfAccount::Differing(known.clone())).await?;
+        let differing: Vec<u32> = self.ask(RelocationRequest::Differing(known.clone())).await?;
         for place in differing {
             let place = usize::try_from(place).unwrap_or(usize::MAX);
             let Some(mut span) = known.get(place).map(|known| known.span.clone()) else {
                 continue;
             };
             while !span.is_empty() {
-                let (rows, piece): (Vec<Row>, Span) = self.ask(OfAccount::Rows(span.clone())).await?;
+                let (rows, piece): (Vec<Row>, Span) = self.ask(RelocationRequest::Rows(span.clone())).await?;
                 if piece.to <= span.from {
                     return Err(StoreError::Internal("an answer that leads nowhere".to_owned()));
                 }
                 span.from.clone_from(&piece.to);
                 brought += rows.len().max(1);
-                self.bring_piece(piece, rows).await?;
+                self.copy_piece(piece, rows).await?;
             }
         }
         Ok(brought)
@@ -501,7 +507,7 @@ impl Mover<'_> {
     }
 
     /// Brings rows with the bytes of messages that the group does not have yet, in ops that are not too large.
-    async fn bring_piece(&self, piece: Span, rows: Vec<Row>) -> Result<(), StoreError> {
+    async fn copy_piece(&self, piece: Span, rows: Vec<Row>) -> Result<(), StoreError> {
         let mut messages = BTreeMap::new();
         let mut order = Vec::new();
         for (key, value) in &rows {
@@ -523,7 +529,7 @@ impl Mover<'_> {
         });
         let mut missing: BTreeSet<BlobId> = missing.await?;
         order.retain(|(blob, _)| missing.contains(blob));
-        let nodes = match self.store.is_here(self.from) {
+        let nodes = match self.store.is_local(self.from) {
             true => self.store.blob_nodes(),
             false => self.store.holders(self.from).await?,
         };
@@ -576,7 +582,7 @@ impl Mover<'_> {
     ) -> Result<(NewBytes, u64, Receipts), StoreError> {
         let store = self.store;
         store.check_room(size).await?;
-        if !store.is_here(self.from) {
+        if !store.is_local(self.from) {
             store
                 .fetch_once(&store.inner.fetcher, blob, size, nodes.clone())
                 .await?;
@@ -634,8 +640,8 @@ impl Mover<'_> {
         self.store.propose(group, MailboxOp::Relocate(Box::new(step))).await
     }
 
-    async fn ask<T: DeserializeOwned>(&self, question: OfAccount) -> Result<T, StoreError> {
-        self.store.ask_of_account(self.from, question).await
+    async fn ask<T: DeserializeOwned>(&self, question: RelocationRequest) -> Result<T, StoreError> {
+        self.store.call_relocation(self.from, question).await
     }
 
     async fn tell(&self, op: DirectoryOp) -> Result<(), StoreError> {
@@ -690,10 +696,10 @@ const PASSES_MAX: usize = 5;
 const FEW_ROWS: usize = 200;
 /// What is brought in that time may be brought while people wait.
 const SHORT: Duration = Duration::from_secs(10);
-/// How long an account may take no changes. Whoever waits is told after [`GROUP_PATIENCE`](crate::GROUP_PATIENCE) to come again.
+/// How long an account may take no changes. Whoever waits is told after [`GROUP_TIMEOUT`](crate::GROUP_TIMEOUT) to come again.
 const HELD_MAX: Duration = Duration::from_secs(60);
 /// Between two signs of life meanwhile.
-const BEAT: Duration = Duration::from_secs(2);
+const LEASE_RENEWAL: Duration = Duration::from_secs(2);
 /// Rows that are compared by one hash, and hashes of one question.
 const ROWS_COMPARED: u32 = 512;
 const SPANS_COMPARED: usize = 200;

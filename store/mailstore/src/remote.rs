@@ -1,26 +1,26 @@
-//! Groups that have no replica on this node, or one that cannot answer now: another node that has one is asked.
+//! Remote access: forwards requests to another node when no local replica of the group can serve them.
 //!
 //! Every question can be asked again: a look changes nothing, a command carries its op id, a delivery its GUIDs. So a node that does not answer, or a way
 //! to it that dies, costs the time until the next one is asked, and nothing else.
 //!
-//! Mail for another site is not waited for: it goes into the queue here, which hands it over ([`MailStore::is_far`]).
+//! Mail for another site is not waited for: it goes into the queue here, which hands it over ([`MailStore::is_remote`]).
 
 mod bodies;
-mod kept;
+mod cache;
+mod change_feed;
+mod location;
 mod mirror;
 mod service;
 mod structures;
-mod told;
-mod whereabouts;
 mod wire;
 
 pub(crate) use bodies::Bodies;
-pub(crate) use service::Coming;
-pub use service::HomeService;
+pub(crate) use change_feed::{ChangeFeed, SubscriptionSlot, Subscriptions};
+pub(crate) use location::{AccountLocation, Redirects};
+pub(crate) use service::InFlight;
+pub use service::RemoteService;
 pub(crate) use structures::Structures;
-pub(crate) use told::{Hears, Listening, TellTale};
-pub(crate) use whereabouts::{Following, Whereabouts};
-pub(crate) use wire::{Look, Messages, OfAccount, encode};
+pub(crate) use wire::{Messages, Query, RelocationRequest, encode};
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -36,16 +36,16 @@ use state::{Command, Outcome, Refusal};
 use tokio::time::Instant;
 use transport::{CallError, Class, ServiceId};
 
-use self::wire::{Answer, Ask, Request};
-use crate::deliver::Terms;
+use self::wire::{Operation, Request, Response};
+use crate::deliver::DeliveryOptions;
 use crate::{AccountMail, Ingested, MailStore, StoreError};
 
-/// What this node knows of those that it asks.
+/// What this node knows of the nodes to which it forwards requests.
 #[derive(Default)]
-pub(crate) struct Asking(Mutex<Experience>);
+pub(crate) struct RemotePeers(Mutex<PeerHistory>);
 
 #[derive(Default)]
-struct Experience {
+struct PeerHistory {
     /// Who answered for a site last. Reason: a message for several groups there goes to one node, once.
     answered: BTreeMap<Option<SiteId>, NodeId>,
     /// When a node did not do what it was asked for.
@@ -54,8 +54,8 @@ struct Experience {
     silent: BTreeMap<GroupId, (Instant, StoreError)>,
 }
 
-impl Asking {
-    fn locked(&self) -> MutexGuard<'_, Experience> {
+impl RemotePeers {
+    fn locked(&self) -> MutexGuard<'_, PeerHistory> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -69,13 +69,13 @@ impl Asking {
 
 impl MailStore {
     /// Whether this node has a replica of the group that can answer.
-    pub(crate) fn is_here(&self, group: GroupId) -> bool {
-        self.inner.groups.is_fit(group)
+    pub(crate) fn is_local(&self, group: GroupId) -> bool {
+        self.inner.groups.can_serve(group)
     }
 
     /// Whether a mailbox group belongs to another site.
-    pub(crate) async fn is_far(&self, group: GroupId) -> bool {
-        if self.is_here(group) {
+    pub(crate) async fn is_remote(&self, group: GroupId) -> bool {
+        if self.is_local(group) {
             return false;
         }
         let row = self.inner.directory.query(|reader| reader.group(group)).await;
@@ -95,18 +95,18 @@ impl MailStore {
 
     /// Whether a look at a group's accounts is to be had soon.
     pub async fn is_shown(&self, group: GroupId) -> bool {
-        self.is_here(group) || self.sync_group(group, ONE_NODE_PATIENCE).await.is_ok()
+        self.is_local(group) || self.sync_group(group, ONE_NODE_TIMEOUT).await.is_ok()
     }
 
     /// Returns once what was acknowledged anywhere in the group before is seen from here.
     ///
     /// # Errors
     /// [`StoreError`] when no majority confirms it in time.
-    pub async fn sync_group(&self, group: GroupId, patience: Duration) -> Result<(), StoreError> {
-        if self.is_here(group) {
-            return Ok(self.inner.groups.read_barrier(group, patience).await?);
+    pub async fn sync_group(&self, group: GroupId, timeout: Duration) -> Result<(), StoreError> {
+        if self.is_local(group) {
+            return Ok(self.inner.groups.read_barrier(group, timeout).await?);
         }
-        self.sync_elsewhere(group, patience).await
+        self.sync_remote(group, timeout).await
     }
 
     /// The same before somebody is shown an account.
@@ -114,29 +114,29 @@ impl MailStore {
         &self,
         group: GroupId,
         account: AccountId,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), StoreError> {
-        if self.is_here(group) {
-            return Ok(self.inner.groups.look_barrier(group, account, patience).await?);
+        if self.is_local(group) {
+            return Ok(self.inner.groups.account_read_barrier(group, account, timeout).await?);
         }
-        self.sync_elsewhere(group, patience).await
+        self.sync_remote(group, timeout).await
     }
 
     /// The same as [`Self::sync_group`], through a node that has a replica.
-    pub(crate) async fn sync_elsewhere(&self, group: GroupId, patience: Duration) -> Result<(), StoreError> {
-        self.ask_home(group, Ask::Sync, patience).await
+    pub(crate) async fn sync_remote(&self, group: GroupId, timeout: Duration) -> Result<(), StoreError> {
+        self.call_group(group, Operation::Sync, timeout).await
     }
 
     /// Whether a group answers now. One that did not a moment ago is not asked again: many may wait for it.
     ///
     /// # Errors
     /// [`StoreError`], when it does not.
-    pub async fn try_group(&self, group: GroupId, patience: Duration) -> Result<(), StoreError> {
+    pub async fn try_group(&self, group: GroupId, timeout: Duration) -> Result<(), StoreError> {
         let known = self.inner.asking.locked().silent.get(&group).cloned();
         if let Some((_, error)) = known.filter(|(at, _)| at.elapsed() < SILENCE_MEMORY) {
             return Err(error);
         }
-        let answer = self.sync_group(group, patience).await;
+        let answer = self.sync_group(group, timeout).await;
         let mut known = self.inner.asking.locked();
         match &answer {
             Ok(()) => known.silent.remove(&group),
@@ -150,44 +150,46 @@ impl MailStore {
         &self,
         group: GroupId,
         command: Command,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Outcome, StoreError> {
-        if self.is_here(group) {
-            return Ok(self.inner.groups.propose(group, command, patience).await?);
+        if self.is_local(group) {
+            return Ok(self.inner.groups.propose(group, command, timeout).await?);
         }
-        self.ask_home(group, Ask::Propose(command), patience).await
+        self.call_group(group, Operation::Propose(command), timeout).await
     }
 
     /// Has a group elsewhere take a message. Its bytes go to one node there, which sees to the others.
-    pub(crate) async fn deliver_elsewhere(
+    pub(crate) async fn forward_delivery(
         &self,
         group: GroupId,
         message: &Ingested,
         targets: Vec<DeliveryTarget>,
-        terms: Terms,
+        terms: DeliveryOptions,
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
         self.inner.blobs.put(&message.sealed).await?;
-        let ask = Ask::Deliver {
+        let ask = Operation::Deliver {
             blob: message.blob(),
             size: message.size(),
             internal_date: terms.internal_date,
             targets,
             enforce_quota: terms.enforce_quota,
         };
-        self.ask_home(group, ask, terms.patience).await
+        self.call_group(group, ask, terms.timeout).await
     }
 
     /// Asks a group, here or elsewhere, of an account that moves.
-    pub(crate) async fn ask_of_account<T: DeserializeOwned>(
+    pub(crate) async fn call_relocation<T: DeserializeOwned>(
         &self,
         group: GroupId,
-        question: OfAccount,
+        question: RelocationRequest,
     ) -> Result<T, StoreError> {
-        if !self.is_here(group) {
-            return self.ask_home(group, Ask::OfAccount(question), LOOK_PATIENCE).await;
+        if !self.is_local(group) {
+            return self
+                .call_group(group, Operation::OfAccount(question), QUERY_TIMEOUT)
+                .await;
         }
-        self.sync_group(group, LOOK_PATIENCE).await?;
-        wire::decode(&self.answer_of_account(group, question).await?)
+        self.sync_group(group, QUERY_TIMEOUT).await?;
+        wire::decode(&self.serve_relocation(group, question).await?)
     }
 
     /// The nodes that have a replica of a group, as the directory says: first the one of its site that answered last, then those that are
@@ -216,35 +218,38 @@ impl MailStore {
 
     /// Asks one node after the other that has a replica of the group, until one answers or the time is over. Once one of them may have done what it
     /// was asked for, every error of a change is [`StoreError::Unknown`].
-    pub(crate) async fn ask_home<T: DeserializeOwned>(
+    pub(crate) async fn call_group<T: DeserializeOwned>(
         &self,
         group: GroupId,
-        ask: Ask,
-        patience: Duration,
+        ask: Operation,
+        timeout: Duration,
     ) -> Result<T, StoreError> {
-        let is_change = matches!(ask, Ask::Propose(_) | Ask::Deliver { .. });
+        let is_change = matches!(ask, Operation::Propose(_) | Operation::Deliver { .. });
         let mut may_be_done = false;
-        let answer = self.ask_until(group, ask, Instant::now() + patience, &mut may_be_done);
+        let answer = self.call_until(group, ask, Instant::now() + timeout, &mut may_be_done);
         match answer.await {
             Err(_) if is_change && may_be_done => Err(StoreError::Unknown),
             answer => answer,
         }
     }
 
-    async fn ask_until<T: DeserializeOwned>(
+    async fn call_until<T: DeserializeOwned>(
         &self,
         group: GroupId,
-        ask: Ask,
+        ask: Operation,
         deadline: Instant,
         may_be_done: &mut bool,
     ) -> Result<T, StoreError> {
         // Bytes take their time once a node is reached.
         let on_its_way = match ask {
-            Ask::Deliver { size, .. } => Duration::from_secs(size / BYTES_PER_SECOND_LEAST),
+            Operation::Deliver { size, .. } => Duration::from_secs(size / BYTES_PER_SECOND_LEAST),
             _ => Duration::ZERO,
         };
         let deadline = deadline + on_its_way;
-        let (is_delivery, is_wait) = (matches!(ask, Ask::Deliver { .. }), matches!(ask, Ask::Changed { .. }));
+        let (is_delivery, is_wait) = (
+            matches!(ask, Operation::Deliver { .. }),
+            matches!(ask, Operation::Changed { .. }),
+        );
         let mut request = Request {
             group,
             patience: 0,
@@ -266,15 +271,15 @@ impl MailStore {
                 let left = match (is_delivery, is_wait) {
                     (true, _) => left.min(on_its_way + left.saturating_sub(on_its_way) / 2),
                     (_, true) => left,
-                    _ => (left / 2).min(ONE_NODE_PATIENCE),
+                    _ => (left / 2).min(ONE_NODE_TIMEOUT),
                 };
                 request.patience = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
                 let repeats = self.inner.rpc.repeat_count(node);
                 // Bytes that are on their way would have to begin anew at another node.
-                let may_leave = on_its_way.is_zero() && self.inner.rpc.is_far(node);
+                let may_leave = on_its_way.is_zero() && self.inner.rpc.is_remote(node);
                 let asked = tokio::select! {
                     biased;
-                    asked = self.ask_one(node, &request, left) => asked,
+                    asked = self.call_node(node, &request, left) => asked,
                     gone = self.until_gone(node, &nodes), if may_leave => Err(gone),
                 };
                 match asked {
@@ -285,18 +290,20 @@ impl MailStore {
                         return Ok(answer);
                     }
                     // Another node would say the same.
-                    Err(Asked::Told(error @ (StoreError::Refused(_) | StoreError::TooLarge(_)))) => return Err(error),
+                    Err(RemoteError::Told(error @ (StoreError::Refused(_) | StoreError::TooLarge(_)))) => {
+                        return Err(error);
+                    }
                     // That one may be ill: its disk is full, or it has not got the message's bytes.
-                    Err(Asked::Told(error)) => {
+                    Err(RemoteError::Told(error)) => {
                         let was_repeated = self.inner.rpc.repeat_count(node) != repeats;
                         *may_be_done |= was_repeated || matches!(error, StoreError::Unknown);
                         last = error;
                     }
-                    Err(Asked::NotSent(error)) => {
+                    Err(RemoteError::NotSent(error)) => {
                         last = error;
                         continue;
                     }
-                    Err(Asked::InDoubt(error)) => {
+                    Err(RemoteError::InDoubt(error)) => {
                         *may_be_done = true;
                         last = error;
                     }
@@ -313,63 +320,63 @@ impl MailStore {
     }
 
     /// Returns when a node is not reached any more, and another one of these is: it has died, and its connection ends only seconds later.
-    async fn until_gone(&self, node: NodeId, holders: &[NodeId]) -> Asked {
+    async fn until_gone(&self, node: NodeId, holders: &[NodeId]) -> RemoteError {
         let rpc = &self.inner.rpc;
         let mut was_reached = false;
         loop {
             if rpc.is_reachable(node) {
                 was_reached = true;
             } else if was_reached && holders.iter().any(|other| rpc.is_reachable(*other)) {
-                return Asked::InDoubt(StoreError::Unavailable(format!("node {node} fell silent")));
+                return RemoteError::InDoubt(StoreError::Unavailable(format!("node {node} fell silent")));
             }
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    async fn ask_one<T: DeserializeOwned>(
+    async fn call_node<T: DeserializeOwned>(
         &self,
         node: NodeId,
         request: &Request,
-        patience: Duration,
-    ) -> Result<T, Asked> {
-        let bytes = Bytes::from(encode(request).map_err(Asked::Told)?);
+        timeout: Duration,
+    ) -> Result<T, RemoteError> {
+        let bytes = Bytes::from(encode(request).map_err(RemoteError::Told)?);
         // An answer that came just in time has to come here, too.
-        let patience = patience.saturating_add(WAY_BACK);
+        let timeout = timeout.saturating_add(WAY_BACK);
         let called = self
             .inner
             .rpc
-            .call(node, Class::Store, ServiceId::STORE, bytes, patience)
+            .call(node, Class::Store, ServiceId::STORE, bytes, timeout)
             .await;
         let bytes = called.map_err(|error| {
             let reason = StoreError::Unavailable(error.to_string());
             match error {
-                CallError::Unreachable(_) => Asked::NotSent(reason),
-                _ => Asked::InDoubt(reason),
+                CallError::Unreachable(_) => RemoteError::NotSent(reason),
+                _ => RemoteError::InDoubt(reason),
             }
         })?;
-        let answer: Answer = wire::decode(&bytes).map_err(Asked::InDoubt)?;
-        let result = answer.map_err(|failure| Asked::Told(failure.into()))?;
-        wire::decode(&result).map_err(Asked::InDoubt)
+        let answer: Response = wire::decode(&bytes).map_err(RemoteError::InDoubt)?;
+        let result = answer.map_err(|failure| RemoteError::Told(failure.into()))?;
+        wire::decode(&result).map_err(RemoteError::InDoubt)
     }
 }
 
 impl AccountMail {
     /// A look at an account whose group is elsewhere. Refused where the account has left that.
-    pub(crate) async fn look_elsewhere<T: DeserializeOwned>(&self, look: Look) -> Result<T, StoreError> {
+    pub(crate) async fn query_remote<T: DeserializeOwned>(&self, look: Query) -> Result<T, StoreError> {
         let Account { id, address, .. } = self.account().clone();
-        let ask = Ask::Look {
+        let ask = Operation::Look {
             account: id,
             address,
             look,
         };
-        let seen = self.store().ask_home(self.group(), ask, LOOK_PATIENCE).await?;
+        let seen = self.store().call_group(self.group(), ask, QUERY_TIMEOUT).await?;
         self.whereabouts.fallback.rule_out();
         Ok(seen)
     }
 }
 
 /// Why a node gave no result.
-enum Asked {
+enum RemoteError {
     /// It said so.
     Told(StoreError),
     /// It was not asked.
@@ -379,9 +386,9 @@ enum Asked {
 }
 
 /// How long one node may take for what is usually done at once, before another one is asked. Longer than a change of leader takes.
-const ONE_NODE_PATIENCE: Duration = Duration::from_secs(3);
+const ONE_NODE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a look may take. Who begins something waits longer, in [`MailStore::sync_group`].
-const LOOK_PATIENCE: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// What an answer may take on its way beyond the time that the other node has.
 const WAY_BACK: Duration = Duration::from_secs(1);
 /// How long a node that did not do what it was asked for is asked after the others.

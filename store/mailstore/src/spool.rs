@@ -4,11 +4,11 @@
 //! it is gone its blob counts as referred to. A file that is damaged is set aside under a name that still tells its blob, which is
 //! kept too.
 //!
-//! Not here: who else holds a copy (`copies`), how it comes to the groups (`hand_over`), when a message is spooled (`enqueue`).
+//! Not here: who else holds a copy (`replicas`), how it comes to the groups (`drain`), when a message is spooled (`enqueue`).
 
-mod copies;
-mod hand_over;
+mod drain;
 mod record;
+mod replicas;
 #[cfg(test)]
 mod tests;
 
@@ -20,8 +20,8 @@ use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, GroupId, 
 use tokio::sync::Notify;
 
 use crate::StoreError;
-pub use copies::SpoolService;
 pub(crate) use record::{Part, Record};
+pub use replicas::SpoolService;
 
 /// See the module. Clones are the same spool.
 #[derive(Clone)]
@@ -188,11 +188,11 @@ impl Spool {
             return Ok(None);
         };
         let (disk, name) = (Arc::clone(&self.0.disk), name_of(id, blob));
-        let read = blobstore::run(&self.0.pool, move || read_or_set_aside(disk.as_ref(), &name)).await??;
+        let read = blobstore::run(&self.0.pool, move || read_or_quarantine(disk.as_ref(), &name)).await??;
         match read {
             Found::Whole(record) => return Ok(Some(*record)),
             Found::Nothing => self.lock().forget(id),
-            Found::Damaged => self.lock().set_aside(id),
+            Found::Damaged => self.lock().quarantine(id),
         }
         Ok(None)
     }
@@ -302,7 +302,7 @@ impl State {
     }
 
     /// Its file is damaged; what it refers to stays.
-    fn set_aside(&mut self, id: QueueId) {
+    fn quarantine(&mut self, id: QueueId) {
         if let Some(kept) = self.kept.remove(&id) {
             self.bytes = self.bytes.saturating_sub(kept.size);
             self.damaged += 1;
@@ -331,7 +331,7 @@ fn read_all(disk: &dyn Disk) -> Result<State, DiskError> {
             continue;
         };
         let found = match whole_name == name {
-            true => read_or_set_aside(disk, &name),
+            true => read_or_quarantine(disk, &name),
             false => Ok(Found::Damaged),
         };
         match found {
@@ -354,7 +354,7 @@ fn read_all(disk: &dyn Disk) -> Result<State, DiskError> {
 }
 
 /// An error of the disk may pass, and is no damage: only what was read can be.
-fn read_or_set_aside(disk: &dyn Disk, name: &str) -> Result<Found, DiskError> {
+fn read_or_quarantine(disk: &dyn Disk, name: &str) -> Result<Found, DiskError> {
     let path = format!("{DIRECTORY}/{name}");
     let reason = match read(disk, &path) {
         Ok(bytes) => match Record::decode(&bytes) {

@@ -31,12 +31,12 @@ impl MailStore {
             limit,
         };
         // Whoever sends through another site does not wait for his own.
-        let patience = if self.is_here(account.group) {
+        let timeout = if self.is_local(account.group) {
             PROPOSE_TIMEOUT
         } else {
-            FAR_PATIENCE
+            REMOTE_TIMEOUT
         };
-        let proposed = self.propose_within(account.group, Op::Mailbox(op), self.inner.clock.now(), patience);
+        let proposed = self.propose_within(account.group, Op::Mailbox(op), self.inner.clock.now(), timeout);
         let wait_millis = match proposed.await {
             Ok(Outcome::RecipientsCounted { wait_millis }) => wait_millis,
             Ok(outcome) => return Err(StoreError::unexpected(&outcome)),
@@ -56,13 +56,13 @@ impl MailStore {
 }
 
 /// How long a group at another site may take to count.
-const FAR_PATIENCE: Duration = Duration::from_secs(2);
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What this node counted alone. Bounded by the accounts that sent within the window, with less than 1 KiB each.
 #[derive(Default)]
-pub(crate) struct CountedHere(Mutex<BTreeMap<AccountId, SubmissionRow>>);
+pub(crate) struct LocalCounts(Mutex<BTreeMap<AccountId, SubmissionRow>>);
 
-impl CountedHere {
+impl LocalCounts {
     fn count(&self, account: AccountId, now: UnixMillis, recipients: u32, limit: u32) -> Option<u64> {
         let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         rows.retain(|_, row| row.counts(now));

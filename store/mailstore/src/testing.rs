@@ -73,7 +73,7 @@ impl Rpc for Peer {
         self.node
     }
 
-    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
         self.far.lock().unwrap().contains_key(&node).then_some(SiteId(2))
     }
 
@@ -87,11 +87,11 @@ impl Rpc for Peer {
         _: Class,
         service: ServiceId,
         request: Bytes,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<Bytes, CallError> {
         let other = self.others.lock().unwrap().get(&(to, service)).cloned();
         if let Some(other) = other {
-            let answer = tokio::time::timeout(patience, other.serve(self.node, request)).await;
+            let answer = tokio::time::timeout(timeout, other.serve(self.node, request)).await;
             let answer = answer.map_err(|_| CallError::NoAnswer(to))?;
             return answer.map_err(|refused| CallError::Refused(refused.0));
         }

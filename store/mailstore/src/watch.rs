@@ -10,7 +10,7 @@ use core_types::{AccountId, MailboxGuid};
 use state::Effect;
 use tokio::sync::watch;
 
-use crate::home::Hears;
+use crate::remote::SubscriptionSlot;
 
 /// What can be watched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ pub struct Watch {
     receiver: Option<watch::Receiver<u64>>,
     watchers: Arc<Watchers>,
     /// What is watched is elsewhere.
-    _hears: Option<Hears>,
+    _hears: Option<SubscriptionSlot>,
 }
 
 impl Watchers {
@@ -93,7 +93,7 @@ impl Watchers {
 
 impl Watch {
     /// With what has it hear of changes elsewhere.
-    pub(crate) fn hearing(mut self, hears: Option<Hears>) -> Self {
+    pub(crate) fn hearing(mut self, hears: Option<SubscriptionSlot>) -> Self {
         self._hears = hears;
         self
     }

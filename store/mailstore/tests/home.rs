@@ -13,7 +13,7 @@ use consensus::local::LocalGroups;
 use core_types::{AccountId, Address, Flags, GroupId, MailboxName, NodeId, SiteId, Uid, UnixMillis};
 use directory::Account;
 use mailstore::testing::{DOMAIN, TestStore};
-use mailstore::{AccountMail, DeliverTo, Delivered, EnvelopeFrom, HomeService, Ingested, StoreError};
+use mailstore::{AccountMail, DeliverTo, Delivered, EnvelopeFrom, Ingested, RemoteService, StoreError};
 use state::DirectoryOp;
 use state::mailbox::Reader;
 use state::rows::{Credential, MessageRow};
@@ -44,7 +44,7 @@ impl Sites {
         let second = TestStore::of_node(SECOND, there).await;
         for (node, test) in [(FIRST, &first), (SECOND, &second)] {
             let blobs = |test: &TestStore| Arc::new(BlobService::new(test.store.blobs().clone()));
-            here.answer(node, ServiceId::STORE, Arc::new(HomeService(test.store.clone())));
+            here.answer(node, ServiceId::STORE, Arc::new(RemoteService(test.store.clone())));
             here.answer(node, ServiceId::BLOB, blobs(test));
             test.answer(HERE, ServiceId::BLOB, blobs(&here));
             first.answer(node, ServiceId::BLOB, blobs(test));
@@ -121,7 +121,7 @@ impl Sites {
 }
 
 /// Does what it is asked for, and its answer is lost.
-struct Unheard(HomeService);
+struct Unheard(RemoteService);
 
 #[async_trait]
 impl Service for Unheard {
@@ -132,7 +132,7 @@ impl Service for Unheard {
 }
 
 /// Does what it is asked for. Its answer is lost, the transport asks again, and by then the group has no majority.
-struct AskedAgain(HomeService, Arc<LocalGroups>, Arc<AtomicU64>);
+struct AskedAgain(RemoteService, Arc<LocalGroups>, Arc<AtomicU64>);
 
 #[async_trait]
 impl Service for AskedAgain {
@@ -227,7 +227,7 @@ async fn messages_elsewhere_are_brought_before_they_are_asked_for() {
     };
     let began = tokio::time::Instant::now();
     for (number, row) in rows.iter().enumerate() {
-        mail.bring_ahead(&rows[number + 1..]);
+        mail.prefetch(&rows[number + 1..]);
         assert!(read(row).await.ends_with(&text(number)), "{number}");
     }
     // Each takes two ways there and back, one for what it consists of and one for its bytes.
@@ -241,7 +241,7 @@ async fn messages_elsewhere_are_brought_before_they_are_asked_for() {
 
 /// Whenever it has answered, another message has come for somebody.
 struct Busy {
-    home: HomeService,
+    home: RemoteService,
     mail: AccountMail,
     messages: Mutex<Vec<Ingested>>,
 }
@@ -271,7 +271,7 @@ async fn a_look_at_a_mailbox_elsewhere_is_of_one_moment() {
         messages.push(sites.first.ingest(MESSAGE).await);
     }
     let busy = Busy {
-        home: HomeService(sites.first.store.clone()),
+        home: RemoteService(sites.first.store.clone()),
         mail: sites.first.store.account(&sites.eva),
         messages: Mutex::new(messages),
     };
@@ -320,7 +320,7 @@ async fn what_may_have_been_done_is_done_once_and_not_told_as_failed() {
     let mail = sites.here.store.account(&sites.eva);
     let inbox = mail.mailbox_by_name(&MailboxName::inbox()).await.unwrap().unwrap();
     let message = sites.here.ingest(MESSAGE).await;
-    let unheard = || Arc::new(Unheard(HomeService(sites.second.store.clone())));
+    let unheard = || Arc::new(Unheard(RemoteService(sites.second.store.clone())));
     sites.here.answer(FIRST, ServiceId::STORE, unheard());
     sites.here.answer(SECOND, ServiceId::STORE, unheard());
     let appended = mail.append(inbox.guid, &message, Flags::default(), None).await;
@@ -340,7 +340,7 @@ async fn what_was_done_before_the_transport_asked_again_is_not_told_as_failed() 
     let message = sites.here.ingest(MESSAGE).await;
     for (node, test) in [(FIRST, &sites.first), (SECOND, &sites.second)] {
         let repeats = Arc::clone(&sites.here.repeat_count);
-        let service = AskedAgain(HomeService(test.store.clone()), Arc::clone(&test.groups), repeats);
+        let service = AskedAgain(RemoteService(test.store.clone()), Arc::clone(&test.groups), repeats);
         sites.here.answer(node, ServiceId::STORE, Arc::new(service));
     }
     let appended = mail.append(inbox.guid, &message, Flags::default(), None).await;
@@ -372,7 +372,7 @@ async fn a_session_does_not_jump_onto_a_replica_that_has_just_come() {
 async fn nobody_who_brings_mail_waits_for_another_site() {
     let sites = Sites::new().await;
     for node in [FIRST, SECOND] {
-        let silent = Arc::new(Unheard(HomeService(sites.first.store.clone())));
+        let silent = Arc::new(Unheard(RemoteService(sites.first.store.clone())));
         sites.here.answer(node, ServiceId::STORE, silent);
     }
     let message = sites.here.ingest(MESSAGE).await;

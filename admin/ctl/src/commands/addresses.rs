@@ -3,7 +3,7 @@
 use admin_api as api;
 use hyper::Method;
 
-use super::{Ask, Removable, escape};
+use super::{Removable, Session, escape};
 use crate::cli::{List, Posting};
 use crate::output;
 use crate::{Exit, Failure};
@@ -25,7 +25,7 @@ impl Removable for api::List {
     }
 }
 
-impl Ask {
+impl Session {
     /// Sets where an account's mail goes, or tells it where nothing is said.
     pub(super) async fn forward(
         &self,

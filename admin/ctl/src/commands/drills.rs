@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use admin_api as api;
 use hyper::Method;
 
-use super::Ask;
+use super::Session;
 use crate::{Exit, Failure, output};
 
-impl Ask {
+impl Session {
     /// Has an uplink of one node rest; no time puts it back.
     pub(super) async fn drain_uplink(
         &self,

@@ -7,11 +7,11 @@ use hyper::Method;
 use serde_json::json;
 
 use super::queue::duration;
-use super::{Ask, confirmed, escape, numbers};
+use super::{Session, confirmed, escape, numbers};
 use crate::cli::{Consent, Mirror, Whose};
 use crate::{Exit, Failure, output};
 
-impl Ask {
+impl Session {
     pub(super) async fn mirror(&self, command: Mirror) -> Result<(), Failure> {
         match command {
             Mirror::Set {

@@ -9,12 +9,12 @@ use hyper::Method;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Ask, confirmed, numbers};
+use super::{Session, confirmed, numbers};
 use crate::cli::{Consent, Group, Setting};
 use crate::output;
 use crate::{Exit, Failure};
 
-impl Ask {
+impl Session {
     pub(super) async fn drain(
         &self,
         node: u64,
@@ -183,7 +183,7 @@ impl Ask {
     }
 
     async fn finish_removal(&self, node: u64, force: bool) -> Result<(), Failure> {
-        self.until_drained(node, force.then_some(FORCED_PATIENCE)).await?;
+        self.until_drained(node, force.then_some(FORCED_TIMEOUT)).await?;
         let path = format!("/v1/nodes/{node}/remove");
         let () = self
             .client
@@ -202,7 +202,7 @@ impl Ask {
     }
 
     /// Waits until nothing depends on the node any more, at most so long, and shows how far it is.
-    async fn until_drained(&self, node: u64, patience: Option<Duration>) -> Result<(), Failure> {
+    async fn until_drained(&self, node: u64, timeout: Option<Duration>) -> Result<(), Failure> {
         let begun = Instant::now();
         let mut told = Instant::now();
         let mut silent_since: Option<Instant> = None;
@@ -225,13 +225,13 @@ impl Ask {
                 // The node that was asked may be handing over just now.
                 Err(failure) if matches!(failure.exit, Exit::Unreachable | Exit::TryAgain) => {
                     let since = *silent_since.get_or_insert_with(Instant::now);
-                    if since.elapsed() >= SILENCE_PATIENCE {
+                    if since.elapsed() >= SILENCE_TIMEOUT {
                         return Err(failure);
                     }
                 }
                 Err(failure) => return Err(failure),
             }
-            if patience.is_some_and(|patience| begun.elapsed() >= patience) {
+            if timeout.is_some_and(|timeout| begun.elapsed() >= timeout) {
                 return Ok(());
             }
             tokio::time::sleep(LOOK).await;
@@ -502,9 +502,9 @@ const LOOK: Duration = Duration::from_millis(300);
 /// Between two lines that say how far it is.
 pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// How long the node that is asked may be silent.
-const SILENCE_PATIENCE: Duration = Duration::from_secs(30);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a forced removal waits for others to take over, before it goes on without.
-const FORCED_PATIENCE: Duration = Duration::from_secs(20);
+const FORCED_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[cfg(test)]
 mod tests {

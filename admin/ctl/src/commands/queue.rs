@@ -10,12 +10,12 @@ use hyper::Method;
 use tokio::time::Instant;
 
 use super::nodes::PROGRESS_EVERY;
-use super::{Ask, confirmed};
+use super::{Session, confirmed};
 use crate::cli::{Consent, Queue, QueueFilter, QueueState, Selection};
 use crate::output::{self, octets};
 use crate::{Exit, Failure};
 
-impl Ask {
+impl Session {
     pub(super) async fn queue(&self, command: Queue) -> Result<(), Failure> {
         match command {
             Queue::List { filter, limit, after } => self.list_queue(filter, limit, after).await,
@@ -483,7 +483,7 @@ mod tests {
             String::from_utf8(request).unwrap()
         };
         let node = std::thread::spawn(move || answers.into_iter().map(serve).collect());
-        let ask = Ask {
+        let ask = Session {
             client: Client::of_node(dir.path()),
             json: true,
         };

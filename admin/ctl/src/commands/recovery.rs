@@ -8,12 +8,12 @@ use hyper::Method;
 use serde_json::json;
 
 use super::queue::duration;
-use super::{Ask, confirmed, numbers};
+use super::{Session, confirmed, numbers};
 use crate::cli::Consent;
 use crate::output;
 use crate::{Exit, Failure};
 
-impl Ask {
+impl Session {
     /// One group, or all that have lost their majority; the directory first.
     pub(super) async fn recover(&self, group: Option<u32>, consent: Consent) -> Result<(), Failure> {
         let remains: Vec<api::Remains> = self.client.get("/v1/remains").await?;

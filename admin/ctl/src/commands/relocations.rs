@@ -6,10 +6,10 @@ use admin_api as api;
 use hyper::Method;
 
 use super::addresses::named;
-use super::{Ask, escape};
+use super::{Session, escape};
 use crate::{Exit, Failure, output};
 
-impl Ask {
+impl Session {
     /// Has an account live elsewhere.
     pub(super) async fn relocate(&self, address: &str, to: api::NewRelocation, no_wait: bool) -> Result<(), Failure> {
         let place = match (&to.site, to.group) {
@@ -85,7 +85,7 @@ impl Ask {
                 }
                 // The node that was asked may be waiting for others.
                 Err(failure) if matches!(failure.exit, Exit::Unreachable | Exit::TryAgain) => {
-                    if heard.elapsed() >= SILENCE_PATIENCE {
+                    if heard.elapsed() >= SILENCE_TIMEOUT {
                         return Err(failure);
                     }
                 }
@@ -113,4 +113,4 @@ const LOOK: Duration = Duration::from_millis(300);
 /// Between two words to whoever waits.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// How long the cluster may not answer.
-const SILENCE_PATIENCE: Duration = Duration::from_secs(60);
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);

@@ -3,7 +3,7 @@
 use admin_api as api;
 use hyper::Method;
 
-use super::{Ask, Removable, read_password};
+use super::{Removable, Session, read_password};
 use crate::cli::{Password, Route};
 use crate::output;
 use crate::{Exit, Failure};
@@ -29,7 +29,7 @@ impl Removable for api::Route {
     }
 }
 
-impl Ask {
+impl Session {
     pub(super) async fn route(&self, command: Route) -> Result<(), Failure> {
         match command {
             Route::Set {

@@ -5,12 +5,12 @@ use std::time::Duration;
 use admin_api as api;
 use hyper::Method;
 
-use super::{Ask, escape, matrix, numbers};
+use super::{Session, escape, matrix, numbers};
 use crate::cli::Site;
 use crate::output::{self, octets};
 use crate::{Exit, Failure};
 
-impl Ask {
+impl Session {
     pub(super) async fn site(&self, command: Site) -> Result<(), Failure> {
         match command {
             Site::Add { name, mailbox_groups } => {

@@ -20,13 +20,13 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::{DigitallySignedStruct, SignatureScheme};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use transport::{
-    Authority, Config, NodeIdentity, NodeKey, Peers, Refused, RemoteUplink, SealKey, Service, Socket, SystemResolver,
-    Transport, Tuning, Uplink, Validity, Whereabouts,
+    Authority, Config, NodeIdentity, NodeKey, PeerLocation, Peers, Refused, RemoteUplink, SealKey, Service, Socket,
+    SystemResolver, Transport, Tuning, Uplink, Validity,
 };
 
 pub const CLUSTER: u128 = 0xfeed;
 pub const SECOND: Duration = Duration::from_secs(1);
-pub const PATIENT: Duration = Duration::from_secs(15);
+pub const LONG_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct SystemClock;
 
@@ -62,7 +62,7 @@ impl Entropy for Seeded {
 pub struct Directory {
     members: RwLock<BTreeMap<NodeId, (String, [u8; 32])>>,
     /// Who stands at another site than whom, and how it is reached from there.
-    far: RwLock<BTreeMap<(NodeId, NodeId), Whereabouts>>,
+    far: RwLock<BTreeMap<(NodeId, NodeId), PeerLocation>>,
     tokens: RwLock<BTreeSet<[u8; 32]>>,
     /// Who has other seal keys than the first alone.
     seal_keys: RwLock<BTreeMap<NodeId, Vec<u8>>>,
@@ -80,7 +80,7 @@ impl Directory {
     pub fn set_far(&self, from: u64, to: u64, uplinks: Vec<RemoteUplink>, neighbours: &[u64]) {
         let neighbours: Vec<NodeId> = neighbours.iter().copied().map(NodeId).collect();
         let lets_in = uplinks.iter().any(|uplink| uplink.address.is_some());
-        let there = Whereabouts {
+        let there = PeerLocation {
             is_far: true,
             uplinks,
             gateways: if lets_in { Vec::new() } else { neighbours.clone() },
@@ -115,13 +115,13 @@ impl Directory {
 struct SeenBy(NodeId, Arc<Directory>);
 
 impl Peers for SeenBy {
-    fn whereabouts(&self, node: NodeId) -> Option<Whereabouts> {
+    fn location(&self, node: NodeId) -> Option<PeerLocation> {
         let address = self.1.members.read().unwrap().get(&node)?.0.clone();
         let far = self.1.far.read().unwrap().get(&(self.0, node)).cloned();
-        Some(far.unwrap_or_else(|| Whereabouts::near(address)))
+        Some(far.unwrap_or_else(|| PeerLocation::near(address)))
     }
 
-    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
         self.1
             .far
             .read()

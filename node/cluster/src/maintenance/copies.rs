@@ -29,7 +29,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
         return;
     };
     let rpc = Arc::clone(&cluster.transport) as Arc<dyn Rpc>;
-    let mut keeper = Keeper {
+    let mut keeper = BlobKeeper {
         repair: Repair::new(cluster.store.blobs().clone(), rpc, group),
         references: mailstore::references_of(cluster.store.groups())(group),
         group,
@@ -48,7 +48,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
     keeper.cluster.health.forget(group);
 }
 
-struct Keeper {
+struct BlobKeeper {
     cluster: Arc<Cluster>,
     group: GroupId,
     repair: Repair,
@@ -63,7 +63,7 @@ struct Keeper {
     gone: bool,
 }
 
-impl Keeper {
+impl BlobKeeper {
     /// Does what is due. Returns how long there is time.
     async fn step(&mut self) -> Duration {
         self.hear();
@@ -81,12 +81,12 @@ impl Keeper {
         let look = self.cluster.health.look();
         if look > self.look {
             self.look = look;
-            self.repair.doubt_here();
+            self.repair.invalidate_local();
         }
         let catching_up = self.begin_catching_up(&group, membership, node).await;
         let mut pause = PAUSE_MAX;
         if self.group != GroupId::DIRECTORY {
-            if self.repair.is_anything_lacking() {
+            if self.repair.has_missing_blobs() {
                 // Told before it is fetched, which may take long: who has the bytes must not be removed meanwhile.
                 self.cluster.health.repaired(self.group, self.repair.report());
             }
@@ -95,13 +95,13 @@ impl Keeper {
                 Err(error) => tracing::warn!(group = %self.group, %error, "blobs could not be repaired now"),
             }
             self.cluster.health.repaired(self.group, self.repair.report());
-            if self.repair.is_looked_at_here() {
+            if self.repair.is_verified_locally() {
                 self.cluster.health.looked(self.group, self.look);
             }
         }
         if catching_up {
             self.end_catching_up(node).await;
-            pause = pause.min(MEND_EVERY);
+            pause = pause.min(REPAIR_EVERY);
         }
         pause
     }
@@ -116,16 +116,16 @@ impl Keeper {
             return Ok(PAUSE_MAX);
         };
         let references = Arc::clone(&self.references);
-        if self.repair.is_anything_lacking() && Instant::now() >= self.mend_at {
+        if self.repair.has_missing_blobs() && Instant::now() >= self.mend_at {
             let (began, before) = (Instant::now(), self.repair.report());
-            self.repair.mend(references.as_ref()).await?;
+            self.repair.repair_missing(references.as_ref()).await?;
             let after = self.repair.report();
             let has_helped =
                 after.lacking_here < before.lacking_here || after.under_replicated < before.under_replicated;
             let pause = match has_helped {
                 // There may be more: not everything that is lacking is listed at once.
-                true => MEND_EVERY,
-                false => (began.elapsed() * COST).clamp(MEND_EVERY, PAUSE_MAX),
+                true => REPAIR_EVERY,
+                false => (began.elapsed() * COST).clamp(REPAIR_EVERY, PAUSE_MAX),
             };
             self.mend_at = Instant::now() + pause;
         }
@@ -136,7 +136,7 @@ impl Keeper {
             Compared::Page => (began.elapsed() * COST).clamp(PAGE_PAUSE_MIN, PAUSE_MAX),
             Compared::End => PAUSE_MAX,
         };
-        if self.repair.is_anything_lacking() {
+        if self.repair.has_missing_blobs() {
             return Ok(pause.min(self.mend_at.saturating_duration_since(Instant::now())));
         }
         Ok(pause)
@@ -165,10 +165,10 @@ impl Keeper {
         if self.caught_up_at.is_some_and(is_past) {
             self.caught_up_at = None;
         }
-        if self.caught_up_at.is_none() && group.read_barrier(BARRIER_PATIENCE).await.is_ok() {
+        if self.caught_up_at.is_none() && group.read_barrier(BARRIER_TIMEOUT).await.is_ok() {
             self.caught_up_at = group.status().applied;
             self.hear();
-            self.repair.doubt_here();
+            self.repair.invalidate_local();
         }
         true
     }
@@ -181,7 +181,7 @@ impl Keeper {
     }
 
     async fn end_catching_up(&mut self, node: NodeId) {
-        let is_whole = self.group == GroupId::DIRECTORY || self.repair.is_whole_here() || self.has_what_is_left();
+        let is_whole = self.group == GroupId::DIRECTORY || self.repair.is_complete_locally() || self.has_what_is_left();
         let Some(index) = self.caught_up_at.filter(|_| is_whole) else {
             return;
         };
@@ -238,11 +238,11 @@ impl Keeper {
                 }
                 heard = self.effects.recv() => match heard {
                     Ok(changes) => {
-                        let was_lacking = self.repair.is_anything_lacking();
+                        let was_lacking = self.repair.has_missing_blobs();
                         self.take(&changes);
-                        if !was_lacking && self.repair.is_anything_lacking() {
+                        if !was_lacking && self.repair.has_missing_blobs() {
                             // A little later: a put that was slow may still come to its end.
-                            self.mend_at = self.mend_at.max(Instant::now() + MEND_FIRST);
+                            self.mend_at = self.mend_at.max(Instant::now() + REPAIR_FIRST);
                             until = until.min(self.mend_at);
                         }
                         if changes.contains(&Effect::Replaced) {
@@ -285,7 +285,7 @@ fn what_moves(cluster: &Cluster) -> Moves {
 pub(crate) async fn watch_moves(cluster: Arc<Cluster>) {
     let mut before = what_moves(&cluster);
     loop {
-        tokio::time::sleep(MOVES_LOOK).await;
+        tokio::time::sleep(MOVES_POLL).await;
         let now = what_moves(&cluster);
         if now != before {
             before = now;
@@ -303,10 +303,10 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The shortest pause between two pages in the background.
 const PAGE_PAUSE_MIN: Duration = Duration::from_millis(100);
 /// Between two attempts at what is lacking.
-const MEND_EVERY: Duration = Duration::from_secs(2);
+const REPAIR_EVERY: Duration = Duration::from_secs(2);
 /// Between the word of a blob that is lacking and the first attempt.
-const MEND_FIRST: Duration = Duration::from_millis(500);
+const REPAIR_FIRST: Duration = Duration::from_millis(500);
 /// How long a confirmation by the majority may take.
-const BARRIER_PATIENCE: Duration = Duration::from_secs(5);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two looks at memberships and connections.
-const MOVES_LOOK: Duration = Duration::from_millis(200);
+const MOVES_POLL: Duration = Duration::from_millis(200);

@@ -125,14 +125,14 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
 impl Writer {
     async fn run(&mut self, book: &Book<'_>) {
         let mut mark_at = Instant::now() + MARK_EVERY;
-        let mut compact_at = Instant::now() + COMPACT_LOOK;
+        let mut compact_at = Instant::now() + COMPACT_POLL;
         loop {
             if self.has_gap {
                 self.close_gap(book).await;
             }
             if Instant::now() >= compact_at {
                 self.look_and_compact(book).await;
-                compact_at = Instant::now() + COMPACT_LOOK;
+                compact_at = Instant::now() + COMPACT_POLL;
             }
             if Instant::now() >= mark_at {
                 self.mark(book);
@@ -352,7 +352,7 @@ const PAGE_LINES: usize = 256;
 /// Octets of lines that wait in memory.
 const WAITING_BYTES_MAX: usize = 1024 * 1024;
 /// Between two looks at whether a manifest is to be made smaller.
-const COMPACT_LOOK: Duration = Duration::from_secs(600);
+const COMPACT_POLL: Duration = Duration::from_secs(600);
 /// A smaller manifest is not worth it.
 const COMPACT_BYTES_MIN: u64 = 1024 * 1024;
 

@@ -24,9 +24,9 @@ struct Known {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     // Each has a task of its own: who has left the old group waits for nobody. How many are brought at the same time is the mail store's.
     let (mut tasks, mut known) = (JoinSet::new(), BTreeMap::<AccountId, Known>::new());
-    let mut stray_at = Instant::now() + STRAY_LOOK;
+    let mut stray_at = Instant::now() + STRAY_POLL;
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         while tasks.try_join_next().is_some() {}
         let Ok(relocations) = cluster.store.directory().query(|reader| reader.relocations()).await else {
             continue;
@@ -40,7 +40,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         known.retain(|account, known| accounts.contains(account) || !known.task.is_finished());
         for row in own {
             let (account, is_stopped) = (row.account, row.is_stopped);
-            let mut pause = LOOK;
+            let mut pause = POLL_INTERVAL;
             match known.get(&account) {
                 Some(before) if !before.task.is_finished() && before.is_stopped == is_stopped => continue,
                 // As if this node had died: it begins anew, to take back what was brought.
@@ -62,7 +62,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         }
         if Instant::now() >= stray_at {
             clear_stray(&cluster).await;
-            stray_at = Instant::now() + STRAY_LOOK;
+            stray_at = Instant::now() + STRAY_POLL;
         }
     }
 }
@@ -93,7 +93,7 @@ async fn until_everywhere(cluster: &Cluster, group: GroupId) -> Result<(), Store
         status.ok_or_else(|| StoreError::Unavailable(format!("another node leads group {group}")))
     };
     let wanted = status()?.applied.unwrap_or(0);
-    let deadline = Instant::now() + EVERYWHERE_PATIENCE;
+    let deadline = Instant::now() + EVERYWHERE_TIMEOUT;
     loop {
         let status = status()?;
         let last = status.committed.or(status.applied).unwrap_or(0).max(wanted);
@@ -105,7 +105,7 @@ async fn until_everywhere(cluster: &Cluster, group: GroupId) -> Result<(), Store
                 .await
                 .map_err(StoreError::Unavailable);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -123,10 +123,10 @@ async fn clear_stray(cluster: &Cluster) {
 }
 
 /// Between two looks at what is to be moved, and before the next attempt.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest pause before another attempt.
 const AGAIN_MAX: Duration = Duration::from_secs(30);
 /// Between two looks for what nobody knows of.
-const STRAY_LOOK: Duration = Duration::from_secs(600);
+const STRAY_POLL: Duration = Duration::from_secs(600);
 /// How long a voter that can be reached may lag behind.
-const EVERYWHERE_PATIENCE: Duration = Duration::from_secs(60);
+const EVERYWHERE_TIMEOUT: Duration = Duration::from_secs(60);

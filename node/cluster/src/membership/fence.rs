@@ -177,8 +177,8 @@ impl Rpc for GatedRpc {
         self.rpc.node()
     }
 
-    fn far_site(&self, node: NodeId) -> Option<SiteId> {
-        self.rpc.far_site(node)
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
+        self.rpc.remote_site(node)
     }
 
     fn repeat_count(&self, to: NodeId) -> u64 {
@@ -229,7 +229,7 @@ impl<S: Service> Service for GatedService<S> {
 /// Asks all members at the start, before any group is open: returns when all have answered, or after a while. Whoever answers
 /// later is heard before anything of Raft passes to it or from it.
 pub(crate) async fn first_round(cluster: &Arc<Cluster>) {
-    let deadline = Instant::now() + START_PATIENCE;
+    let deadline = Instant::now() + START_TIMEOUT;
     while ask_all(cluster).await > 0 && Instant::now() < deadline {
         tokio::time::sleep(SOON).await;
     }
@@ -246,7 +246,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let (fence, disk) = (Arc::clone(&cluster.fence), Arc::clone(&cluster.disk));
             cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
         }
-        tokio::time::sleep(if missing > 0 { SOON } else { LOOK }).await;
+        tokio::time::sleep(if missing > 0 { SOON } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -277,7 +277,7 @@ async fn tell_all(cluster: &Arc<Cluster>) {
 }
 
 async fn exchange(cluster: &Cluster, node: NodeId) -> bool {
-    let (position, heed) = (|| cluster.log.position(), |highest| heed(cluster, node, highest));
+    let (position, heed) = (|| cluster.log.position(), |highest| apply_fence(cluster, node, highest));
     cluster
         .fence
         .exchange(cluster.transport.as_ref(), node, position, heed)
@@ -287,12 +287,12 @@ async fn exchange(cluster: &Cluster, node: NodeId) -> bool {
 /// Tells a node where this node's log is; what it remembered before.
 async fn ask(rpc: &dyn Rpc, node: NodeId, now: LogPosition) -> Option<Memory> {
     let request = codec::encode(VERSION, &now, MESSAGE_BYTES_MAX).ok()?;
-    let answer = rpc.call(node, Class::Control, ServiceId::FENCE, request.into(), PATIENCE);
+    let answer = rpc.call(node, Class::Control, ServiceId::FENCE, request.into(), TIMEOUT);
     codec::decode(VERSION, &answer.await.ok()?, MESSAGE_BYTES_MAX).ok()
 }
 
 /// Sets every replica aside when what a node remembers shows that this disk is an older image. Whether that is done, or not needed.
-async fn heed(cluster: &Cluster, node: NodeId, highest: LogPosition) -> bool {
+async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> bool {
     if is_older(cluster.log.found(), cluster.log.position(), highest) {
         let reason = format!(
             "this disk is an older image: node {node} remembers start {} of this node, up to batch {} of its log",
@@ -318,13 +318,13 @@ const VERSION: u8 = 1;
 /// Octets of a message.
 const MESSAGE_BYTES_MAX: u64 = 256;
 /// How long a node may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a start waits for the members that do not answer.
-const START_PATIENCE: Duration = Duration::from_millis(1500);
+const START_TIMEOUT: Duration = Duration::from_millis(1500);
 /// Between two looks for members that were not heard yet, while there are any.
 const SOON: Duration = Duration::from_millis(100);
 /// Between two such looks while there are none.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Between two rounds in which all are told how far the log is.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 

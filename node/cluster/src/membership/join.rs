@@ -22,9 +22,9 @@ pub struct JoinRequest {
     pub address: String,
 }
 
-/// What it is told.
+/// The response to a join request.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct JoinAnswer {
+pub struct JoinResponse {
     /// The id of the new node.
     pub node: NodeId,
     /// Its site.
@@ -143,7 +143,7 @@ impl JoinService for Joining {
             sites: nodes.iter().map(|row| (row.node, row.site)).collect(),
             uplinks,
         };
-        let answer = JoinAnswer {
+        let answer = JoinResponse {
             node,
             site: row.site,
             certificate,

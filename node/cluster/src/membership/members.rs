@@ -8,7 +8,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use core_types::{NodeId, SiteId, UnixMillis};
 use state::rows::{JoinTokenRow, NodeRow};
-use transport::{Peers, RemoteUplink, SealKey, Whereabouts};
+use transport::{PeerLocation, Peers, RemoteUplink, SealKey};
 
 use crate::files::{self, Seed};
 use crate::sites::seal_keys::Keyring;
@@ -78,21 +78,21 @@ impl Places {
             .map(|(node, _)| *node)
     }
 
-    fn whereabouts(&self, node: NodeId, address: &str) -> Whereabouts {
-        let direct = Whereabouts::near(address.to_owned());
+    fn location(&self, node: NodeId, address: &str) -> PeerLocation {
+        let direct = PeerLocation::near(address.to_owned());
         let Some(site) = self.far(node) else { return direct };
         let neighbours: Vec<NodeId> = self.at(site).filter(|other| *other != node).collect();
         // Where nobody says anything of uplinks there is a VPN, or everybody reaches all addresses. Elsewhere those of a LAN lead nowhere,
         // or to other machines.
         if !self.at(site).any(|node| self.uplinks.contains_key(&node)) {
-            return Whereabouts {
+            return PeerLocation {
                 is_far: true,
                 neighbours,
                 ..direct
             };
         }
         let gateways = neighbours.iter().copied().filter(|other| self.lets_in(*other));
-        Whereabouts {
+        PeerLocation {
             is_far: true,
             uplinks: self.uplinks.get(&node).cloned().unwrap_or_default(),
             gateways: if self.lets_in(node) {
@@ -163,7 +163,7 @@ impl Members {
     }
 
     /// The nodes of each other site by which it is reached best: those that let others in, where there are any.
-    pub fn doors(&self) -> Vec<Vec<NodeId>> {
+    pub fn gateway_nodes(&self) -> Vec<Vec<NodeId>> {
         let places = &self.read().places;
         let others: BTreeSet<SiteId> = places
             .sites
@@ -244,13 +244,13 @@ fn by_node(nodes: &[NodeRow]) -> Nodes {
 }
 
 impl Peers for Members {
-    fn whereabouts(&self, node: NodeId) -> Option<Whereabouts> {
+    fn location(&self, node: NodeId) -> Option<PeerLocation> {
         let snapshot = self.read();
         let (address, _) = snapshot.nodes.get(&node)?;
-        Some(snapshot.places.whereabouts(node, address))
+        Some(snapshot.places.location(node, address))
     }
 
-    fn far_site(&self, node: NodeId) -> Option<SiteId> {
+    fn remote_site(&self, node: NodeId) -> Option<SiteId> {
         self.read().places.far(node)
     }
 
@@ -297,7 +297,7 @@ mod tests {
     }
 
     fn address(members: &Members, node: u64) -> Option<String> {
-        members.whereabouts(NodeId(node))?.uplinks.first()?.address.clone()
+        members.location(NodeId(node))?.uplinks.first()?.address.clone()
     }
 
     #[test]
@@ -319,7 +319,7 @@ mod tests {
         let members = Members::of_seed(NodeId(1), &Seed { nodes: Vec::new() }, &files::Places::default());
         members.renew(&nodes, &[], UnixMillis(1));
         let seen = |node: u64| {
-            let there = members.whereabouts(NodeId(node)).unwrap();
+            let there = members.location(NodeId(node)).unwrap();
             let gateways: Vec<u64> = there.gateways.iter().map(|node| node.0).collect();
             let addresses: Vec<Option<String>> = there.uplinks.into_iter().map(|uplink| uplink.address).collect();
             (there.is_far, addresses, gateways)
@@ -329,7 +329,7 @@ mod tests {
         assert!(members.place(places(&[]), true).is_some());
         assert_eq!((seen(2), seen(3)), ((false, lan(), vec![]), (true, lan(), vec![])));
         assert_eq!(
-            members.doors(),
+            members.gateway_nodes(),
             [vec![NodeId(3), NodeId(4), NodeId(5)], vec![NodeId(6)]]
         );
         let known = places(&[uplinks(2, Some("out2")), uplinks(3, Some("out3")), uplinks(4, None)]);
@@ -347,9 +347,9 @@ mod tests {
             ((true, vec![None], vec![3]), (true, vec![], vec![3]))
         );
         assert_eq!(seen(6), (true, lan(), vec![]));
-        assert_eq!(members.doors(), [vec![NodeId(3)], vec![NodeId(6)]]);
-        assert!(members.is_far(NodeId(3)) && !members.is_far(NodeId(2)));
-        assert!(members.far_site(NodeId(3)).is_some() && members.far_site(NodeId(2)).is_none());
+        assert_eq!(members.gateway_nodes(), [vec![NodeId(3)], vec![NodeId(6)]]);
+        assert!(members.is_remote(NodeId(3)) && !members.is_remote(NodeId(2)));
+        assert!(members.remote_site(NodeId(3)).is_some() && members.remote_site(NodeId(2)).is_none());
         members.place(places(&[uplinks(6, None)]), true);
         assert_eq!(
             seen(6),

@@ -22,9 +22,9 @@ use crate::files::{self, PLACES, Places, RETURNED, SEED};
 use crate::sites::seal_keys;
 
 /// Between two looks at what the others say.
-const MEMBERSHIP_LOOK: Duration = Duration::from_secs(1);
+const MEMBERSHIP_POLL: Duration = Duration::from_secs(1);
 /// How long most others have to call this node a stranger.
-const STRANGER_PATIENCE: Duration = Duration::from_secs(10);
+const STRANGER_TIMEOUT: Duration = Duration::from_secs(10);
 /// What somebody can do who reads that a node was removed.
 const WAY_BACK: &str = "To hand in what only it has, let it join again as it is: see `everpost node join --help`";
 
@@ -70,7 +70,7 @@ impl Removal {
 pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
     let mut since = None;
     loop {
-        tokio::time::sleep(MEMBERSHIP_LOOK).await;
+        tokio::time::sleep(MEMBERSHIP_POLL).await;
         let this = cluster.identity.node();
         let others = cluster
             .members
@@ -85,7 +85,7 @@ pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
             since = None;
             continue;
         }
-        if since.get_or_insert_with(Instant::now).elapsed() >= STRANGER_PATIENCE {
+        if since.get_or_insert_with(Instant::now).elapsed() >= STRANGER_TIMEOUT {
             cluster.health.removal.tell(&format!(
                 "node {this} is no member of the cluster any more: {refusing} of {others} other nodes say so"
             ));
@@ -108,7 +108,7 @@ pub(crate) async fn come_back(cluster: &Arc<Cluster>) -> Result<(), String> {
     let confirmed = async {
         loop {
             if let Some(directory) = cluster.groups.group(GroupId::DIRECTORY)
-                && directory.read_barrier(CONFIRM_PATIENCE).await.is_ok()
+                && directory.read_barrier(CONFIRM_TIMEOUT).await.is_ok()
             {
                 // That it was recovered without those that answer is heard of within a moment.
                 let life = directory.incarnation();
@@ -137,7 +137,7 @@ pub(crate) async fn come_back(cluster: &Arc<Cluster>) -> Result<(), String> {
 
 /// Does what the directory says of this node: one that is to leave accepts nothing more that only it would have. It may be removed as soon
 /// as it has said so, and hear of that much later.
-pub(crate) async fn heed_duty(cluster: &Cluster) {
+pub(crate) async fn apply_lifecycle_state(cluster: &Cluster) {
     let (this, site) = (cluster.identity.node(), cluster.identity.site());
     let read = cluster.store.directory().query(|reader| {
         let is_gone = reader.removed_sites()?.iter().any(|row| row.site == site);
@@ -217,7 +217,7 @@ async fn read_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
 /// The members as of now, confirmed by the directory's majority.
 async fn confirmed_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
     let directory = cluster.groups.group(GroupId::DIRECTORY)?;
-    directory.read_barrier(CONFIRM_PATIENCE).await.ok()?;
+    directory.read_barrier(CONFIRM_TIMEOUT).await.ok()?;
     read_members(cluster).await
 }
 
@@ -239,7 +239,7 @@ pub(crate) async fn placed_here(cluster: &Arc<Cluster>) -> Vec<(GroupId, Incarna
 }
 
 /// Begins the mailbox groups of this node's site that the directory wants to be begun here. Every step can be repeated.
-async fn found_groups(cluster: &Arc<Cluster>) -> Result<(), String> {
+async fn bootstrap_groups(cluster: &Arc<Cluster>) -> Result<(), String> {
     let this = cluster.identity.node();
     let directory = cluster.store.directory();
     let read = directory.query(|reader| reader.foundings()).await;
@@ -279,13 +279,13 @@ pub(crate) async fn follow_directory(cluster: Arc<Cluster>) {
 /// Follows the replica of the directory for as long as it tells its changes.
 async fn follow_replica(cluster: &Arc<Cluster>, mut effects: Receiver<Arc<[Effect]>>, tasks: &mut JoinSet<()>) {
     loop {
-        heed_duty(cluster).await;
+        apply_lifecycle_state(cluster).await;
         let again = renew_members(cluster).await;
         let mut again_at = again.then(|| Instant::now() + AGAIN);
         for (group, incarnation) in placed_here(cluster).await {
-            cluster.groups.hear_of(group, incarnation);
+            cluster.groups.note_incarnation(group, incarnation);
             if cluster.groups.group(group).is_none()
-                && !cluster.ailments.contains(group)
+                && !cluster.repairs.contains(group)
                 && let Err(error) = cluster
                     .open_group(group, incarnation, MachineKind::Mailbox, tasks)
                     .await
@@ -295,7 +295,7 @@ async fn follow_replica(cluster: &Arc<Cluster>, mut effects: Receiver<Arc<[Effec
                 again_at.get_or_insert_with(|| Instant::now() + OPEN_AGAIN);
             }
         }
-        if let Err(error) = found_groups(cluster).await {
+        if let Err(error) = bootstrap_groups(cluster).await {
             tracing::debug!(error, "groups of this site have not begun yet");
             again_at.get_or_insert_with(|| Instant::now() + AGAIN);
         }
@@ -320,7 +320,7 @@ async fn follow_replica(cluster: &Arc<Cluster>, mut effects: Receiver<Arc<[Effec
 }
 
 /// How long the confirmation by the directory's majority may take.
-const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts to take over members that were not confirmed.
 const AGAIN: Duration = Duration::from_secs(1);
 /// Between two attempts to open a group that could not be opened.

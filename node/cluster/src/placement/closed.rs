@@ -2,7 +2,7 @@
 //! not come to its end.
 //!
 //! Every node watches its own and tells whoever asks; the one that plans asks. What was before a process began is not known,
-//! as with nodes that are away (`reach`).
+//! as with nodes that are away (`reachability`).
 //!
 //! Not here: what follows from it (`plan`); opening and repairing them again, which goes on all the time.
 
@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use core_types::{GroupId, NodeId};
 
-use super::reach::Reach;
+use super::reachability::Reachability;
 use crate::Cluster;
 use crate::report;
 
 /// The replicas that are closed, here and elsewhere.
 #[derive(Debug, Default)]
 pub(crate) struct Closed {
-    here: Reach<GroupId>,
+    here: Reachability<GroupId>,
     /// What all nodes said when they were asked last; nothing at a node that does not plan.
     heard: Mutex<Vec<(GroupId, NodeId, Duration)>>,
 }
@@ -56,11 +56,7 @@ pub(super) fn look(cluster: &Cluster) {
     let open = cluster.groups.list();
     let closed = open.iter().filter(|group| group.status().closed.is_some());
     let closed = closed.map(raft::Group::group);
-    let not_opened = cluster
-        .health
-        .all_not_opened()
-        .into_iter()
-        .chain(cluster.ailments.all());
+    let not_opened = cluster.health.all_not_opened().into_iter().chain(cluster.repairs.all());
     let not_opened = not_opened.map(|(group, _)| group);
     cluster.health.closed.note(&closed.chain(not_opened).collect());
 }

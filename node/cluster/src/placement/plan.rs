@@ -8,7 +8,7 @@
 //! The directory's voters stand at three sites as soon as there are so many, so that any may be lost. Of two sites one has them all: it decides
 //! without the other one.
 //!
-//! Not here: how a group gets there (`steps`); who is reached, and for how long not (`reach`); which replicas are closed
+//! Not here: how a group gets there (`steps`); who is reached, and for how long not (`reachability`); which replicas are closed
 //! (`closed`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,7 +49,7 @@ impl Member {
 
 /// What the planner knows.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Picture {
+pub(crate) struct PlanInput {
     /// All groups, as they are to be.
     pub(crate) groups: Vec<GroupRow>,
     /// Who votes in them now.
@@ -74,7 +74,7 @@ pub(crate) struct Placement {
 }
 
 /// The groups that are to be placed otherwise than they are.
-pub(crate) fn plan(picture: &Picture) -> Vec<Placement> {
+pub(crate) fn plan(picture: &PlanInput) -> Vec<Placement> {
     let mut load = picture.load();
     let mut placements = Vec::new();
     for group in picture.own_groups().filter(|group| picture.is_known(group)) {
@@ -103,7 +103,7 @@ fn count(load: &mut Load, before: &[NodeId], after: &BTreeSet<NodeId>) {
     }
 }
 
-impl Picture {
+impl PlanInput {
     /// Those that are planned here.
     fn own_groups(&self) -> impl DoubleEndedIterator<Item = &GroupRow> {
         let is_own = |group: &&GroupRow| !self.elsewhere.contains(&group.group);

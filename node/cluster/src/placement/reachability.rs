@@ -1,4 +1,4 @@
-//! For how long each node has not been reached, or each replica of this node not been open.
+//! Tracks how long each node has been unreachable, and how long each local replica has been closed.
 //!
 //! Every node watches, not only the one that plans: a new leader of the directory group knows as much. What was before this
 //! process began is not known, so a node is at most as long away as this process runs.
@@ -14,9 +14,9 @@ use tokio::time::Instant;
 
 /// The nodes (or what else is watched) that are away: not reached, or back for a short time only.
 #[derive(Debug)]
-pub(crate) struct Reach<Who = NodeId>(Mutex<BTreeMap<Who, Away>>);
+pub(crate) struct Reachability<Who = NodeId>(Mutex<BTreeMap<Who, Away>>);
 
-impl<Who> Default for Reach<Who> {
+impl<Who> Default for Reachability<Who> {
     fn default() -> Self {
         Self(Mutex::default())
     }
@@ -29,7 +29,7 @@ struct Away {
     back: Option<Instant>,
 }
 
-impl<Who: Copy + Ord> Reach<Who> {
+impl<Who: Copy + Ord> Reachability<Who> {
     /// Notes whether a node is reached now.
     pub(crate) fn note(&self, node: Who, reached: bool) {
         let now = Instant::now();
@@ -76,7 +76,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_is_away_since_it_was_reached_last_until_it_has_stayed() {
-        let reach = Reach::default();
+        let reach = Reachability::default();
         assert_eq!(reach.away(NodeId(2)), None);
         reach.note(NodeId(2), false);
         tokio::time::advance(Duration::from_secs(5)).await;
@@ -94,7 +94,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_shows_itself_for_moments_only_is_away_all_the_time() {
-        let reach = Reach::default();
+        let reach = Reachability::default();
         for _ in 0..30 {
             reach.note(NodeId(2), false);
             tokio::time::advance(Duration::from_secs(1)).await;

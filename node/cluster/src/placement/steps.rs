@@ -15,7 +15,7 @@ use super::plan::VOTERS;
 
 /// What the group's leader knows.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Scene {
+pub(crate) struct StepInput {
     /// The leader.
     pub(crate) me: NodeId,
     /// Those that vote.
@@ -46,7 +46,7 @@ pub(crate) enum Step {
 
 /// The next step. Voters of whom no majority can be reached are never asked for: the change would not come to its end, and
 /// the group could do nothing else, not even take it back.
-pub(crate) fn next(scene: &Scene) -> Step {
+pub(crate) fn next(scene: &StepInput) -> Step {
     match wished(scene) {
         Step::Voters(voters) if !has_majority(scene, &voters) => {
             Step::Wait("a majority of those that would vote cannot be reached".to_owned())
@@ -67,14 +67,14 @@ pub(crate) fn only_restores(step: &Step, voting: &BTreeSet<NodeId>, planned: &[N
         }
 }
 
-fn has_majority(scene: &Scene, voters: &BTreeSet<NodeId>) -> bool {
+fn has_majority(scene: &StepInput, voters: &BTreeSet<NodeId>) -> bool {
     let there = voters
         .iter()
         .filter(|node| **node == scene.me || scene.reachable.contains(node));
     there.count() * 2 > voters.len()
 }
 
-fn wished(scene: &Scene) -> Step {
+fn wished(scene: &StepInput) -> Step {
     let coming: BTreeSet<NodeId> = scene.wanted.difference(&scene.voting).copied().collect();
     let leaving: BTreeSet<NodeId> = scene.voting.difference(&scene.wanted).copied().collect();
     if scene.wanted.is_empty() || (coming.is_empty() && leaving.is_empty()) {
@@ -134,13 +134,13 @@ fn wished(scene: &Scene) -> Step {
 }
 
 /// Those that are away first, the leader last.
-fn next_to_leave(scene: &Scene, leaving: &BTreeSet<NodeId>) -> Option<NodeId> {
+fn next_to_leave(scene: &StepInput, leaving: &BTreeSet<NodeId>) -> Option<NodeId> {
     let rank = |node: &NodeId| (*node == scene.me, scene.reachable.contains(node), *node);
     leaving.iter().copied().min_by_key(rank)
 }
 
 /// All that can be reached at once: an even number of voters bears no more than one fewer.
-fn grow(scene: &Scene, coming: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Step {
+fn grow(scene: &StepInput, coming: &BTreeSet<NodeId>, ready: &BTreeSet<NodeId>) -> Step {
     let late: BTreeSet<NodeId> = coming
         .difference(ready)
         .copied()
@@ -166,8 +166,8 @@ mod tests {
         ids.iter().copied().map(NodeId).collect()
     }
 
-    fn scene(me: u64, voting: &[u64], wanted: &[u64], ready: &[u64]) -> Scene {
-        Scene {
+    fn scene(me: u64, voting: &[u64], wanted: &[u64], ready: &[u64]) -> StepInput {
+        StepInput {
             me: NodeId(me),
             voting: nodes(voting),
             wanted: nodes(wanted),

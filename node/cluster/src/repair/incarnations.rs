@@ -11,7 +11,7 @@ use admin::{AdminError, Kind};
 use admin_api as api;
 use core_types::GroupId;
 use raft::log::GroupKey;
-use raft::survivor::{RecoverError, Remains};
+use raft::survivor::{RecoverError, RecoveryPreview};
 use raft::{Group, OpenError};
 use state::{DirectoryOp, Outcome, Refusal};
 
@@ -89,7 +89,7 @@ pub async fn remains(cluster: &Cluster) -> Vec<api::Remains> {
     futures_util::future::join_all(looks).await
 }
 
-fn described(shown: api::Remains, remains: &Remains) -> api::Remains {
+fn described(shown: api::Remains, remains: &RecoveryPreview) -> api::Remains {
     let numbers = |nodes: &[core_types::NodeId]| nodes.iter().map(|node| node.0).collect();
     api::Remains {
         has_majority: remains.has_majority(),
@@ -126,7 +126,7 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
     })?;
     // Otherwise the group's leader, which is this node, does it within a moment.
     if let Some(opened) = cluster.groups.group(group)
-        && let Err(error) = note_life(cluster, &opened).await
+        && let Err(error) = note_incarnation(cluster, &opened).await
     {
         tracing::warn!(%group, error, "the directory does not say yet that the group was recovered");
     }
@@ -139,7 +139,7 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
 }
 
 /// Has the directory write down that a group is in a later life than it says.
-pub(crate) async fn note_life(cluster: &Cluster, group: &Group) -> Result<(), String> {
+pub(crate) async fn note_incarnation(cluster: &Cluster, group: &Group) -> Result<(), String> {
     let (id, incarnation) = (group.group(), group.incarnation());
     let read = cluster
         .store

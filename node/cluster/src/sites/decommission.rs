@@ -1,4 +1,4 @@
-//! What has to be so before a mirror or a whole site ends, and clearing a mirror away afterwards.
+//! Decommissioning a mirror or a site: the preconditions, and removing a mirror's data afterwards.
 //!
 //! Invariant: whoever does not answer proves nothing.
 //!
@@ -13,7 +13,7 @@ use futures_util::future::join_all;
 use raft::log::GroupKey;
 use state::rows::GroupRow;
 
-use super::wire::{Question, ask};
+use super::wire::{Request, ask};
 use crate::Cluster;
 use crate::membership::decommission::{Reports, leader_of, replicas_of};
 use crate::placement::Known;
@@ -63,7 +63,7 @@ pub async fn closure(cluster: &Cluster, site: SiteId) -> Result<api::Closure, Ad
         for node in nodes.clone() {
             let found = match keeps(&reports, node) {
                 Some(reason) => Ok(vec![reason]),
-                None => ask(cluster, node, Question::Queues).await,
+                None => ask(cluster, node, Request::Queues).await,
             };
             closure
                 .would_lose
@@ -149,7 +149,7 @@ pub(super) async fn queues(cluster: &Cluster) -> Vec<String> {
     }
     let groups = cluster.store.groups();
     let looks = groups.groups_at_home().into_iter().map(|group| async move {
-        let confirmed = groups.read_barrier(group, CONFIRM_PATIENCE).await;
+        let confirmed = groups.read_barrier(group, CONFIRM_TIMEOUT).await;
         let first = groups.query(group, |view| state::mailbox::Reader::new(view).queue(None, 1));
         match (confirmed, first.await) {
             (Ok(()), Ok(first)) if first.is_empty() => None,
@@ -196,7 +196,7 @@ fn ended(cluster: &Cluster, known: &Known) -> Vec<GroupKey> {
     };
     let is_used = |group: GroupId| {
         let open = cluster.groups.group(group);
-        cluster.ailments.contains(group) || open.is_some_and(|open| open.membership().voters.contains(&node))
+        cluster.repairs.contains(group) || open.is_some_and(|open| open.membership().voters.contains(&node))
     };
     let mut keys = cluster.log.groups();
     keys.retain(|key| is_unwanted(key) && !is_used(key.group));
@@ -204,4 +204,4 @@ fn ended(cluster: &Cluster, known: &Known) -> Vec<GroupKey> {
 }
 
 /// How long a confirmation by the majority may take. Whoever asks waits a little longer.
-const CONFIRM_PATIENCE: Duration = Duration::from_secs(2);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,4 +1,4 @@
-//! A mirror takes over: when an administrator says so, or when a third site agrees that the other one is gone.
+//! Site failover: a mirror takes over on an administrator's command, or when a third site confirms the outage.
 //!
 //! It is a recovery of the group from the mirror's best replica. Nothing rests on the other site being dead, nor on only one node doing it: whoever
 //! went on in an earlier life hands in what he did. All the care here only spares people that their mail is fetched again.
@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use transport::Rpc;
 
 use super::lag::{self, Held};
-use super::wire::{Question, ask, ask_all};
+use super::wire::{Request, ask, ask_all};
 use crate::Cluster;
 use crate::placement::Known;
 use crate::repair::incarnations;
@@ -60,7 +60,7 @@ async fn hand_to(cluster: &Cluster, row: &GroupRow, best: Held) -> Result<(), St
             "the mirror has not got the present life of group {}",
             row.group
         )),
-        std::cmp::Ordering::Equal => ask(cluster, best.node, Question::TakeOver(row.group)).await,
+        std::cmp::Ordering::Equal => ask(cluster, best.node, Request::TakeOver(row.group)).await,
         // It has taken over already, and the directory is about to hear of it.
         std::cmp::Ordering::Greater => Ok(()),
     }
@@ -70,8 +70,8 @@ async fn hand_to(cluster: &Cluster, row: &GroupRow, best: Held) -> Result<(), St
 pub(super) async fn here(cluster: &Arc<Cluster>, group: GroupId) -> Result<(), String> {
     // It may have been recovered by another node a moment ago, and be on its way here.
     let begun = Instant::now();
-    while cluster.store.directory().confirm().await.is_err() && begun.elapsed() < DIRECTORY_PATIENCE {
-        tokio::time::sleep(super::LOOK).await;
+    while cluster.store.directory().confirm().await.is_err() && begun.elapsed() < DIRECTORY_TIMEOUT {
+        tokio::time::sleep(super::POLL_INTERVAL).await;
     }
     incarnations::recover(cluster, group)
         .await
@@ -123,7 +123,7 @@ pub(super) async fn where_due(cluster: &Cluster, known: &Known) {
         }
         let witnesses = known.nodes.iter().filter(|node| !mirror.concerns(node.site));
         let witnesses = witnesses.map(|row| row.node).collect();
-        if !agree(&ask_all(cluster, witnesses, Question::Missed(site)).await, after) {
+        if !agree(&ask_all(cluster, witnesses, Request::Missed(site)).await, after) {
             continue;
         }
         // To go on with a part of the mail is for a person to decide.
@@ -144,7 +144,7 @@ fn agree(missed: &[Option<Duration>], after: Duration) -> bool {
 /// Messages whose bytes a mirror may lack and take over by itself. Reason: some minutes of a busy group.
 const LACKING_MAX: u64 = 1000;
 /// Reason: half of what the command line waits for.
-const DIRECTORY_PATIENCE: Duration = Duration::from_secs(30);
+const DIRECTORY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Reason: large groups take minutes.
 const NEXT_NODE_AFTER: Duration = Duration::from_secs(600);
 

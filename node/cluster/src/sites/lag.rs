@@ -10,7 +10,7 @@ use core_types::{GroupId, Incarnation, NodeId, SiteId, UnixMillis};
 use serde::{Deserialize, Serialize};
 use state::rows::NodeDuty;
 
-use super::wire::{Question, ask_all};
+use super::wire::{Request, ask_all};
 use crate::Cluster;
 use crate::placement::Known;
 use admin_api::check;
@@ -66,7 +66,7 @@ pub(super) async fn held(cluster: &Cluster) -> Vec<Held> {
 
 /// What the nodes of a site have, as far as they answer.
 pub(super) async fn held_at(cluster: &Cluster, known: &Known, site: SiteId) -> Vec<Held> {
-    ask_all::<Vec<Held>>(cluster, known.nodes_at(site), Question::Held)
+    ask_all::<Vec<Held>>(cluster, known.nodes_at(site), Request::Held)
         .await
         .concat()
 }
@@ -112,7 +112,7 @@ pub(crate) async fn until_mirrored(cluster: &Cluster, group: GroupId, index: u64
             return Ok(());
         }
         had_entry = best.is_some();
-        tokio::time::sleep(super::LOOK).await;
+        tokio::time::sleep(super::POLL_INTERVAL).await;
     }
     Err(format!("the mirror of group {group} does not have all of it yet"))
 }

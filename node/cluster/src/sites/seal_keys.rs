@@ -84,7 +84,7 @@ pub(crate) async fn renew(cluster: &Cluster) {
 
 /// Makes another key when it is time, at the node that leads the directory of several sites.
 pub(crate) async fn rotate_if_due(cluster: &Cluster) -> Result<(), String> {
-    if !leads(&cluster.groups, GroupId::DIRECTORY) || cluster.members.doors().is_empty() {
+    if !leads(&cluster.groups, GroupId::DIRECTORY) || cluster.members.gateway_nodes().is_empty() {
         return Ok(());
     }
     let directory = cluster.store.directory();

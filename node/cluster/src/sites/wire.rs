@@ -12,13 +12,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use transport::{Class, Refused, Rpc, Service, ServiceId};
 
-use super::{ending, lag, takeover};
+use super::{decommission, failover, lag};
 use crate::Cluster;
 use crate::placement::Known;
 
 /// Each with what is answered.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum Question {
+pub(super) enum Request {
     /// Its replicas of mailbox groups: a list of [`lag::Held`].
     Held,
     /// For how long it has reached no node of a site: a duration, if it reaches none.
@@ -29,34 +29,34 @@ pub(super) enum Question {
     Queues,
 }
 
-pub(super) struct Answering(pub(super) Arc<Cluster>);
+pub(super) struct SitesService(pub(super) Arc<Cluster>);
 
 #[async_trait]
-impl Service for Answering {
+impl Service for SitesService {
     async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
         let cluster = &self.0;
         let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
         let question = codec::decode(VERSION, &request, QUESTION_BYTES_MAX).map_err(|error| refused(&error))?;
         let answer = match question {
-            Question::Held => encode(&lag::held(cluster).await),
-            Question::Missed(site) => Known::read(cluster)
+            Request::Held => encode(&lag::held(cluster).await),
+            Request::Missed(site) => Known::read(cluster)
                 .await
-                .and_then(|known| encode(&takeover::missed(cluster, &known, site))),
-            Question::TakeOver(group) => takeover::here(cluster, group).await.and_then(|()| encode(&())),
-            Question::Queues => encode(&ending::queues(cluster).await),
+                .and_then(|known| encode(&failover::missed(cluster, &known, site))),
+            Request::TakeOver(group) => failover::here(cluster, group).await.and_then(|()| encode(&())),
+            Request::Queues => encode(&decommission::queues(cluster).await),
         };
         answer.map_err(Refused)
     }
 }
 
-pub(super) async fn ask<T: DeserializeOwned>(cluster: &Cluster, node: NodeId, question: Question) -> Result<T, String> {
-    let patience = match question {
-        Question::TakeOver(_) => TAKE_OVER_PATIENCE,
-        _ => PATIENCE,
+pub(super) async fn ask<T: DeserializeOwned>(cluster: &Cluster, node: NodeId, question: Request) -> Result<T, String> {
+    let timeout = match question {
+        Request::TakeOver(_) => FAILOVER_TIMEOUT,
+        _ => TIMEOUT,
     };
     let asked = cluster
         .transport
-        .call(node, Class::Store, ServiceId::SITES, encode(&question)?, patience);
+        .call(node, Class::Store, ServiceId::SITES, encode(&question)?, timeout);
     let answer = asked.await.map_err(|error| error.to_string())?;
     codec::decode(VERSION, &answer, FRAME_BYTES_MAX).map_err(|error| error.to_string())
 }
@@ -65,7 +65,7 @@ pub(super) async fn ask<T: DeserializeOwned>(cluster: &Cluster, node: NodeId, qu
 pub(super) async fn ask_all<T: DeserializeOwned>(
     cluster: &Cluster,
     mut nodes: Vec<NodeId>,
-    question: Question,
+    question: Request,
 ) -> Vec<T> {
     nodes.retain(|node| cluster.transport.is_reachable(*node));
     let answers = join_all(nodes.into_iter().map(|node| ask(cluster, node, question))).await;
@@ -79,6 +79,6 @@ fn encode(value: &impl Serialize) -> Result<Bytes, String> {
 
 const VERSION: u8 = 1;
 const QUESTION_BYTES_MAX: u64 = 64;
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// The group's whole state is written anew.
-const TAKE_OVER_PATIENCE: Duration = Duration::from_secs(600);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(600);

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use state::rows::NodeUplink;
 use transport::{PathStatus, Peers, Rpc};
 
-use super::{Way, keeps_open, resting, state_of, uplinks_of, ways};
+use super::{PathInfo, keeps_open, resting, state_of, uplinks_of, ways};
 use crate::Cluster;
 use crate::report;
 use admin_api::check;
@@ -19,12 +19,12 @@ struct Gateway {
     node: NodeId,
     /// Without those that rest.
     uplinks: Vec<NodeUplink>,
-    ways: Vec<Way>,
+    ways: Vec<PathInfo>,
 }
 
 /// What is wrong with the ways from this site to others.
 pub async fn checks(cluster: &Cluster) -> Vec<Check> {
-    let has_others = !cluster.members.doors().is_empty();
+    let has_others = !cluster.members.gateway_nodes().is_empty();
     let own = uplinks_of(&cluster.config, &BTreeMap::new(), &[]);
     let mut gateways = vec![Gateway::new(
         cluster.identity.node(),
@@ -36,7 +36,7 @@ pub async fn checks(cluster: &Cluster) -> Vec<Check> {
         gateways.extend(neighbours(cluster).await);
     }
     let peers = cluster.transport.peers_status();
-    let mut far = peers.iter().filter(|peer| cluster.members.is_far(peer.node));
+    let mut far = peers.iter().filter(|peer| cluster.members.is_remote(peer.node));
     let is_reached = far.any(|peer| peer.connected || peer.via_relay.is_some())
         || gateways
             .iter()
@@ -79,7 +79,7 @@ pub async fn checks(cluster: &Cluster) -> Vec<Check> {
 }
 
 impl Gateway {
-    fn new(node: NodeId, mut uplinks: Vec<NodeUplink>, resting: &[String], ways: Vec<Way>) -> Self {
+    fn new(node: NodeId, mut uplinks: Vec<NodeUplink>, resting: &[String], ways: Vec<PathInfo>) -> Self {
         uplinks.retain(|uplink| !resting.contains(&uplink.name));
         Self { node, uplinks, ways }
     }
@@ -89,7 +89,7 @@ impl Gateway {
 async fn neighbours(cluster: &Cluster) -> Vec<Gateway> {
     let rows = cluster.store.directory().query(|reader| reader.uplinks()).await;
     let is_neighbour = |node: NodeId| {
-        node != cluster.identity.node() && !cluster.members.is_far(node) && cluster.transport.is_reachable(node)
+        node != cluster.identity.node() && !cluster.members.is_remote(node) && cluster.transport.is_reachable(node)
     };
     let rows = rows.unwrap_or_default().into_iter();
     let asked = rows
@@ -139,7 +139,7 @@ fn flapping<'a>(paths: impl Iterator<Item = &'a PathStatus>) -> Vec<String> {
 }
 
 /// Pairs of uplinks that other sites see at one address.
-fn not_separated<'a>(ways: impl Iterator<Item = &'a Way>) -> Vec<(String, String)> {
+fn not_separated<'a>(ways: impl Iterator<Item = &'a PathInfo>) -> Vec<(String, String)> {
     let mut seen: BTreeMap<IpAddr, String> = BTreeMap::new();
     let mut pairs = Vec::new();
     for way in ways.filter(|way| !way.is_silent && !way.uplink.is_empty()) {

@@ -1,4 +1,4 @@
-//! Uplinks that an administrator has taken out of use for a while: work on a router, or a rehearsal of its failure.
+//! Drained uplinks: taken out of use for a time by an administrator, for maintenance or a failure drill.
 //!
 //! The node itself puts them back when the time is over, by its own measure: nobody may reach it any more to say so. So does a restart.
 
@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub(crate) struct Rests(Mutex<BTreeMap<String, Instant>>);
+pub(crate) struct DrainedUplinks(Mutex<BTreeMap<String, Instant>>);
 
-impl Rests {
+impl DrainedUplinks {
     fn locked(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -54,7 +54,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_uplink_comes_back_by_itself() {
-        let rests = Rests::default();
+        let rests = DrainedUplinks::default();
         rests.set("dsl", Duration::from_secs(60));
         assert_eq!(rests.left("dsl"), Some(Duration::from_secs(60)));
         assert_eq!((rests.left("fibre"), rests.take_over()), (None, false));
@@ -68,7 +68,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn no_node_can_have_an_uplink_rest_for_ever() {
-        let rests = Rests::default();
+        let rests = DrainedUplinks::default();
         rests.set("dsl", Duration::MAX);
         assert_eq!(rests.left("dsl"), Some(UPLINK_REST_MAX));
     }

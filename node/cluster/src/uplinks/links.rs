@@ -16,7 +16,7 @@ use crate::report;
 
 /// A connection to a node of another site, as nodes tell each other.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Way {
+pub(crate) struct PathInfo {
     pub(super) node: NodeId,
     pub(super) uplink: String,
     to: String,
@@ -31,20 +31,20 @@ pub(crate) struct Way {
     used: Option<(Duration, String)>,
 }
 
-/// A path with or without a connection: a [`Way`], and what older programs do not tell.
+/// A path with or without a connection: a [`PathInfo`], and what older programs do not tell.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Link {
-    pub(super) way: Way,
+    pub(super) way: PathInfo,
     condition: Condition,
     loss_permille: Option<u64>,
     is_metered: bool,
 }
 
-impl From<Way> for Link {
-    fn from(way: Way) -> Self {
+impl From<PathInfo> for Link {
+    fn from(way: PathInfo) -> Self {
         let condition = match way {
-            Way { is_silent: true, .. } => Condition::Down,
-            Way { is_lossy: true, .. } => Condition::Degraded,
+            PathInfo { is_silent: true, .. } => Condition::Down,
+            PathInfo { is_lossy: true, .. } => Condition::Degraded,
             _ => Condition::Up,
         };
         Self {
@@ -60,9 +60,9 @@ impl Link {
     pub(super) fn shown(&self, site: Option<String>) -> api::Way {
         let way = &self.way;
         let state = match way {
-            Way { is_silent: true, .. } => "silent",
-            Way { used: Some(_), .. } => "used",
-            Way { is_lossy: true, .. } => "lossy",
+            PathInfo { is_silent: true, .. } => "silent",
+            PathInfo { used: Some(_), .. } => "used",
+            PathInfo { is_lossy: true, .. } => "lossy",
             _ => "ready",
         };
         let reason = way.used.as_ref().map(|(_, reason)| reason.clone());
@@ -87,7 +87,7 @@ impl Link {
 }
 
 pub(super) fn link(node: NodeId, path: PathStatus) -> Link {
-    let way = Way {
+    let way = PathInfo {
         node,
         uplink: path.uplink,
         to: path.to,
@@ -113,12 +113,12 @@ pub(crate) fn links(cluster: &Cluster) -> Vec<Link> {
     let mut links = Vec::new();
     for peer in cluster.transport.peers_status() {
         let node = peer.node;
-        let down = |(uplink, to)| Way {
+        let down = |(uplink, to)| PathInfo {
             node,
             uplink,
             to,
             is_silent: true,
-            ..Way::default()
+            ..PathInfo::default()
         };
         links.extend(peer.paths.into_iter().map(|path| link(node, path)));
         links.extend(peer.down.into_iter().map(down).map(Link::from));
@@ -127,7 +127,7 @@ pub(crate) fn links(cluster: &Cluster) -> Vec<Link> {
 }
 
 /// The connections of this node to other sites.
-pub(crate) fn ways(cluster: &Cluster) -> Vec<Way> {
+pub(crate) fn ways(cluster: &Cluster) -> Vec<PathInfo> {
     let ways = links(cluster).into_iter().map(|link| link.way);
     ways.filter(|way| !way.remote.is_empty()).collect()
 }
@@ -137,7 +137,7 @@ pub(crate) type Waiting = BTreeMap<(GroupId, SiteId), u64>;
 
 /// What waits in those groups of this node that belong to its site.
 pub(crate) async fn waiting(cluster: &Cluster) -> Option<Waiting> {
-    if cluster.members.doors().is_empty() {
+    if cluster.members.gateway_nodes().is_empty() {
         return Some(Waiting::new());
     }
     let (directory, groups) = (cluster.store.directory(), cluster.store.groups());
@@ -197,7 +197,7 @@ fn for_site(waiting: &Waiting, site: SiteId) -> u64 {
 /// Uplinks, links and what waits, in the text format of Prometheus; nothing where there is one site.
 pub async fn metrics(cluster: &Cluster) -> String {
     let mut text = String::new();
-    if cluster.members.doors().is_empty() {
+    if cluster.members.gateway_nodes().is_empty() {
         return text;
     }
     let mut family = |name: &str, help: &str, values: Vec<(String, f64)>| {

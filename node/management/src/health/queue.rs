@@ -4,11 +4,11 @@
 //! and so is mail for many domains at once.
 
 use admin_api::{Check, Health};
-use queue::{MANY_DOMAINS, Routes, Survey};
+use queue::{MANY_DOMAINS, QueueSummary, Routes};
 
 use admin_api::check;
 
-pub(crate) fn all(survey: &Survey, routes: &Routes, hostname: &str) -> Vec<Check> {
+pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec<Check> {
     let mut checks = Vec::new();
     if survey.late_here > 0 {
         checks.push(check(
@@ -82,7 +82,7 @@ pub(crate) fn all(survey: &Survey, routes: &Routes, hostname: &str) -> Vec<Check
 const UNNAMED: &str = "localhost";
 
 /// The first ones.
-fn damaged(survey: &Survey) -> String {
+fn damaged(survey: &QueueSummary) -> String {
     let ids: Vec<String> = survey.damaged_ids.iter().map(ToString::to_string).collect();
     let more = if survey.damaged > ids.len() as u64 { " ..." } else { "" };
     ids.join(", ") + more
@@ -94,7 +94,7 @@ mod tests {
     use core_types::{Domain, QueueId};
     use queue::{SavedRoute, StuckRoute, parse_route};
 
-    fn codes(survey: &Survey, routes: &Routes) -> Vec<String> {
+    fn codes(survey: &QueueSummary, routes: &Routes) -> Vec<String> {
         let checks = all(survey, routes, "mx.example");
         checks.into_iter().map(|check| check.code).collect()
     }
@@ -102,9 +102,9 @@ mod tests {
     #[test]
     fn a_node_without_a_name_is_told_so_when_its_mail_waits() {
         for (deferred_elsewhere, hostname, count) in [(1, "localhost", 1), (1, "mx.example", 0), (0, "localhost", 0)] {
-            let survey = Survey {
+            let survey = QueueSummary {
                 deferred_elsewhere,
-                ..Survey::default()
+                ..QueueSummary::default()
             };
             assert_eq!(all(&survey, &Routes::default(), hostname).len(), count);
         }
@@ -112,28 +112,28 @@ mod tests {
 
     #[test]
     fn some_silent_domains_are_no_trouble_of_ours_and_many_are() {
-        let domains = |count: usize| Survey {
+        let domains = |count: usize| QueueSummary {
             late_domains: (0..count)
                 .map(|number| Domain::parse(&format!("d{number}.example")).unwrap())
                 .collect(),
-            ..Survey::default()
+            ..QueueSummary::default()
         };
         let routes = Routes::default();
         assert!(codes(&domains(MANY_DOMAINS - 1), &routes).is_empty());
         assert_eq!(codes(&domains(MANY_DOMAINS), &routes), ["MAIL_WAITS"]);
-        let here = Survey {
+        let here = QueueSummary {
             late_here: 1,
-            ..Survey::default()
+            ..QueueSummary::default()
         };
         assert_eq!(codes(&here, &routes), ["MAIL_WAITS_HERE"]);
     }
 
     #[test]
     fn damaged_entries_are_named() {
-        let survey = Survey {
+        let survey = QueueSummary {
             damaged: 3,
             damaged_ids: vec![QueueId([0xab; 16]), QueueId([0xcd; 16])],
-            ..Survey::default()
+            ..QueueSummary::default()
         };
         let found = all(&survey, &Routes::default(), "mx.example");
         assert_eq!(found[0].code, "QUEUE_DAMAGED");
@@ -151,9 +151,9 @@ mod tests {
             entries: 2,
             reply: "535 no".to_owned(),
         };
-        let survey = Survey {
+        let survey = QueueSummary {
             stuck_routes: [("*".to_owned(), stuck)].into(),
-            ..Survey::default()
+            ..QueueSummary::default()
         };
         let found = all(&survey, &routes, "mx.example");
         assert_eq!(codes(&survey, &routes), ["ROUTE_UNUSABLE", "ROUTE_UNUSABLE"]);

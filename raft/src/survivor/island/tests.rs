@@ -247,7 +247,7 @@ async fn who_looks_waits_for_a_merge_to_its_end_only_where_others_may_show_more(
     };
     assert_eq!(held(), (Duration::ZERO, Duration::ZERO, false), "it is alone");
     island.note_others(true);
-    island.note_handed_in(ANN);
+    island.note_submitted(ANN);
     assert_eq!(held(), (Duration::MAX, short, true));
     // The others are lost in the middle of the merge.
     island.note_others(false);

@@ -1,4 +1,5 @@
-//! A journal once more, beside it. The last node of a site has nobody who could repair its journal, and one bad sector would take all that
+//! A second local copy of an island journal.
+//! The last node of a site has nobody who could repair its journal, and one bad sector would take all that
 //! stands behind it: acknowledged mail, and the knowledge of which UIDs were given.
 //!
 //! The twin gets only what is durable in the journal, and nobody waits for its sync. So it may lack anything, but where it reaches, the
@@ -11,12 +12,12 @@ use core_types::{Disk, DiskError, DiskErrorKind, File, GroupId, Incarnation, Ope
 use super::{DAMAGED, DIRECTORY, MERGED, OPEN, Writer, framed, invalid, names, prefix};
 
 #[derive(Clone)]
-pub(super) struct Twin {
+pub(super) struct Duplicate {
     path: String,
     file: Arc<dyn File>,
 }
 
-impl Twin {
+impl Duplicate {
     /// That of a journal, if there is one. Makes a disk call.
     pub(super) fn open(disk: &dyn Disk, journal: &str) -> Result<Option<Self>, DiskError> {
         let Some(path) = path_of(journal) else { return Ok(None) };
@@ -82,7 +83,7 @@ impl Twin {
 }
 
 /// [`Writer::next`] of a journal of this length; a record that is not whole there is written again from its twin, without a sync.
-pub(super) fn next(twin: Option<&Twin>, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
+pub(super) fn next(twin: Option<&Duplicate>, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {
     match twin {
         Some(twin) => twin.next_of(journal, length),
         None => journal.next(length),

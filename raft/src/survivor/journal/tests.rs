@@ -133,7 +133,7 @@ async fn a_journal_that_is_damaged_from_its_beginning_is_kept_and_its_number_is_
     journal.wait(count).await.unwrap();
     drop(journal);
     let path = path(&header());
-    twin::remove(&disk, &path).unwrap();
+    duplicate::remove(&disk, &path).unwrap();
     disk.open(&path, OpenMode::Write)
         .unwrap()
         .write_at(40, &[0xff])
@@ -162,7 +162,7 @@ async fn without_a_twin_a_changed_record_ends_the_journal_and_nothing_behind_it_
     }
     let (path, end) = (journal.path.clone(), journal.writer.lock().await.end);
     drop(journal);
-    twin::remove(&disk, &path).unwrap();
+    duplicate::remove(&disk, &path).unwrap();
     let file = disk.open(&path, OpenMode::Write).unwrap();
     let at = end - 2 * (end / 6) - 100;
     let mut byte = [0];
@@ -198,7 +198,7 @@ async fn damage_anywhere_in_a_journal_or_in_its_twin_is_mended_from_the_other() 
     let (disk, path) = (FaultyDisk::new(), path(&header()));
     let all: Vec<Record> = (1..=5).map(record).collect();
     for at in (0..five(&disk).await).step_by(17) {
-        for name in [&path, &twin::path_of(&path).unwrap()] {
+        for name in [&path, &duplicate::path_of(&path).unwrap()] {
             flip(&disk, name, at);
             assert_eq!(read(&disk).1, all, "a bit at {at} of {name}");
             disk.open(name, OpenMode::Write).unwrap().set_len(at).unwrap();
@@ -211,7 +211,7 @@ async fn damage_anywhere_in_a_journal_or_in_its_twin_is_mended_from_the_other() 
 async fn what_is_damaged_in_both_is_refused_and_left_as_it_is() {
     let (disk, path) = (FaultyDisk::new(), path(&header()));
     let length = five(&disk).await;
-    let twin = twin::path_of(&path).unwrap();
+    let twin = duplicate::path_of(&path).unwrap();
     flip(&disk, &path, length / 2);
     flip(&disk, &twin, length / 2);
     let refused = Journal::open(&disk, Arc::new(InlinePool), &path, &mut drop)

@@ -48,8 +48,8 @@ async fn journal(disk: &FaultyDisk, numbers: std::ops::Range<u8>) -> (Journal, u
     (journal, end)
 }
 
-fn copies(disk: &Arc<FaultyDisk>) -> Copies {
-    Copies::new(Arc::clone(disk) as Arc<dyn Disk>, Arc::new(InlinePool))
+fn copies(disk: &Arc<FaultyDisk>) -> JournalReplicas {
+    JournalReplicas::new(Arc::clone(disk) as Arc<dyn Disk>, Arc::new(InlinePool))
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ const NODES: u64 = 3;
 async fn put(disk: &FaultyDisk, node: u64, message: &[u8]) -> BlobId {
     let (as_disk, pool): (Arc<dyn Disk>, Arc<dyn BlockingPool>) = (Arc::new(disk.clone()), Arc::new(InlinePool));
     let entropy: Arc<dyn Entropy> = Arc::new(SeededEntropy::new(node));
-    let store = BlobStore::open(host::scale().blobs, as_disk, pool, entropy)
+    let store = BlobStore::open(host::tuning().blobs, as_disk, pool, entropy)
         .await
         .unwrap();
     let mut writer = store.writer();
@@ -29,7 +29,7 @@ async fn stored(disk: &FaultyDisk, node: u64, message: &[u8]) -> BlobId {
     let id = put(disk, node, message).await;
     let (as_disk, pool): (Arc<dyn Disk>, Arc<dyn BlockingPool>) = (Arc::new(disk.clone()), Arc::new(InlinePool));
     let config = LogConfig {
-        segment_bytes: host::scale().log_segment_bytes,
+        segment_bytes: host::tuning().log_segment_bytes,
         ..LogConfig::new(NodeId(node))
     };
     let log = SharedLog::open(as_disk, pool, &SeededEntropy::new(node), config).unwrap();

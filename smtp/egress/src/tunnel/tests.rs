@@ -98,11 +98,11 @@ async fn a_connection_stays_while_it_is_wanted_and_no_longer() {
     for seed in 0..10 {
         let (through, tunnels, mut servers) = nodes(seed);
         let client = through.connect(server(25)).await.unwrap();
-        sleep(2 * FORSAKEN_AFTER).await;
+        sleep(2 * ABANDONED_AFTER).await;
         tunnels.close_forsaken();
         assert_eq!(tunnels.locked().len(), 1);
         drop(client);
-        sleep(2 * FORSAKEN_AFTER).await;
+        sleep(2 * ABANDONED_AFTER).await;
         tunnels.close_forsaken();
         let mut server = servers.recv().await.unwrap();
         assert_eq!(timeout(WAIT, server.read(&mut [0])).await.unwrap().unwrap(), 0);

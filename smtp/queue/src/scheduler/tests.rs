@@ -16,11 +16,11 @@ fn entry(number: u64) -> EntryRef {
     }
 }
 
-fn domain(number: u64) -> Lane {
-    Lane::Domain(Domain::parse(&format!("d{number}.example")).unwrap())
+fn domain(number: u64) -> DestinationKey {
+    DestinationKey::Domain(Domain::parse(&format!("d{number}.example")).unwrap())
 }
 
-fn due(number: u64, lane: &Lane) -> Due {
+fn due(number: u64, lane: &DestinationKey) -> Due {
     Due {
         entry: entry(number),
         lane: lane.clone(),
@@ -43,7 +43,7 @@ fn silence(until: Instant) -> Silence {
     Silence { until, rest, outcome }
 }
 
-fn started(lanes: &mut Lanes, now: Instant) -> Vec<EntryRef> {
+fn started(lanes: &mut Scheduler, now: Instant) -> Vec<EntryRef> {
     std::iter::from_fn(|| lanes.next(now))
         .map(|start| start.entry)
         .collect()
@@ -51,7 +51,7 @@ fn started(lanes: &mut Lanes, now: Instant) -> Vec<EntryRef> {
 
 #[test]
 fn a_domain_begins_with_one_attempt_and_gets_more_while_it_answers() {
-    let (mut lanes, now, lane) = (Lanes::default(), Instant::now(), domain(1));
+    let (mut lanes, now, lane) = (Scheduler::default(), Instant::now(), domain(1));
     (0..100).for_each(|number| lanes.offer(due(number, &lane), now));
     let mut under_way = started(&mut lanes, now);
     let mut most = vec![under_way.len()];
@@ -67,8 +67,8 @@ fn a_domain_begins_with_one_attempt_and_gets_more_while_it_answers() {
 
 #[test]
 fn all_mail_of_a_smart_host_has_one_bound() {
-    let (mut lanes, now) = (Lanes::default(), Instant::now());
-    let lane = Lane::SmartHost("relay.example".to_owned(), 25, None);
+    let (mut lanes, now) = (Scheduler::default(), Instant::now());
+    let lane = DestinationKey::SmartHost("relay.example".to_owned(), 25, None);
     (0..200).for_each(|number| lanes.offer(due(number, &lane), now));
     let (mut under_way, mut most) = (started(&mut lanes, now), 0);
     while let Some(first) = under_way.pop() {
@@ -81,11 +81,11 @@ fn all_mail_of_a_smart_host_has_one_bound() {
 
 #[test]
 fn a_site_that_takes_mail_slowly_keeps_no_other_waiting() {
-    let (mut lanes, now) = (Lanes::default(), Instant::now());
-    let slow = Lane::Site(SiteId(2));
+    let (mut lanes, now) = (Scheduler::default(), Instant::now());
+    let slow = DestinationKey::Site(SiteId(2));
     (0..5000).for_each(|number| lanes.offer(due(number, &slow), now));
     assert_eq!(started(&mut lanes, now).len(), QUEUE_ATTEMPTS_MAX);
-    let others = [Lane::Site(SiteId(3)), Lane::Here(GroupId(1))];
+    let others = [DestinationKey::Site(SiteId(3)), DestinationKey::Here(GroupId(1))];
     for (number, lane) in (5000..).zip(&others) {
         lanes.offer(due(number, lane), now);
         assert_eq!(started(&mut lanes, now), [entry(number)], "{lane}");
@@ -94,7 +94,7 @@ fn a_site_that_takes_mail_slowly_keeps_no_other_waiting() {
 
 #[test]
 fn who_wants_less_gets_one_attempt_at_a_time_a_moment_later() {
-    let (mut lanes, mut now, lane) = (Lanes::default(), Instant::now(), domain(1));
+    let (mut lanes, mut now, lane) = (Scheduler::default(), Instant::now(), domain(1));
     (0..100).for_each(|number| lanes.offer(due(number, &lane), now));
     let mut under_way = started(&mut lanes, now);
     while under_way.len() < RELAY_PER_DOMAIN_MAX {
@@ -124,8 +124,8 @@ fn who_wants_less_gets_one_attempt_at_a_time_a_moment_later() {
 
 #[test]
 fn a_domain_with_a_pace_gets_no_more_in_a_minute() {
-    let (mut lanes, start) = (Lanes::default(), Instant::now());
-    lanes.set_paces([("pace.d1.example", "20")].into_iter().collect());
+    let (mut lanes, start) = (Scheduler::default(), Instant::now());
+    lanes.set_rate_limits([("pace.d1.example", "20")].into_iter().collect());
     for number in 0..200 {
         lanes.offer(due(number, &domain(1 + number / 100)), start);
     }
@@ -144,7 +144,7 @@ fn a_domain_with_a_pace_gets_no_more_in_a_minute() {
 
 #[test]
 fn a_server_that_says_nothing_takes_no_share_of_those_that_answer() {
-    let (mut lanes, now, mute) = (Lanes::default(), Instant::now(), domain(0));
+    let (mut lanes, now, mute) = (Scheduler::default(), Instant::now(), domain(0));
     for (number, end) in [(0, End::Answered), (1, End::Unanswered)] {
         lanes.offer(due(number, &mute), now);
         assert_eq!(started(&mut lanes, now), [entry(number)]);
@@ -158,10 +158,10 @@ fn a_server_that_says_nothing_takes_no_share_of_those_that_answer() {
 
 #[test]
 fn news_for_senders_do_not_wait_for_mailboxes() {
-    let (mut lanes, now, dead) = (Lanes::default(), Instant::now(), domain(1));
+    let (mut lanes, now, dead) = (Scheduler::default(), Instant::now(), domain(1));
     lanes.offer(due(0, &dead), now);
     assert_eq!(started(&mut lanes, now), [entry(0)]);
-    (1..=100).for_each(|number| lanes.offer(due(4 * number, &Lane::Here(GroupId(1))), now));
+    (1..=100).for_each(|number| lanes.offer(due(4 * number, &DestinationKey::Here(GroupId(1))), now));
     assert_eq!(started(&mut lanes, now).len(), QUEUE_ATTEMPTS_MAX);
     let with_news = Due {
         has_news: true,
@@ -174,7 +174,7 @@ fn news_for_senders_do_not_wait_for_mailboxes() {
 
 #[test]
 fn who_waits_for_a_silent_domain_is_put_off_with_it() {
-    let (mut lanes, now, lane) = (Lanes::default(), Instant::now(), domain(1));
+    let (mut lanes, now, lane) = (Scheduler::default(), Instant::now(), domain(1));
     let until = now + Duration::from_secs(900);
     (0..3).for_each(|number| lanes.offer(due(4 * number, &lane), now));
     let with_news = Due {
@@ -197,7 +197,7 @@ fn who_waits_for_a_silent_domain_is_put_off_with_it() {
         (GroupId(1), &vec![entry(4).id, entry(8).id])
     );
     assert!(lanes.knows(entry(4)));
-    lanes.were_put_off(&postponed, true);
+    lanes.were_deferred(&postponed, true);
     assert!(!lanes.knows(entry(4)) && !lanes.wants_offers());
 
     // One that comes later too, but not one that an administrator wants tried, nor one that comes when the time is over.
@@ -224,8 +224,8 @@ fn who_waits_for_a_silent_domain_is_put_off_with_it() {
 
 #[test]
 fn all_that_an_administrator_wants_tried_costs_a_silent_domain_one_attempt() {
-    let (mut lanes, mut now) = (Lanes::default(), Instant::now());
-    let dead = Lane::SmartHost("relay.example".to_owned(), 25, None);
+    let (mut lanes, mut now) = (Scheduler::default(), Instant::now());
+    let dead = DestinationKey::SmartHost("relay.example".to_owned(), 25, None);
     let second = Duration::from_secs(1);
     lanes.offer(due(0, &dead), now);
     assert_eq!(started(&mut lanes, now), [entry(0)]);
@@ -258,7 +258,7 @@ fn all_that_an_administrator_wants_tried_costs_a_silent_domain_one_attempt() {
 
 #[test]
 fn what_an_administrator_wants_tried_goes_before_very_many_others() {
-    let (mut lanes, now, large) = (Lanes::default(), Instant::now(), domain(0));
+    let (mut lanes, now, large) = (Scheduler::default(), Instant::now(), domain(0));
     let all = QUEUE_IN_MEMORY_MAX as u64;
     (0..all).for_each(|number| lanes.offer(due(number, &large), now));
     let known = lanes.known.len();
@@ -273,12 +273,12 @@ fn what_an_administrator_wants_tried_goes_before_very_many_others() {
 
 #[test]
 fn each_silence_in_a_row_lasts_for_longer_and_a_smart_hosts_for_minutes() {
-    let smart_host = Lane::SmartHost("relay.example".to_owned(), 25, None);
+    let smart_host = DestinationKey::SmartHost("relay.example".to_owned(), 25, None);
     for (lane, minutes) in [
         (domain(1), [15, 30, 60, 60, 60, 60]),
         (smart_host, [1, 2, 4, 8, 10, 10]),
     ] {
-        let (mut lanes, mut now) = (Lanes::default(), Instant::now());
+        let (mut lanes, mut now) = (Scheduler::default(), Instant::now());
         // It answers, so that several are under way when it falls silent: that counts once.
         (0..20).for_each(|number| lanes.offer(due(number, &lane), now));
         for number in 0..4 {
@@ -306,7 +306,7 @@ fn each_silence_in_a_row_lasts_for_longer_and_a_smart_hosts_for_minutes() {
             rests.push(rest.as_secs() / 60);
             while let Some(postponed) = lanes.take_postponed() {
                 assert_eq!(postponed.silence.until, from + rest);
-                lanes.were_put_off(&postponed, true);
+                lanes.were_deferred(&postponed, true);
             }
             // It is looked at now and then.
             now = from + rest;
@@ -323,7 +323,7 @@ fn each_silence_in_a_row_lasts_for_longer_and_a_smart_hosts_for_minutes() {
 
 #[test]
 fn a_new_message_finds_out_whether_a_domain_that_rests_is_back() {
-    let (mut lanes, now, lane) = (Lanes::default(), Instant::now(), domain(1));
+    let (mut lanes, now, lane) = (Scheduler::default(), Instant::now(), domain(1));
     lanes.offer(due(0, &lane), now);
     assert_eq!(started(&mut lanes, now), [entry(0)]);
     lanes.ended(entry(0), End::Silent(silence(now + RELAY_FIRST_RETRY)), now);
@@ -346,8 +346,8 @@ fn a_new_message_finds_out_whether_a_domain_that_rests_is_back() {
 
 #[test]
 fn one_that_is_silent_and_has_very_many_leaves_room_for_all_others() {
-    let (mut lanes, now) = (Lanes::default(), Instant::now());
-    let dead = Lane::SmartHost("relay.example".to_owned(), 25, None);
+    let (mut lanes, now) = (Scheduler::default(), Instant::now());
+    let dead = DestinationKey::SmartHost("relay.example".to_owned(), 25, None);
     lanes.offer(due(0, &dead), now);
     assert_eq!(started(&mut lanes, now), [entry(0)]);
     lanes.ended(entry(0), End::Silent(silence(now + Duration::from_secs(900))), now);
@@ -368,7 +368,7 @@ fn one_that_is_silent_and_has_very_many_leaves_room_for_all_others() {
     assert!(!lanes.wants_offers());
     let mut done = 0;
     while let Some(postponed) = lanes.take_postponed() {
-        lanes.were_put_off(&postponed, true);
+        lanes.were_deferred(&postponed, true);
         done += postponed.entries.len();
         if lanes.wants_offers() {
             break;
@@ -379,7 +379,7 @@ fn one_that_is_silent_and_has_very_many_leaves_room_for_all_others() {
 
 #[test]
 fn attempts_at_other_domains_have_their_bounds_and_domains_that_answer_their_share() {
-    let (mut lanes, now) = (Lanes::default(), Instant::now());
+    let (mut lanes, now) = (Scheduler::default(), Instant::now());
     let good = domain(0);
     lanes.offer(due(0, &good), now);
     assert_eq!(started(&mut lanes, now), [entry(0)]);
@@ -389,13 +389,13 @@ fn attempts_at_other_domains_have_their_bounds_and_domains_that_answer_their_sha
     lanes.offer(due(3000, &good), now);
     assert_eq!(started(&mut lanes, now), [entry(3000)]);
     // Mail for mailboxes here waits for none of them.
-    (4000..4100).for_each(|number| lanes.offer(due(4 * number, &Lane::Here(GroupId(1))), now));
+    (4000..4100).for_each(|number| lanes.offer(due(4 * number, &DestinationKey::Here(GroupId(1))), now));
     assert_eq!(started(&mut lanes, now).len(), QUEUE_ATTEMPTS_MAX);
 }
 
 #[test]
 fn one_that_has_very_many_leaves_room_for_all_others() {
-    let (mut lanes, now, large) = (Lanes::default(), Instant::now(), domain(0));
+    let (mut lanes, now, large) = (Scheduler::default(), Instant::now(), domain(0));
     let all = 2 * QUEUE_IN_MEMORY_MAX as u64;
     (0..all).for_each(|number| lanes.offer(due(number, &large), now));
     assert!(lanes.known.len() <= QUEUE_IN_MEMORY_MAX / 16);
@@ -408,7 +408,7 @@ fn one_that_has_very_many_leaves_room_for_all_others() {
     assert!(lanes.known.len() <= QUEUE_IN_MEMORY_MAX);
 
     // What found no room is asked for when there is some.
-    let (mut lanes, all) = (Lanes::default(), 50_000);
+    let (mut lanes, all) = (Scheduler::default(), 50_000);
     (0..all).for_each(|number| lanes.offer(due(number, &large), now));
     let mut left = all;
     let mut rounds = 0;
@@ -427,7 +427,7 @@ fn one_that_has_very_many_leaves_room_for_all_others() {
 
 #[test]
 fn a_group_that_is_led_elsewhere_is_forgotten() {
-    let (mut lanes, now, lane) = (Lanes::default(), Instant::now(), domain(1));
+    let (mut lanes, now, lane) = (Scheduler::default(), Instant::now(), domain(1));
     (0..8).for_each(|number| lanes.offer(due(number, &lane), now));
     assert_eq!(started(&mut lanes, now), [entry(0)]);
     lanes.forget(GroupId(2));
@@ -438,7 +438,7 @@ fn a_group_that_is_led_elsewhere_is_forgotten() {
 
 #[test]
 fn domains_of_which_nothing_is_heard_are_forgotten() {
-    let (mut lanes, now) = (Lanes::default(), Instant::now());
+    let (mut lanes, now) = (Scheduler::default(), Instant::now());
     for (number, end) in [(1, End::Answered), (2, End::Silent(silence(now + 2 * MEMORY)))] {
         lanes.offer(due(number, &domain(number)), now);
         assert_eq!(started(&mut lanes, now), [entry(number)]);
@@ -459,7 +459,7 @@ fn domains_of_which_nothing_is_heard_are_forgotten() {
 struct World {
     start: Instant,
     now: Duration,
-    lanes: Lanes,
+    lanes: Scheduler,
     /// What is left, by when it is due.
     due: BTreeSet<(Duration, u64)>,
     /// When each is due.
@@ -490,7 +490,7 @@ impl World {
         Self {
             start: Instant::now(),
             now: Duration::ZERO,
-            lanes: Lanes::default(),
+            lanes: Scheduler::default(),
             due: (0..ENTRIES).map(|number| (Duration::ZERO, number)).collect(),
             when: (0..ENTRIES).map(|number| (number, Duration::ZERO)).collect(),
             offered: Duration::ZERO,
@@ -503,7 +503,7 @@ impl World {
         }
     }
 
-    fn put_off(&mut self, number: u64, until: Duration) {
+    fn defer(&mut self, number: u64, until: Duration) {
         let old = self.when.insert(number, until).unwrap();
         assert!(self.due.remove(&(old, number)));
         self.due.insert((until, number));
@@ -541,9 +541,9 @@ impl World {
             let at = postponed.silence.until - self.start;
             for id in &postponed.entries {
                 let number = u64::from_be_bytes(id.0[..8].try_into().unwrap());
-                self.put_off(number, at);
+                self.defer(number, at);
             }
-            self.lanes.were_put_off(&postponed, true);
+            self.lanes.were_deferred(&postponed, true);
         }
         let Some((at, number)) = self.running.pop_first() else {
             self.now = self
@@ -557,7 +557,7 @@ impl World {
         self.now = at;
         let end = if is_dead(number) {
             let rest = self.rests[&number];
-            self.put_off(number, at + rest);
+            self.defer(number, at + rest);
             let until = self.start + at + rest;
             End::Silent(Silence { rest, ..silence(until) })
         } else {
@@ -600,7 +600,7 @@ fn a_restart_goes_on_where_it_was() {
         world.step();
     }
     // What was under way is due again, and nothing else is remembered.
-    world.lanes = Lanes::default();
+    world.lanes = Scheduler::default();
     world.running.clear();
     world.offered = Duration::ZERO;
     let before = world.now;

@@ -6,16 +6,16 @@ use std::time::Duration;
 use core_types::Clock;
 use mailstore::testing::TestStore;
 use queue::testing::{FakeRelay, deferred, sent};
-use queue::{LATE_HERE, Routes, Standing, Survey, Surveyor, Worker};
+use queue::{LATE_HERE, QueueSummary, Routes, Scanner, Standing, Worker};
 use state::DirectoryOp;
 
 use crate::elsewhere::sent_to;
 use crate::support::{from, pass, queued, start, worker};
 
-async fn look(test: &TestStore) -> Survey {
+async fn look(test: &TestStore) -> QueueSummary {
     let routes = Routes::read(test.store.directory()).await.unwrap();
     let now = test.clock.now();
-    Surveyor::default()
+    Scanner::default()
         .look(test.store.groups().as_ref(), now, &routes)
         .await
 }
@@ -23,7 +23,7 @@ async fn look(test: &TestStore) -> Survey {
 #[tokio::test(start_paused = true)]
 async fn a_survey_tells_what_waits_where_and_which_route_takes_nothing() {
     let test = TestStore::new(1).await;
-    assert_eq!(look(&test).await, Survey::default());
+    assert_eq!(look(&test).await, QueueSummary::default());
     let set = DirectoryOp::SetSetting {
         name: "route.slow.example".to_owned(),
         value: Some("smtps://me:secret@relay.example".to_owned()),
@@ -57,7 +57,7 @@ async fn a_survey_tells_what_waits_where_and_which_route_takes_nothing() {
 async fn while_rows_cannot_be_read_a_survey_tells_what_it_told_before() {
     let test = TestStore::new(1).await;
     queued(&test, &test.accounts[0], from(None), 0).await;
-    let surveyor = Surveyor::default();
+    let surveyor = Scanner::default();
     let groups = test.store.groups();
     let routes = Routes::default();
     let look = || surveyor.look(groups.as_ref(), test.clock.now(), &routes);

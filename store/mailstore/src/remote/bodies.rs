@@ -12,7 +12,7 @@ use core_types::limits::{BLOB_FETCH_FAR_TIMEOUT, BLOB_FRAME_BYTES};
 use state::rows::MessageRow;
 use tokio::sync::{OnceCell, Semaphore};
 
-use super::kept::Kept;
+use super::cache::Cache;
 use crate::{AccountMail, MessageBytes, StoreError};
 
 /// Octets of messages that are kept here.
@@ -31,21 +31,21 @@ type Body = Arc<OnceCell<BlobReader>>;
 
 /// See the module.
 pub(crate) struct Bodies {
-    kept: Mutex<Kept<Body>>,
+    kept: Mutex<Cache<Body>>,
     ahead: Arc<Semaphore>,
 }
 
 impl Default for Bodies {
     fn default() -> Self {
         Self {
-            kept: Mutex::new(Kept::up_to(KEPT_BYTES_MAX)),
+            kept: Mutex::new(Cache::up_to(KEPT_BYTES_MAX)),
             ahead: Arc::new(Semaphore::new(AHEAD_KIB_MAX)),
         }
     }
 }
 
 impl Bodies {
-    fn kept(&self) -> MutexGuard<'_, Kept<Body>> {
+    fn kept(&self) -> MutexGuard<'_, Cache<Body>> {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -75,14 +75,14 @@ fn small(message: &MessageRow) -> Option<usize> {
 }
 
 impl AccountMail {
-    /// How many messages behind the one that is read are worth to be told to [`Self::bring_ahead`]: none where their bytes are at this site.
+    /// How many messages behind the one that is read are worth to be told to [`Self::prefetch`]: none where their bytes are at this site.
     #[must_use]
     pub fn ahead(&self) -> usize {
-        if self.is_here() { 0 } else { AHEAD_MAX }
+        if self.is_local() { 0 } else { AHEAD_MAX }
     }
 
     /// These messages will be opened next, in this order: what is at another site is brought meanwhile.
-    pub fn bring_ahead(&self, next: &[MessageRow]) {
+    pub fn prefetch(&self, next: &[MessageRow]) {
         let bodies = &self.store().inner.bodies;
         for message in next.iter().take(self.ahead()) {
             let Some(bytes) = small(message).filter(|_| !bodies.is_coming(message.blob)) else {
@@ -97,15 +97,15 @@ impl AccountMail {
             tokio::spawn(async move {
                 let _turn = turn;
                 // Whoever opens it tries again, and hears why it cannot be had.
-                let _ = tokio::time::timeout(BLOB_FETCH_FAR_TIMEOUT, mail.open_elsewhere(&message)).await;
+                let _ = tokio::time::timeout(BLOB_FETCH_FAR_TIMEOUT, mail.open_remote(&message)).await;
             });
         }
     }
 
     /// Opens a message that is elsewhere.
-    pub(crate) async fn open_elsewhere(&self, message: &MessageRow) -> Result<MessageBytes, StoreError> {
+    pub(crate) async fn open_remote(&self, message: &MessageRow) -> Result<MessageBytes, StoreError> {
         let nodes = self.store().holders(self.group()).await?;
-        let fetcher = self.store().inner.fetcher.over_slow_lines();
+        let fetcher = self.store().inner.fetcher.over_wan();
         let Some(bytes) = small(message) else {
             return self.store().open_blob_of(message.blob, nodes, fetcher).await;
         };
@@ -115,7 +115,7 @@ impl AccountMail {
         }
         let body = self.store().inner.bodies.of(message.blob, bytes);
         let bring = || async {
-            let reader = fetcher.open_elsewhere(message.blob, &nodes).await?;
+            let reader = fetcher.open_remote(message.blob, &nodes).await?;
             // From here on the reader has all of it.
             reader.read(0..message.size, MESSAGE_BYTES_MAX).await?;
             Ok::<_, StoreError>(reader)

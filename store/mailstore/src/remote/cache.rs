@@ -1,11 +1,11 @@
-//! What is known of some blobs for a while: the oldest goes when there is too much.
+//! A cache keyed by blob and bounded in bytes; the oldest entry is evicted first.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use core_types::BlobId;
 
-/// Values of so many octets together.
-pub(crate) struct Kept<V> {
+/// A cache with a limit on the total size of its values.
+pub(crate) struct Cache<V> {
     values: BTreeMap<BlobId, (V, usize)>,
     /// The oldest first.
     order: VecDeque<BlobId>,
@@ -13,7 +13,7 @@ pub(crate) struct Kept<V> {
     bytes_max: usize,
 }
 
-impl<V> Kept<V> {
+impl<V> Cache<V> {
     pub(crate) fn up_to(bytes_max: usize) -> Self {
         Self {
             values: BTreeMap::new(),
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn no_more_is_kept_than_may_be() {
-        let mut kept = Kept::up_to(16);
+        let mut kept = Cache::up_to(16);
         for number in 0..40 {
             kept.keep(BlobId([number; 32]), number, 1);
             kept.keep(BlobId([number; 32]), number, 1);

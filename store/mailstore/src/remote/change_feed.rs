@@ -1,9 +1,9 @@
-//! Changes in mailboxes that another node has: told there, and heard here.
+//! The change feed: publishes changes of local mailboxes, and subscribes to those of remote ones.
 //!
 //! A node remembers the last changes of its groups, numbered. One that watches mailboxes of a group that it has not itself asks for what came behind
 //! the number that it knows, and is answered when there is something. Whatever is not known any more counts as a change of everything.
 //!
-//! Memory: [`TOLD_MAX`] changes; one task for each group that is watched from here.
+//! Memory: [`CHANGES_MAX`] changes; one task for each group that is watched from here.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -16,11 +16,11 @@ use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 
-use super::wire::{Ask, Place, Told};
+use super::wire::{ChangeBatch, FeedPosition, Operation};
 use crate::MailStore;
 
 /// Changes that a node remembers. Reason: at a thousand a second, whoever asks again within seconds misses none.
-const TOLD_MAX: usize = 8192;
+const CHANGES_MAX: usize = 8192;
 /// How long a question waits for a change. Reason: less than a home router forgets a silent connection in.
 const WAIT: Duration = Duration::from_secs(10);
 /// How long others may join in before the question is asked anew for somebody. Reason: the node that has it forgets it only when its time is up.
@@ -28,8 +28,8 @@ const GATHER: Duration = Duration::from_millis(500);
 /// Between two questions that were not answered.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// What changed here lately.
-pub(crate) struct TellTale {
+/// Recent changes of local groups.
+pub(crate) struct ChangeFeed {
     boot: u128,
     recent: Mutex<Recent>,
     count: watch::Sender<u64>,
@@ -44,7 +44,7 @@ struct Recent {
     missed: u64,
 }
 
-impl TellTale {
+impl ChangeFeed {
     /// `boot`: this start of the node.
     pub(crate) fn new(boot: u128) -> Self {
         Self {
@@ -66,7 +66,7 @@ impl TellTale {
                 };
                 recent.count += 1;
                 recent.changes.push_back(change);
-                if recent.changes.len() > TOLD_MAX {
+                if recent.changes.len() > CHANGES_MAX {
                     recent.changes.pop_front();
                 }
             }
@@ -96,8 +96,13 @@ impl TellTale {
     }
 
     /// What changed in these accounts behind a place, as soon as there is something, or when the time is over.
-    pub(super) async fn behind(&self, accounts: &[AccountId], behind: Option<Place>, patience: Duration) -> Told {
-        let (mut count, deadline) = (self.count.subscribe(), Instant::now() + patience);
+    pub(super) async fn behind(
+        &self,
+        accounts: &[AccountId],
+        behind: Option<FeedPosition>,
+        timeout: Duration,
+    ) -> ChangeBatch {
+        let (mut count, deadline) = (self.count.subscribe(), Instant::now() + timeout);
         let mut behind = behind;
         loop {
             count.borrow_and_update();
@@ -113,9 +118,9 @@ impl TellTale {
         }
     }
 
-    fn known(&self, accounts: &[AccountId], behind: Option<Place>) -> Told {
+    fn known(&self, accounts: &[AccountId], behind: Option<FeedPosition>) -> ChangeBatch {
         let recent = self.locked();
-        let place = Place {
+        let place = FeedPosition {
             boot: self.boot,
             count: recent.count,
         };
@@ -124,7 +129,7 @@ impl TellTale {
             .filter(|behind| behind.boot == self.boot)
             .map(|behind| behind.count);
         let Some(from) = from.filter(|from| *from >= oldest.max(recent.missed) && *from <= recent.count) else {
-            return Told {
+            return ChangeBatch {
                 place,
                 is_all: true,
                 changes: Vec::new(),
@@ -132,7 +137,7 @@ impl TellTale {
         };
         let skipped = usize::try_from(from - oldest).unwrap_or(usize::MAX);
         let new = recent.changes.iter().skip(skipped);
-        Told {
+        ChangeBatch {
             place,
             is_all: false,
             changes: new.filter(|(account, _)| accounts.contains(account)).copied().collect(),
@@ -144,34 +149,34 @@ impl TellTale {
     }
 }
 
-/// The groups elsewhere whose changes this node asks for.
+/// The remote groups to whose changes this node subscribes.
 #[derive(Default)]
-pub(crate) struct Listening(Mutex<BTreeMap<GroupId, Weak<Ear>>>);
+pub(crate) struct Subscriptions(Mutex<BTreeMap<GroupId, Weak<Subscription>>>);
 
-/// Hears of the changes of one group, for as long as somebody holds it.
-pub(crate) struct Ear {
+/// A subscription to one group's changes; it ends with its last holder.
+pub(crate) struct Subscription {
     /// How many watch in each account. Where nobody does any more it is asked for until the answer comes: mail programs come back.
     accounts: Mutex<BTreeMap<AccountId, usize>>,
     more: Notify,
     task: Mutex<Option<AbortHandle>>,
 }
 
-/// Holds an ear for one account.
-pub(crate) struct Hears {
-    ear: Arc<Ear>,
+/// Holds the subscription for one account.
+pub(crate) struct SubscriptionSlot {
+    subscription: Arc<Subscription>,
     account: AccountId,
 }
 
-impl Drop for Hears {
+impl Drop for SubscriptionSlot {
     fn drop(&mut self) {
-        let mut accounts = self.ear.locked();
+        let mut accounts = self.subscription.locked();
         if let Some(count) = accounts.get_mut(&self.account) {
             *count = count.saturating_sub(1);
         }
     }
 }
 
-impl Drop for Ear {
+impl Drop for Subscription {
     fn drop(&mut self) {
         if let Some(task) = self.task.lock().unwrap_or_else(PoisonError::into_inner).take() {
             task.abort();
@@ -179,7 +184,7 @@ impl Drop for Ear {
     }
 }
 
-impl Ear {
+impl Subscription {
     fn locked(&self) -> MutexGuard<'_, BTreeMap<AccountId, usize>> {
         self.accounts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -187,53 +192,53 @@ impl Ear {
 
 impl MailStore {
     /// Has those who watch an account's mailboxes hear of changes, wherever it lives. `None` where it lives here.
-    pub(crate) fn hear(&self, group: GroupId, account: AccountId) -> Option<Hears> {
-        if self.is_here(group) {
+    pub(crate) fn subscription_for(&self, group: GroupId, account: AccountId) -> Option<SubscriptionSlot> {
+        if self.is_local(group) {
             return None;
         }
-        let ear = {
+        let subscription = {
             let mut listening = self.inner.listening.0.lock().unwrap_or_else(PoisonError::into_inner);
-            listening.retain(|_, ear| ear.strong_count() > 0);
+            listening.retain(|_, subscription| subscription.strong_count() > 0);
             match listening.get(&group).and_then(Weak::upgrade) {
-                Some(ear) => ear,
+                Some(subscription) => subscription,
                 None => {
-                    let ear = Arc::new(Ear {
+                    let subscription = Arc::new(Subscription {
                         accounts: Mutex::default(),
                         more: Notify::new(),
                         task: Mutex::default(),
                     });
-                    let task = tokio::spawn(listen(self.clone(), group, Arc::downgrade(&ear)));
-                    *ear.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task.abort_handle());
-                    listening.insert(group, Arc::downgrade(&ear));
-                    ear
+                    let task = tokio::spawn(listen(self.clone(), group, Arc::downgrade(&subscription)));
+                    *subscription.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task.abort_handle());
+                    listening.insert(group, Arc::downgrade(&subscription));
+                    subscription
                 }
             }
         };
         let is_new = {
-            let mut accounts = ear.locked();
+            let mut accounts = subscription.locked();
             let is_new = !accounts.contains_key(&account);
             *accounts.entry(account).or_default() += 1;
             is_new
         };
         if is_new {
-            ear.more.notify_one();
+            subscription.more.notify_one();
         }
-        Some(Hears { ear, account })
+        Some(SubscriptionSlot { subscription, account })
     }
 }
 
 /// Asks for a group's changes until nobody watches any more.
-async fn listen(store: MailStore, group: GroupId, ear: Weak<Ear>) {
+async fn listen(store: MailStore, group: GroupId, subscription: Weak<Subscription>) {
     let mut behind = None;
     loop {
-        let Some(held) = ear.upgrade() else { return };
+        let Some(held) = subscription.upgrade() else { return };
         let accounts: Vec<AccountId> = {
             let mut accounts = held.locked();
             accounts.retain(|_, count| *count > 0);
             accounts.keys().copied().collect()
         };
-        let ask = Ask::Changed { accounts, behind };
-        let asked = store.ask_home::<Told>(group, ask, WAIT);
+        let ask = Operation::Changed { accounts, behind };
+        let asked = store.call_group::<ChangeBatch>(group, ask, WAIT);
         let told = tokio::select! {
             biased;
             // Somebody watches another account, too: it is asked for anew, from the same place.
@@ -280,7 +285,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn nothing_is_missed_between_two_questions_and_what_is_forgotten_counts_as_everything() {
-        let tale = TellTale::new(7);
+        let tale = ChangeFeed::new(7);
         let first = tale.behind(&[ANN], None, WAIT).await;
         assert!(first.is_all);
         tale.note(&[change(ANN, 1), change(BOB, 2)]);
@@ -293,7 +298,7 @@ mod tests {
             tale.note(&[Effect::MailboxList { account: ANN }]);
         });
         assert_eq!(later.changes, [(ANN, None)]);
-        for _ in 0..TOLD_MAX {
+        for _ in 0..CHANGES_MAX {
             tale.note(&[change(BOB, 3)]);
         }
         assert!(!tale.behind(&[ANN], Some(later.place), Duration::ZERO).await.is_all);
@@ -302,7 +307,7 @@ mod tests {
         let now = tale.known(&[ANN], None).place;
         tale.note_all();
         assert!(tale.behind(&[ANN], Some(now), WAIT).await.is_all);
-        let other = Place { boot: 1, ..now };
+        let other = FeedPosition { boot: 1, ..now };
         assert!(tale.behind(&[ANN], Some(other), WAIT).await.is_all);
     }
 }

@@ -1,4 +1,4 @@
-//! Where an account lives, as whoever uses it follows it: it may go to another group meanwhile (`relocate`).
+//! Account location: the group that holds an account, and redirects while it moves to another (`relocate`).
 //!
 //! Until it has left, its old group answers every look, and takes no changes for the last moment: those wait here. From then on that group
 //! says where it lives. So nobody sees an older state than before, whatever the directory on this node knows of it yet.
@@ -13,11 +13,11 @@ use state::{MailboxOp, Refusal};
 use tokio::time::Instant;
 
 use super::mirror::Fallback;
-use super::{Hears, OfAccount};
-use crate::{AccountMail, GROUP_PATIENCE, MailStore, StoreError};
+use super::{RelocationRequest, SubscriptionSlot};
+use crate::{AccountMail, GROUP_TIMEOUT, MailStore, StoreError};
 
 /// Where a session finds its account.
-pub(crate) struct Whereabouts {
+pub(crate) struct AccountLocation {
     group: AtomicU32,
     /// What was seen last came from another node. A replica that has come here since may know less.
     is_abroad: AtomicBool,
@@ -26,11 +26,11 @@ pub(crate) struct Whereabouts {
     /// Another node asks for it, and follows it by itself.
     is_asked_for: bool,
     /// Keeps hearing of changes for those who began to watch before it moved.
-    hears: Mutex<Option<Hears>>,
+    hears: Mutex<Option<SubscriptionSlot>>,
     pub(super) fallback: Fallback,
 }
 
-impl Whereabouts {
+impl AccountLocation {
     pub(crate) fn at(group: GroupId, is_asked_for: bool) -> Self {
         Self {
             group: AtomicU32::new(group.0),
@@ -46,7 +46,7 @@ impl Whereabouts {
         GroupId(self.group.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn is_abroad(&self) -> bool {
+    pub(crate) fn is_at_remote_site(&self) -> bool {
         self.is_abroad.load(Ordering::Relaxed)
     }
 
@@ -54,18 +54,18 @@ impl Whereabouts {
         self.was_here.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_abroad(&self, is_abroad: bool) {
+    pub(crate) fn set_at_remote_site(&self, is_abroad: bool) {
         self.is_abroad.store(is_abroad, Ordering::Relaxed);
     }
 
-    fn keep_hearing(&self, hears: Option<Hears>) {
+    fn keep_subscribed(&self, hears: Option<SubscriptionSlot>) {
         *self.hears.lock().unwrap_or_else(PoisonError::into_inner) = hears;
     }
 }
 
-/// What somebody has been through with an account that moves, for one command.
+/// The redirects that one request has followed for an account that is moving.
 #[derive(Default)]
-pub(crate) struct Following {
+pub(crate) struct Redirects {
     begun: Option<Instant>,
     moves: u32,
 }
@@ -77,11 +77,11 @@ impl MailStore {
         group: GroupId,
         account: AccountId,
         refusal: &Refusal,
-        following: &mut Following,
+        following: &mut Redirects,
     ) -> Option<GroupId> {
         let begun = *following.begun.get_or_insert_with(Instant::now);
         match refusal {
-            Refusal::Moved(to) if begun.elapsed() < GROUP_PATIENCE => {
+            Refusal::Moved(to) if begun.elapsed() < GROUP_TIMEOUT => {
                 following.moves += 1;
                 // While it goes back to where it was, each of two groups may name the other for a moment.
                 if following.moves > MOVES_AT_ONCE {
@@ -89,7 +89,7 @@ impl MailStore {
                 }
                 Some(*to)
             }
-            Refusal::Held(beat) => self.until_free(group, account, *beat, begun + GROUP_PATIENCE).await,
+            Refusal::Held(beat) => self.until_free(group, account, *beat, begun + GROUP_TIMEOUT).await,
             _ => None,
         }
     }
@@ -99,7 +99,7 @@ impl MailStore {
         let (mut beat, mut heard) = (beat, Instant::now());
         while Instant::now() < deadline {
             tokio::time::sleep(LOOK_AGAIN).await;
-            match self.ask_of_account(group, OfAccount::Refusal(account)).await {
+            match self.call_relocation(group, RelocationRequest::Refusal(account)).await {
                 Ok(None) => return Some(group),
                 Ok(Some(Refusal::Moved(to))) => return Some(to),
                 Ok(Some(Refusal::Held(next))) if next != beat => (beat, heard) = (next, Instant::now()),
@@ -119,19 +119,19 @@ impl MailStore {
 
 impl AccountMail {
     /// Whether this node has a replica of the account's group that can answer, as new as what was seen before.
-    pub(crate) fn is_here(&self) -> bool {
+    pub(crate) fn is_local(&self) -> bool {
         if self.as_of().is_some() {
             return true;
         }
         let known = &self.whereabouts;
-        if !self.store().is_here(self.group()) && !known.is_abroad() {
-            known.set_abroad(true);
+        if !self.store().is_local(self.group()) && !known.is_at_remote_site() {
+            known.set_at_remote_site(true);
             // Those who watch heard of changes from the replica.
             if known.was_here() && !known.is_asked_for {
-                known.keep_hearing(self.store().hear(self.group(), self.account().id));
+                known.keep_subscribed(self.store().subscription_for(self.group(), self.account().id));
             }
         }
-        let is_here = !known.is_abroad();
+        let is_here = !known.is_at_remote_site();
         known.was_here.fetch_or(is_here, Ordering::Relaxed);
         is_here
     }
@@ -139,16 +139,16 @@ impl AccountMail {
     /// Whether there is a replica here that is as new as what was seen elsewhere: from now on that one is looked at.
     pub(crate) async fn comes_back(&self, group: GroupId) -> bool {
         let (store, account) = (self.store(), self.account().id);
-        let is_back = store.is_here(group) && store.sync_account(group, account, NEW_REPLICA_PATIENCE).await.is_ok();
+        let is_back = store.is_local(group) && store.sync_account(group, account, NEW_REPLICA_TIMEOUT).await.is_ok();
         if is_back {
-            self.whereabouts.set_abroad(false);
-            self.whereabouts.keep_hearing(None);
+            self.whereabouts.set_at_remote_site(false);
+            self.whereabouts.keep_subscribed(None);
         }
         is_back
     }
 
     /// Returns where it is worth to try again; otherwise what the caller is told.
-    pub(crate) async fn follow(&self, error: StoreError, following: &mut Following) -> Result<(), StoreError> {
+    pub(crate) async fn follow(&self, error: StoreError, following: &mut Redirects) -> Result<(), StoreError> {
         if self.whereabouts.is_asked_for {
             return Err(error);
         }
@@ -159,8 +159,8 @@ impl AccountMail {
             StoreError::Unavailable(_) => match self.known_home().await {
                 Some(group) if group != old => &Refusal::Moved(group),
                 // The replica here has closed meanwhile: others are asked. Or nobody else answers, and it is back.
-                _ if !self.whereabouts.is_abroad() && !self.is_here() => return Ok(()),
-                _ if self.whereabouts.is_abroad() && self.comes_back(old).await => return Ok(()),
+                _ if !self.whereabouts.is_at_remote_site() && !self.is_local() => return Ok(()),
+                _ if self.whereabouts.is_at_remote_site() && self.comes_back(old).await => return Ok(()),
                 _ => return Err(error),
             },
             _ => return Err(error),
@@ -191,16 +191,16 @@ impl AccountMail {
 
     async fn live_in(&self, group: GroupId) -> Result<(), StoreError> {
         let (store, known) = (self.store(), &self.whereabouts);
-        store.sync_account(group, self.account().id, GROUP_PATIENCE).await?;
+        store.sync_account(group, self.account().id, GROUP_TIMEOUT).await?;
         known.group.store(group.0, Ordering::Relaxed);
-        known.set_abroad(!store.is_here(group));
-        known.keep_hearing(store.hear(group, self.account().id));
+        known.set_at_remote_site(!store.is_local(group));
+        known.keep_subscribed(store.subscription_for(group, self.account().id));
         Ok(())
     }
 }
 
 /// How long a replica that has come here lately may take to catch up, before another node is asked.
-const NEW_REPLICA_PATIENCE: Duration = Duration::from_millis(500);
+const NEW_REPLICA_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often an account may have moved on before it is looked for more slowly.
 const MOVES_AT_ONCE: u32 = 3;
 /// Between two looks whether a held account takes changes again. It is held for a second or so.

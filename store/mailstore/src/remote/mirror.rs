@@ -81,7 +81,7 @@ impl AccountMail {
         let may = *now != Use::RuledOut && !self.whereabouts.was_here();
         if may {
             *now = Use::AsOf(time);
-            self.whereabouts.set_abroad(true);
+            self.whereabouts.set_at_remote_site(true);
         }
         may
     }

@@ -14,15 +14,15 @@ use serde_bytes::ByteBuf;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use transport::{Refused, Service};
 
-use super::wire::{self, Ask, Look, Messages, Request};
-use crate::deliver::Terms;
+use super::wire::{self, Messages, Operation, Query, Request};
+use crate::deliver::DeliveryOptions;
 use crate::{AccountMail, MailStore, StoreError};
 
 /// Answers for [`transport::ServiceId::STORE`].
-pub struct HomeService(pub MailStore);
+pub struct RemoteService(pub MailStore);
 
 #[async_trait]
-impl Service for HomeService {
+impl Service for RemoteService {
     async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
         let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
         let request: Request = wire::decode(&request).map_err(|error| refused(&error))?;
@@ -33,30 +33,34 @@ impl Service for HomeService {
 
 impl MailStore {
     async fn answer(&self, from: NodeId, request: Request) -> Result<Vec<u8>, StoreError> {
-        let Request { group, patience, ask } = request;
-        let patience = Duration::from_millis(patience);
-        if group == GroupId::DIRECTORY || !self.is_here(group) {
+        let Request {
+            group,
+            patience: timeout,
+            ask,
+        } = request;
+        let timeout = Duration::from_millis(timeout);
+        if group == GroupId::DIRECTORY || !self.is_local(group) {
             // Never handed on: whoever asks knows the others as well.
             return Err(StoreError::Unavailable(format!("no replica of group {group} here")));
         }
         match ask {
-            Ask::Propose(command) => wire::encode(&self.inner.groups.propose(group, command, patience).await?),
-            Ask::Sync => {
-                self.inner.groups.read_barrier(group, patience).await?;
+            Operation::Propose(command) => wire::encode(&self.inner.groups.propose(group, command, timeout).await?),
+            Operation::Sync => {
+                self.inner.groups.read_barrier(group, timeout).await?;
                 wire::encode(&())
             }
-            Ask::Look { account, address, look } => {
+            Operation::Look { account, address, look } => {
                 // The one that was asked before may have been further than this one.
-                self.inner.groups.look_barrier(group, account, patience).await?;
+                self.inner.groups.account_read_barrier(group, account, timeout).await?;
                 let account = Account {
                     id: account,
                     address,
                     group,
                 };
                 // Where it lives by now is for whoever asks to follow.
-                answer_look(&AccountMail::new(self.clone(), account, true), look).await
+                serve_query(&AccountMail::new(self.clone(), account, true), look).await
             }
-            Ask::Deliver {
+            Operation::Deliver {
                 blob,
                 size,
                 internal_date,
@@ -67,23 +71,23 @@ impl MailStore {
                 self.fetch_once(&self.inner.fetcher.urgently(), blob, size, vec![from])
                     .await?;
                 let message = self.take_from(blob, vec![from]).await?;
-                let terms = Terms {
+                let terms = DeliveryOptions {
                     internal_date,
                     enforce_quota,
-                    patience,
+                    timeout,
                 };
                 wire::encode(&self.deliver_to_group(group, &message, targets, terms).await?)
             }
-            Ask::OfAccount(question) => {
-                self.inner.groups.read_barrier(group, patience).await?;
-                self.answer_of_account(group, question).await
+            Operation::OfAccount(question) => {
+                self.inner.groups.read_barrier(group, timeout).await?;
+                self.serve_relocation(group, question).await
             }
-            Ask::Changed { accounts, behind } => {
-                let wait = patience.saturating_sub(BARRIER_PATIENCE);
+            Operation::Changed { accounts, behind } => {
+                let wait = timeout.saturating_sub(BARRIER_TIMEOUT);
                 let told = self.inner.told.behind(&accounts, behind, wait).await;
                 if told.changes.is_empty() {
                     // Who is cut off from the group hears of nothing, and does not know it: then another one is asked.
-                    self.inner.groups.read_barrier(group, BARRIER_PATIENCE).await?;
+                    self.inner.groups.read_barrier(group, BARRIER_TIMEOUT).await?;
                 }
                 wire::encode(&told)
             }
@@ -91,8 +95,8 @@ impl MailStore {
     }
 }
 
-/// Messages whose bytes are on their way here.
-pub(crate) struct Coming {
+/// Messages whose bytes are being fetched.
+pub(crate) struct InFlight {
     messages: Mutex<BTreeMap<BlobId, Weak<tokio::sync::Mutex<()>>>>,
     /// KiB of those that come in one frame.
     middling: Semaphore,
@@ -100,7 +104,7 @@ pub(crate) struct Coming {
     large: Semaphore,
 }
 
-impl Default for Coming {
+impl Default for InFlight {
     fn default() -> Self {
         Self {
             messages: Mutex::default(),
@@ -110,7 +114,7 @@ impl Default for Coming {
     }
 }
 
-impl Coming {
+impl InFlight {
     /// Held while a message of that size is on its way: on a slow line each gets a share that is worth something.
     async fn share(&self, size: u64) -> Option<SemaphorePermit<'_>> {
         let kib = usize::try_from(size / 1024).unwrap_or(usize::MAX);
@@ -144,7 +148,7 @@ impl MailStore {
         size: u64,
         from: Vec<NodeId>,
     ) -> Result<(), StoreError> {
-        let (store, fetcher) = (self.clone(), fetcher.over_slow_lines());
+        let (store, fetcher) = (self.clone(), fetcher.over_wan());
         let fetched = tokio::spawn(async move {
             let turn = store.inner.coming.turn(blob);
             let _turn = turn.lock().await;
@@ -161,14 +165,14 @@ impl MailStore {
     }
 }
 
-async fn answer_look(mail: &AccountMail, look: Look) -> Result<Vec<u8>, StoreError> {
+async fn serve_query(mail: &AccountMail, look: Query) -> Result<Vec<u8>, StoreError> {
     let count = |limit: u32| usize::try_from(limit).unwrap_or(usize::MAX);
     match look {
-        Look::Mailboxes => wire::encode(&mail.mailboxes().await?),
-        Look::Subscriptions => wire::encode(&mail.subscriptions().await?),
-        Look::MailboxByName(name) => wire::encode(&mail.mailbox_by_name(&name).await?),
-        Look::Mailbox(mailbox) => wire::encode(&mail.mailbox(mailbox).await?),
-        Look::Messages { mailbox, from, limit } => {
+        Query::Mailboxes => wire::encode(&mail.mailboxes().await?),
+        Query::Subscriptions => wire::encode(&mail.subscriptions().await?),
+        Query::MailboxByName(name) => wire::encode(&mail.mailbox_by_name(&name).await?),
+        Query::Mailbox(mailbox) => wire::encode(&mail.mailbox(mailbox).await?),
+        Query::Messages { mailbox, from, limit } => {
             let mut limit = count(limit).min(ROWS_MAX);
             loop {
                 let rows = mail.messages(mailbox, from, limit).await?;
@@ -180,8 +184,8 @@ async fn answer_look(mail: &AccountMail, look: Look) -> Result<Vec<u8>, StoreErr
                 }
             }
         }
-        Look::MessageByGuid(guid) => wire::encode(&mail.message_by_guid(guid).await?),
-        Look::Changes { mailbox, since, limit } => {
+        Query::MessageByGuid(guid) => wire::encode(&mail.message_by_guid(guid).await?),
+        Query::Changes { mailbox, since, limit } => {
             let mut limit = count(limit).min(ROWS_MAX);
             loop {
                 match wire::encode(&mail.changes(mailbox, since, limit).await?) {
@@ -190,8 +194,8 @@ async fn answer_look(mail: &AccountMail, look: Look) -> Result<Vec<u8>, StoreErr
                 }
             }
         }
-        Look::Quota => wire::encode(&mail.quota().await?),
-        Look::Structures(guid) => wire::encode(&mail.structures_from(guid).await?),
+        Query::Quota => wire::encode(&mail.quota().await?),
+        Query::Structures(guid) => wire::encode(&mail.structures_from(guid).await?),
     }
 }
 
@@ -206,4 +210,4 @@ const SMALL_KIB: usize = 64;
 const MIDDLING_KIB_MAX: usize = BLOB_FRAME_BYTES / 1024;
 const LARGE_MAX: usize = 3;
 /// How long a confirmation by the majority may take, for whoever waits for changes.
-const BARRIER_PATIENCE: Duration = Duration::from_secs(3);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -7,8 +7,8 @@ use core_types::{BlobId, MessageGuid, Uid};
 use serde_bytes::ByteBuf;
 use state::rows::MessageRow;
 
-use super::kept::Kept;
-use super::wire::Look;
+use super::cache::Cache;
+use super::wire::Query;
 use crate::{AccountMail, StoreError};
 
 /// Octets of structures that are kept here.
@@ -19,11 +19,11 @@ const TOGETHER_MAX: usize = 200;
 const TOGETHER_BYTES_MAX: usize = 128 * 1024;
 
 /// See the module.
-pub(crate) struct Structures(Mutex<Kept<Vec<u8>>>);
+pub(crate) struct Structures(Mutex<Cache<Vec<u8>>>);
 
 impl Default for Structures {
     fn default() -> Self {
-        Self(Mutex::new(Kept::up_to(KEPT_BYTES_MAX)))
+        Self(Mutex::new(Cache::up_to(KEPT_BYTES_MAX)))
     }
 }
 
@@ -44,7 +44,7 @@ impl Structures {
 
 impl AccountMail {
     /// The structure of a message whose group is elsewhere; `None` where it is not kept there.
-    pub(crate) async fn structure_elsewhere(&self, message: &MessageRow) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(crate) async fn remote_structure(&self, message: &MessageRow) -> Result<Option<Vec<u8>>, StoreError> {
         let kept = &self.store().inner.structures;
         if let Some(structure) = kept.get(message.blob) {
             return Ok(Some(structure));
@@ -55,7 +55,7 @@ impl AccountMail {
 
     /// The structures of a message and of those behind it in its mailbox, as far as they are kept.
     pub(crate) async fn structures_from(&self, guid: MessageGuid) -> Result<Vec<(BlobId, ByteBuf)>, StoreError> {
-        self.look(Look::Structures(guid), |reader| {
+        self.look(Query::Structures(guid), |reader| {
             let mut found = Vec::new();
             let Some((mailbox, first)) = reader.message_by_guid(self.account().id, guid)? else {
                 return Ok(found);

@@ -1,4 +1,4 @@
-//! What nodes ask each other about groups that the one has and the other has not, as it is sent.
+//! Wire format of remote access: requests about groups of which the sender has no usable replica.
 
 use std::collections::BTreeSet;
 
@@ -24,11 +24,11 @@ pub(crate) struct Request {
     pub(crate) group: GroupId,
     /// How long the answer may take, in milliseconds.
     pub(crate) patience: u64,
-    pub(crate) ask: Ask,
+    pub(crate) ask: Operation,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum Operation {
     /// Has the group commit a command; its outcome.
     Propose(Command),
     /// Answered once the replica there has everything that was acknowledged before.
@@ -37,7 +37,7 @@ pub(crate) enum Ask {
     Look {
         account: AccountId,
         address: Address,
-        look: Look,
+        look: Query,
     },
     /// Has the group take a message whose bytes the asker has; one result for each target.
     Deliver {
@@ -50,16 +50,16 @@ pub(crate) enum Ask {
     /// What changed in these accounts behind a place; waits for it.
     Changed {
         accounts: Vec<AccountId>,
-        behind: Option<Place>,
+        behind: Option<FeedPosition>,
     },
     /// What whoever moves an account has to know.
-    OfAccount(OfAccount),
+    OfAccount(RelocationRequest),
 }
 
 /// What is asked of a group that an account leaves, or to which it goes. Answered as the function of [`state::relocation`] with that name
 /// does; with memories comes the time of the group before they were read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum OfAccount {
+pub(crate) enum RelocationRequest {
     Mailboxes(AccountId),
     /// The places of those of which something else is there.
     Differing(Vec<Known>),
@@ -74,9 +74,10 @@ pub(crate) enum OfAccount {
     Arriving(AccountId),
 }
 
-/// What is asked of an account. Each is answered with what the method of the same name returns, `Messages` with [`Messages`].
+/// A read of an account.
+/// Each is answered with what the method of the same name returns, `Messages` with [`Messages`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Look {
+pub(crate) enum Query {
     Mailboxes,
     Subscriptions,
     MailboxByName(MailboxName),
@@ -105,17 +106,17 @@ pub(crate) struct Messages {
     pub(crate) is_all: bool,
 }
 
-/// A place in what one process of a node has told.
+/// A position in the change feed of one process of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct FeedPosition {
     pub(crate) boot: u128,
     pub(crate) count: u64,
 }
 
 /// What changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Told {
-    pub(crate) place: Place,
+pub(crate) struct ChangeBatch {
+    pub(crate) place: FeedPosition,
     /// It is not known any more: everything is to be looked at anew.
     pub(crate) is_all: bool,
     /// Accounts, with the mailbox that changed; with none, their list of mailboxes.
@@ -163,7 +164,7 @@ impl From<Failure> for StoreError {
 }
 
 /// An encoded result, or why there is none.
-pub(crate) type Answer = Result<ByteBuf, Failure>;
+pub(crate) type Response = Result<ByteBuf, Failure>;
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, StoreError> {
     // Room for what stands around it.
@@ -174,7 +175,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError>
     codec::decode(VERSION, bytes, FRAME_BYTES_MAX).map_err(unusable)
 }
 
-pub(crate) fn encode_answer(answer: &Answer) -> Result<Bytes, CodecError> {
+pub(crate) fn encode_answer(answer: &Response) -> Result<Bytes, CodecError> {
     codec::encode(VERSION, answer, FRAME_BYTES_MAX - 8).map(Bytes::from)
 }
 

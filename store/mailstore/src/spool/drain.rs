@@ -1,4 +1,4 @@
-//! From the spool into the queues, as the groups come back.
+//! Drains the spool into the groups' queues as the groups become available.
 //!
 //! Each part of a record goes to the one group that it names, by the ids that it always had: a group that has taken it before, from
 //! whatever node and whether its answer came or not, does nothing. It remembers that for [`DELIVERY_MEMORY`] of its own time; what is
@@ -45,7 +45,7 @@ enum Pass {
 impl MailStore {
     /// Looks after what is spooled here, for as long as the node runs.
     pub async fn run_spool(&self) {
-        tokio::join!(self.hand_all_over(), self.copy_again());
+        tokio::join!(self.drain_all(), self.copy_again());
     }
 
     /// Takes over entries that a group's queue had here before the group was recovered from another node: they are handed to the queue
@@ -74,7 +74,7 @@ impl MailStore {
         Ok(())
     }
 
-    async fn hand_all_over(&self) {
+    async fn drain_all(&self) {
         let mut back: BTreeMap<GroupId, Back> = BTreeMap::new();
         let mut pause = PAUSE_MIN;
         loop {
@@ -85,7 +85,7 @@ impl MailStore {
                 continue;
             }
             let asked = groups.iter().map(|group| async {
-                let answer = self.inner.groups.read_barrier(*group, ANSWER_PATIENCE).await;
+                let answer = self.inner.groups.read_barrier(*group, ANSWER_TIMEOUT).await;
                 (*group, answer.is_ok())
             });
             let answered = join_all(asked).await;
@@ -96,7 +96,7 @@ impl MailStore {
                     last: None,
                 });
             }
-            let passes = back.iter_mut().map(|(group, back)| self.hand_some_over(*group, back));
+            let passes = back.iter_mut().map(|(group, back)| self.drain_batch(*group, back));
             let passes = join_all(passes).await;
             if passes.contains(&Pass::More) {
                 continue;
@@ -112,7 +112,7 @@ impl MailStore {
     }
 
     /// Hands over some of what waits for a group, and goes on where the last pass ended.
-    async fn hand_some_over(&self, group: GroupId, back: &mut Back) -> Pass {
+    async fn drain_batch(&self, group: GroupId, back: &mut Back) -> Pass {
         let (is_alone, node) = (self.inner.groups.alone(group).is_some(), self.inner.rpc.node());
         let others_too = !is_alone && back.since.elapsed() >= SPOOL_TAKEOVER;
         // Where this node goes on alone it has one copy of what is in the queue. What has more of them stays as it is.
@@ -124,7 +124,7 @@ impl MailStore {
         let (mut handed, mut failed, mut unavailable) = (0, 0, 0);
         for id in waiting.into_iter().take(PASS_MAX) {
             back.last = Some(id);
-            let Err(error) = self.hand_over(group, id).await else {
+            let Err(error) = self.drain_record(group, id).await else {
                 (handed, unavailable) = (handed + 1, 0);
                 continue;
             };
@@ -144,7 +144,7 @@ impl MailStore {
         }
     }
 
-    async fn hand_over(&self, group: GroupId, id: QueueId) -> Result<(), StoreError> {
+    async fn drain_record(&self, group: GroupId, id: QueueId) -> Result<(), StoreError> {
         let spool = &self.inner.spool;
         let Some(record) = spool.read(id).await? else {
             return Ok(());
@@ -202,7 +202,7 @@ impl MailStore {
 }
 
 /// How long a group may take to answer that it is back.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Messages that one group is handed before all groups are looked at again: another may be back meanwhile.
 const PASS_MAX: usize = 100;
 /// A group is gone again when it takes none of so many in a row.

@@ -1,4 +1,4 @@
-//! Copies of what is spooled, on other nodes: should the node that took a message not come back, they hand it over.
+//! Spool replicas on other nodes, which drain them if the node that accepted the message does not return.
 //!
 //! A copy is asked for after the record is durable at its owner, so that nobody hands over what its client was told is not taken.
 //! The other node says yes when blob and record are durable there.
@@ -59,7 +59,7 @@ impl MailStore {
     pub(crate) fn spool_holders(&self) -> Vec<NodeId> {
         let rpc = &self.inner.rpc;
         let mut nodes = self.blob_nodes();
-        nodes.retain(|node| *node != rpc.node() && !rpc.is_far(*node) && rpc.is_reachable(*node));
+        nodes.retain(|node| *node != rpc.node() && !rpc.is_remote(*node) && rpc.is_reachable(*node));
         nodes.truncate(SPOOL_COPIES);
         nodes
     }
@@ -72,7 +72,7 @@ impl MailStore {
             let copied = timeout(SPOOL_COPY_PATIENCE, async {
                 let put = self.inner.replicator.put_on(*node, &message.sealed).await;
                 put.map_err(|error| error.to_string())?;
-                self.ask_spool(*node, request).await
+                self.call_spool(*node, request).await
             });
             let copied = copied.await.unwrap_or_else(|_| Err("no answer in time".to_owned()));
             if let Err(error) = &copied {
@@ -127,11 +127,11 @@ impl MailStore {
         let others = record.holders.iter().chain([&record.owner]);
         let told = others
             .filter(|node| **node != self.inner.rpc.node())
-            .map(|node| self.ask_spool(*node, request));
+            .map(|node| self.call_spool(*node, request));
         join_all(told).await;
     }
 
-    async fn ask_spool(&self, node: NodeId, request: &Request) -> Result<(), String> {
+    async fn call_spool(&self, node: NodeId, request: &Request) -> Result<(), String> {
         let bytes = codec::encode(VERSION, request, REQUEST_BYTES_MAX).map_err(|error| error.to_string())?;
         let rpc = &self.inner.rpc;
         let asked = rpc.call(node, Class::Store, ServiceId::SPOOL, bytes.into(), SPOOL_COPY_PATIENCE);

@@ -29,12 +29,12 @@ fn member(node: u64) -> Member {
 }
 
 /// Everybody votes who is to.
-fn settled(groups: Vec<GroupRow>, members: Vec<Member>) -> Picture {
+fn settled(groups: Vec<GroupRow>, members: Vec<Member>) -> PlanInput {
     let voting = groups
         .iter()
         .map(|group| (group.group, group.voters.iter().copied().collect()))
         .collect();
-    Picture {
+    PlanInput {
         groups,
         voting,
         pinned: BTreeSet::new(),
@@ -45,12 +45,12 @@ fn settled(groups: Vec<GroupRow>, members: Vec<Member>) -> Picture {
     }
 }
 
-fn site(groups: u32, nodes: u64) -> Picture {
+fn site(groups: u32, nodes: u64) -> PlanInput {
     let groups = (0..=groups).map(|id| group(id, &[1], &[])).collect();
     settled(groups, (1..=nodes).map(member).collect())
 }
 
-fn take(picture: &mut Picture, placements: &[Placement]) {
+fn take(picture: &mut PlanInput, placements: &[Placement]) {
     for placement in placements {
         let row = picture
             .groups
@@ -62,14 +62,14 @@ fn take(picture: &mut Picture, placements: &[Placement]) {
     }
 }
 
-fn settle(picture: &mut Picture) {
+fn settle(picture: &mut PlanInput) {
     for row in &picture.groups {
         picture.voting.insert(row.group, row.voters.iter().copied().collect());
     }
 }
 
 /// Plans and moves until nothing more is to be done; how often a voter was taken out.
-fn rest(picture: &mut Picture) -> usize {
+fn rest(picture: &mut PlanInput) -> usize {
     let mut moves = 0;
     for _ in 0..500 {
         let placements = plan(picture);
@@ -89,12 +89,12 @@ fn rest(picture: &mut Picture) -> usize {
     panic!("no rest: {picture:?}");
 }
 
-fn voters(picture: &Picture, id: u32) -> Vec<u64> {
+fn voters(picture: &PlanInput, id: u32) -> Vec<u64> {
     let row = picture.groups.iter().find(|row| row.group == GroupId(id)).unwrap();
     row.voters.iter().map(|node| node.0).collect()
 }
 
-fn change(picture: &mut Picture, node: u64, change: impl FnOnce(&mut Member)) {
+fn change(picture: &mut PlanInput, node: u64, change: impl FnOnce(&mut Member)) {
     change(
         picture
             .members
@@ -109,7 +109,7 @@ const LEAVING: NodeDuty = NodeDuty::Leaving {
     forced: false,
 };
 
-fn places(picture: &Picture) -> Vec<usize> {
+fn places(picture: &PlanInput) -> Vec<usize> {
     let load = picture.load();
     let usable = picture
         .members
@@ -211,7 +211,7 @@ fn the_directory_stands_at_three_sites_as_soon_as_there_are_so_many() {
     for node in 7..=9 {
         change(&mut picture, node, |member| member.site = SiteId(3));
     }
-    let sites = |picture: &Picture| -> BTreeSet<SiteId> {
+    let sites = |picture: &PlanInput| -> BTreeSet<SiteId> {
         let voters = voters(picture, 0).into_iter();
         voters.map(|node| picture.member(NodeId(node)).unwrap().site).collect()
     };
@@ -225,7 +225,7 @@ fn the_directory_stands_at_three_sites_as_soon_as_there_are_so_many() {
     assert_eq!(rest(&mut picture), 2);
     assert_eq!(sites(&picture).len(), 3, "{picture:?}");
     // A site that is away for a while keeps its voter, and one that is gone for good does not.
-    let of_third = |picture: &mut Picture, state: (bool, bool, bool)| {
+    let of_third = |picture: &mut PlanInput, state: (bool, bool, bool)| {
         for node in 7..=9 {
             change(picture, node, |member| {
                 (member.reachable, member.lost, member.dead) = state;
@@ -354,7 +354,7 @@ fn a_group_under_way_is_left_alone_unless_what_it_waits_for_is_lost() {
 }
 
 /// One group under way: who votes, who is to, and everybody else follows.
-fn under_way(voting: &[u64], row: &[u64], nodes: u64) -> Picture {
+fn under_way(voting: &[u64], row: &[u64], nodes: u64) -> PlanInput {
     let learners: Vec<u64> = (1..=nodes).filter(|node| !row.contains(node)).collect();
     let mut picture = settled(vec![group(1, row, &learners)], (1..=nodes).map(member).collect());
     let voting = voting.iter().copied().map(NodeId).collect();
@@ -365,7 +365,7 @@ fn under_way(voting: &[u64], row: &[u64], nodes: u64) -> Picture {
 #[test]
 fn a_group_under_way_does_not_wait_for_a_voter_that_died() {
     let dead = |member: &mut Member| (member.reachable, member.lost, member.dead) = (false, true, true);
-    let planned = |picture: &Picture| -> Vec<Vec<u64>> {
+    let planned = |picture: &PlanInput| -> Vec<Vec<u64>> {
         let ids = |placement: &Placement| placement.voters.iter().map(|node| node.0).collect();
         plan(picture).iter().map(ids).collect()
     };
@@ -469,7 +469,7 @@ impl Random {
 }
 
 /// What an administrator and the world may do to a site.
-fn disturb(picture: &mut Picture, random: &mut Random) {
+fn disturb(picture: &mut PlanInput, random: &mut Random) {
     let node = 1 + random.below(9);
     let known = picture.members.iter().any(|member| member.node == NodeId(node));
     match random.below(7) {
@@ -539,7 +539,7 @@ fn whatever_happens(seed: u64, sites: u64) {
         0
     };
     let mut picture = site(groups, 3 + random.below(5));
-    let place = |picture: &mut Picture| {
+    let place = |picture: &mut PlanInput| {
         for member in &mut picture.members {
             member.site = SiteId(u16::try_from(member.node.0 % sites).unwrap() + 1);
         }
