@@ -127,12 +127,15 @@ async fn owner(context: &Context, text: &str) -> Result<Address, AdminError> {
         Recipient::Known { accounts, foreign, .. } if !(accounts.is_empty() && foreign.is_empty()) => Ok(address),
         Recipient::NotLocal => Err(AdminError::new(
             Kind::Usage,
-            format!("{address} is not in a domain that is kept here: what a list sends out comes from its owner"),
+            format!("{address} is not in a local domain: a list's owner is the envelope sender of its mail"),
         )),
         _ => Err(nobody(&address)),
     }
 }
 
 fn nobody(address: &Address) -> AdminError {
-    AdminError::new(Kind::NoSuchObject, format!("nobody gets mail for {address}"))
+    AdminError::new(
+        Kind::NoSuchObject,
+        format!("no account, alias or list receives mail for {address}"),
+    )
 }

@@ -113,7 +113,7 @@ pub(crate) async fn add_account(State(context): State<Context>, body: Bytes) -> 
     let request: api::NewAccount = parse(&body)?;
     let address = parse_address(&request.address)?;
     if address.local_part.as_str().len() > ACCOUNT_LOCAL_PART_BYTES_MAX {
-        let text = format!("{address}: the part before the @ may have {ACCOUNT_LOCAL_PART_BYTES_MAX} octets");
+        let text = format!("{address}: the local part must not exceed {ACCOUNT_LOCAL_PART_BYTES_MAX} bytes");
         return Err(AdminError::new(Kind::Usage, text));
     }
     let directory = context.store.directory();
@@ -123,7 +123,7 @@ pub(crate) async fn add_account(State(context): State<Context>, body: Bytes) -> 
         Some(row) if row.active => {
             return Err(AdminError::new(
                 Kind::Exists,
-                format!("account {address} exists already"),
+                format!("account {address} already exists"),
             ));
         }
         // An earlier command stopped half-way: this one takes its entry over, with the password given now.
@@ -147,7 +147,7 @@ pub(crate) async fn add_account(State(context): State<Context>, body: Bytes) -> 
             let group = sites::emptiest_group(&context, site).await?;
             if !context.store.is_shown(group).await {
                 // An entry without mailboxes would only be in the way.
-                return Err(AdminError::new(Kind::Unreachable, "the site does not answer now"));
+                return Err(AdminError::new(Kind::Unreachable, "the site is currently unreachable"));
             }
             let account = AccountId(context.store.entropy().bytes());
             let op = DirectoryOp::AddAccount {
@@ -204,7 +204,8 @@ pub(crate) async fn remove_account(State(context): State<Context>, Path(address)
     match moving.await? {
         Some(row) if !row.is_there => {
             let text = format!(
-                "account {address} is on its way to another group: wait, or let it stay with `account move {address} --stop`"
+                "account {address} is being moved to another group: wait, or cancel the move with `account move \
+                 {address} --stop`"
             );
             return Err(AdminError::new(Kind::NotAllowed, text));
         }
@@ -335,12 +336,12 @@ pub(crate) async fn add_node(State(context): State<Context>, body: Bytes) -> Ans
 pub(crate) async fn not_found() -> AdminError {
     AdminError::new(
         Kind::NoSuchObject,
-        "there is no such request; is the program older than the command line?",
+        "unknown request; the node may be running an older version than this command",
     )
 }
 
 pub(crate) async fn wrong_method() -> AdminError {
-    AdminError::new(Kind::Usage, "this object does not take that method")
+    AdminError::new(Kind::Usage, "method not allowed for this resource")
 }
 
 pub(crate) async fn change(context: &Context, op: DirectoryOp) -> Answer<()> {
@@ -369,7 +370,7 @@ pub(crate) fn login_of(row: &DirectoryAccountRow) -> directory::Account {
 }
 
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, AdminError> {
-    serde_json::from_slice(body).map_err(|error| AdminError::new(Kind::Usage, format!("the request: {error}")))
+    serde_json::from_slice(body).map_err(|error| AdminError::new(Kind::Usage, format!("invalid request: {error}")))
 }
 
 pub(crate) fn parse_address(text: &str) -> Result<Address, AdminError> {

@@ -21,7 +21,8 @@ pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<V
     let request: api::MirrorChange = parse(&body)?;
     let fail_over_seconds = request.fail_over_seconds;
     if fail_over_seconds.is_some_and(|seconds| seconds < FAIL_OVER_SECONDS_MIN) {
-        let text = format!("a mirror waits for {FAIL_OVER_SECONDS_MIN} seconds at least; ten minutes are usual");
+        let text =
+            format!("the failover delay must be at least {FAIL_OVER_SECONDS_MIN} seconds; ten minutes is typical");
         return Err(AdminError::new(Kind::Usage, text));
     }
     context.store.directory().confirm().await?;
@@ -48,10 +49,7 @@ pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<V
             SiteOp::RemoveMirror { groups }
         }
         _ => {
-            return Err(AdminError::new(
-                Kind::Usage,
-                "either `at` or `remove` says what is to be",
-            ));
+            return Err(AdminError::new(Kind::Usage, "specify either `at` or `remove`"));
         }
     };
     if request.dry_run {
@@ -81,7 +79,7 @@ async fn meant(context: &Context, request: &api::MirrorChange) -> Result<Vec<Gro
         _ => {
             return Err(AdminError::new(
                 Kind::Usage,
-                "one of `site`, `domain` and `account` says whose mail",
+                "specify exactly one of `site`, `domain` and `account`",
             ));
         }
     };

@@ -56,7 +56,8 @@ fn may_be_removed(departure: &api::Departure, force: bool) -> Result<(), String>
     if !departure.would_stop.is_empty() {
         let groups: Vec<String> = departure.would_stop.iter().map(ToString::to_string).collect();
         return Err(format!(
-            "without it no majority of the voters of groups {} is there, and they would stop for good. Start the nodes that are away, or replace them first",
+            "without it, groups {} would lose their quorum permanently. Start the nodes that are down, or replace \
+             them first",
             groups.join(" ")
         ));
     }
@@ -65,7 +66,7 @@ fn may_be_removed(departure: &api::Departure, force: bool) -> Result<(), String>
     }
     Err(match departure.state.as_str() {
         "active" => "it is not drained".to_owned(),
-        "drained" => format!("{}. --force removes it all the same", departure.would_lose.join("; ")),
+        "drained" => format!("{}. Use --force to remove it anyway", departure.would_lose.join("; ")),
         _ if departure.waits.is_empty() => "it is not drained yet".to_owned(),
         _ => departure.waits.join("; "),
     })
@@ -118,7 +119,7 @@ pub(crate) async fn set_setting(State(context): State<Context>, body: Bytes) -> 
 
 fn number(text: &str, kind: &str) -> Result<u64, AdminError> {
     text.parse()
-        .map_err(|_| AdminError::new(Kind::Usage, format!("{text:?} is not the number of a {kind}")))
+        .map_err(|_| AdminError::new(Kind::Usage, format!("{text:?} is not a valid {kind} number")))
 }
 
 pub(crate) fn group_id(text: &str) -> Result<GroupId, AdminError> {
@@ -152,7 +153,7 @@ mod tests {
         // Nobody could look into its spool.
         drained.would_lose = vec!["something".to_owned()];
         let refused = may_be_removed(&drained, false).unwrap_err();
-        assert_eq!(refused, "something. --force removes it all the same");
+        assert_eq!(refused, "something. Use --force to remove it anyway");
         assert_eq!(may_be_removed(&drained, true), Ok(()));
     }
 }

@@ -175,7 +175,7 @@ pub(crate) async fn control(State(context): State<Context>, body: Bytes) -> Answ
             if let Err(QueryError::State(error @ ReadError::Corrupt(_))) = read.await {
                 return (
                     entry,
-                    Err(StoreError::Internal(format!("the entry is damaged: {error}"))),
+                    Err(StoreError::Internal(format!("the entry is corrupt: {error}"))),
                 );
             }
             (
@@ -263,7 +263,7 @@ fn parse_place(text: &str) -> Result<Place, AdminError> {
     let place = text
         .split_once('-')
         .and_then(|(created, id)| Some((UnixMillis(created.parse().ok()?), QueueId::parse_hex(id)?)));
-    place.ok_or_else(|| AdminError::new(Kind::Usage, format!("{text:?} is not where a page ended")))
+    place.ok_or_else(|| AdminError::new(Kind::Usage, format!("{text:?} is not a valid page cursor")))
 }
 
 /// The destination of entries for mailboxes here.

@@ -15,7 +15,7 @@ pub(crate) async fn begin(State(context): State<Context>, Path(address): Path<St
     let request: api::NewRelocation = parse(&body)?;
     context.store.directory().confirm().await?;
     let row = find_account(&context, &parse_address(&address)?).await?;
-    let there = |what: &str| AdminError::new(Kind::Exists, format!("account {address} lives {what} already"));
+    let there = |what: &str| AdminError::new(Kind::Exists, format!("account {address} is already {what}"));
     let to = match (request.site, request.group) {
         (Some(name), None) => {
             let site = sites::find(&context, Some(&name)).await?;
@@ -40,7 +40,7 @@ pub(crate) async fn begin(State(context): State<Context>, Path(address): Path<St
         _ => {
             return Err(AdminError::new(
                 Kind::Usage,
-                "either `site` or `group` says where it is to live",
+                "specify either `site` or `group` as the destination",
             ));
         }
     };

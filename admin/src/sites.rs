@@ -76,7 +76,10 @@ pub(crate) async fn rest_uplink(State(context): State<Context>, body: Bytes) -> 
     let api::Rest { node, uplink, seconds } = parse(&body)?;
     let time = Duration::from_secs(seconds);
     if time > UPLINK_REST_MAX {
-        let text = format!("an uplink may rest for {} seconds at a time", UPLINK_REST_MAX.as_secs());
+        let text = format!(
+            "an uplink can be drained for at most {} seconds at a time",
+            UPLINK_REST_MAX.as_secs()
+        );
         return Err(AdminError::new(Kind::Usage, text));
     }
     context.node.rest_uplink(node, uplink, time).await.map(Json)
@@ -108,7 +111,7 @@ pub(crate) async fn close(
     directory.confirm().await?;
     let site = find(&context, Some(&name)).await?;
     if site == find(&context, None).await? {
-        let text = format!("this node stands at site {name}: ask one of a site that stays");
+        let text = format!("this node belongs to site {name}, which would be removed: ask one of a site that stays");
         return Err(AdminError::new(Kind::NotAllowed, text));
     }
     if !directory.query(|reader| reader.is_closing(site)).await? {
@@ -136,7 +139,7 @@ async fn abandon_moves_to(context: &Context, site: SiteId) -> Result<(), AdminEr
         let is_lost = groups.iter().any(|there| there.group == row.to) && !store.is_shown(row.to).await;
         if is_lost && store.abandon_relocation(row).await? {
             let text = format!(
-                "account {} had left for that site already, and counts as living there. The nodes of group {} have its mail of that time: \
+                "account {} has already moved to that site. The nodes of group {} still have its mail as of the move: \
                  save it with `everpost recover mail --from-blobs` before `account remove --force`",
                 row.account, row.from
             );
@@ -182,7 +185,7 @@ pub(crate) async fn emptiest_group(context: &Context, site: SiteId) -> Result<Gr
     {
         return Err(AdminError::new(
             Kind::NotAllowed,
-            "that site is being removed: name another one with --site",
+            "that site is being removed: choose another with --site",
         ));
     }
     let read = context

@@ -48,8 +48,10 @@ impl Certificate {
             checks.push(check(
                 "CERTIFICATE_UNUSABLE",
                 Health::Warning,
-                format!("the files of the certificate cannot be used: {trouble}. The one that was there before is still in use."),
-                "Look at the files that `[tls]` in the node's configuration names; they are read again every minute.",
+                format!(
+                    "the TLS certificate files cannot be loaded: {trouble}. The previous certificate is still in use."
+                ),
+                "Check the files named under `[tls]` in the node's configuration; they are reloaded every minute.",
             ));
         }
         if let Some((_, ends)) = found.ends.filter(|(soon, _)| now >= *soon) {
@@ -57,19 +59,20 @@ impl Certificate {
             let (severity, message) = if now < ends {
                 (
                     Health::Warning,
-                    format!("the certificate for mail programs ends in {days} days."),
+                    format!("the TLS certificate for mail clients expires in {days} days."),
                 )
             } else {
                 (
                     Health::Error,
-                    "the certificate for mail programs has ended: they refuse to connect, or warn.".to_owned(),
+                    "the TLS certificate for mail clients has expired: they will refuse to connect or show a warning."
+                        .to_owned(),
                 )
             };
             checks.push(check(
                 "CERTIFICATE_ENDS",
                 severity,
                 message,
-                "Renew it, and copy chain and key to this node; it uses them within a minute.",
+                "Renew it and copy the chain and key to this node; they are loaded within a minute.",
             ));
         }
         checks

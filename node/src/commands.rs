@@ -167,7 +167,7 @@ impl JoiningNode<'_> {
             if former.node() != identity.node() {
                 let (old, new) = (former.node(), identity.node());
                 return Err(failed(format!(
-                    "the data is that of node {old}, and cannot be node {new}'s"
+                    "the data directory belongs to node {old} and cannot be used for node {new}"
                 )));
             }
             // First: a start without it would believe what the directory here says of the removal.
@@ -199,7 +199,8 @@ impl JoiningNode<'_> {
     fn not_joined(&self, error: &JoinError) -> Failure {
         if matches!(error, JoinError::Refused(reason) if *reason == Refusal::AlreadyExists.to_string()) {
             // It joined before, and was removed, or stands at another site: the next attempt is another node's.
-            let text = "the name that the token is for, or this machine's key, is taken already: run the command again, which takes another key; if that does not help, make a token for another name";
+            let text = "the token's node name or this machine's key is already taken: run the command again to \
+                 generate a new key; if that does not help, create a token for another name";
             let removed = files::remove(self.disk, JOIN_KEY);
             return removed.map_or_else(failed, |()| Failure::new(Exit::TryAgain, text));
         }
@@ -304,7 +305,7 @@ fn re_exec(reason: &str) -> Failure {
     };
     Failure::new(
         Exit::TryAgain,
-        format!("the index was set aside: {reason}; start the node again: {error}"),
+        format!("the index was quarantined: {reason}; start the node again: {error}"),
     )
 }
 
@@ -315,9 +316,9 @@ fn open(config: &Config) -> Result<RealDisk, Failure> {
 /// Refuses a data directory that is not that of a new node.
 fn check_empty(disk: &dyn Disk, config: &Config) -> Result<(), Failure> {
     let what = match disk.open(IDENTITY, OpenMode::Read) {
-        Ok(_) => "belongs to a node already",
+        Ok(_) => "already belongs to a node",
         // One that has lost its identity: a new node would take over what another one wrote.
-        Err(_) if files::has_data(disk) => "holds the data of a node; a new node begins with an empty one",
+        Err(_) if files::has_data(disk) => "contains a node's data; a new node needs an empty directory",
         Err(_) => return Ok(()),
     };
     let text = format!("the data directory {} {what}", config.data_dir.display());
@@ -325,7 +326,7 @@ fn check_empty(disk: &dyn Disk, config: &Config) -> Result<(), Failure> {
 }
 
 fn address_of(config: &Config) -> Result<String, Failure> {
-    let lacking = "listen.cluster names no address: other nodes could not reach this one";
+    let lacking = "listen.cluster has no address: other nodes could not reach this one";
     config
         .advertised()
         .ok_or_else(|| Failure::new(Exit::Configuration, lacking))

@@ -16,7 +16,7 @@ fn main() -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            output::note(&format!("everpost: the runtime does not start: {error}"));
+            output::note(&format!("everpost: cannot start the async runtime: {error}"));
             return ExitCode::from(Exit::Failed as u8);
         }
     };
@@ -59,7 +59,7 @@ async fn carry_out(cli: Cli) -> Result<(), Failure> {
             let config = commands::load_config(&path)?;
             commands::cluster_init(&config, &name, &site, mailbox_groups)?;
             output::line(&format!(
-                "The first node of a new cluster is made. Start it: everpost run --config {}",
+                "The first node of a new cluster is initialized. Start it: everpost run --config {}",
                 path.display()
             ));
             Ok(())
@@ -74,7 +74,8 @@ async fn carry_out(cli: Cli) -> Result<(), Failure> {
             ));
             if is_back {
                 output::line(&format!(
-                    "It had been removed, and hands in what only it has. On another node, everpost node remove {node} waits for that and removes it again."
+                    "It had been removed and will merge the data that only it has. On another node, everpost node \
+                     remove {node} waits for the merge and removes it again."
                 ));
             }
             Ok(())

@@ -75,7 +75,8 @@ fn say_ignored(dir: &Path, summary: &Summary, options: &Quickstart) {
     let ignored = summary.ignored(options);
     if !ignored.is_empty() {
         output::note(&format!(
-            "{} ignored: there is a quickstart in {} already, and it stays as it is; choose another directory with --dir",
+            "{} ignored: {} already contains a quickstart, which is left unchanged; choose another directory with \
+             --dir",
             ignored.join(", "),
             dir.display()
         ));
@@ -154,7 +155,7 @@ async fn make_nodes(layout: &Layout, plan: &Plan, children: &mut process::Childr
         ready::answers(layout, node, children).await?;
         output::note(&format!("node {node}: started (pid {})", children.pid(node)));
     }
-    output::note("copying everything to every node");
+    output::note("replicating to every node");
     ready::all_serve(layout, (plan.all_nodes(), plan.nodes), MAILBOX_GROUPS).await?;
     let client = layout.client(1);
     add_users(&client, plan).await?;
@@ -241,7 +242,7 @@ async fn start_one(dir: &Path, node: u64) -> Result<(), Failure> {
     if process::runs(dir, entry) {
         return Err(Failure::new(
             Exit::Exists,
-            format!("node {node} runs already (pid {})", entry.pid),
+            format!("node {node} is already running (pid {})", entry.pid),
         ));
     }
     let mut children = process::Children::default();
@@ -264,7 +265,10 @@ fn existing(dir: &Path) -> Result<Summary, Failure> {
     Summary::load(dir)?.ok_or_else(|| {
         Failure::new(
             Exit::NoSuchObject,
-            format!("there is no quickstart in {}: name it with --dir", dir.display()),
+            format!(
+                "there is no quickstart in {}: specify its directory with --dir",
+                dir.display()
+            ),
         )
     })
 }
@@ -314,7 +318,8 @@ async fn wait_for_interrupt(dir: &Path, interrupts: &mut Interrupts, children: &
                 for (node, status) in children.ended() {
                     let dir = dir.display();
                     output::note(&format!(
-                        "node {node} ended ({status}); its log is {dir}/node-{node}.log; start it again with `everpost quickstart start --node {node} --dir {dir}`"
+                        "node {node} exited ({status}); its log is {dir}/node-{node}.log; start it again with \
+                         `everpost quickstart start --node {node} --dir {dir}`"
                     ));
                 }
             }
@@ -369,11 +374,11 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
     }
     output::line("");
     let dir = dir.display();
-    output::line(&format!("How it is:     everpost status --dir {dir}"));
+    output::line(&format!("Status:        everpost status --dir {dir}"));
     if detach {
-        output::line(&format!("End it:        everpost quickstart stop --dir {dir}"));
+        output::line(&format!("Stop:          everpost quickstart stop --dir {dir}"));
     } else {
-        output::line("End it with Ctrl-C; run the same command to start it again.");
+        output::line("Press Ctrl-C to stop; run the same command to start again.");
     }
 }
 

@@ -72,7 +72,7 @@ fn bind_to_device(socket: &socket2::Socket, device: &str) -> io::Result<()> {
 fn bind_to_device(_: &socket2::Socket, _: &str) -> io::Result<()> {
     Err(io::Error::new(
         io::ErrorKind::Unsupported,
-        "a device can be named on Linux only",
+        "binding to a network device is supported on Linux only",
     ))
 }
 

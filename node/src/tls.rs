@@ -22,7 +22,7 @@ pub(crate) enum CertificateError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// None could be made.
-    #[error("a certificate could not be made: {0}")]
+    #[error("cannot create a certificate: {0}")]
     Make(#[from] rcgen::Error),
 }
 

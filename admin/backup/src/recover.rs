@@ -30,7 +30,7 @@ use maildir::{Account, Maildirs};
 /// everything else written, when messages could not be read.
 pub async fn mail(from_blobs: &Path, to: &Path) -> Result<(), Failure> {
     let lacking = |what: &str| {
-        let text = format!("{}: {what}; name a node's data directory", from_blobs.display());
+        let text = format!("{}: {what}; specify a node's data directory", from_blobs.display());
         Failure::new(Exit::NoSuchObject, text)
     };
     if !from_blobs.is_dir() {
@@ -80,7 +80,7 @@ fn check_target(to: &Path) -> Result<(), Failure> {
         Err(error) => return Err(Failure::new(Exit::Exists, format!("{}: {error}", to.display()))),
     };
     if entries.next().is_some() {
-        let text = format!("{} is not empty: name a new directory", to.display());
+        let text = format!("{} is not empty: specify a new directory", to.display());
         return Err(Failure::new(Exit::Exists, text));
     }
     Ok(())
@@ -193,8 +193,7 @@ impl Recovery {
             unknown_lines,
         } = self.count;
         let mut report = format!(
-            "{written} messages of {} accounts written, {unreadable} not readable\n{damaged_lines} damaged lines in the \
-             manifests, {unknown_lines} of a kind not known\n",
+            "{written} messages of {} accounts written, {unreadable} not readable\n{damaged_lines} corrupt lines in the manifests, {unknown_lines} of an unknown kind\n",
             accounts.len()
         );
         for line in &self.report {
@@ -210,7 +209,7 @@ impl Recovery {
         ));
         if damaged_lines + unknown_lines > 0 {
             output::note(&format!(
-                "{} lines of the manifests could not be used: what they said is missing or older than it was.",
+                "{} manifest lines could not be used: the changes they recorded are missing from the output.",
                 damaged_lines + unknown_lines
             ));
         }
@@ -246,7 +245,7 @@ async fn copy(blobs: &BlobStore, kept: &Kept, file: &mut fs::File) -> Result<Opt
         }
     }
     if copied != kept.size {
-        return Ok(Some(format!("{copied} octets instead of {}", kept.size)));
+        return Ok(Some(format!("{copied} bytes instead of {}", kept.size)));
     }
     Ok(None)
 }

@@ -11,14 +11,14 @@ pub use sites::{Mirror, Site, Whose};
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-/// A replicated mail store: every node runs every service, every message is kept on three nodes.
+/// A replicated mail server: every node runs every service, and every message is stored on three nodes.
 #[derive(Debug, Parser)]
 #[command(name = "everpost", version, propagate_version = true, after_help = EXIT_CODES)]
 pub struct Cli {
-    /// Print JSON, in the documented shapes, in place of text.
+    /// Print JSON instead of text, in the documented format.
     #[arg(long, global = true)]
     pub json: bool,
-    /// The data directory of the node to ask, or the directory of a quickstart.
+    /// The data directory of the node to contact, or a quickstart directory.
     #[arg(long, global = true, env = "EVERPOST_DIR", default_value = "everpost-data")]
     pub dir: PathBuf,
     /// What to do.
@@ -26,68 +26,70 @@ pub struct Cli {
     pub command: Command,
 }
 
-const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 usage, 67 no such object, 69 cluster or majority not reachable, \
-73 exists already or quota, 75 try again, 77 not allowed, 78 configuration.";
+const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 67 no such object, 69 cluster unreachable \
+     or no quorum, 73 already exists or over quota, 75 temporary failure, 77 permission denied, 78 configuration \
+     error.";
 
 /// Everything that can be done.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start a whole site on this machine, ready for mail programs.
+    /// Start a complete site on this machine, ready for mail clients.
     Quickstart(Quickstart),
-    /// Run one node, until it is told to stop (SIGTERM, SIGINT).
+    /// Run one node until it receives SIGTERM or SIGINT.
     Run {
-        /// The node's configuration.
+        /// The node's configuration file.
         #[arg(long)]
         config: PathBuf,
     },
-    /// Show nodes, groups, copies, disk, and what is not as it should be.
+    /// Show nodes, groups, replicas, disk usage and health problems.
     Status {
-        /// Show the connections between sites in place of that.
+        /// Show the connections between sites instead.
         #[arg(long)]
         wan: bool,
     },
-    /// Prove that all copies agree, or say which do not. Ends with 0 only if all copies were seen and agree.
+    /// Check that all replicas agree and report those that do not. Exits with 0 only if every replica was checked and
+    /// all agree.
     Check,
-    /// Found a cluster.
+    /// Create or recover a cluster.
     #[command(subcommand)]
     Cluster(Cluster),
-    /// The places where nodes stand.
+    /// Manage sites, the locations that nodes run in.
     #[command(subcommand)]
     Site(Site),
-    /// Copies of mailboxes at another site.
+    /// Manage mirrors, the replicas of mailboxes at another site.
     #[command(subcommand)]
     Mirror(Mirror),
-    /// The ISP links by which sites reach each other.
+    /// Manage uplinks, the ISP links that connect sites.
     #[command(subcommand)]
     Uplink(Uplink),
     /// Add, drain, replace and remove nodes.
     #[command(subcommand)]
     Node(Node),
-    /// The groups: who votes in them, and where.
+    /// Manage replication groups and the placement of their voters.
     #[command(subcommand)]
     Group(Group),
-    /// Settings of the whole cluster.
+    /// Manage cluster-wide settings.
     #[command(subcommand)]
     Setting(Setting),
-    /// The domains whose mail is kept here.
+    /// Manage local mail domains.
     #[command(subcommand)]
     Domain(Domain),
-    /// The accounts.
+    /// Manage user accounts.
     #[command(subcommand)]
     Account(Account),
-    /// Addresses whose mail goes to other addresses.
+    /// Manage aliases, which redirect mail to other addresses.
     #[command(subcommand)]
     Alias(Alias),
-    /// Distribution lists: addresses whose mail goes to their members.
+    /// Manage distribution lists.
     #[command(subcommand)]
     List(List),
-    /// Mail that waits.
+    /// Inspect and manage the mail queue.
     #[command(subcommand)]
     Queue(Queue),
-    /// How mail for other domains leaves.
+    /// Manage routes for outbound mail.
     #[command(subcommand)]
     Route(Route),
-    /// Get mail back when the cluster is gone.
+    /// Recover mail from a node's disk after the cluster is lost.
     #[command(subcommand)]
     Recover(Recover),
 }
@@ -99,22 +101,22 @@ pub struct Quickstart {
     /// What to do with an existing quickstart.
     #[command(subcommand)]
     pub command: Option<QuickstartCommand>,
-    /// How many nodes a site has; 3 where nothing is said.
+    /// Number of nodes per site (default: 3).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
     pub nodes: Option<u64>,
-    /// How many sites; 1 where nothing is said.
+    /// Number of sites (default: 1).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=16))]
     pub sites: Option<u64>,
-    /// How many users: user1@DOMAIN, user2@DOMAIN, ...; 2 where nothing is said.
+    /// Number of users: user1@DOMAIN, user2@DOMAIN, ... (default: 2).
     #[arg(long, value_parser = clap::value_parser!(u64).range(0..=10_000))]
     pub users: Option<u64>,
-    /// The domain; example.test where nothing is said.
+    /// The mail domain (default: example.test).
     #[arg(long)]
     pub domain: Option<String>,
-    /// The password of all users; a random one where none is given.
+    /// The password of all users (default: random).
     #[arg(long)]
     pub password: Option<String>,
-    /// Node K listens on this port plus 1000 times K plus the service's own port; 10000 where nothing is said.
+    /// Node K listens on this port plus 1000 times K plus the service's standard port (default: 10000).
     #[arg(long, value_parser = clap::value_parser!(u16).range(1024..))]
     pub base_port: Option<u16>,
     /// Return when all nodes serve mail, and leave them running.
@@ -125,11 +127,11 @@ pub struct Quickstart {
 /// `everpost quickstart VERB`
 #[derive(Debug, Subcommand)]
 pub enum QuickstartCommand {
-    /// End all nodes, in order.
+    /// Shut down all nodes cleanly.
     Stop,
     /// Start one node that is not running.
     Start {
-        /// Which, from 1.
+        /// The node's number, starting at 1.
         #[arg(long)]
         node: u64,
     },
@@ -138,9 +140,9 @@ pub enum QuickstartCommand {
 /// `everpost cluster VERB`
 #[derive(Debug, Subcommand)]
 pub enum Cluster {
-    /// Make the first node of a new cluster. Run it afterwards.
+    /// Initialize the first node of a new cluster. Start it afterwards with `everpost run`.
     Init {
-        /// The node's configuration.
+        /// The node's configuration file.
         #[arg(long)]
         config: PathBuf,
         /// The node's name.
@@ -149,13 +151,13 @@ pub enum Cluster {
         /// The site's name.
         #[arg(long, default_value = "site-1")]
         site: String,
-        /// How many mailbox groups the site has. It cannot be changed later.
+        /// Number of mailbox groups at the site. It cannot be changed later.
         #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
         mailbox_groups: u32,
     },
-    /// Go on with what this node has when most others are lost for good: the directory, then all groups.
+    /// Recover the directory and then all groups from this node, after most other nodes are permanently lost.
     Recover {
-        /// How to go about it.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
@@ -166,126 +168,126 @@ pub enum Cluster {
 pub enum Uplink {
     /// List the uplinks of all nodes, and whether each works.
     List,
-    /// Test the uplinks that have a host name: their names in DNS, and whether port 25 is open, out and in. No mail is sent.
+    /// Test each uplink that has a host name: its DNS records, and outbound and inbound port 25. No mail is sent.
     Test {
-        /// A domain of somebody else, whose mail server is connected to.
+        /// An external domain whose mail server the test connects to.
         domain: String,
     },
-    /// Take an uplink out of use for a while: everything goes by the others. It comes back by itself.
+    /// Take an uplink out of service temporarily. Traffic uses the other uplinks until it returns automatically.
     Drain {
         /// The uplink's name.
         uplink: String,
         /// The node's number.
         #[arg(long)]
         node: u64,
-        /// For how long, as 90s, 10m or 2h.
+        /// For how long, such as 90s, 10m or 2h.
         #[arg(long = "for", value_name = "TIME", default_value = "1h", value_parser = time)]
         time: Duration,
-        /// Put it back now.
+        /// Return the uplink to service now.
         #[arg(long, conflicts_with = "time")]
         undo: bool,
-        /// Do it although the site reaches the others by no other one.
+        /// Proceed even if the site has no other working uplink.
         #[arg(long)]
         force: bool,
     },
 }
 
-/// A time as people write it: a number of seconds, minutes or hours.
+/// Parses a duration in seconds, minutes or hours.
 fn time(text: &str) -> Result<Duration, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = match text.get(digits.len()..) {
         Some("" | "s") => 1,
         Some("m") => 60,
         Some("h") => 3600,
-        _ => return Err("a time is a number with s, m or h behind it, as 90s".to_owned()),
+        _ => return Err("expected a number followed by s, m or h, such as 90s".to_owned()),
     };
     let number: u32 = digits
         .parse()
-        .map_err(|_| "a time begins with a number, as 90s".to_owned())?;
+        .map_err(|_| "a duration must begin with a number, such as 90s".to_owned())?;
     Ok(Duration::from_secs(u64::from(number) * unit))
 }
 
 /// `everpost node VERB`
 #[derive(Debug, Subcommand)]
 pub enum Node {
-    /// Make a token with which one node may join; it is good for 15 minutes.
+    /// Create a join token for one node, valid for 15 minutes.
     Add {
-        /// The name that the node will have.
+        /// The name of the new node.
         name: String,
-        /// The site where it stands; that of the node that is asked, where nothing is said.
+        /// The new node's site (default: the site of the contacted node).
         #[arg(long)]
         site: Option<String>,
     },
-    /// Make this machine a node of a cluster. Run it afterwards.
+    /// Join this machine to a cluster. Start it afterwards with `everpost run`.
     ///
-    /// A node that was removed may join again with its data directory: it hands in what only it has, and is to leave then.
+    /// A removed node can rejoin with its data directory to merge data that only it has. It must then be removed again.
     Join {
-        /// What `everpost node add` printed.
+        /// The token printed by `everpost node add`.
         #[arg(long)]
         token: String,
-        /// The node's configuration.
+        /// The node's configuration file.
         #[arg(long)]
         config: PathBuf,
     },
     /// List the nodes.
     List,
-    /// Let other nodes take over everything that depends on a node. It goes on serving mail programs.
+    /// Move a node's replicas and duties to other nodes. It continues to serve mail clients.
     Drain {
         /// The node's number.
         node: u64,
-        /// Take it back: the node is used again.
+        /// Cancel the drain and return the node to service.
         #[arg(long, conflicts_with_all = ["to", "force"])]
         undo: bool,
-        /// The node that takes its places; any where nothing is said.
+        /// The node that replaces it (default: any).
         #[arg(long)]
         to: Option<u64>,
-        /// Drain it although too few other nodes are there: there are fewer copies then.
+        /// Drain even if too few other nodes remain, leaving fewer replicas.
         #[arg(long)]
         force: bool,
-        /// Do not wait until it is done.
+        /// Do not wait for completion.
         #[arg(long)]
         no_wait: bool,
-        /// How to go about it.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
-    /// Have a new node take the place of another one, which may be dead, and remove that one.
+    /// Replace a node, which may be dead, with a new one, and remove the old node.
     Replace {
-        /// The number of the node that goes.
+        /// The number of the node to replace.
         node: u64,
-        /// The number of the node that takes its place. Without it, a token is made with which a new node may join.
+        /// The number of the replacement node. If omitted, a join token for a new node is created.
         #[arg(long)]
         with: Option<u64>,
-        /// The name of the new node, where a token is made.
+        /// The name of the new node, if a token is created.
         #[arg(long, conflicts_with = "with")]
         name: Option<String>,
-        /// Remove the old node although something may be lost.
+        /// Remove the old node even if data may be lost.
         #[arg(long)]
         force: bool,
-        /// How to go about it.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
-    /// Remove a drained or dead node. No other node gets its number.
+    /// Remove a drained or dead node. Its number is never reused.
     Remove {
         /// The node's number.
         node: u64,
-        /// Remove it although something may be lost.
+        /// Remove the node even if data may be lost.
         #[arg(long)]
         force: bool,
-        /// How to go about it.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
 }
 
-/// How something is gone about that destroys.
+/// Confirmation options of destructive commands.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Consent {
-    /// Show what would be done, and do nothing.
+    /// Show what would be done without doing it.
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long)]
     pub yes: bool,
 }
@@ -295,43 +297,43 @@ pub struct Consent {
 pub enum Group {
     /// List the groups.
     List,
-    /// Have a node vote in a group in place of another one. The group stays there until `unpin`.
+    /// Move a group's voter from one node to another. The group stays pinned until `unpin`.
     Move {
         /// The group's number.
         #[arg(long)]
         group: u32,
-        /// The node that votes now.
+        /// The current voter.
         #[arg(long)]
         from: u64,
-        /// The node that is to vote.
+        /// The new voter.
         #[arg(long)]
         to: u64,
-        /// Do not wait until it is done.
+        /// Do not wait for completion.
         #[arg(long)]
         no_wait: bool,
     },
-    /// Keep a group where it is while the others are spread evenly.
+    /// Exclude a group from automatic rebalancing.
     Pin {
         /// The group's number.
         #[arg(long)]
         group: u32,
     },
-    /// Let a group be moved again.
+    /// Include a group in automatic rebalancing again.
     Unpin {
         /// The group's number.
         #[arg(long)]
         group: u32,
     },
-    /// Have a group go on with what this node has of it, when the majority of its voters is lost for good.
+    /// Recover a group from this node's replica after a majority of its voters is permanently lost.
     #[command(group = clap::ArgGroup::new("which").required(true))]
     Recover {
-        /// The group's number; 0 is the directory, which comes first.
+        /// The group's number; 0 is the directory, which must be recovered first.
         #[arg(long, group = "which")]
         group: Option<u32>,
-        /// Every group that has lost its majority.
+        /// Recover every group that has lost its quorum.
         #[arg(long, group = "which")]
         all: bool,
-        /// How to go about it.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
@@ -342,16 +344,16 @@ pub enum Group {
 pub enum Setting {
     /// List the settings that differ from the defaults.
     List,
-    /// Set one.
+    /// Change a setting.
     Set {
-        /// `replace_after`, `survivor_after`, `postmaster`, `submission.recipients_per_5min[.ADDRESS]`, `pace.DOMAIN` or `pace.*`. For routes
-        /// there is `everpost route`.
+        /// `replace_after`, `survivor_after`, `postmaster`, `submission.recipients_per_5min[.ADDRESS]`, `pace.DOMAIN`
+        /// or `pace.*`. For routes, use `everpost route`.
         name: String,
-        /// Seconds or `never` for `replace_after` (10 at least) and `survivor_after` (5 at least); an address for `postmaster`; else a
-        /// number, 1 at least.
+        /// Seconds or `never` for `replace_after` (at least 10) and `survivor_after` (at least 5); an address for
+        /// `postmaster`; otherwise a number, at least 1.
         value: String,
     },
-    /// Go back to the default.
+    /// Reset a setting to its default.
     Clear {
         /// Its name.
         name: String,
@@ -361,39 +363,39 @@ pub enum Setting {
 /// `everpost domain VERB`
 #[derive(Debug, Subcommand)]
 pub enum Domain {
-    /// Keep the mail of a domain.
+    /// Add a local domain.
     Add {
         /// The domain.
         domain: String,
     },
     /// List the domains.
     List,
-    /// Say who gets a domain's mail that nobody else gets, or where its new accounts live.
+    /// Set a domain's catch-all address, or the home site of its new accounts.
     #[command(group = clap::ArgGroup::new("what").required(true))]
     Set {
         /// The domain.
         domain: String,
-        /// Who gets it.
+        /// The address that receives mail for unknown addresses in the domain.
         #[arg(long, group = "what", value_name = "ADDRESS")]
         catch_all: Option<String>,
-        /// Refuse it.
+        /// Reject mail for unknown addresses.
         #[arg(long, group = "what")]
         no_catch_all: bool,
-        /// Its home site. Accounts that exist stay where they are.
+        /// The home site of new accounts. Existing accounts are not moved.
         #[arg(long, group = "what")]
         site: Option<String>,
-        /// None: accounts live where they are made.
+        /// Clear the home site: accounts are stored at the site where they are created.
         #[arg(long, group = "what")]
         no_site: bool,
     },
-    /// Stop keeping a domain's mail. Refused while it has accounts or aliases.
+    /// Remove a domain. Refused while it has accounts or aliases.
     Remove {
         /// The domain.
         domain: String,
-        /// Show what would be removed, and remove nothing.
+        /// Show what would be removed without removing it.
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -406,13 +408,13 @@ pub enum Account {
     Add {
         /// The address.
         address: String,
-        /// Where its password is.
+        /// The source of the password.
         #[command(flatten)]
         password: Password,
-        /// Octets it may keep; no limit where nothing is said.
+        /// The storage quota in bytes (default: unlimited).
         #[arg(long)]
         quota_bytes: Option<u64>,
-        /// The site where its mailboxes are; that of the node that is asked, where nothing is said.
+        /// The site that stores its mailboxes (default: the site of the contacted node).
         #[arg(long)]
         site: Option<String>,
     },
@@ -422,51 +424,51 @@ pub enum Account {
     Passwd {
         /// The address.
         address: String,
-        /// Where its password is.
+        /// The source of the password.
         #[command(flatten)]
         password: Password,
     },
-    /// Set how much an account may keep. What it has stays, also where that is more.
+    /// Set an account's storage quota. Existing mail is kept even if it exceeds the quota.
     Quota {
         /// The address.
         address: String,
-        /// Octets it may keep.
+        /// The quota in bytes.
         #[arg(required_unless_present = "unlimited")]
         bytes: Option<u64>,
-        /// Let it keep as much as there is room for.
+        /// Remove the quota.
         #[arg(long, conflicts_with = "bytes")]
         unlimited: bool,
     },
-    /// Send an account's mail on to other addresses; replaces what was set before. Without `--to` and `--stop`: tell where it
-    /// goes.
+    /// Forward an account's mail, replacing any previous forwarding. Without `--to` or `--stop`, show the current
+    /// forwarding.
     Forward {
         /// The account's address.
         address: String,
-        /// Where its mail goes. May be given several times.
+        /// An address to forward to. May be repeated.
         #[arg(long, value_name = "ADDRESS")]
         to: Vec<String>,
-        /// The account gets it too.
+        /// Also keep a copy in the account.
         #[arg(long, requires = "to")]
         keep_copy: bool,
-        /// Let its mail stay.
+        /// Stop forwarding.
         #[arg(long, conflicts_with = "to")]
         stop: bool,
     },
-    /// Have an account live at another site. Its mail goes there while it is used.
+    /// Move an account to another site or group. The account stays usable during the move.
     #[command(group = clap::ArgGroup::new("where").required(true))]
     Move {
         /// The address.
         address: String,
-        /// The site.
+        /// The destination site.
         #[arg(long, group = "where")]
         site: Option<String>,
-        /// A mailbox group, of this site or another.
+        /// The destination mailbox group, at this site or another.
         #[arg(long, group = "where")]
         group: Option<u32>,
-        /// Let it stay where it is.
+        /// Cancel the move.
         #[arg(long, group = "where")]
         stop: bool,
-        /// Do not wait until it is done.
+        /// Do not wait for completion.
         #[arg(long)]
         no_wait: bool,
     },
@@ -474,16 +476,16 @@ pub enum Account {
     Remove {
         /// The address.
         address: String,
-        /// Also where its mailbox group does not answer: for a site that is lost for good, and has no mirror.
+        /// Remove the account even if its mailbox group is unreachable: for a permanently lost site without a mirror.
         #[arg(long)]
         force: bool,
-        /// Whether it is done, or only shown.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
 }
 
-/// Where a password comes from: standard input, where nothing is said.
+/// The source of a password (default: standard input).
 #[derive(Debug, Args)]
 #[group(multiple = false)]
 pub struct Password {
@@ -498,11 +500,11 @@ pub struct Password {
 /// `everpost alias VERB`
 #[derive(Debug, Subcommand)]
 pub enum Alias {
-    /// Send an address's mail to other addresses; replaces what was set before.
+    /// Create or replace an alias.
     Set {
         /// The alias.
         address: String,
-        /// Where its mail goes.
+        /// The addresses that receive its mail.
         #[arg(required = true)]
         targets: Vec<String>,
     },
@@ -512,10 +514,10 @@ pub enum Alias {
     Remove {
         /// The alias.
         address: String,
-        /// Show what would be removed, and remove nothing.
+        /// Show what would be removed without removing it.
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -528,13 +530,13 @@ pub enum List {
     Add {
         /// Its address.
         address: String,
-        /// Who is told of members that cannot be reached: an address in a domain that is kept here.
+        /// The owner, who receives the list's bounces: an address in a local domain.
         #[arg(long)]
         owner: String,
         /// Who may send to it.
         #[arg(long, value_enum, default_value_t = Posting::Members)]
         post: Posting,
-        /// Who gets what is sent to it.
+        /// The members' addresses.
         members: Vec<String>,
     },
     /// Change a list's owner, or who may send to it.
@@ -542,34 +544,34 @@ pub enum List {
     Set {
         /// The list.
         address: String,
-        /// Who is told of members that cannot be reached.
+        /// The owner, who receives the list's bounces.
         #[arg(long, group = "what")]
         owner: Option<String>,
         /// Who may send to it.
         #[arg(long, value_enum, group = "what")]
         post: Option<Posting>,
     },
-    /// Show who is on a list, or change it.
+    /// Show or change a list's members.
     Members {
         /// The list.
         address: String,
-        /// Who comes. May be given several times.
+        /// A member to add. May be repeated.
         #[arg(long, value_name = "ADDRESS")]
         add: Vec<String>,
-        /// Who goes. May be given several times.
+        /// A member to remove. May be repeated.
         #[arg(long, value_name = "ADDRESS")]
         remove: Vec<String>,
     },
-    /// List the lists.
+    /// List the distribution lists.
     List,
     /// Remove a list.
     Remove {
         /// The list.
         address: String,
-        /// Show what would be removed, and remove nothing.
+        /// Show what would be removed without removing it.
         #[arg(long)]
         dry_run: bool,
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
     },
@@ -578,11 +580,11 @@ pub enum List {
 /// Who may send to a list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Posting {
-    /// Everybody.
+    /// Anyone.
     Anyone,
-    /// Its members.
+    /// Members of the list.
     Members,
-    /// Everybody with an address in a domain that is kept here.
+    /// Anyone with an address in a local domain.
     Domains,
 }
 
@@ -594,7 +596,7 @@ pub enum Recover {
         /// The node's data directory, with `blobs` and `manifest` in it.
         #[arg(long)]
         from_blobs: PathBuf,
-        /// Where to write; it must not exist or be empty.
+        /// The output directory; it must be empty or not exist yet.
         #[arg(long)]
         to: PathBuf,
     },
@@ -614,12 +616,12 @@ pub enum Local {
     },
     /// `run`
     Run {
-        /// The node's configuration.
+        /// The node's configuration file.
         config: PathBuf,
     },
     /// `cluster init`
     ClusterInit {
-        /// The node's configuration.
+        /// The node's configuration file.
         config: PathBuf,
         /// The node's name.
         name: String,
@@ -632,7 +634,7 @@ pub enum Local {
     NodeJoin {
         /// The token.
         token: String,
-        /// The node's configuration.
+        /// The node's configuration file.
         config: PathBuf,
     },
     /// `recover mail`

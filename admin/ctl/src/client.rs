@@ -60,7 +60,7 @@ impl Client {
         Err(Failure::new(
             Exit::Unreachable,
             format!(
-                "no running node has its admin socket in {}: start the node, or name its data directory with --dir",
+                "no running node has its admin socket in {}: start the node, or specify its data directory with --dir",
                 dir.display()
             ),
         ))
@@ -129,7 +129,8 @@ impl Client {
         };
         let (answered, _) = tokio::join!(answer, connection);
         let (status, bytes) = answered?;
-        let malformed = |error: serde_json::Error| Failure::new(Exit::Failed, format!("the node's answer: {error}"));
+        let malformed =
+            |error: serde_json::Error| Failure::new(Exit::Failed, format!("invalid response from the node: {error}"));
         if status.is_success() {
             return serde_json::from_slice(&bytes).map_err(malformed);
         }

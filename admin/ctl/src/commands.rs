@@ -78,9 +78,9 @@ impl Removable for api::Domain {
     fn plan(&self) -> String {
         let domain = &self.domain;
         match self.addresses {
-            0 => format!("domain {domain} will be removed; mail to it is refused from then on"),
+            0 => format!("domain {domain} will be removed; mail to it will be rejected"),
             count => format!(
-                "domain {domain} has {count} accounts, aliases and lists: its removal is refused until they are removed"
+                "domain {domain} has {count} accounts, aliases and lists: remove them before removing the domain"
             ),
         }
     }
@@ -115,7 +115,7 @@ impl Removable for api::Alias {
     fn plan(&self) -> String {
         let targets = self.targets.join(", ");
         format!(
-            "alias {} will be removed; its mail no longer goes to {targets}",
+            "alias {} will be removed; its mail will no longer go to {targets}",
             self.address
         )
     }
@@ -174,7 +174,7 @@ impl Session {
             Command::Queue(command) => self.queue(command).await,
             Command::Route(command) => self.route(command).await,
             // The others were handed on before a node was looked for.
-            _ => Err(Failure::new(Exit::Usage, "this command does not ask a node")),
+            _ => Err(Failure::new(Exit::Usage, "this command does not contact a node")),
         }
     }
 
@@ -242,7 +242,7 @@ impl Session {
         }
         output::line("");
         output::line(&format!(
-            "blobs {} ({}), under-replicated {}, damaged {}, journal {}; index {}; disk free {}",
+            "blobs {} ({}), under-replicated {}, corrupt {}, journal {}; index {}; disk free {}",
             status.blobs.count,
             octets(status.blobs.bytes),
             status.blobs.under_replicated,
@@ -295,7 +295,7 @@ impl Session {
             return output::json(&token);
         }
         output::note(&format!(
-            "Good once, for {} minutes. On the new machine: everpost node join --config FILE --token ...",
+            "The token is valid once, for {} minutes. On the new machine: everpost node join --config FILE --token ...",
             token.valid_seconds / 60
         ));
         output::line(&token.token);
@@ -319,10 +319,11 @@ impl Session {
             Domain::Set {
                 domain, site, no_site, ..
             } if no_site || site.is_some() => {
-                let place = site
-                    .as_ref()
-                    .map_or_else(|| "where they are made".to_owned(), |site| format!("at site {site}"));
-                let done = format!("new accounts of {domain} live {place}");
+                let place = site.as_ref().map_or_else(
+                    || "at the site where they are created".to_owned(),
+                    |site| format!("at site {site}"),
+                );
+                let done = format!("new accounts of {domain} are stored {place}");
                 let path = format!("/v1/domains/{}/site", escape(&domain));
                 self.change(Method::PUT, &path, Some(&api::DomainHome { site }), &done)
                     .await
@@ -388,8 +389,8 @@ impl Session {
             Account::Quota { address, bytes, .. } => {
                 let path = format!("/v1/accounts/{}/quota", escape(&address));
                 let done = match bytes {
-                    Some(bytes) => format!("{address} may keep {}", octets(bytes)),
-                    None => format!("{address} may keep as much as there is room for"),
+                    Some(bytes) => format!("quota of {address} set to {}", octets(bytes)),
+                    None => format!("{address} has no quota"),
                 };
                 let request = api::NewQuota { quota_bytes: bytes };
                 self.change(Method::PUT, &path, Some(&request), &done).await
@@ -467,7 +468,7 @@ impl Session {
         if dry_run {
             return Ok(());
         }
-        if !yes && !confirmed(&format!("Type {name} to go on: "), name)? {
+        if !yes && !confirmed(&format!("Type {name} to continue: "), name)? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
         }
         let path = format!("{}/{}", T::PATH, escape(name));
@@ -541,7 +542,7 @@ fn read_password(password: Password) -> Result<String, Failure> {
         }
         (None, None) => {
             if std::io::stdin().is_terminal() {
-                prompt("Password (it is shown): ");
+                prompt("Password (will be echoed): ");
             }
             let mut line = String::new();
             std::io::stdin()
@@ -565,7 +566,7 @@ fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::new(
             Exit::Usage,
-            "this needs --yes when no person is there to be asked",
+            "cannot ask for confirmation without a terminal: use --yes",
         ));
     }
     prompt(question);

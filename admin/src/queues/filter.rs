@@ -102,7 +102,8 @@ fn parse_ids(digits: &str) -> Result<(QueueId, QueueId), AdminError> {
         _ => Err(AdminError::new(
             Kind::Usage,
             format!(
-                "{digits:?} is no id: {ID_DIGITS} hexadecimal digits, or the first of them, {ID_DIGITS_MIN} at least"
+                "{digits:?} is not a queue id: expected {ID_DIGITS} hexadecimal digits, or a prefix of at least \
+                 {ID_DIGITS_MIN}"
             ),
         )),
     }

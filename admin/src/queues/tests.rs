@@ -233,7 +233,7 @@ async fn damaged_entries_are_named_and_left_alone() {
     let told = control(State(context.clone()), body(&request)).await.unwrap().0;
     assert_eq!((told.done, told.failed.len()), (0, 1));
     assert!(
-        told.failed[0].1.message.contains("the entry is damaged"),
+        told.failed[0].1.message.contains("the entry is corrupt"),
         "nothing is proposed: {told:?}"
     );
 }

@@ -17,7 +17,7 @@ impl Cluster {
         let founding: Option<Founding> =
             files::read_value(self.disk.as_ref(), FOUNDING).map_err(|error| StartError::File(error.to_string()))?;
         let Some(founding) = founding else { return Ok(()) };
-        let failed = |error: String| StartError::Storage("founding the cluster", error);
+        let failed = |error: String| StartError::Storage("initializing the cluster", error);
         let node = self.identity.node();
         let alone = BTreeSet::from([node]);
         let directory = self
@@ -82,9 +82,9 @@ impl Cluster {
     async fn bootstrap_op(&self, op: DirectoryOp) -> Result<(), StartError> {
         match self.store.directory().propose(op).await {
             Ok(Outcome::Refused(Refusal::AlreadyExists)) => Ok(()),
-            Ok(Outcome::Refused(refusal)) => Err(StartError::Storage("founding the cluster", refusal.to_string())),
+            Ok(Outcome::Refused(refusal)) => Err(StartError::Storage("initializing the cluster", refusal.to_string())),
             Ok(_) => Ok(()),
-            Err(error) => Err(StartError::Storage("founding the cluster", error.to_string())),
+            Err(error) => Err(StartError::Storage("initializing the cluster", error.to_string())),
         }
     }
 }

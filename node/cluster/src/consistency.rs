@@ -123,7 +123,7 @@ fn of_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) 
         agreement.complete = false;
         agreement
             .problems
-            .push(format!("group {group} has no leader that answers"));
+            .push(format!("group {group} has no reachable leader"));
     }
     let mut good = 0;
     for node in &members {
@@ -161,7 +161,7 @@ fn of_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) 
     if let Some(count) = missing.filter(|count| *count > 0) {
         agreement.agree = false;
         agreement.problems.push(format!(
-            "group {group}: the bytes of {count} messages are on no node that can be reached"
+            "group {group}: the bodies of {count} messages are not on any reachable node"
         ));
     }
     let majority = voters.len() as u64 / 2 + 1;
@@ -169,7 +169,7 @@ fn of_group(evidence: &Evidence<'_>, row: &GroupRow, agreement: &mut Agreement) 
     if result.bears_losses.is_none() {
         agreement.complete = false;
         agreement.problems.push(format!(
-            "group {group}: {good} of {} voters are known to be whole; {majority} are needed",
+            "group {group}: {good} of {} voters are known to be intact; {majority} are needed",
             voters.len()
         ));
     }
@@ -200,10 +200,10 @@ fn tell(
             let why = replica.and_then(|replica| replica.closed.clone()).unwrap_or_default();
             Some((false, format!("is closed: {why}")))
         }
-        "absent" => Some((false, "is not there".to_owned())),
+        "absent" => Some((false, "is missing".to_owned())),
         "behind" => Some((
             true,
-            "could not be compared with the others after the same entry".to_owned(),
+            "could not be compared with the others at the same log index".to_owned(),
         )),
         // Said once for the node.
         "unreachable" => {
@@ -214,8 +214,8 @@ fn tell(
     };
     let blobs = match lacking {
         // Whoever only follows may still be fetching: nothing depends on it.
-        Some(count) if count > 0 && votes => Some((false, format!("lacks the bytes of {count} messages"))),
-        None if votes && group != GroupId::DIRECTORY => Some((true, "has not looked at all its blobs yet".to_owned())),
+        Some(count) if count > 0 && votes => Some((false, format!("lacks the bodies of {count} messages"))),
+        None if votes && group != GroupId::DIRECTORY => Some((true, "has not verified all its blobs yet".to_owned())),
         _ => None,
     };
     for (is_doubt, text) in problem.into_iter().chain(blobs) {
@@ -376,7 +376,7 @@ mod tests {
         assert!(!agreement.agree);
         assert_eq!(
             agreement.problems,
-            ["group 1: the replica on node 1 lacks the bytes of 2 messages"]
+            ["group 1: the replica on node 1 lacks the bodies of 2 messages"]
         );
         assert_eq!(agreement.groups[0].bears_losses, Some(0));
 
@@ -409,7 +409,7 @@ mod tests {
             });
             let agreement = bench.judge();
             assert!(!agreement.agree);
-            let told = "group 1: the bytes of 2 messages are on no node that can be reached".to_owned();
+            let told = "group 1: the bodies of 2 messages are not on any reachable node".to_owned();
             assert!(agreement.problems.contains(&told), "{agreement:?}");
         }
 

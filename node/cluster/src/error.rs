@@ -21,7 +21,7 @@ pub enum StartError {
     Storage(&'static str, String),
     /// The index could not be opened in time and was set aside; a thread of this process may be at it for ever. The next
     /// process makes it anew.
-    #[error("the index was set aside: {0}; the next start makes it anew")]
+    #[error("the index was quarantined: {0}; it is rebuilt at the next start")]
     IndexStuck(String),
     /// The cluster port cannot be opened.
     #[error("cluster port: {0}")]

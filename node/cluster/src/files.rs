@@ -59,7 +59,7 @@ pub enum FileError {
     #[error("{0}: {1}")]
     Damaged(String, CodecError),
     /// Its bytes are not those that were written.
-    #[error("{0}: damaged, its checksum does not fit")]
+    #[error("{0}: corrupt, checksum mismatch")]
     Checksum(String),
 }
 
@@ -209,7 +209,7 @@ mod tests {
                 disk.flip_bit(SEED, octet, bit);
                 assert_eq!(
                     read_value::<Seed>(&disk, SEED).unwrap_err().to_string(),
-                    "seed: damaged, its checksum does not fit",
+                    "seed: corrupt, checksum mismatch",
                     "bit {bit} of octet {octet}"
                 );
                 disk.flip_bit(SEED, octet, bit);

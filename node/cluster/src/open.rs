@@ -151,13 +151,15 @@ fn password_cost(config: &Config) -> PasswordCost {
 fn load_identity(disk: &dyn Disk, data_dir: &Path) -> Result<NodeIdentity, StartError> {
     let unusable = |error: String| {
         StartError::File(format!(
-            "{error}: this node does not know who it is. Put the file `{IDENTITY}` back from a copy, or replace the node by a new one \
-             with an empty data directory"
+            "{error}: this node's identity is unknown. Restore the file `{IDENTITY}` from a backup, or replace the \
+             node with a new one that has an empty data directory"
         ))
     };
     match files::read_sealed(disk, IDENTITY) {
         Ok(Some(bytes)) => NodeIdentity::from_bytes(&bytes).map_err(|error| unusable(format!("{IDENTITY}: {error}"))),
-        Ok(None) if files::has_data(disk) => Err(unusable(format!("{IDENTITY}: missing, beside the data of a node"))),
+        Ok(None) if files::has_data(disk) => Err(unusable(format!(
+            "{IDENTITY}: missing, although the directory contains a node's data"
+        ))),
         Ok(None) => Err(StartError::NoIdentity(data_dir.display().to_string())),
         Err(files::FileError::Disk(error)) => Err(StartError::File(error.to_string())),
         Err(error) => Err(unusable(error.to_string())),
@@ -198,7 +200,7 @@ fn start_transport(
     let address = config
         .listen
         .cluster
-        .ok_or_else(|| StartError::Configuration("listen.cluster names no address".to_owned()))?;
+        .ok_or_else(|| StartError::Configuration("listen.cluster has no address".to_owned()))?;
     let socket = network
         .cluster_socket(address)
         .map_err(|error| StartError::Cluster(format!("{address}: {error}")))?;

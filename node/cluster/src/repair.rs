@@ -82,8 +82,10 @@ impl Repairs {
         let text = |ailment: &RepairState| {
             let reason = &ailment.ailing.reason;
             match &ailment.wanting {
-                None => format!("{reason}; being repaired from the others"),
-                Some(wanting) => format!("{reason}; to be repaired from the others, but not yet possible: {wanting}"),
+                None => format!("{reason}; being rebuilt from the other replicas"),
+                Some(wanting) => {
+                    format!("{reason}; to be rebuilt from the other replicas, but not yet possible: {wanting}")
+                }
             }
         };
         let repairs = self.lock();
@@ -214,7 +216,7 @@ mod tests {
         assert_eq!(said[0].0, GroupId(3));
         assert_eq!(
             said[0].1,
-            "log damaged: a record is damaged, at offset 512 of log/1.seg; being repaired from the others"
+            "log damaged: a record is damaged, at offset 512 of log/1.seg; being rebuilt from the other replicas"
         );
         repairs.wants(GroupId(3), &RepairError::Open(OpenError::IsOpen(GroupId(3))));
         assert!(repairs.all()[0].1.contains("not yet possible: group 3 is open already"));

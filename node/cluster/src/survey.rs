@@ -190,11 +190,11 @@ pub fn check_setting(name: &str, value: Option<&str>) -> Result<(), AdminError> 
         },
         _ if is_submission_limit(name) => match value.map(str::parse::<u32>) {
             None | Some(Ok(1..)) => Ok(()),
-            Some(_) => usage(format!("{name} is a number of recipients, 1 at least")),
+            Some(_) => usage(format!("{name} must be a number of recipients, at least 1")),
         },
         _ if is_of_domain(name, PACE_PREFIX) => match value.map(queue::parse_rate_limit) {
             None | Some(Some(_)) => Ok(()),
-            Some(None) => usage(format!("{name} is a number of attempts a minute, 1 at least")),
+            Some(None) => usage(format!("{name} must be a number of attempts per minute, at least 1")),
         },
         _ if is_of_domain(name, ROUTE_PREFIX) => match value.map(queue::parse_route) {
             None | Some(Ok(_)) => Ok(()),
@@ -215,7 +215,7 @@ fn at_least(name: &str, value: &str, least: Duration) -> Result<(), AdminError> 
         Ok(seconds) if seconds >= least.as_secs() => Ok(()),
         _ => {
             let text = format!(
-                "{name} is a number of seconds, {} at least, or `never`",
+                "{name} must be a number of seconds, at least {}, or `never`",
                 least.as_secs()
             );
             Err(AdminError::new(Kind::Usage, text))

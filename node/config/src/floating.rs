@@ -17,11 +17,11 @@ pub(crate) fn wrong(config: &Config) -> Option<String> {
     ];
     let bound = || services.iter().flatten().map(std::net::SocketAddr::ip);
     let why = if address.is_unspecified() || address.is_loopback() || address.is_multicast() || address.is_broadcast() {
-        "a free address of the LAN is allowed"
+        "it must be an unused address on the LAN"
     } else if !config.has_role(Role::Front) {
         "only a node with the role `front` can hold it"
     } else if bound().any(|own| own == address) || !bound().any(|own| own.is_unspecified()) {
-        "what is to answer there has to listen on 0.0.0.0"
+        "the services that use it must listen on 0.0.0.0"
     } else {
         return None;
     };

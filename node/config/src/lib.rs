@@ -299,13 +299,14 @@ impl Config {
     fn checked(self, path: &Path) -> Result<Self, ConfigError> {
         let PasswordHash { memory_kib, passes } = self.password;
         let wrong = if !self.has_role(Role::Store) {
-            "roles: a node without replicas is not built yet: name `store`, as in [\"store\"] or [\"store\", \"front\"]"
+            "roles: a node without replicas is not supported: include `store`, as in [\"store\"] or [\"store\", \
+             \"front\"]"
         } else if !MEMORY_KIB.contains(&memory_kib) {
-            "password.memory_kib: 8 to 1048576 are allowed"
+            "password.memory_kib: must be between 8 and 1048576"
         } else if !PASSES.contains(&passes) {
-            "password.passes: 1 to 64 are allowed"
+            "password.passes: must be between 1 and 64"
         } else if !self.relay.ipv4 && !self.relay.ipv6 {
-            "relay: one of `ipv4` and `ipv6` has to stay"
+            "relay: at least one of `ipv4` and `ipv6` must be enabled"
         } else if let Some(wrong) = wrong_address(&self.listen)
             .or_else(|| wrong_uplink(&self))
             .or_else(|| floating::wrong(&self))
@@ -335,10 +336,11 @@ fn wrong_address(listen: &Listen) -> Option<String> {
     let port = |text: &str| text.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     match (&listen.cluster_advertised, listen.cluster) {
         (Some(text), _) if !matches!(port(text), Some(1..)) => {
-            Some(format!("listen.cluster_advertised: {text:?}: `host:port` is allowed"))
+            Some(format!("listen.cluster_advertised: {text:?}: expected `host:port`"))
         }
         (None, Some(address)) if address.ip().is_unspecified() => Some(format!(
-            "listen.cluster_advertised is missing: other nodes cannot reach {address}; name this machine there, as `host:port`"
+            "listen.cluster_advertised is missing: other nodes cannot reach {address}; set it to this machine's \
+             `host:port`"
         )),
         _ => None,
     }
@@ -348,7 +350,7 @@ fn wrong_address(listen: &Listen) -> Option<String> {
 fn wrong_uplink(config: &Config) -> Option<String> {
     let uplinks = &config.uplinks;
     if uplinks.len() > UPLINKS_MAX {
-        return Some(format!("uplink: a node has {UPLINKS_MAX} at most"));
+        return Some(format!("uplink: a node can have at most {UPLINKS_MAX}"));
     }
     let mut sockets: Vec<SocketAddr> = config.listen.cluster.into_iter().collect();
     let mut names = Vec::new();
@@ -366,7 +368,7 @@ fn wrong_uplink(config: &Config) -> Option<String> {
             .map(|address| address.rsplit_once(':').map(|(_, port)| port.parse::<u16>()));
         if !is_word(name) || name.len() > 32 || names.contains(&name) {
             return Some(format!(
-                "uplink.name: {name:?}: 1 to 32 octets without a space are allowed, and each name once"
+                "uplink.name: {name:?}: must be unique and 1 to 32 bytes long, without spaces"
             ));
         } else if sockets.contains(listen) || listen.port() == 0 {
             return Some(format!(
@@ -375,10 +377,10 @@ fn wrong_uplink(config: &Config) -> Option<String> {
         } else if port.is_some_and(|port| !matches!(port, Some(Ok(1..))))
             || advertised.as_deref().is_some_and(|text| !is_word(text))
         {
-            return Some("uplink.advertised: `host:port` or `:port` is allowed".to_owned());
+            return Some("uplink.advertised: expected `host:port` or `:port`".to_owned());
         } else if let Some(text) = hostname.as_deref().filter(|text| !is_hostname(text)) {
             return Some(format!(
-                "uplink.hostname: {text:?}: a whole name is allowed, as mx1.example.org"
+                "uplink.hostname: {text:?}: expected a fully qualified name, such as mx1.example.org"
             ));
         }
         sockets.push(*listen);
@@ -413,7 +415,7 @@ fn overlay(table: &mut toml::Table, variable: &str, value: &str) -> Result<(), C
                 .or_insert_with(|| toml::Value::Table(toml::Table::new()));
             let section = section
                 .as_table_mut()
-                .ok_or_else(|| wrong("it names a value, not a section"))?;
+                .ok_or_else(|| wrong("it refers to a value, not a section"))?;
             section.insert(key.to_owned(), value);
         }
     }

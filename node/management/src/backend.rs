@@ -202,7 +202,8 @@ impl admin::Node for Backend {
             .directory()
             .query(|reader| Ok((reader.cluster()?, reader.nodes()?, reader.uplinks()?)));
         let (cluster_row, nodes, uplinks) = read.await?;
-        let cluster_row = cluster_row.ok_or_else(|| AdminError::new(Kind::Failed, "the cluster is not founded yet"))?;
+        let cluster_row =
+            cluster_row.ok_or_else(|| AdminError::new(Kind::Failed, "the cluster is not initialized yet"))?;
         let authority =
             Authority::load(&cluster_row.ca_certificate, &cluster_row.ca_key).map_err(|error| failed(&error))?;
         let (this, this_site) = (

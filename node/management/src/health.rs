@@ -37,8 +37,8 @@ fn of_nodes(nodes: &[NodeStatus], checks: &mut Vec<Check>) {
         checks.push(check(
             "NODE_UNREACHABLE",
             Health::Warning,
-            format!("node {} ({}) cannot be reached from here.", node.node, node.name),
-            "Start it, or look at the network between the nodes.",
+            format!("node {} ({}) is unreachable from this node.", node.node, node.name),
+            "Start it, or check the network between the nodes.",
         ));
     }
 }
@@ -51,7 +51,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
                 "REPLICA_REPAIRING",
                 Health::Error,
                 format!("group {}: {text}.", group.group),
-                "The other nodes serve the group; it is repaired by itself once a majority of its voters other than this node is up.",
+                "Other nodes serve the group. This replica is rebuilt once a quorum of the other voters is up.",
             ));
         } else if let Some(reason) = &group.closed {
             checks.push(check(
@@ -64,8 +64,8 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
             checks.push(check(
                 "GROUP_NO_LEADER",
                 Health::Error,
-                format!("group {} has no leader that this node knows.", group.group),
-                "Bring a majority of its voters back. If they are lost for good: `everpost group recover --all --dry-run` on a node that is left.",
+                format!("group {} has no leader known to this node.", group.group),
+                "Restore its quorum. If its voters are lost: `everpost group recover --all --dry-run` on a live node.",
             ));
         }
     }
@@ -73,18 +73,16 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
         checks.push(check(
             "JOURNAL_UNREADABLE",
             Health::Error,
-            format!("what this node did without the others in group {group} cannot be read: {reason}."),
-            "It is tried again by itself. Look at this node's disk, and keep a copy of its data directory before you remove anything.",
+            format!("this node's survivor-mode journal for group {group} cannot be read: {reason}."),
+            "The node retries. Check its disk, and back up its data directory before removing anything.",
         ));
     }
     for (group, survivor) in groups.iter().filter_map(|group| Some((group.group, group.through?))) {
         checks.push(check(
             "GROUP_ALONE",
             Health::Warning,
-            format!(
-                "group {group} goes on without its majority on node {survivor}, and is served here through that node."
-            ),
-            "Bring the other nodes back. Do not remove that one before.",
+            format!("group {group} has no quorum and is served through node {survivor}, in survivor mode."),
+            "Bring the other nodes back. Do not remove the survivor until then.",
         ));
     }
     for lonely in cluster.survivors.island_statuses() {
@@ -96,17 +94,13 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
                 accounts => format!(": {merged} of {accounts} accounts are done"),
             };
             let message = format!(
-                "what node {} did without the others in group {group} is being merged{so_far}.",
+                "the survivor-mode changes of node {} in group {group} are being merged{so_far}.",
                 cluster.identity.node()
             );
-            (
-                message,
-                "It needs a majority of the group's voters; nothing is to be done.",
-            )
+            (message, "No action is needed as long as the group has a quorum.")
         } else {
-            let message =
-                format!("group {group} goes on without its majority on this node: {ops} changes wait to be merged.");
-            (message, "Bring the other nodes back. Do not remove this one before.")
+            let message = format!("group {group} is in survivor mode on this node: {ops} changes wait to be merged.");
+            (message, "Restore its quorum. Do not remove this node until then.")
         };
         checks.push(check("GROUP_ALONE", Health::Warning, message, advice));
     }
@@ -114,16 +108,19 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
         checks.push(check(
             "NOT_HANDED_IN",
             Health::Warning,
-            format!("what this node had of group {group} before the group was recovered elsewhere is not handed in yet: {reason}."),
-            "It is tried again by itself. Do not remove this node before.",
+            format!(
+                "group {group} was recovered on another node, and this node's earlier data has not been submitted \
+                 for merging yet: {reason}."
+            ),
+            "The node retries automatically. Do not remove it until the data is merged.",
         ));
     }
     for (account, reason) in cluster.health.all_relocations() {
         checks.push(check(
             "ACCOUNT_MOVE_WAITS",
             Health::Warning,
-            format!("account {account} cannot be moved on now: {reason}."),
-            "It is used as before, and moved by itself as soon as that works. `everpost account move ADDRESS --stop` lets it stay.",
+            format!("the move of account {account} is stalled: {reason}."),
+            "It stays usable; the move resumes automatically. To cancel: `everpost account move ADDRESS --stop`.",
         ));
     }
     for (group, reason) in cluster.health.all_not_opened() {
@@ -131,7 +128,8 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
             "REPLICA_NOT_OPENED",
             Health::Error,
             format!("the replica of group {group} on this node could not be opened: {reason}."),
-            "The other nodes serve the group. It is tried again every ten seconds: make room on the disk if it is full; replace this node if it stays.",
+            "The other nodes serve the group, and this node retries every ten seconds. Free up disk space if the disk \
+             is full; replace this node if the error persists.",
         ));
     }
 }
@@ -151,7 +149,8 @@ pub(crate) fn few_voters(planned: &[GroupRow], sites: &[SiteRow]) -> Vec<Check> 
             "FEW_COPIES",
             Health::Warning,
             format!("the mail of {accounts} accounts is on fewer than {BLOB_COPIES} nodes at site {name}."),
-            "Have three nodes there: `everpost node add NAME --site SITE`. Until then the loss of a node may cost mail, or stop it.",
+            "Run three nodes at that site: `everpost node add NAME --site SITE`. Until then, losing a node may lose \
+             mail or interrupt service.",
         )
     });
     few.collect()
@@ -162,8 +161,8 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
         checks.push(check(
             "BLOBS_UNDER_REPLICATED",
             Health::Warning,
-            format!("{} messages have fewer copies than wanted.", blobs.under_replicated),
-            "They are copied by themselves as soon as enough nodes are up.",
+            format!("{} messages are under-replicated.", blobs.under_replicated),
+            "They are replicated automatically as soon as enough nodes are up.",
         ));
         // Only the leaders know; and who lacks nothing any more is of no interest.
         let groups = cluster.groups.list();
@@ -175,8 +174,8 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
             checks.push(check(
                 "VOTER_TAKES_NO_BLOBS",
                 Health::Warning,
-                format!("node {node} did not take the bytes of new messages lately."),
-                "Look at its disk and at the network to it; messages get their third copy when it takes them again.",
+                format!("node {node} recently failed to store new message bodies."),
+                "Check its disk and the network to it; the messages get their third copy when it recovers.",
             ));
         }
     }
@@ -185,7 +184,7 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
         checks.push(check(
             "BLOBS_MISSING",
             Health::Error,
-            format!("the bytes of {missing} messages are on no node that can be reached."),
+            format!("the bodies of {missing} messages are not on any reachable node."),
             "Bring all nodes back; do not remove any.",
         ));
     }
@@ -193,8 +192,11 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
         checks.push(check(
             "BLOBS_DAMAGED",
             Health::Warning,
-            format!("{} damaged copies were found since the start.", blobs.corrupt),
-            "They were set aside and fetched from other nodes; look at this node's disk.",
+            format!(
+                "{} corrupt blob copies were found since this node started.",
+                blobs.corrupt
+            ),
+            "They were quarantined and fetched again from other nodes; check this node's disk.",
         ));
     }
     let gaps = cluster.health.manifest_gaps();
@@ -203,7 +205,7 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
             "MANIFEST_GAP",
             Health::Warning,
             format!("the manifests of {} groups on this node missed changes.", gaps.len()),
-            "They are written anew by themselves; only a recovery from blobs of this node would notice until then.",
+            "They are rebuilt automatically; until then only `everpost recover mail` from this node is affected.",
         ));
     }
 }
@@ -214,7 +216,7 @@ fn of_disk(cluster: &Cluster, disk: &DiskStatus, checks: &mut Vec<Check>) {
             "DISK_LOW",
             Health::Error,
             format!("{} MiB are free on this node's disk.", disk.free_bytes >> 20),
-            "Make room: mail is refused for now when the disk is full.",
+            "Free up disk space: mail is temporarily rejected when the disk is full.",
         ));
     }
     if let Some((segments, groups)) = cluster.groups.holding_log() {
@@ -223,18 +225,19 @@ fn of_disk(cluster: &Cluster, disk: &DiskStatus, checks: &mut Vec<Check>) {
             "LOG_HELD",
             Health::Error,
             format!(
-                "the log on this node has grown to {segments} segments, which it keeps for group {}.",
+                "the Raft log on this node has grown to {segments} segments, retained for group {}.",
                 groups.join(", ")
             ),
-            "Bring the other voters of these groups back, so that their replicas here are repaired; if they stay closed, replace this node before its disk is full.",
+            "Bring the other voters of these groups back so that this node's replicas can be rebuilt; if they stay \
+             closed, replace this node before its disk fills up.",
         ));
     }
     for damage in cluster.log.damages() {
         checks.push(check(
             "LOG_DAMAGED",
             Health::Error,
-            format!("the log is damaged: {damage}."),
-            "The groups concerned are repaired from the other nodes by themselves; look at this node's disk.",
+            format!("the Raft log is corrupt: {damage}."),
+            "The affected groups are rebuilt from the other nodes automatically; check this node's disk.",
         ));
     }
 }
@@ -246,7 +249,8 @@ fn of_spool(spool: SpoolStatus, checks: &mut Vec<Check>) {
             "MAIL_SPOOLED",
             Health::Warning,
             format!(
-                "{waiting} messages wait on this node until their groups are back; {} have no copy on another node.",
+                "{waiting} messages are spooled on this node until their groups are available; {} have no copy on \
+                 another node.",
                 spool.alone
             ),
             "Bring a majority of the groups' voters back; keep this node and its disk.",
@@ -257,10 +261,10 @@ fn of_spool(spool: SpoolStatus, checks: &mut Vec<Check>) {
             "SPOOL_HELD",
             Health::Error,
             format!(
-                "{} spooled messages are too old to be delivered by themselves.",
+                "{} spooled messages are too old to be delivered automatically.",
                 spool.held
             ),
-            "This node's log names their recipients; look whether they have them.",
+            "This node's log lists their recipients; check whether they received the messages.",
         ));
     }
     if spool.damaged > 0 {
@@ -268,7 +272,7 @@ fn of_spool(spool: SpoolStatus, checks: &mut Vec<Check>) {
             "SPOOL_DAMAGED",
             Health::Error,
             format!("the recipients of {} spooled messages cannot be read.", spool.damaged),
-            "Another node may have delivered them; the messages themselves are kept. Look at this node's disk.",
+            "Another node may have delivered them; the messages themselves are kept. Check this node's disk.",
         ));
     }
 }

@@ -98,36 +98,40 @@ fn render(status: &Status) -> String {
     });
     gauge(
         "everpost_node_reachable",
-        "1 when the node is reached from here",
+        "1 when the node is reachable from this node",
         &reached.collect::<Vec<_>>(),
     );
     group_gauges(status, &mut gauge);
     gauge("everpost_blobs", "blobs on this node", &one(status.blobs.count));
-    gauge("everpost_blob_bytes", "their octets on disk", &one(status.blobs.bytes));
+    gauge(
+        "everpost_blob_bytes",
+        "bytes of blobs on disk",
+        &one(status.blobs.bytes),
+    );
     gauge(
         "everpost_blobs_under_replicated",
-        "blobs with fewer copies than wanted",
+        "under-replicated blobs",
         &one(status.blobs.under_replicated),
     );
     gauge(
         "everpost_blobs_damaged",
-        "copies found damaged since the start",
+        "corrupt blob copies found since the node started",
         &one(status.blobs.corrupt),
     );
     queue_gauges(&status.queue_status, &mut gauge);
     gauge(
         "everpost_spool_messages",
-        "messages spooled here until their groups are back",
+        "messages spooled on this node until their groups are available",
         &one(status.spool),
     );
     gauge(
         "everpost_disk_free_bytes",
-        "octets that can still be written",
+        "free disk space in bytes",
         &one(status.disk.free_bytes),
     );
     gauge(
         "everpost_index_bytes",
-        "octets of the index",
+        "size of the index in bytes",
         &one(status.disk.index_bytes),
     );
     text.push_str(&queue_counters(&status.queue_status.done));
@@ -159,17 +163,18 @@ fn group_gauges(status: &Status, gauge: &mut impl FnMut(&str, &str, &[(String, u
     );
     gauge(
         "everpost_group_alone_changes",
-        "changes that this node made without the others and that are not merged",
+        "survivor-mode changes on this node that are not merged yet",
         &per_group(|group| group.alone.as_ref().map_or(0, |alone| alone.changes)),
     );
     gauge(
         "everpost_group_alone_since_timestamp_seconds",
-        "when this node began to go on without the others, in seconds since 1970; 0 when it does not",
+        "when this node entered survivor mode, in seconds since 1970; 0 when it is not in survivor mode",
         &per_group(|group| group.alone.as_ref().and_then(|alone| alone.since).unwrap_or(0) / 1000),
     );
     gauge(
         "everpost_group_merge_timestamp_seconds",
-        "when what a node did without the others was merged last, where this node saw to it since it started, in seconds since 1970; 0 when nothing was",
+        "time of the last survivor-mode merge that this node ran since it started, in seconds since 1970; 0 if there \
+         was none",
         &per_group(|group| group.merged.as_ref().map_or(0, |merged| merged.time / 1000)),
     );
     gauge(
@@ -179,12 +184,12 @@ fn group_gauges(status: &Status, gauge: &mut impl FnMut(&str, &str, &[(String, u
     );
     gauge(
         "everpost_group_merge_messages",
-        "messages that came with that merge",
+        "messages added by that merge",
         &per_group(|group| group.merged.as_ref().map_or(0, |merged| merged.messages)),
     );
     gauge(
         "everpost_group_merge_rehomed_messages",
-        "those of them whose mailbox was gone, and that went to one of its name or to INBOX",
+        "messages in that merge whose mailbox was deleted and that went to a mailbox of the same name or to INBOX",
         &per_group(|group| group.merged.as_ref().map_or(0, |merged| merged.rehomed)),
     );
 }
@@ -199,22 +204,23 @@ fn queue_gauges(queue: &QueueStatus, gauge: &mut impl FnMut(&str, &str, &[(Strin
         ("damaged", queue.damaged),
     ];
     let states = states.map(|(state, count)| (format!("{{state=\"{state}\"}}"), count));
-    gauge("everpost_queue_entries", "entries of the queue, by state", &states);
+    gauge("everpost_queue_entries", "queue entries, by state", &states);
     gauge(
         "everpost_queue_oldest_seconds",
-        "for how long the oldest entry has been in the queue",
+        "age of the oldest queue entry",
         &[(String::new(), queue.oldest_seconds.unwrap_or(0))],
     );
     gauge(
         "everpost_queue_attempts",
-        "attempts that this node has under way",
+        "delivery attempts in progress on this node",
         &[(String::new(), queue.done.under_way)],
     );
 }
 
 fn queue_counters(done: &QueueCounts) -> String {
     let name = "everpost_queue_recipients_total";
-    let mut text = format!("# HELP {name} what came of this node's attempts, by recipient\n# TYPE {name} counter\n");
+    let mut text =
+        format!("# HELP {name} results of this node's delivery attempts, by recipient\n# TYPE {name} counter\n");
     for (outcome, count) in [
         ("sent", done.sent),
         ("deferred", done.deferred),

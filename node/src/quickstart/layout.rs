@@ -205,7 +205,8 @@ impl Traces {
             return Err(Failure::new(
                 Exit::Exists,
                 format!(
-                    "{} is not empty and holds no finished quickstart: remove it, or choose another directory with --dir",
+                    "{} is not empty and does not contain a complete quickstart: remove it, or choose another \
+                     directory with --dir",
                     dir.display()
                 ),
             ));

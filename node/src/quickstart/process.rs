@@ -111,7 +111,7 @@ pub(crate) async fn stop_all(dir: &Path, nodes: &[NodeEntry]) {
             waited += POLL_INTERVAL;
         }
         if runs(dir, entry) {
-            ctl::output::note(&format!("node {} did not end in time and is killed", entry.id));
+            ctl::output::note(&format!("node {} did not stop in time and is being killed", entry.id));
             signal(entry, Signal::KILL);
         }
     }

@@ -22,7 +22,7 @@ pub(crate) async fn answers(layout: &Layout, node: u64, children: &mut Children)
             let last = last.lines().last().unwrap_or_default().to_owned();
             return Err(Failure::new(
                 Exit::Failed,
-                format!("node {node} ended at once ({status}): {last}"),
+                format!("node {node} exited immediately ({status}): {last}"),
             ));
         }
         if Instant::now() >= deadline {

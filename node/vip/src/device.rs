@@ -25,7 +25,7 @@ pub(super) struct Device {
 impl Device {
     pub(super) fn open(address: Ipv4Addr) -> io::Result<Self> {
         if !cfg!(target_os = "linux") {
-            return Err(io::Error::other("that works on Linux only"));
+            return Err(io::Error::other("floating addresses are supported on Linux only"));
         }
         let (mut interface, mac) = find(address, false)?;
         // The channel sends to this one.
@@ -38,7 +38,7 @@ impl Device {
             ..pnet_datalink::Config::default()
         };
         let Channel::Ethernet(sender, receiver) = pnet_datalink::channel(&interface, config)? else {
-            return Err(io::Error::other("its device is no Ethernet"));
+            return Err(io::Error::other("its network device is not an Ethernet device"));
         };
         let kernel = Socket::new(AF_NETLINK.into(), Type::DGRAM, None)?;
         // The answer is there when the request has been sent.
@@ -158,7 +158,7 @@ fn find(address: Ipv4Addr, is_lent: bool) -> io::Result<(NetworkInterface, Mac)>
         all.iter().flat_map(|one| &one.ips).any(|own| own.ip() == address),
         is_lent,
     ) {
-        (true, false) => return Err(io::Error::other("this machine has it already")),
+        (true, false) => return Err(io::Error::other("this machine already has it")),
         (false, true) => return Err(io::Error::other("it was not renewed in time, or was taken away")),
         _ => {}
     }

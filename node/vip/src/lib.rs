@@ -38,7 +38,8 @@ impl Trouble {
     /// The health check, if it fails.
     pub fn check(&self) -> Option<Check> {
         let message = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        let advice = "`listen.floating` has to be a free address of this machine's LAN, and the process needs CAP_NET_ADMIN and CAP_NET_RAW.";
+        let advice = "`listen.floating` must be an unused address on this machine's LAN, and the process needs \
+             CAP_NET_ADMIN and CAP_NET_RAW.";
         Some(check("FLOATING_UNUSABLE", Health::Warning, message, advice))
     }
 }
@@ -66,7 +67,7 @@ async fn take_part(address: Ipv4Addr, trouble: &Trouble, shutdown: &Shutdown) ->
         })?;
         let why = claim
             .is_a_strangers()
-            .then_some("a machine that is no node answers for it");
+            .then_some("a machine outside the cluster is using it");
         trouble.set(address, why);
         sleep(TICK).await;
     }

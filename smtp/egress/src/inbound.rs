@@ -105,8 +105,10 @@ impl Known {
             .iter()
             .flat_map(|(node, inlets)| inlets.iter().map(move |inlet| (node, inlet)));
         let closed = all.filter(|(_, inlet)| !inlet.is_open).map(|(node, Inlet { uplink, address, seen_by, .. })| {
-            let message = format!("no mail gets in by uplink {uplink} of node {node}: no mail server greets node {seen_by} at {address}.");
-            let advice = "See that the line is up, that its router forwards port 25 to a node that runs, and that its ISP lets it in.";
+            let message = format!("inbound mail cannot arrive over uplink {uplink} of node {node}: node {seen_by} \
+                 gets no SMTP greeting at {address}.");
+            let advice = "Check that the link is up, that its router forwards port 25 to a running node, and that its \
+                 ISP allows inbound port 25.";
             check("INBOUND_CLOSED", Health::Warning, message, advice)
         });
         closed.collect()

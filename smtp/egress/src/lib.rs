@@ -364,17 +364,17 @@ pub async fn checks(egress: &Egress) -> Vec<api::Check> {
     {
         let name = format!("uplink {} of node {node}", exit.uplink);
         if let Some(trouble) = &exit.trouble {
-            let advice =
-                "Give its host name its address in DNS, and ask its ISP for a PTR record that leads back to that name.";
+            let advice = "Add an address record for its host name in DNS, and ask its ISP for a matching PTR record.";
             checks.push(check(
                 "PTR_MISMATCH",
                 Health::Warning,
-                format!("no mail leaves by {name}: {trouble}."),
+                format!("{name} is not used for outbound mail: {trouble}."),
                 advice,
             ));
         } else if *is_blocked {
-            let message = format!("{name} got no connection to a mail server that another one reached.");
-            let advice = "`everpost uplink test DOMAIN`; ask its ISP whether port 25 is open. Mail leaves by the others meanwhile.";
+            let message = format!("{name} could not connect to a mail server that another uplink reached.");
+            let advice = "Run `everpost uplink test DOMAIN`, and ask its ISP whether port 25 is open. Meanwhile mail \
+                 uses the other uplinks.";
             checks.push(check("UPLINK_BLOCKED", Health::Warning, message, advice));
         }
     }
@@ -383,7 +383,8 @@ pub async fn checks(egress: &Egress) -> Vec<api::Check> {
             .iter()
             .any(|candidate| candidate.is_there && candidate.exit.trouble.is_none())
     {
-        let advice = "Mend one (`everpost uplink test DOMAIN`), or name a smart host (`everpost route set`). Mail waits meanwhile.";
+        let advice = "Fix an uplink (`everpost uplink test DOMAIN`), or set a smart host (`everpost route set`). \
+             Meanwhile mail stays queued.";
         checks.push(check(
             "SEND_NO_GOOD_UPLINK",
             Health::Error,
@@ -394,7 +395,7 @@ pub async fn checks(egress: &Egress) -> Vec<api::Check> {
     checks
 }
 
-const NO_EXIT: &str = "no uplink that passes its tests is there for mail to other domains";
+const NO_EXIT: &str = "no uplink that passes its tests is available for outbound mail";
 /// Between two looks at this node's exits.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// For how long names that are right are not asked for again.

@@ -24,7 +24,7 @@ pub(super) async fn trouble(dns: &dyn Dns, exit: &Exit, public: Option<IpAddr>) 
     if known.is_empty() {
         return match (missing, public) {
             (Some(why), _) => answer(Err(DnsError::Unavailable(why))),
-            (None, Some(public)) => Ok(Some(format!("{name} does not have the address {public}"))),
+            (None, Some(public)) => Ok(Some(format!("{name} does not resolve to {public}"))),
             (None, None) => Ok(Some(format!(
                 "{name} has no address of the kind on which the uplink listens"
             ))),

@@ -296,7 +296,7 @@ async fn a_blob_that_is_wrong_is_named_and_the_others_come_back() {
     assert!(failure.message.contains("2 messages could not be read"), "{failure}");
     let report = fs::read_to_string(to.join("report.txt")).unwrap();
     assert!(
-        report.contains(&hex) && report.contains("1 of a kind not known"),
+        report.contains(&hex) && report.contains("1 of an unknown kind"),
         "{report}"
     );
     let cur = to.join(ANN.to_string()).join("cur");

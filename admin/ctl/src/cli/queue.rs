@@ -9,97 +9,97 @@ use super::Consent;
 /// `everpost queue VERB`
 #[derive(Debug, Subcommand)]
 pub enum Queue {
-    /// List the entries, the oldest first, a page at a time.
+    /// List queue entries, oldest first, one page at a time.
     List {
         /// Which.
         #[command(flatten)]
         filter: QueueFilter,
-        /// Entries of a page.
+        /// Entries per page.
         #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=1000))]
         limit: u16,
-        /// Go on where a page ended; it says with what.
+        /// Continue from the cursor printed at the end of the previous page.
         #[arg(long)]
         after: Option<String>,
     },
-    /// Show all that is left of a message.
+    /// Show all remaining queue entries of a message.
     Show {
-        /// The id of an entry, its beginning, or what the sender was told: `queued as ID`.
+        /// An entry's id, a prefix of it, or the id from the SMTP reply `queued as ID`.
         id: String,
     },
-    /// Try entries now, whatever is known of their destinations.
+    /// Retry entries now, even if their destinations are known to be failing.
     Retry(Selection),
-    /// Do not try entries until they are released.
+    /// Suspend delivery of entries until they are released.
     Hold(Selection),
-    /// Let held entries go on, as if they had just come.
+    /// Release held entries, as if they had just arrived.
     Release(Selection),
-    /// Forget entries. Neither their recipients nor their senders hear of it.
+    /// Delete entries without delivering them or notifying their senders.
     Drop {
         /// Which.
         #[command(flatten)]
         selection: Selection,
-        /// How to go about it.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
 }
 
-/// Which entries something is done with: at least one thing has to be said.
+/// The entries that a command applies to; at least one criterion is required.
 #[derive(Clone, Debug, Default, Args)]
 pub struct Selection {
-    /// Ids of entries. The first 28 digits mean all entries of a message.
+    /// Entry ids. The first 28 digits of an id select all entries of its message.
     pub ids: Vec<String>,
     /// All entries.
     #[arg(long, conflicts_with = "ids")]
     pub all: bool,
-    /// Those that fit.
+    /// Entries that match a filter.
     #[command(flatten)]
     pub filter: QueueFilter,
 }
 
-/// Entries that fit all of it.
+/// A filter on queue entries; all criteria must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 pub struct QueueFilter {
     /// With this recipient: an address, or @DOMAIN.
     #[arg(long)]
     pub recipient: Option<String>,
-    /// From this sender: an address, @DOMAIN, or <> for reports.
+    /// From this sender: an address, @DOMAIN, or <> for delivery status notifications.
     #[arg(long)]
     pub sender: Option<String>,
-    /// To this domain; `local` for mailboxes here.
+    /// To this domain; `local` for local mailboxes.
     #[arg(long)]
     pub destination: Option<String>,
-    /// That came so long ago: 90s, 15m, 4h, 2d.
+    /// Older than this: 90s, 15m, 4h, 2d.
     #[arg(long, value_parser = parse_age)]
     pub older_than: Option<u64>,
-    /// That stand so.
+    /// In this state.
     #[arg(long)]
     pub state: Option<QueueState>,
-    /// That this group keeps.
+    /// Stored in this group.
     #[arg(long)]
     pub group: Option<u32>,
 }
 
-/// Where an entry stands.
+/// The state of a queue entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum QueueState {
     /// Not tried yet.
     Waiting,
-    /// Tried, and to be tried again.
+    /// Failed temporarily; will be retried.
     Deferred,
-    /// Being tried.
+    /// Delivery is in progress.
     UnderWay,
     /// Held by an administrator.
     Held,
-    /// Damaged, and not tried.
+    /// Corrupt; will not be delivered.
     Damaged,
 }
 
 /// `everpost route VERB`
 #[derive(Debug, Subcommand)]
 pub enum Route {
-    /// Set how mail for a domain leaves.
+    /// Set the outbound route of a domain.
     Set {
-        /// The domain; `*` for all without a route of their own.
+        /// The domain; `*` for all domains without their own route.
         domain: String,
         /// `smtps://HOST`, `smtp+starttls://HOST`, `smtp://HOST`, or `mx:`. With `USER@` before the host the password is read from
         /// standard input.
@@ -110,19 +110,19 @@ pub enum Route {
     },
     /// List the routes, without their passwords.
     List,
-    /// Remove a route: the domain's mail leaves by `*`, or by its MX records.
+    /// Remove a route. The domain then uses the `*` route, or its MX records.
     Remove {
         /// The domain, or `*`.
         domain: String,
-        /// How to go about it.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
-    /// Go the way of a message to an address, and send none.
+    /// Test delivery to an address without sending a message.
     Test {
         /// The address.
         address: String,
-        /// The sender; none where nothing is said.
+        /// The envelope sender (default: the null sender).
         #[arg(long)]
         from: Option<String>,
     },
@@ -135,7 +135,7 @@ fn parse_age(text: &str) -> Result<u64, String> {
         let count: u64 = text.strip_suffix(*unit)?.parse().ok()?;
         count.checked_mul(*seconds)
     });
-    parsed.ok_or_else(|| "a number with s, m, h or d behind it, such as 4h".to_owned())
+    parsed.ok_or_else(|| "expected a number followed by s, m, h or d, such as 4h".to_owned())
 }
 
 #[cfg(test)]

@@ -9,66 +9,67 @@ use super::{Consent, time};
 /// `everpost site VERB`
 #[derive(Debug, Subcommand)]
 pub enum Site {
-    /// Add a site. It begins with its first node: `everpost site token`.
+    /// Add a site. Add its first node with `everpost site token`.
     Add {
         /// Its name.
         name: String,
-        /// How many mailbox groups it has. It cannot be changed later.
+        /// Number of mailbox groups at the site. It cannot be changed later.
         #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
         mailbox_groups: u32,
     },
     /// List the sites.
     List,
-    /// Make a token with which one node may join a site; it is good for 15 minutes.
+    /// Create a token for one node to join a site, valid for 15 minutes.
     Token {
         /// The site's name.
         site: String,
-        /// The name that the node will have.
+        /// The name of the new node.
         node: String,
     },
-    /// Ask each node of a site once a second, and tell how soon and by which uplinks it answers.
+    /// Ping each node of a site once a second and show the round-trip time and the uplinks used.
     Ping {
         /// The site's name.
         site: String,
-        /// How often.
+        /// Number of pings.
         #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=86_400))]
         count: u32,
     },
-    /// Rehearse the failure of an uplink of this site: it is out of use for a while, and comes back by itself.
+    /// Simulate the failure of one of this site's uplinks. It returns to service automatically.
     Drill {
         /// The uplink's name.
         #[arg(long, value_name = "UPLINK")]
         fail: String,
-        /// For how long, as 90s, 10m or 2h.
+        /// For how long, such as 90s, 10m or 2h.
         #[arg(long = "for", value_name = "TIME", default_value = "60s", value_parser = time)]
         time: Duration,
-        /// Do it although the site reaches the others by no other one.
+        /// Proceed even if the site has no other working uplink.
         #[arg(long)]
         force: bool,
     },
-    /// Seal what crosses sites with a new key. That happens by itself every 30 days, and when a node was removed.
+    /// Rotate the key that encrypts traffic between sites. This also happens automatically every 30 days and after a
+    /// node is removed.
     RotateKey,
-    /// Have the mirrors of a site that is gone take over. What it did meanwhile is merged when it comes back.
+    /// Fail over a lost site to its mirrors. Changes that only that site has are merged when it returns.
     FailOver {
-        /// The site that is gone.
+        /// The site that failed.
         site: String,
-        /// How it is gone about.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
-    /// Give a site that is back its groups again. Mail programs notice nothing.
+    /// Move groups back to a site that has returned. Mail clients are not affected.
     FailBack {
-        /// The site that is back.
+        /// The site that has returned.
         site: String,
     },
-    /// Remove a site with its nodes, once its queues are empty. Refused while accounts live there.
+    /// Remove a site and its nodes once its queues are empty. Refused while it stores accounts.
     Remove {
         /// Its name.
         name: String,
-        /// Do not wait for mail that may be there and nowhere else: for a site that is lost.
+        /// Do not wait for mail that may exist only at that site: for a lost site.
         #[arg(long)]
         force: bool,
-        /// How it is gone about.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
@@ -77,45 +78,46 @@ pub enum Site {
 /// `everpost mirror VERB`
 #[derive(Debug, Subcommand)]
 pub enum Mirror {
-    /// Keep a copy of mailboxes at another site, or change when that takes over.
+    /// Mirror mailboxes at another site, or change a mirror's failover policy.
     Set {
         /// Which mailboxes.
         #[command(flatten)]
         whose: Whose,
-        /// The site that keeps the copy.
+        /// The site that stores the mirror.
         #[arg(long, value_name = "SITE")]
         at: String,
-        /// Take over by itself when the home has been gone for so long, as 10m, and a third site agrees. Otherwise only by hand.
+        /// Fail over automatically once the home site has been unreachable for this long, such as 10m, and a third site
+        /// confirms it. By default failover is manual.
         #[arg(long, value_name = "TIME", value_parser = time)]
         fail_over_after: Option<Duration>,
     },
-    /// List the mirrors, and how far behind each is.
+    /// List the mirrors and their replication lag.
     List,
-    /// End a mirror, and remove its copy.
+    /// Stop mirroring and delete the mirror's data.
     Remove {
         /// Which mailboxes.
         #[command(flatten)]
         whose: Whose,
-        /// Do it although nodes at home are away, or lack the bytes of messages.
+        /// Proceed even if nodes at the home site are down or lack message bodies.
         #[arg(long)]
         force: bool,
-        /// How it is gone about.
+        /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
 }
 
-/// Which mailboxes are meant.
+/// The mailboxes that a mirror command applies to.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct Whose {
-    /// All of this site.
+    /// All mailboxes of this site.
     #[arg(long)]
     pub site: Option<String>,
-    /// Those of this domain, and all others in their groups.
+    /// The mailboxes of this domain, and all others in the same groups.
     #[arg(long)]
     pub domain: Option<String>,
-    /// Those of this account, and all others in its group.
+    /// The mailboxes of this account, and all others in the same group.
     #[arg(long, value_name = "ADDRESS")]
     pub account: Option<String>,
 }

@@ -18,7 +18,7 @@ impl Removable for api::List {
 
     fn plan(&self) -> String {
         format!(
-            "list {} with {} members will be removed; mail to it is refused from then on",
+            "list {} with {} members will be removed; mail to it will be rejected",
             self.address,
             self.members.len()
         )
@@ -38,9 +38,9 @@ impl Session {
             return self.print_forwarding(address).await;
         }
         let done = if stop {
-            format!("mail for {address} stays")
+            format!("mail for {address} is not forwarded")
         } else {
-            format!("mail for {address} goes to {}", to.join(", "))
+            format!("mail for {address} is forwarded to {}", to.join(", "))
         };
         let path = format!("/v1/accounts/{}/forwarding", escape(address));
         let request = api::Forwarding { to, keep_copy };
@@ -55,17 +55,17 @@ impl Session {
             return output::json(&forwarding);
         }
         output::line(&match (forwarding.to.as_slice(), forwarding.keep_copy) {
-            ([], _) => format!("mail for {address} stays"),
-            (to, true) => format!("mail for {address} stays, and goes to {}", to.join(", ")),
-            (to, false) => format!("mail for {address} goes to {}", to.join(", ")),
+            ([], _) => format!("mail for {address} is not forwarded"),
+            (to, true) => format!("mail for {address} is kept and forwarded to {}", to.join(", ")),
+            (to, false) => format!("mail for {address} is forwarded to {}", to.join(", ")),
         });
         Ok(())
     }
 
     pub(super) async fn set_catch_all(&self, domain: &str, address: Option<String>) -> Result<(), Failure> {
         let done = match &address {
-            Some(address) => format!("mail for {domain} that nobody else gets goes to {address}"),
-            None => format!("mail for {domain} that nobody gets is refused"),
+            Some(address) => format!("mail for unknown addresses in {domain} goes to {address}"),
+            None => format!("mail for unknown addresses in {domain} is rejected"),
         };
         let path = format!("/v1/domains/{}/catch-all", escape(domain));
         self.change(Method::PUT, &path, Some(&api::CatchAll { address }), &done)

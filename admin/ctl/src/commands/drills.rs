@@ -32,7 +32,7 @@ impl Session {
         self.rest(node, uplink, time).await?;
         let seconds = time.as_secs();
         self.tell(&format!(
-            "uplink {uplink} of node {node} is out of use, and comes back by itself in {seconds} s"
+            "uplink {uplink} of node {node} is drained and returns to service automatically in {seconds} s"
         ))
     }
 
@@ -46,7 +46,7 @@ impl Session {
             |node: &&api::NodeUplinks| node.site == site && node.uplinks.iter().any(|known| known.name == uplink);
         for node in nodes.iter().filter(has_it).filter(|node| node.unanswered.is_some()) {
             output::note(&format!(
-                "node {} ({}) does not answer, and is left out",
+                "node {} ({}) does not answer and is skipped",
                 node.node, node.name
             ));
         }
@@ -62,7 +62,8 @@ impl Session {
         }
         let begun = Instant::now();
         output::note(&format!(
-            "uplink {uplink} of site {site} is out of use for {} s; it comes back by itself, whatever happens to this command",
+            "uplink {uplink} of site {site} is drained for {} s; it returns to service automatically, even if this \
+             command is interrupted",
             time.as_secs()
         ));
         let mut told = BTreeMap::new();
@@ -82,12 +83,12 @@ impl Session {
             };
             let mut back = nodes.iter().filter(|node| with_it.contains(&node.node));
             if begun.elapsed() >= time && back.all(is_back) {
-                return self.tell(&format!("uplink {uplink} is used again: the rehearsal is over"));
+                return self.tell(&format!("uplink {uplink} is used again: the drill is over"));
             }
         }
         Err(Failure::new(
             Exit::TryAgain,
-            format!("uplink {uplink} may be used again, and does not work yet: `everpost uplink list`"),
+            format!("uplink {uplink} may be used again but does not work yet: see `everpost uplink list`"),
         ))
     }
 
@@ -120,7 +121,7 @@ fn check_others(
     }
     Err(Failure::new(
         Exit::NotAllowed,
-        format!("site {site} has no other uplink that works, and would be cut off; --force does it all the same"),
+        format!("site {site} has no other working uplink and would be cut off; use --force to proceed anyway"),
     ))
 }
 

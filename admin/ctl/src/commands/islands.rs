@@ -19,13 +19,14 @@ pub(super) fn lines(groups: &[api::GroupStatus], now: u64) -> Vec<String> {
                 (true, accounts) => format!("being merged, {} of {accounts} accounts done", alone.accounts_merged),
             };
             lines.push(format!(
-                "group {} has been alone here{since}: {} changes, {state}",
+                "group {} has been in survivor mode on this node{since}: {} changes, {state}",
                 group.group, alone.changes
             ));
         }
         if let Some(merged) = &group.merged {
             let mut line = format!(
-                "group {}: what node {} did alone was merged {} ago: {} changes in {} accounts, {} messages",
+                "group {}: the survivor-mode changes of node {} were merged {} ago: {} changes in {} accounts, {} \
+                 messages",
                 group.group,
                 merged.node,
                 ago(merged.time),
@@ -38,7 +39,7 @@ pub(super) fn lines(groups: &[api::GroupStatus], now: u64) -> Vec<String> {
             }
             if merged.rehomed > 0 {
                 line.push_str(&format!(
-                    "; {} went to another mailbox, theirs was gone",
+                    "; {} went to another mailbox because theirs was deleted",
                     merged.rehomed
                 ));
             }
@@ -82,8 +83,10 @@ mod tests {
         assert_eq!(
             lines(&[alone, api::GroupStatus::default(), merged], 180_000),
             [
-                "group 3 has been alone here for 2 min: 120 changes, being merged, 5 of 12 accounts done",
-                "group 4: what node 2 did alone was merged 3 min ago: 9 changes in 1 accounts, 7 messages; 2 got new UIDs",
+                "group 3 has been in survivor mode on this node for 2 min: 120 changes, being merged, 5 of 12 \
+                 accounts done",
+                "group 4: the survivor-mode changes of node 2 were merged 3 min ago: 9 changes in 1 accounts, 7 \
+                 messages; 2 got new UIDs",
             ]
         );
     }

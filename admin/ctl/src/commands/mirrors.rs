@@ -26,7 +26,7 @@ impl Session {
                 };
                 let meant = summary(&self.change_mirrors(&request).await?);
                 self.tell(&format!(
-                    "{meant} are mirrored at site {at}; `everpost mirror list` says how far that is"
+                    "{meant} are mirrored at site {at}; `everpost mirror list` shows the progress"
                 ))
             }
             Mirror::List => {
@@ -48,7 +48,7 @@ impl Session {
                 if mirrors.is_empty() {
                     return Err(Failure::new(Exit::NoSuchObject, "there is no such mirror"));
                 }
-                let plan = format!("{} will be at their home site only", summary(&mirrors));
+                let plan = format!("{} will be stored at their home site only", summary(&mirrors));
                 if !self.may_go_on(&plan, consent, "remove")? {
                     return Ok(());
                 }
@@ -83,7 +83,7 @@ impl Session {
         if mirrors.iter().all(|mirror| mirror.state == MirrorState::Unknown) {
             return Err(Failure::new(
                 Exit::Unreachable,
-                "the mirror does not answer here: ask a node of its site",
+                "the mirror cannot be reached from here: run the command on a node of the mirror's site",
             ));
         }
         mirrors.retain(|mirror| {
@@ -95,17 +95,22 @@ impl Session {
         if mirrors.is_empty() {
             return Err(Failure::new(
                 Exit::NotAllowed,
-                format!("site {site} is not gone: its mirror hears it"),
+                format!("site {site} is not gone: its mirror can still reach it"),
             ));
         }
         let remains: Vec<api::Remains> = self.client.get("/v1/remains").await?;
         let is_directory_lost = remains.iter().any(|group| group.group == 0 && !group.has_majority);
         let mut plan = output::table_lines(&HEADINGS, &rows(&mirrors));
         plan.push(format!(
-            "These go on with what their mirrors have. What only site {site} has is merged when it is back; mail for other domains that waits may be sent twice."
+            "These groups will continue from their mirrors. Changes that only site {site} has are merged when it \
+             returns; queued outbound mail may be sent twice."
         ));
         if is_directory_lost {
-            plan.push("The directory has no majority from here: it is recovered from this node first. Do not go on if it is this site that is cut off.".to_owned());
+            plan.push(
+                "The directory has no quorum from here and will first be recovered from this node. Do not \
+                 continue if this site is the one that is cut off."
+                    .to_owned(),
+            );
         }
         if !self.may_go_on(&plan.join("\n"), consent, site)? {
             return Ok(());
@@ -120,7 +125,7 @@ impl Session {
         for api::Mirror { group, at, .. } in &mirrors {
             let path = format!("/v1/mirrors/{group}/fail-over");
             match self.client.request(Method::POST, &path, None::<&()>).await {
-                Ok(()) => output::note(&format!("group {group} goes on at site {at}")),
+                Ok(()) => output::note(&format!("group {group} is now served at site {at}")),
                 Err(failure) => failed = failed.or(Some(failure)),
             }
         }
@@ -143,7 +148,7 @@ impl Session {
                 return self.tell(&format!("site {site} has all its groups"));
             }
             output::note(&format!(
-                "{} are on their way; that goes on without this command",
+                "{} are failing back; this continues in the background",
                 summary(&away)
             ));
             tokio::time::sleep(LOOK).await;
@@ -156,13 +161,16 @@ impl Session {
         let plan = match (site.accounts, force) {
             (0, _) if site.nodes.is_empty() => format!("site {name} will be removed"),
             (0, false) => format!(
-                "site {name} will accept no more mail, and be removed with nodes {nodes} and its mirrors once its queues are empty"
+                "site {name} will stop accepting mail and will be removed with nodes {nodes} and its mirrors once its \
+                 queues are empty"
             ),
             (0, true) => format!(
-                "site {name} will be removed with nodes {nodes} and its mirrors: mail that only they have is lost for good"
+                "site {name} will be removed with nodes {nodes} and its mirrors: mail stored only there will be lost \
+                 permanently"
             ),
             (accounts, _) => format!(
-                "{accounts} accounts live at site {name}: its removal is refused until they are moved or removed (`account remove --force`, if the site is lost)"
+                "{accounts} accounts are stored at site {name}: move or remove them before removing the site \
+                 (`account remove --force`, if the site is lost)"
             ),
         };
         if !self.may_go_on(&plan, consent, name)? {
@@ -201,7 +209,8 @@ impl Session {
         let api::Account { address, site, .. } =
             account.ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no account {address}")))?;
         let plan = format!(
-            "account {address} will be removed whether site {site} answers or not: nobody gets at its mail again, neither there nor at a mirror"
+            "account {address} will be removed even if site {site} does not answer: its mail becomes permanently \
+             inaccessible, there and at any mirror"
         );
         if !self.may_go_on(&plan, consent, address)? {
             return Ok(());
@@ -223,7 +232,7 @@ impl Session {
             return output::json(&json!({ "plan": plan })).map(|()| false);
         }
         output::note(plan);
-        if !consent.dry_run && !consent.yes && !confirmed(&format!("Type {word} to go on: "), word)? {
+        if !consent.dry_run && !consent.yes && !confirmed(&format!("Type {word} to continue: "), word)? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
         }
         Ok(!consent.dry_run)

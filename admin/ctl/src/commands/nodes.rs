@@ -33,19 +33,20 @@ impl Session {
                 undo,
                 ..api::Drain::default()
             };
-            let done = format!("node {node} is used again");
+            let done = format!("node {node} is back in service");
             let path = format!("/v1/nodes/{node}/drain");
             return self.change(Method::POST, &path, Some(&request), &done).await;
         }
         let plan = match &departure.refusal {
             Some(refusal) if !force => return Err(not_drained(node, refusal)),
             Some(refusal) => format!(
-                "node {node} ({}) will be drained although {refusal}: its groups ({}) go on with fewer voters, and bear fewer losses",
+                "node {node} ({}) will be drained although {refusal}: its groups ({}) will have fewer voters and \
+                 tolerate fewer failures",
                 departure.name,
                 groups(&departure.votes_in)
             ),
             None => format!(
-                "node {node} ({}) will be drained: other nodes take its places in groups {}",
+                "node {node} ({}) will be drained: other nodes will replace it in groups {}",
                 departure.name,
                 groups(&departure.votes_in)
             ),
@@ -68,8 +69,8 @@ impl Session {
         }
         output::line(&match departure.state.as_str() {
             "removed" => format!("node {node} is removed"),
-            "drained" => format!("node {node} is drained: it may be removed, or taken back with --undo"),
-            _ => format!("node {node} is being drained; `everpost node drain {node}` shows how far it is"),
+            "drained" => format!("node {node} is drained: remove it, or return it to service with --undo"),
+            _ => format!("node {node} is being drained; `everpost node drain {node}` shows the progress"),
         });
         Ok(())
     }
@@ -117,7 +118,8 @@ impl Session {
             }
             let name = name.unwrap_or_else(|| format!("{}-new", departure.name));
             output::note(&format!(
-                "When the new node runs: everpost node replace {node} --with ITS_NUMBER (`everpost node list` tells it)."
+                "Once the new node is running: everpost node replace {node} --with ITS_NUMBER (see `everpost node \
+                 list`)."
             ));
             let status: api::Status = self.client.get("/v1/status").await?;
             // One that was removed has no site any more that is told: that of the node that is asked.
@@ -135,11 +137,11 @@ impl Session {
         if new.state != "active" || !new.reachable {
             return Err(Failure::new(
                 Exit::NotAllowed,
-                format!("node {heir} cannot take a place now: it is to leave itself, or cannot be reached"),
+                format!("node {heir} cannot be the replacement now: it is being drained itself or is unreachable"),
             ));
         }
         let plan = format!(
-            "node {heir} ({}) takes the places of node {node} in groups {}. Then: {}",
+            "node {heir} ({}) will replace node {node} in groups {}. Then: {}",
             new.name,
             groups(&departure.votes_in),
             removal_plan(&departure, force)
@@ -176,7 +178,7 @@ impl Session {
             return Ok(false);
         }
         let node = node.to_string();
-        if !consent.yes && !confirmed(&format!("Type {node} to go on: "), &node)? {
+        if !consent.yes && !confirmed(&format!("Type {node} to continue: "), &node)? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
         }
         Ok(true)
@@ -197,7 +199,7 @@ impl Session {
         if self.json {
             return output::json(&json!({ "done": true }));
         }
-        output::line(&format!("node {node} is removed; no other node gets its number"));
+        output::line(&format!("node {node} is removed; its number will not be reused"));
         Ok(())
     }
 
@@ -212,7 +214,7 @@ impl Session {
                 Ok(departure) if departure.state == "active" => {
                     return Err(Failure::new(
                         Exit::NotAllowed,
-                        format!("node {node} was taken back meanwhile"),
+                        format!("node {node} was returned to service in the meantime"),
                     ));
                 }
                 Ok(departure) => {
@@ -247,8 +249,8 @@ impl Session {
                 to,
                 no_wait,
             } => self.move_voter(group, from, to, no_wait).await,
-            Group::Pin { group } => self.pin(group, true, &format!("group {group} stays where it is")).await,
-            Group::Unpin { group } => self.pin(group, false, &format!("group {group} may be moved")).await,
+            Group::Pin { group } => self.pin(group, true, &format!("group {group} is pinned")).await,
+            Group::Unpin { group } => self.pin(group, false, &format!("group {group} is unpinned")).await,
             Group::Recover { group, consent, .. } => self.recover(group, consent).await,
         }
     }
@@ -331,14 +333,17 @@ impl Session {
                 if self.json {
                     return output::json(&now);
                 }
-                let what = if is_there { "votes" } else { "is to vote" };
+                let what = if is_there { "votes" } else { "will vote" };
                 output::line(&format!("node {to} {what} in group {group} in place of node {from}"));
                 return Ok(());
             }
             if !now.wanted.contains(&to) {
                 return Err(Failure::new(
                     Exit::TryAgain,
-                    format!("the plan for group {group} changed meanwhile: {}", numbers(&now.wanted)),
+                    format!(
+                        "the plan for group {group} changed in the meantime: {}",
+                        numbers(&now.wanted)
+                    ),
                 ));
             }
             if told.elapsed() >= PROGRESS_EVERY {
@@ -369,7 +374,7 @@ impl Session {
             // There may be a password in it.
             Some(_) if name.starts_with("route.") => format!("{name} is set"),
             Some(value) => format!("{name} is {value}"),
-            None => format!("{name} has its default"),
+            None => format!("{name} is reset to its default"),
         };
         let request = api::Setting { name, value };
         self.change(Method::PUT, "/v1/settings", Some(&request), &done).await
@@ -382,7 +387,7 @@ impl Session {
             biased;
             answer = &mut asked => answer?,
             () = tokio::time::sleep(PROGRESS_EVERY) => {
-                output::note("comparing all copies: every node looks at all its blobs ...");
+                output::note("comparing all replicas: every node is verifying its blobs ...");
                 asked.await?
             }
         };
@@ -395,9 +400,9 @@ impl Session {
             (true, true) => Ok(()),
             (true, false) => Err(Failure::new(
                 Exit::Unreachable,
-                "what was seen agrees, but not everything could be seen",
+                "the replicas that were checked agree, but not everything could be checked",
             )),
-            (false, _) => Err(Failure::new(Exit::Failed, "the copies do not agree")),
+            (false, _) => Err(Failure::new(Exit::Failed, "the replicas do not agree")),
         }
     }
 }
@@ -439,9 +444,9 @@ fn print_agreement(agreement: &api::Agreement) {
         }
     }
     output::line(match (agreement.agree, agreement.complete) {
-        (true, true) => "All copies of all mailboxes agree.",
-        (true, false) => "What could be seen agrees; not everything could be seen.",
-        (false, _) => "The copies do NOT agree.",
+        (true, true) => "All replicas of all mailboxes agree.",
+        (true, false) => "The replicas that were checked agree; not everything could be checked.",
+        (false, _) => "The replicas do NOT agree.",
     });
 }
 
@@ -453,26 +458,32 @@ fn not_drained(node: u64, refusal: &str) -> Failure {
     Failure::new(
         Exit::NotAllowed,
         format!(
-            "node {node} cannot be drained: {refusal}. Add a node first (`everpost node add`), or use --force: there are fewer copies then"
+            "node {node} cannot be drained: {refusal}. Add a node first (`everpost node add`), or use --force to \
+             accept fewer replicas"
         ),
     )
 }
 
 fn removal_plan(departure: &api::Departure, force: bool) -> String {
     let mut plan = format!(
-        "node {} ({}) will be removed for good: no other node talks to it from then on, unless it joins again to hand in what it has",
+        "node {} ({}) will be removed permanently: the other nodes will refuse its connections, unless it rejoins to \
+         merge its unreplicated data",
         departure.node, departure.name
     );
     if departure.state != "drained" && !departure.votes_in.is_empty() {
         plan.push_str(&format!(
-            ". Before that, others take its places in groups {}",
+            ". Before that, other nodes will replace it in groups {}",
             groups(&departure.votes_in)
         ));
     }
     if !departure.would_lose.is_empty() {
-        let how = if force { "is not waited for" } else { "is waited for" };
+        let how = if force {
+            "the removal will not wait for this"
+        } else {
+            "the removal will wait for this"
+        };
         plan.push_str(&format!(
-            ". If it went now ({how}): {}",
+            ". At risk if it were removed now ({how}): {}",
             departure.would_lose.join("; ")
         ));
     }
@@ -482,7 +493,7 @@ fn removal_plan(departure: &api::Departure, force: bool) -> String {
 fn progress(departure: &api::Departure, elapsed: Duration) -> String {
     let mut text = format!("node {}, {} s", departure.node, elapsed.as_secs());
     if !departure.votes_in.is_empty() {
-        text.push_str(&format!(": votes in groups {} still", groups(&departure.votes_in)));
+        text.push_str(&format!(": still votes in groups {}", groups(&departure.votes_in)));
     }
     for why in departure.waits.iter().take(3) {
         text.push_str(&format!("; {why}"));
@@ -526,7 +537,7 @@ mod tests {
     fn progress_says_what_is_still_waited_for() {
         assert_eq!(
             progress(&departure(), Duration::from_secs(4)),
-            "node 3, 4 s: votes in groups 0 2 still; group 2: node 4 has not verified all blobs yet"
+            "node 3, 4 s: still votes in groups 0 2; group 2: node 4 has not verified all blobs yet"
         );
     }
 
@@ -534,7 +545,7 @@ mod tests {
     fn the_plan_of_a_removal_names_what_would_be_lost() {
         let plan = removal_plan(&departure(), true);
         assert!(
-            plan.contains("only 1 other nodes are sure") && plan.contains("is not waited for"),
+            plan.contains("only 1 other nodes are sure") && plan.contains("the removal will not wait for this"),
             "{plan}"
         );
         let drained = api::Departure {

@@ -52,7 +52,7 @@ impl Session {
         let entries = page.damaged_entries.iter().chain(&page.entries);
         let rows: Vec<_> = entries.map(|entry| row(entry, page.now)).collect();
         let headings = ["ID", "AGE", "SIZE", "STATE", "NEXT", "FROM", "TO", "LAST REPLY"];
-        output::table(&headings, &rows, "nothing waits");
+        output::table(&headings, &rows, "the queue is empty");
         if let Some(next) = &page.next {
             output::note(&format!(
                 "{} of {} entries; the next page: --after {next}",
@@ -81,7 +81,7 @@ impl Session {
             return Err(Failure::new(
                 Exit::NoSuchObject,
                 format!(
-                    "nothing of {id} is in the queue any more, if it ever was: the lines with queue_id={id} in the nodes' logs tell what became of it"
+                    "{id} is not in the queue: search the nodes' logs for queue_id={id} to see what happened to it"
                 ),
             ));
         }
@@ -141,7 +141,7 @@ impl Session {
                 return all_there(&missing, &unconfirmed);
             }
             let answer = total.to_string();
-            if !consent.yes && !confirmed(&format!("Type {answer} to go on: "), &answer)? {
+            if !consent.yes && !confirmed(&format!("Type {answer} to continue: "), &answer)? {
                 return Err(Failure::new(Exit::NotAllowed, "nothing was dropped"));
             }
         }
@@ -193,7 +193,7 @@ impl Session {
             output::json(sum)?;
         } else {
             let what = match action {
-                api::QueueAction::Retry => "to be tried now",
+                api::QueueAction::Retry => "scheduled for immediate retry",
                 api::QueueAction::Hold => "held",
                 api::QueueAction::Release => "released",
                 api::QueueAction::Drop => "dropped",
@@ -205,7 +205,7 @@ impl Session {
         };
         Err(Failure::new(
             Exit::of_code(error.exit_code),
-            format!("{} entries are as they were; {id}: {}", sum.failed.len(), error.message),
+            format!("{} entries were not changed; {id}: {}", sum.failed.len(), error.message),
         ))
     }
 }
@@ -217,7 +217,8 @@ fn all_seen(unconfirmed: &BTreeSet<u32>) -> Result<(), Failure> {
     }
     let groups: Vec<_> = unconfirmed.iter().map(ToString::to_string).collect();
     let message = format!(
-        "no majority of groups {} answers: there may be entries that were not found; try again when `everpost status` shows the groups well",
+        "groups {} have no quorum, so some entries may have been missed; try again when `everpost status` shows the \
+         groups as healthy",
         groups.join(" ")
     );
     Err(Failure::new(Exit::Unreachable, message))
@@ -230,7 +231,7 @@ fn all_there(missing: &[&str], unconfirmed: &BTreeSet<u32>) -> Result<(), Failur
     };
     all_seen(unconfirmed)?;
     let message = format!(
-        "there is no entry {}; `everpost queue show {first}` shows what is left of its message",
+        "there is no entry {}; `everpost queue show {first}` shows the remaining entries of its message",
         missing.join(", ")
     );
     Err(Failure::new(Exit::NoSuchObject, message))
@@ -266,7 +267,7 @@ fn filters(selection: &Selection, action: api::QueueAction) -> Result<Vec<api::Q
     if selection.ids.is_empty() && !selection.all && selection.filter == QueueFilter::default() {
         return Err(Failure::new(
             Exit::Usage,
-            "say which entries: ids, a filter such as --destination DOMAIN, or --all",
+            "select entries with ids, a filter such as --destination DOMAIN, or --all",
         ));
     }
     let mut filter = filter_of(selection.filter.clone());
@@ -305,7 +306,8 @@ fn filter_of(filter: QueueFilter) -> api::QueueFilter {
 /// What will be dropped, for people.
 fn plan(pages: &[(api::QueueSearch, api::QueuePage)], total: u64) -> String {
     let mut lines = vec![format!(
-        "{total} entries of the queue will be forgotten: their recipients get nothing, and their senders are not told"
+        "{total} entries of the queue will be dropped: they will not be delivered and their senders will not be \
+         notified"
     )];
     let entries = pages.iter().flat_map(|(_, page)| &page.entries).take(PLAN_ENTRIES);
     lines.extend(entries.map(|entry| format!("  {}  <{}> to {}", entry.id, entry.from, recipients(entry))));
@@ -365,7 +367,7 @@ fn state(entry: &api::QueueEntry) -> String {
 fn print_entry(entry: &api::QueueEntry, now: u64) {
     output::line(&format!("{} (group {})", entry.id, entry.group));
     if entry.state == api::QueueState::Damaged {
-        output::line("  is damaged, and not tried: `everpost check` says which copies differ");
+        output::line("  is corrupt and will not be delivered: `everpost check` shows which replicas differ");
         return output::line("");
     }
     let came = format!(
@@ -381,18 +383,15 @@ fn print_entry(entry: &api::QueueEntry, now: u64) {
     ];
     if let Some(node) = entry.tried_by {
         let until_when = entry.tried_until.map(|at| until(at, now)).unwrap_or_default();
-        facts.push((
-            "tried by",
-            format!("node {node}, which ends {until_when} at the latest"),
-        ));
+        facts.push(("tried by", format!("node {node}, times out {until_when}")));
     } else if let Some(reason) = &entry.held {
         facts.push(("why", reason.clone()));
     } else {
         facts.push(("next attempt", until(entry.next_attempt, now)));
     }
-    facts.push(("given up", until(entry.expires, now)));
+    facts.push(("expires", until(entry.expires, now)));
     if entry.delay_told {
-        facts.push(("sender", "was told of the delay".to_owned()));
+        facts.push(("sender", "was notified of the delay".to_owned()));
     }
     for (name, value) in facts {
         output::line(&format!("  {name:<13} {value}"));
@@ -412,12 +411,15 @@ fn tell_limits(page: &api::QueuePage) {
     if !page.unconfirmed_groups.is_empty() {
         let groups: Vec<_> = page.unconfirmed_groups.iter().map(ToString::to_string).collect();
         output::note(&format!(
-            "no majority of groups {} answers: their entries are shown as this node knew them last, or not at all",
+            "groups {} have no quorum: their entries may be stale or missing",
             groups.join(" ")
         ));
     }
     if page.damaged > 0 {
-        output::note(&format!("{} entries are damaged, and are not tried", page.damaged));
+        output::note(&format!(
+            "{} entries are corrupt and will not be delivered",
+            page.damaged
+        ));
     }
 }
 

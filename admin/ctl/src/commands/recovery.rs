@@ -22,7 +22,7 @@ impl Session {
             if self.json {
                 return output::json(&lost);
             }
-            output::line("every group of this node has its majority: there is nothing to recover");
+            output::line("every group on this node has a quorum: there is nothing to recover");
             return Ok(());
         }
         let plan = plan(&lost, now());
@@ -39,7 +39,7 @@ impl Session {
                 "nothing can be recovered from this node",
             ));
         }
-        if !consent.yes && !confirmed("Type recover to go on: ", "recover")? {
+        if !consent.yes && !confirmed("Type recover to continue: ", "recover")? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
         }
         let (mut recovered, mut failed) = (Vec::new(), Vec::new());
@@ -52,7 +52,10 @@ impl Session {
             match done {
                 Ok(done) => {
                     if !self.json {
-                        output::line(&format!("{} goes on, with this node alone", name(done.group)));
+                        output::line(&format!(
+                            "{} is recovered, with this node as its only voter",
+                            name(done.group)
+                        ));
                     }
                     recovered.push(done);
                 }
@@ -82,7 +85,7 @@ fn chosen(remains: Vec<api::Remains>, group: Option<u32>) -> Result<Vec<api::Rem
         )),
         Some(group) if group.has_majority => Err(Failure::new(
             Exit::NotAllowed,
-            format!("{} has its majority: there is nothing to recover", name(wanted)),
+            format!("{} has a quorum: there is nothing to recover", name(wanted)),
         )),
         Some(group) => Ok(vec![group]),
     }
@@ -128,11 +131,11 @@ fn plan(lost: &[api::Remains], now: u64) -> String {
         "LOST VOTERS",
     ];
     let rows: Vec<_> = lost.iter().filter(|group| group.unusable.is_none()).map(row).collect();
-    let mut lines = vec!["These groups have no majority. They would go on with what this node has of them:".to_owned()];
+    let mut lines = vec!["These groups have no quorum. They would be recovered from this node's replicas:".to_owned()];
     lines.extend(output::table_lines(&headings, &rows));
     for group in lost {
         if let Some(reason) = &group.unusable {
-            lines.push(format!("{} stays as it is: {reason}", name(group.group)));
+            lines.push(format!("{} will not be recovered: {reason}", name(group.group)));
         }
     }
     let silent: Vec<u64> = lost
@@ -142,9 +145,9 @@ fn plan(lost: &[api::Remains], now: u64) -> String {
         .into_iter()
         .collect();
     lines.push(format!(
-        "All of that is kept. What only nodes {} have, is missing: changes that this node never heard of, and the bytes of messages \
-         without bytes. Do this only if they will not come back soon. Should they come back, or be alive behind a cut, they hand in what \
-         they have, and some messages are fetched again by mail programs.",
+        "All of this is kept. Data that only nodes {} have will be missing: changes that never reached this node, and \
+         message bodies that it lacks. Continue only if those nodes will not return soon. If they return, or are \
+         running behind a network partition, their changes are merged and mail clients download some messages again.",
         numbers(&silent)
     ));
     lines.join("\n")
@@ -195,7 +198,7 @@ mod tests {
             ..remains(2, &[])
         };
         let plan = plan(&[remains(1, &[3]), unusable], 121_000);
-        for text in ["77", "2 min ago", "nodes 1 2", "group 2 stays as it is: closed"] {
+        for text in ["77", "2 min ago", "nodes 1 2", "group 2 will not be recovered: closed"] {
             assert!(plan.contains(text), "{text}: {plan}");
         }
     }

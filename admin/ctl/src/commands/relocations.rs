@@ -23,7 +23,7 @@ impl Session {
             Err(failure) => return Err(failure),
             Ok(()) if no_wait => {
                 return self.tell(&format!(
-                    "account {address} is on its way; the same command without --no-wait waits for it"
+                    "account {address} is being moved; run the same command without --no-wait to wait for it"
                 ));
             }
             Ok(()) => self.until(address, |moving| moving.state == "there").await?,
@@ -31,12 +31,12 @@ impl Session {
         let home = self.home(address).await?;
         if to.site.is_some_and(|site| site != home.site) || to.group.is_some_and(|group| group != home.group) {
             let text = format!(
-                "account {address} stays at site {}: the move was stopped meanwhile",
+                "account {address} stays at site {}: the move was cancelled in the meantime",
                 home.site
             );
             return Err(Failure::new(Exit::NotAllowed, text));
         }
-        self.tell(&format!("account {address} lives {place}"))
+        self.tell(&format!("account {address} is now stored {place}"))
     }
 
     /// Has an account stay where it is.
@@ -49,7 +49,7 @@ impl Session {
         let home = self.home(address).await?;
         if home.group != before.group {
             let text = format!(
-                "account {address} had left already: it lives at site {}, in group {}",
+                "account {address} has already moved to site {}, group {}",
                 home.site, home.group
             );
             return Err(Failure::new(Exit::NotAllowed, text));
@@ -78,7 +78,7 @@ impl Session {
                     if told.elapsed() >= PROGRESS_EVERY {
                         told = Instant::now();
                         output::note(&format!(
-                            "{} of {} messages are there",
+                            "{} of {} messages copied",
                             moving.messages_there, moving.messages
                         ));
                     }

@@ -20,10 +20,10 @@ impl Removable for api::Route {
         let then = if self.domain == "*" {
             "by the MX records of each domain"
         } else {
-            "by the route of *, or by its MX records"
+            "by the default route (*), or by the domain's MX records"
         };
         format!(
-            "route {} of {} will be removed: mail leaves {then}",
+            "route {} of {} will be removed: mail will be sent {then}",
             self.route, self.domain
         )
     }
@@ -46,7 +46,7 @@ impl Session {
                 } else {
                     route
                 };
-                let done = format!("route of {domain} set; `everpost route test ADDRESS` tries it out");
+                let done = format!("route of {domain} set; test it with `everpost route test ADDRESS`");
                 let request = api::Route {
                     domain,
                     route,
@@ -66,7 +66,7 @@ impl Session {
                     vec![row.domain.clone(), row.route.clone(), problem]
                 };
                 let rows: Vec<_> = routes.iter().map(row).collect();
-                let empty = "no routes: mail leaves by the MX records of each domain";
+                let empty = "no routes: mail is sent by the MX records of each domain";
                 output::table(&["DOMAIN", "ROUTE", "PROBLEM"], &rows, empty);
                 Ok(())
             }
@@ -86,11 +86,11 @@ impl Session {
         if self.json {
             output::json(&tested)?;
         } else {
-            output::line(&format!("mail for {} leaves by {way}", request.to));
+            output::line(&format!("mail for {} is sent via {way}", request.to));
         }
         if tested.taken {
             if !self.json {
-                output::line("a message would be taken; none was sent");
+                output::line("a message would be accepted; none was sent");
             }
             return Ok(());
         }
@@ -98,7 +98,7 @@ impl Session {
         let reply = tested.reply.unwrap_or_default();
         Err(Failure::new(
             Exit::Failed,
-            format!("a message would not be taken now: {remote}{reply}"),
+            format!("a message would not be accepted now: {remote}{reply}"),
         ))
     }
 }

@@ -14,7 +14,7 @@ impl Session {
     pub(super) async fn site(&self, command: Site) -> Result<(), Failure> {
         match command {
             Site::Add { name, mailbox_groups } => {
-                let done = format!("site {name} added; it begins with its first node: everpost site token {name} NODE");
+                let done = format!("site {name} added; to add its first node: everpost site token {name} NODE");
                 let request = api::NewSite { name, mailbox_groups };
                 self.change(Method::POST, "/v1/sites", Some(&request), &done).await
             }
@@ -25,7 +25,7 @@ impl Session {
             Site::FailBack { site } => self.fail_back(&site).await,
             Site::Remove { name, force, consent } => self.remove_site(&name, force, consent).await,
             Site::RotateKey => {
-                let done = "what crosses sites is sealed with a new key";
+                let done = "traffic between sites is now encrypted with a new key";
                 self.change(Method::POST, "/v1/seal-keys", None::<&()>, done).await
             }
             Site::List => {
@@ -81,11 +81,7 @@ impl Session {
         }
         if lost < all.len() {
             if !self.json {
-                output::line(&format!(
-                    "{} of {} questions were answered",
-                    all.len() - lost,
-                    all.len()
-                ));
+                output::line(&format!("{} of {} pings were answered", all.len() - lost, all.len()));
             }
             return Ok(());
         }
@@ -116,7 +112,7 @@ impl Session {
         output::table(
             &["SITE", "NODE", "UPLINK", "ADDRESS", "COST", "STATE", "MAIL IN"],
             &rows,
-            "no uplinks: the nodes reach other sites by their own sockets",
+            "no uplinks are configured: the nodes reach other sites through their cluster sockets",
         );
         unanswered(&nodes);
         Ok(())
@@ -124,7 +120,7 @@ impl Session {
 
     pub(super) async fn test_uplinks(&self, domain: &str) -> Result<(), Failure> {
         output::note(&format!(
-            "connecting to {domain} by each uplink; one that is blocked takes up to 40 s"
+            "connecting to {domain} over each uplink; a blocked uplink takes up to 40 s"
         ));
         let path = format!("/v1/uplinks/test/{}", escape(domain));
         let tested: Vec<api::UplinkTested> = self.client.get(&path).await?;
@@ -145,7 +141,7 @@ impl Session {
             output::json(&tested)?;
         } else {
             let rows: Vec<_> = tested.iter().map(row).collect();
-            let none = "no uplink has a host name: mail leaves as each node's system routes it";
+            let none = "no uplink has a host name: outbound mail follows each node's system routing";
             output::table(&["NODE", "UPLINK", "HOST NAME", "MAIL IN", "MAIL OUT"], &rows, none);
         }
         let is_closed = |one: &api::UplinkTested| one.inbound.as_ref().is_some_and(|inbound| !inbound.open);
@@ -242,7 +238,7 @@ fn unanswered(nodes: &[api::NodeUplinks]) {
     for node in nodes {
         if let Some(reason) = &node.unanswered {
             output::line(&format!(
-                "node {} ({}) does not say how its uplinks are: {reason}",
+                "node {} ({}) did not report the state of its uplinks: {reason}",
                 node.node, node.name
             ));
         }

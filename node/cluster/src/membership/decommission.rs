@@ -86,7 +86,8 @@ pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api:
                 .get(&node)
                 .is_some_and(|report| report.as_ref().is_ok_and(|report| !report.is_leaving))
             {
-                let text = "it does not know yet that it is to leave, and may accept messages that only it has";
+                let text = "it does not know yet that it is being drained, and may still accept messages that no \
+                     other node has";
                 departure.waits.push(text.to_owned());
             }
             (departure.heir, departure.forced) = (heir.map(|heir| heir.0), forced);
@@ -108,25 +109,25 @@ fn of_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     {
         departure
             .waits
-            .push("it is starting, and does not say yet what it has".to_owned());
+            .push("it is starting and has not reported its data yet".to_owned());
     }
     let Some(Ok(NodeReport { spool, .. })) = reports.get(&node) else {
-        let text = "it cannot be reached: messages in its spool, and what it did while it was alone, may be there and nowhere else";
+        let text = "it cannot be reached: it may hold the only copy of spooled messages and survivor-mode changes";
         departure.would_lose.push(text.to_owned());
         return;
     };
     let Some(spool) = spool else {
-        let text = "it does not say now what is in its spool";
+        let text = "it has not reported the contents of its spool";
         departure.waits.push(text.to_owned());
         departure.would_lose.push(text.to_owned());
         return;
     };
     if spool.messages > 0 {
-        let text = format!("{} accepted messages in its spool are in no queue yet", spool.messages);
+        let text = format!("{} accepted messages in its spool are not queued yet", spool.messages);
         departure.waits.push(text);
     }
     if spool.alone > 0 {
-        let text = format!("{} accepted messages are in its spool and nowhere else", spool.alone);
+        let text = format!("{} accepted messages exist only in its spool", spool.alone);
         departure.would_lose.push(text);
     }
     if spool.damaged > 0 {
@@ -143,11 +144,9 @@ fn of_islands(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     let text = match reports.get(&node) {
         Some(Ok(NodeReport { alone: Some(0), .. })) | Some(Err(_)) | None => return,
         Some(Ok(NodeReport { alone: Some(ops), .. })) => {
-            format!(
-                "{ops} changes that were made without a majority are on it, and not merged yet or merged only a moment ago"
-            )
+            format!("it holds {ops} survivor-mode changes that are not merged yet or were merged only a moment ago")
         }
-        Some(Ok(_)) => "it does not say now what it did without the others".to_owned(),
+        Some(Ok(_)) => "it has not reported its survivor-mode changes".to_owned(),
     };
     departure.waits.push(text.clone());
     departure.would_lose.push(text);
@@ -171,7 +170,8 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
     if voters.contains(&node) && left.len() * 2 <= voters.len() {
         departure.would_stop.push(group.0);
         departure.would_lose.push(format!(
-            "group {group}: of its {} voters only {} could be reached, which is no majority: it would stop for good",
+            "group {group}: of its {} voters only {} would be reachable, which is not a quorum: it would stop \
+             permanently",
             voters.len(),
             left.len()
         ));
@@ -184,14 +184,15 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
     };
     if row.incarnation.recoveries() > 0 && !reached(&node) && !leader.is_some_and(has_caught_up) {
         departure.would_lose.push(format!(
-            "group {group}: it was not back since the group was recovered without it: what only it had is not handed in"
+            "group {group}: it has not been back since the group was recovered without it: its unreplicated data is \
+             not merged"
         ));
     }
     let Some(leader) = leader else {
         departure.waits.push(format!("group {group}: no leader answers"));
-        departure
-            .would_lose
-            .push(format!("group {group}: nobody can say now what the other nodes have"));
+        departure.would_lose.push(format!(
+            "group {group}: the state of the other replicas is currently unknown"
+        ));
         return;
     };
     if leader.leader == Some(node) {
@@ -204,9 +205,9 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
         if let Some(why) = &leader.waits {
             departure.waits.push(format!("group {group}: {why}"));
         } else if row.voters.contains(&node) {
-            departure.waits.push(format!(
-                "group {group}: no other node is there yet that can take its place"
-            ));
+            departure
+                .waits
+                .push(format!("group {group}: no other node is available yet to replace it"));
         }
     } else if !late.is_empty() {
         departure.waits.push(format!(
@@ -223,7 +224,7 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
         .count();
     if votes && sure < leader.voters.len().min(3) {
         departure.would_lose.push(format!(
-            "group {group}: only {sure} other nodes are sure to have everything that its {} accounts keep",
+            "group {group}: only {sure} other nodes are known to have all the data of its {} accounts",
             row.account_count
         ));
     }
@@ -233,7 +234,7 @@ fn of_group(departure: &mut api::Departure, reports: &Reports, row: &GroupRow, n
         .max()
         .unwrap_or(0);
     if missing > 0 {
-        let text = format!("group {group}: the bytes of {missing} messages are on no node that can be reached");
+        let text = format!("group {group}: the bodies of {missing} messages are not on any reachable node");
         departure.waits.push(text.clone());
         departure.would_lose.push(text);
     }
@@ -251,7 +252,7 @@ fn of_copies(departure: &mut api::Departure, reports: &Reports, leader: &Replica
     };
     for (other, lacking) in replicas_of(reports, group).filter_map(lacks) {
         departure.waits.push(format!(
-            "group {group}: the bytes of {lacking} messages are still to be copied to node {other}"
+            "group {group}: the bodies of {lacking} messages have yet to be copied to node {other}"
         ));
     }
     // What came while a voter was away may have its third copy on this node.
@@ -260,7 +261,7 @@ fn of_copies(departure: &mut api::Departure, reports: &Reports, leader: &Replica
     let few = leader.blobs.map_or(0, |blobs| blobs.under_replicated);
     if !away.is_empty() && few > 0 {
         departure.waits.push(format!(
-            "group {group}: the bytes of {few} messages are still to be copied to node {}, which cannot be reached",
+            "group {group}: the bodies of {few} messages have yet to be copied to node {}, which cannot be reached",
             names(&away)
         ));
     }
@@ -289,11 +290,12 @@ fn refusal(known: &Known, row: &NodeRow) -> Option<String> {
         .max()?;
     (others < needed).then(|| {
         if going.len() == 1 {
-            format!("it votes in groups of {needed}, and only {others} other nodes are there to take its places")
+            format!("it votes in groups of {needed}, and only {others} other nodes are available to replace it")
         } else {
             let going: Vec<NodeId> = going.into_iter().collect();
             format!(
-                "of the nodes that would leave ({}) one votes in a group of {needed}, and only {others} other nodes are there to take its place",
+                "one of the nodes that would leave ({}) votes in a group of {needed}, and only {others} other nodes \
+                 are available to replace it",
                 names(&going)
             )
         }
@@ -413,14 +415,8 @@ mod tests {
         });
         let departure = departure(&known, &reports, &known.nodes[1]);
         assert_eq!(departure.state, "draining");
-        assert_eq!(
-            departure.waits,
-            ["3 accepted messages in its spool are in no queue yet"]
-        );
-        assert_eq!(
-            departure.would_lose,
-            ["1 accepted messages are in its spool and nowhere else"]
-        );
+        assert_eq!(departure.waits, ["3 accepted messages in its spool are not queued yet"]);
+        assert_eq!(departure.would_lose, ["1 accepted messages exist only in its spool"]);
     }
 
     #[test]
@@ -513,7 +509,10 @@ mod tests {
             let leader = reports.get_mut(&NodeId(1)).unwrap().as_mut().unwrap();
             leader.replicas[0].caught_up.push((NodeId(2), caught_up));
             let departure = departure(&known, &reports, &known.nodes[1]);
-            departure.would_lose.iter().any(|text| text.contains("not handed in"))
+            departure
+                .would_lose
+                .iter()
+                .any(|text| text.contains("its unreplicated data is not merged"))
         };
         assert!(told(&[2], 0));
         assert!(!told(&[2], 30), "it was back");
@@ -535,8 +534,8 @@ mod tests {
         assert_eq!(
             departure.would_lose,
             [
-                "group 1: the bytes of 2 messages are on no node that can be reached",
-                "it cannot be reached: messages in its spool, and what it did while it was alone, may be there and nowhere else",
+                "group 1: the bodies of 2 messages are not on any reachable node",
+                "it cannot be reached: it may hold the only copy of spooled messages and survivor-mode changes",
             ]
         );
     }
@@ -554,7 +553,7 @@ mod tests {
         );
         assert_eq!(
             departure.would_lose,
-            ["group 1: only 1 other nodes are sure to have everything that its 7 accounts keep"]
+            ["group 1: only 1 other nodes are known to have all the data of its 7 accounts"]
         );
         assert!(departure.would_stop.is_empty());
     }
@@ -571,7 +570,8 @@ mod tests {
         for node in [1, 3] {
             let stops = of(&[2], node);
             assert_eq!(stops.would_stop, [1]);
-            let told = "group 1: of its 3 voters only 1 could be reached, which is no majority: it would stop for good";
+            let told =
+                "group 1: of its 3 voters only 1 would be reachable, which is not a quorum: it would stop permanently";
             assert_eq!(stops.would_lose.first().map(String::as_str), Some(told));
         }
         // Nobody leads just now, and it may be the one that is needed; or it is not there anyway.

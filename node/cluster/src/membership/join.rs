@@ -52,7 +52,7 @@ pub const JOIN_MESSAGE_BYTES: u64 = 60 * 1024;
 
 /// What a machine is told that was never removed.
 pub const IS_MEMBER: &str = "this machine is a member of the cluster already";
-const IS_UNKNOWN: &str = "no removed node has this machine's key; a new node begins with an empty data directory";
+const IS_UNKNOWN: &str = "no removed node has this machine's key; a new node needs an empty data directory";
 const IS_NOT_TAKEN_BACK: &str = "it was removed too long ago, or from another site, or the token's name is taken";
 
 /// Lets nodes join, and those that were removed join again.
@@ -125,7 +125,9 @@ impl JoinService for Joining {
         });
         let (cluster_row, row, nodes, uplinks, seal_keys) = read.await.map_err(|error| refused(&error))?;
         let (Some(cluster_row), Some(row)) = (cluster_row, row) else {
-            return Err(Refused("the directory here is not up to date, try again".to_owned()));
+            return Err(Refused(
+                "this node's directory replica is not up to date; try again".to_owned(),
+            ));
         };
         let authority =
             Authority::load(&cluster_row.ca_certificate, &cluster_row.ca_key).map_err(|error| refused(&error))?;

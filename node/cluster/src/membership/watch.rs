@@ -26,7 +26,8 @@ const MEMBERSHIP_POLL: Duration = Duration::from_secs(1);
 /// How long most others have to call this node a stranger.
 const STRANGER_TIMEOUT: Duration = Duration::from_secs(10);
 /// What somebody can do who reads that a node was removed.
-const WAY_BACK: &str = "To hand in what only it has, let it join again as it is: see `everpost node join --help`";
+const WAY_BACK: &str =
+    "To merge the data that only it has, rejoin it with its data directory: see `everpost node join --help`";
 
 /// Whether this node is no member of its cluster any more, and why.
 #[derive(Debug, Default)]
@@ -87,7 +88,7 @@ pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
         }
         if since.get_or_insert_with(Instant::now).elapsed() >= STRANGER_TIMEOUT {
             cluster.health.removal.tell(&format!(
-                "node {this} is no member of the cluster any more: {refusing} of {others} other nodes say so"
+                "node {this} is no longer a member of the cluster, according to {refusing} of {others} other nodes"
             ));
         }
     }

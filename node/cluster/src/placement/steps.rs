@@ -49,7 +49,7 @@ pub(crate) enum Step {
 pub(crate) fn next(scene: &StepInput) -> Step {
     match wished(scene) {
         Step::Voters(voters) if !has_majority(scene, &voters) => {
-            Step::Wait("a majority of those that would vote cannot be reached".to_owned())
+            Step::Wait("a majority of the new voters is unreachable".to_owned())
         }
         step => step,
     }
@@ -129,7 +129,7 @@ fn wished(scene: &StepInput) -> Step {
         Some(to) => Step::HandOver(*to),
         // The only voter: it leads until the new one can.
         None if new.is_some() => Step::Voters(voters),
-        None => Step::Wait("nobody else can lead".to_owned()),
+        None => Step::Wait("no other node can become leader".to_owned()),
     }
 }
 

@@ -113,7 +113,7 @@ pub async fn recover(cluster: &Arc<Cluster>, group: GroupId) -> Result<api::Reco
 
 async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovered, AdminError> {
     if group != GroupId::DIRECTORY && cluster.store.directory().confirm().await.is_err() {
-        let text = "the directory has no majority: it is recovered first, with `everpost group recover --group 0`";
+        let text = "the directory has no quorum: recover it first with `everpost group recover --group 0`";
         return Err(AdminError::new(Kind::NotAllowed, text));
     }
     let recovered = cluster.survivors.recover(group).await;

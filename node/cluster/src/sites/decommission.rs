@@ -105,7 +105,7 @@ fn lives_on(reports: &Reports, row: &GroupRow, nodes: &[NodeId]) -> Option<Strin
     let mut replicas = replicas_of(reports, row.group);
     let (node, _) = replicas.find(|(node, replica)| nodes.contains(node) && replica.incarnation != row.incarnation)?;
     Some(format!(
-        "group {}: node {node} has not handed in what it had",
+        "group {}: node {node} has not submitted its unreplicated data for merging",
         row.group
     ))
 }
@@ -121,9 +121,11 @@ fn lacks(reports: &Reports, row: &GroupRow) -> Option<String> {
         {
             Some(0) => None,
             Some(count) => Some(format!(
-                "group {group}: node {voter} lacks the bytes of {count} messages"
+                "group {group}: node {voter} lacks the bodies of {count} messages"
             )),
-            None => Some(format!("group {group}: node {voter} does not say what it lacks")),
+            None => Some(format!(
+                "group {group}: node {voter} has not reported which messages it lacks"
+            )),
         }
     })
 }
@@ -132,14 +134,14 @@ fn lacks(reports: &Reports, row: &GroupRow) -> Option<String> {
 fn keeps(reports: &Reports, node: NodeId) -> Option<String> {
     let Some(Ok(report)) = reports.get(&node) else {
         return Some(format!(
-            "node {node} does not answer: mail may be there and nowhere else"
+            "node {node} does not answer: it may hold the only copy of some mail"
         ));
     };
     if report.spool.is_none_or(|spool| spool.messages > 0 || spool.damaged > 0) {
         return Some(format!("node {node} has messages in its spool"));
     }
     let is_done = report.alone == Some(0) && report.not_opened.is_empty();
-    (!is_done).then(|| format!("node {node} may have changes that are not merged, or only since a moment"))
+    (!is_done).then(|| format!("node {node} may have changes that are not merged yet or were merged only a moment ago"))
 }
 
 /// Why the queues of this site are not empty for good.
@@ -153,7 +155,7 @@ pub(super) async fn queues(cluster: &Cluster) -> Vec<String> {
         let first = groups.query(group, |view| state::mailbox::Reader::new(view).queue(None, 1));
         match (confirmed, first.await) {
             (Ok(()), Ok(first)) if first.is_empty() => None,
-            (_, Ok(first)) if !first.is_empty() => Some(format!("group {group}: mail waits in its queue")),
+            (_, Ok(first)) if !first.is_empty() => Some(format!("group {group}: its queue is not empty")),
             _ => Some(format!("group {group}: its queue cannot be read now")),
         }
     });

@@ -57,7 +57,7 @@ pub async fn fail_over(cluster: &Cluster, group: GroupId) -> Result<(), AdminErr
 async fn hand_to(cluster: &Cluster, row: &GroupRow, best: Held) -> Result<(), String> {
     match best.incarnation.cmp(&row.incarnation) {
         std::cmp::Ordering::Less => Err(format!(
-            "the mirror has not got the present life of group {}",
+            "the mirror does not have the current incarnation of group {}",
             row.group
         )),
         std::cmp::Ordering::Equal => ask(cluster, best.node, Request::TakeOver(row.group)).await,

@@ -114,7 +114,7 @@ pub(crate) async fn until_mirrored(cluster: &Cluster, group: GroupId, index: u64
         had_entry = best.is_some();
         tokio::time::sleep(super::POLL_INTERVAL).await;
     }
-    Err(format!("the mirror of group {group} does not have all of it yet"))
+    Err(format!("the mirror of group {group} does not have all of its data yet"))
 }
 
 /// All mirrors of the cluster.
@@ -179,15 +179,17 @@ pub(super) fn checks(mirrors: &[api::Mirror], has_witness: impl Fn(GroupId) -> b
                 "MIRROR_LAG",
                 Health::Warning,
                 format!("the mirror at site {at} is not known to be current for {count} groups of site {site}."),
-                "`everpost mirror list` says how far it is. It catches up by itself while a link that is not metered works.",
+                "`everpost mirror list` shows the lag. The mirror catches up automatically while an unmetered link is \
+                 up.",
             ));
         }
         if let count @ 1.. = count(|mirror| mirror.failed_over) {
             checks.push(check(
                 "SITE_FAILED_OVER",
                 Health::Warning,
-                format!("{count} groups of site {at} go on at site {site}."),
-                "When it is back: `everpost site fail-back SITE`. If it is lost for good: `everpost site remove SITE --force`.",
+                format!("{count} groups of site {at} have failed over to site {site}."),
+                "When it is back: `everpost site fail-back SITE`. If it is permanently lost: `everpost site remove \
+                 SITE --force`.",
             ));
         }
         if mirrors
@@ -197,8 +199,12 @@ pub(super) fn checks(mirrors: &[api::Mirror], has_witness: impl Fn(GroupId) -> b
             checks.push(check(
                 "WITNESS_MISSING",
                 Health::Warning,
-                format!("site {at} will not take over from site {site} by itself: that takes a third site at which the directory votes."),
-                "Add one that answers within 150 ms; a single small node is enough. Until then: `everpost site fail-over SITE`.",
+                format!(
+                    "automatic failover to site {at} from site {site} is not possible: it needs a third site with \
+                     a directory voter."
+                ),
+                "Add a site within 150 ms round-trip time; a single small node is enough. Until then, use `everpost \
+                 site fail-over SITE`.",
             ));
         }
     }

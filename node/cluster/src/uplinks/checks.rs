@@ -48,8 +48,9 @@ pub async fn checks(cluster: &Cluster) -> Vec<Check> {
         return vec![check(
             "SITE_ISOLATED",
             Health::Error,
-            "no other site can be reached from here.".to_owned(),
-            "Look at the uplinks: `everpost uplink list`. This site goes on by itself; mail for the others waits.",
+            "no other site is reachable from this node.".to_owned(),
+            "Check the uplinks: `everpost uplink list`. This site keeps working; mail for the other sites stays \
+             queued.",
         )];
     }
     let mut checks = Vec::new();
@@ -58,18 +59,19 @@ pub async fn checks(cluster: &Cluster) -> Vec<Check> {
             "UPLINK_RESTS",
             Health::Warning,
             format!(
-                "uplink {name} is out of use for another {} s, as an administrator wants.",
+                "uplink {name} was drained by an administrator and stays out of service for another {} s.",
                 left.as_secs() + 1
             ),
-            "It comes back by itself; `everpost uplink drain --undo` puts it back now.",
+            "It returns to service automatically; `everpost uplink drain --undo` returns it now.",
         ));
     }
     for uplink in flapping(peers.iter().flat_map(|peer| &peer.paths)) {
         checks.push(check(
             "UPLINK_FLAPPING",
             Health::Warning,
-            format!("uplink {uplink} works and fails again and again."),
-            "Ask its ISP, or take it out of use for a while: `everpost uplink drain`. It is used only where no other one works.",
+            format!("uplink {uplink} is flapping: it fails and recovers repeatedly."),
+            "Contact its ISP, or take it out of service temporarily: `everpost uplink drain`. It is used only if no \
+             other uplink works.",
         ));
     }
     if has_others {
@@ -109,8 +111,8 @@ fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
             checks.push(check(
                 "UPLINK_DOWN",
                 Health::Warning,
-                format!("no other site can be reached by uplink {} of node {node}.", uplink.name),
-                "Look at its router and its ISP. Everything goes by the other uplinks meanwhile.",
+                format!("no other site is reachable over uplink {} of node {node}.", uplink.name),
+                "Check its router and its ISP. Meanwhile all traffic uses the other uplinks.",
             ));
         }
     }
@@ -118,8 +120,9 @@ fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
         checks.push(check(
             "UPLINK_NOT_SEPARATED",
             Health::Warning,
-            format!("uplinks {one} and {other} leave by the same address: what takes one down may take both."),
-            "Name the network device of each (`device`), or give each a source address that the router sends its own way. One line has one name at all nodes.",
+            format!("uplinks {one} and {other} have the same public address: one failure may take down both."),
+            "Set the network device of each (`device`), or give each a source address that the router routes \
+             separately. Use the same name for the same ISP link on all nodes.",
         ));
     }
     checks

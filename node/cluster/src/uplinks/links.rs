@@ -217,7 +217,11 @@ pub async fn metrics(cluster: &Cluster) -> String {
             f64::from(works),
         )
     });
-    family("uplink_up", "1 when another site is reached by it", uplinks.collect());
+    family(
+        "uplink_up",
+        "1 when another site is reachable over it",
+        uplinks.collect(),
+    );
     // A path has two connections for a moment: the better one counts.
     let mut paths: BTreeMap<String, &Link> = BTreeMap::new();
     for link in &links {
@@ -246,22 +250,22 @@ pub async fn metrics(cluster: &Cluster) -> String {
     );
     family(
         "link_rtt_seconds",
-        "a round trip",
+        "round-trip time",
         each(|link| link.way.rtt.as_secs_f64()),
     );
     family(
         "link_loss_ratio",
-        "the share of packets that were lost lately",
+        "recent packet loss ratio",
         each(|link| link.loss_permille.unwrap_or(0) as f64 / 1000.0),
     );
     family(
         "link_sent_bytes_total",
-        "octets sent since its connection stands",
+        "bytes sent since the connection was established",
         each(|link| link.way.sent_bytes as f64),
     );
     family(
         "link_received_bytes_total",
-        "octets that came since then",
+        "bytes received since the connection was established",
         each(|link| link.way.received_bytes as f64),
     );
     let waiting = waiting(cluster).await.unwrap_or_default();

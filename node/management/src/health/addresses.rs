@@ -23,16 +23,17 @@ pub(crate) async fn all(cluster: &Cluster) -> Vec<Check> {
         checks.push(check(
             POSTMASTER_MISSING,
             Health::Warning,
-            format!("nobody gets mail for {}.", some_of(&unread)),
-            "Say who does: everpost setting set postmaster SOMEBODY@DOMAIN. Until then such mail stays with its senders, who try again.",
+            format!("no account receives mail for {}.", some_of(&unread)),
+            "Set a recipient: everpost setting set postmaster SOMEBODY@DOMAIN. Until then such mail is deferred and \
+             its senders retry.",
         ));
     }
     if !ownerless.is_empty() {
         checks.push(check(
             "LIST_OWNER_MISSING",
             Health::Warning,
-            format!("nobody gets mail for the owner of {}.", some_of(&ownerless)),
-            "Name another one: everpost list set LIST --owner ADDRESS. Until then nobody is told of members that cannot be reached.",
+            format!("no account receives mail for the owner of {}.", some_of(&ownerless)),
+            "Set another owner: everpost list set LIST --owner ADDRESS. Until then nobody receives the list's bounces.",
         ));
     }
     checks

@@ -15,28 +15,26 @@ pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec
             "MAIL_WAITS_HERE",
             Health::Warning,
             format!(
-                "{} messages have waited for over 15 minutes for mailboxes here.",
+                "{} messages for local mailboxes have been queued for over 15 minutes.",
                 survey.late_here
             ),
-            "`everpost queue list --destination local` says why; a group without a leader takes no mail.",
+            "`everpost queue list --destination local` shows why; a group without a leader cannot accept mail.",
         ));
     }
     if survey.late_domains.len() >= MANY_DOMAINS {
         checks.push(check(
             "MAIL_WAITS",
             Health::Warning,
-            format!("mail for {MANY_DOMAINS} domains or more has waited for over 4 hours."),
-            "`everpost queue list --older-than 4h` says why; look at DNS, and whether port 25 is open to the outside.",
+            format!("mail for {MANY_DOMAINS} or more domains has been queued for over 4 hours."),
+            "`everpost queue list --older-than 4h` shows why; check DNS and whether outbound port 25 is open.",
         ));
     }
     if survey.deferred_elsewhere > 0 && hostname == UNNAMED {
         checks.push(check(
             "HOSTNAME_UNSET",
             Health::Warning,
-            format!(
-                "mail for other domains waits, and this node calls itself `{UNNAMED}`: many servers refuse who does."
-            ),
-            "Set `hostname` in its everpost.toml to the name that leads to its address, and restart it.",
+            format!("outbound mail is queued and this node's host name is `{UNNAMED}`, which many servers reject."),
+            "Set `hostname` in its everpost.toml to a name that resolves to its address, and restart it.",
         ));
     }
     if survey.damaged > 0 {
@@ -44,11 +42,12 @@ pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec
             "QUEUE_DAMAGED",
             Health::Error,
             format!(
-                "{} entries of the queue are damaged, and are not tried: {}.",
+                "{} queue entries are corrupt and will not be delivered: {}.",
                 survey.damaged,
                 damaged(survey)
             ),
-            "`everpost queue list --state damaged` names all. They come back by themselves if other nodes have them whole; else ask the senders.",
+            "`everpost queue list --state damaged` lists them. They are repaired automatically if other nodes have \
+             intact copies; otherwise ask the senders to resend.",
         ));
     }
     for saved in &routes.0 {
@@ -57,10 +56,10 @@ pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec
                 "ROUTE_UNUSABLE",
                 Health::Error,
                 format!(
-                    "the route of {} cannot be used, and its mail waits: {error}.",
+                    "the route of {} is unusable and its mail stays queued: {error}.",
                     saved.domain
                 ),
-                "Set it anew with `everpost route set`, or remove it.",
+                "Set it again with `everpost route set`, or remove it.",
             ));
         }
     }
@@ -69,10 +68,10 @@ pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec
             "ROUTE_UNUSABLE",
             Health::Warning,
             format!(
-                "the route of {domain} did not take {} messages in several attempts; last: {}.",
+                "the route of {domain} did not accept {} messages after several attempts; last error: {}.",
                 stuck.entries, stuck.reply
             ),
-            "`everpost route test ADDRESS` shows where it ends.",
+            "`everpost route test ADDRESS` shows where delivery fails.",
         ));
     }
     checks
