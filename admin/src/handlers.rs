@@ -212,7 +212,7 @@ pub(crate) async fn remove_account(State(context): State<Context>, Path(address)
         Some(row) => {
             // Where it lived before is a copy that nobody would know of any more. Its site may be gone for good.
             if let Err(error) = context.store.clear_relocated(&row).await {
-                tracing::warn!(%address, group = %row.from, %error, "what is left of a removed account stays there");
+                tracing::warn!(%address, group = %row.from, %error, "cannot delete a removed account's data from its previous group");
             }
         }
         None => {}
@@ -254,7 +254,7 @@ pub(crate) async fn abandon_account(State(context): State<Context>, Path(address
     if find_account(&context, &row.address).await?.group != row.group {
         return Err(has_moved());
     }
-    tracing::warn!(%address, group = %row.group, "an account is given up without its group");
+    tracing::warn!(%address, group = %row.group, "account removed from the directory without deleting its data in its group");
     change(&context, DirectoryOp::RemoveAccount { account }).await
 }
 

@@ -194,7 +194,7 @@ pub(crate) async fn control(State(context): State<Context>, body: Bytes) -> Answ
                 .push((entry.to_string(), AdminError::from(error).failure().error)),
         }
     }
-    tracing::info!(action = ?request.action, done = answer.done, gone = answer.gone, failed = answer.failed.len(), "queue controlled");
+    tracing::info!(action = ?request.action, done = answer.done, gone = answer.gone, failed = answer.failed.len(), "queue action applied");
     Ok(Json(answer))
 }
 

@@ -115,7 +115,7 @@ impl Journal {
             let unread = file.read_around_at(0, &mut bytes)?;
             let mut scan = journal::scan(&bytes);
             if let Some(last) = unread.last() {
-                tracing::error!(slot, unread = ?unread, "the disk does not read a part of the blob journal");
+                tracing::error!(slot, unread = ?unread, "cannot read part of the blob journal from disk");
                 // Nobody knows what was there: it counts as having been durable, maybe in a later life than what is seen.
                 scan.safe_end = scan.safe_end.max(u32::try_from(last.end).unwrap_or(u32::MAX));
                 hidden_lives = u64::from(config.journal_segments);
@@ -199,7 +199,7 @@ impl Journal {
         if let Err(BlobError::SyncFailed(reason)) = &result {
             lock(&self.poison).get_or_insert_with(|| reason.clone());
             self.poisoned.store(true, Ordering::Release);
-            tracing::error!(reason, "a sync failed: no blob is taken any more");
+            tracing::error!(reason, "disk sync failed; the blob store accepts no more writes");
             self.poison_noted.notify_waiters();
             self.progress.notify_waiters();
         }
@@ -289,7 +289,7 @@ impl Journal {
             // Its loss does no harm: what is replayed once more gets the same file once more. It is synced when the slot
             // is used again, so that the new life's first batch is not taken for damage of the old one.
             if let Err(error) = segment.file.write_at(0, &mark.encode()) {
-                tracing::warn!(%error, "the mark of a journal segment was not written");
+                tracing::warn!(%error, "cannot write the checkpoint mark of a blob journal segment");
             }
             lock(&self.index).free_slots.push(segment.slot);
         }
@@ -559,7 +559,7 @@ fn write_batch(current: &mut Current, batch: &[Append], number: u64) -> Result<V
     };
     // The batch is durable whether or not this is written.
     if let Err(error) = current.file.write_at(0, &mark.encode()) {
-        tracing::warn!(%error, "the mark of a journal segment was not written");
+        tracing::warn!(%error, "cannot write the checkpoint mark of a blob journal segment");
     }
     Ok(places)
 }

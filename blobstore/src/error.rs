@@ -7,7 +7,7 @@ use core_types::{BlobId, DiskError, DiskErrorKind};
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum BlobError {
     /// It is not here; peers may have it.
-    #[error("blob {0} is not here")]
+    #[error("blob {0} is not on this node")]
     NotFound(BlobId),
     /// Its bytes here are not what its name says. The file was set aside, and nothing of the wrong part was served.
     #[error("blob {0} is corrupt")]
@@ -22,10 +22,10 @@ pub enum BlobError {
     #[error("no space left for blobs")]
     Full,
     /// A sync failed, now or before: the store takes nothing any more, and the node has to stop.
-    #[error("a sync failed: {0}")]
+    #[error("disk sync failed: {0}")]
     SyncFailed(String),
     /// The message has more octets than the limit.
-    #[error("a blob has at most {0} octets")]
+    #[error("a blob must not exceed {0} bytes")]
     TooLarge(u64),
     /// The range does not lie within the blob.
     #[error("the range is beyond the blob's end")]

@@ -141,7 +141,7 @@ impl Fetcher {
             Ok(reader) => Ok(reader),
             Err(error) => {
                 if !matches!(error, BlobError::NotFound(_)) {
-                    tracing::warn!(blob = %id, %error, "read from a peer instead");
+                    tracing::warn!(blob = %id, %error, "cannot read the local copy of a blob; reading from a peer instead");
                 }
                 self.open_remote(id, nodes).await
             }
@@ -297,7 +297,7 @@ impl RemoteBlob {
                         self.good.store(place, Ordering::Relaxed);
                         return Ok(pick(raw.into(), encoded));
                     }
-                    Err(error) => tracing::warn!(blob = %self.id, %node, %error, "the peer sent a wrong frame"),
+                    Err(error) => tracing::warn!(blob = %self.id, %node, %error, "a peer sent an invalid blob frame"),
                 }
             }
         }

@@ -29,7 +29,7 @@ pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: 
             Ok(()) => {}
             Err(BlobError::SyncFailed(_) | BlobError::Closed) => return,
             Err(error) => {
-                tracing::warn!(%error, "blobs wait in the journal: their files cannot be written");
+                tracing::warn!(%error, "cannot write blob files; the blobs remain in the journal");
                 journal.flush_failed(error);
                 tokio::time::sleep(RETRY).await;
             }
@@ -89,7 +89,7 @@ async fn flush_batch(
             attempts.insert(key, count);
             waits = true;
         } else {
-            tracing::error!(blob = %id, "the disk does not read a record of the blob journal any more");
+            tracing::error!(blob = %id, "a blob journal record is no longer readable from disk");
             damaged.push((id, place));
         }
     }

@@ -107,7 +107,7 @@ impl Outline {
         if self.frame_fits(index, &raw) {
             Ok(raw)
         } else {
-            Err(BlobError::Malformed("a frame's hash differs".to_owned()))
+            Err(BlobError::Malformed("frame hash mismatch".to_owned()))
         }
     }
 }
@@ -177,14 +177,14 @@ impl Table {
             .len()
             .checked_sub(skippable_len)
             .and_then(|start| tail.get(start..start + SKIPPABLE_HEADER_BYTES))
-            .ok_or_else(|| malformed("the skippable frame is cut"))?;
+            .ok_or_else(|| malformed("the skippable frame is truncated"))?;
         let mut expected = SKIPPABLE_MAGIC.to_le_bytes().to_vec();
         expected.extend_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes());
         if header != expected.as_slice() {
             return Err(malformed("the skippable frame's header is wrong"));
         }
         if table.kind != Kind::Zstd || table.frames_len() + skippable_len as u64 != file_len {
-            return Err(malformed("the table does not fit the file"));
+            return Err(malformed("the seek table does not match the file size"));
         }
         Ok(table)
     }
@@ -196,37 +196,37 @@ impl Table {
     pub fn decode_beside(id: BlobId, bytes: &[u8], file_len: u64) -> Result<Self, BlobError> {
         let (table, length) = Self::decode_payload(id, bytes)?;
         if length != bytes.len() || table.kind != Kind::Plain || table.raw_len != file_len {
-            return Err(malformed("the table does not fit the file"));
+            return Err(malformed("the seek table does not match the file size"));
         }
         Ok(table)
     }
 
     /// The table at the end of the bytes, and how many of them payload and footer take.
     fn decode_payload(id: BlobId, bytes: &[u8]) -> Result<(Self, usize), BlobError> {
-        let short = || malformed("the table is cut");
+        let short = || malformed("the seek table is truncated");
         let (rest, footer) = bytes.split_last_chunk::<FOOTER_BYTES>().ok_or_else(short)?;
         let mut footer = Cursor(footer);
         let (payload_len, crc) = (footer.u32()? as usize, footer.u32()?);
         if footer.0 != FOOTER_MAGIC {
-            return Err(malformed("no table at the end"));
+            return Err(malformed("no seek table at the end of the file"));
         }
         let start = rest.len().checked_sub(payload_len).ok_or_else(short)?;
         let payload = rest.get(start..).ok_or_else(short)?;
         if crc32c::crc32c(payload) != crc {
-            return Err(malformed("the table's CRC differs"));
+            return Err(malformed("seek table CRC mismatch"));
         }
         let mut cursor = Cursor(payload);
         let head = cursor.u32()?.to_le_bytes();
         let kind = match head {
             [VERSION, 0, 0, 0] => Kind::Zstd,
             [VERSION, 1, 0, 0] => Kind::Plain,
-            _ => return Err(malformed("unknown version of the table")),
+            _ => return Err(malformed("unknown seek table version")),
         };
         let raw_len = cursor.u64()?;
         let count = cursor.u32()? as usize;
         if raw_len > BLOB_BYTES_MAX || count as u64 != frame_count(raw_len) || cursor.0.len() != count * FRAME_ROW_BYTES
         {
-            return Err(malformed("the table's lengths do not fit"));
+            return Err(malformed("inconsistent lengths in the seek table"));
         }
         let mut frames = Vec::with_capacity(count);
         for index in 0..count {
@@ -240,7 +240,7 @@ impl Table {
                 Kind::Plain => frame.encoded_len == frame.raw_len,
             };
             if frame.raw_len as usize != frame_raw_len(raw_len, index) || !encoded_fits {
-                return Err(malformed("a frame's length does not fit"));
+                return Err(malformed("invalid frame length"));
             }
             frames.push(frame);
         }

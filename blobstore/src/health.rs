@@ -98,7 +98,7 @@ impl Health {
     /// A blob was wrong, and is not here any more.
     pub(crate) fn corrupt(&self, id: BlobId) {
         self.corrupt.fetch_add(1, Ordering::Relaxed);
-        tracing::error!(blob = %id, "a blob is corrupt here; it was set aside");
+        tracing::error!(blob = %id, "the local copy of a blob is corrupt and was quarantined");
         let hook = lock(&self.hook).clone();
         match hook {
             Some(hook) => hook(id),

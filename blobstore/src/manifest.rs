@@ -88,7 +88,7 @@ impl Manifest {
     /// [`BlobError::Malformed`] for a line with a line end in it, or over the limit.
     pub fn append(&self, group: GroupId, line: &str) -> Result<usize, BlobError> {
         if line.len() > MANIFEST_LINE_BYTES_MAX || line.contains(['\n', '\r']) {
-            return Err(malformed("not a line of a manifest"));
+            return Err(malformed("invalid manifest line"));
         }
         let mut waiting = lock(&self.0.waiting);
         let bytes = waiting.entry(group).or_default();

@@ -383,7 +383,7 @@ impl Repair {
             }
         } else {
             for id in left.into_iter().filter(|id| self.missing.insert(*id)) {
-                tracing::error!(blob = %id, group = %self.group, "no member that can be reached has a blob that is referred to");
+                tracing::error!(blob = %id, group = %self.group, "a referenced blob is missing on every reachable node");
             }
         }
         Ok(())

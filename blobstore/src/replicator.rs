@@ -106,7 +106,7 @@ impl Replicator {
                 }
                 Err(error @ BlobError::SyncFailed(_)) => return Err(error),
                 Err(error) => {
-                    tracing::warn!(blob = %sealed.id(), %group, %voter, %error, "a voter is skipped");
+                    tracing::warn!(blob = %sealed.id(), %group, %voter, %error, "blob replication skips a voter");
                     skipped.insert(voter);
                 }
             }
@@ -234,14 +234,14 @@ impl Replicator {
                 let (store, id) = (self.store.clone(), stored.id);
                 tokio::spawn(async move {
                     if let Err(error) = store.verify(id).await {
-                        tracing::warn!(blob = %id, %error, "a peer refused our copy");
+                        tracing::warn!(blob = %id, %error, "a peer refused a blob copy");
                     }
                 });
                 Err(BlobError::WrongHash(stored.id))
             }
-            Response::Full => Err(BlobError::Peer("no space left there".to_owned())),
+            Response::Full => Err(BlobError::Peer("no space left on the peer".to_owned())),
             Response::Failed(reason) => Err(BlobError::Peer(reason)),
-            other => Err(BlobError::Peer(format!("an answer that does not fit: {other:?}"))),
+            other => Err(BlobError::Peer(format!("unexpected response: {other:?}"))),
         }
     }
 }

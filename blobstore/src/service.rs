@@ -114,7 +114,7 @@ impl BlobService {
             }
             if transfers.keys().filter(|(node, _)| *node == key.0).count() >= BLOB_TRANSFERS_MAX {
                 return Ok(Response::Failed(
-                    "too many large blobs are under way from this node".to_owned(),
+                    "too many large blob transfers from this node are in flight".to_owned(),
                 ));
             }
         }
@@ -234,7 +234,7 @@ impl Service for BlobService {
         let answer = match self.answer(from, request).await {
             Ok(answer) => answer,
             Err(BlobError::WrongHash(id)) => {
-                tracing::warn!(blob = %id, %from, "a peer sent bytes that are not the blob that it named");
+                tracing::warn!(blob = %id, %from, "a peer sent data that does not match the blob's hash");
                 Response::WrongHash
             }
             Err(BlobError::Full) => Response::Full,

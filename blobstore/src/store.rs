@@ -109,7 +109,7 @@ impl BlobStore {
         let (files, journal, replay) = opened.await??;
         let health = Arc::new(Health::default());
         if replay.blobs > 0 {
-            tracing::info!(blobs = replay.blobs, "blobs from the journal get their files now");
+            tracing::info!(blobs = replay.blobs, "recovering blob files from the journal");
         }
         let damage = replay.holes + replay.damaged.len() as u64;
         if damage > 0 {

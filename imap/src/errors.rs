@@ -107,13 +107,13 @@ pub(crate) fn store_answer(error: &StoreError) -> Answer {
     match error {
         StoreError::Refused(refusal) => refusal_answer(refusal),
         StoreError::Unavailable(reason) => {
-            tracing::info!(reason, "not available");
+            tracing::info!(reason, "mail store unavailable");
             Answer::no(Code::Unavailable, "Not available now, try again later")
         }
         StoreError::Unknown => Answer::no(Code::Unavailable, "It is not known whether this was done"),
         StoreError::Full => Answer::no(Code::Unavailable, "No space left on the server, try again later"),
         StoreError::BlobMissing(blob) => {
-            tracing::error!(%blob, "the bytes of a message cannot be had");
+            tracing::error!(%blob, "message body unavailable");
             Answer::no(Code::Unavailable, "The message cannot be read now, try again later")
         }
         StoreError::TooLarge(_) => Answer::no(Code::TooBig, "Message too large"),
@@ -156,7 +156,7 @@ pub(crate) fn login_failure(error: &LoginError) -> Failure {
     match error {
         LoginError::Wrong => Answer::no(Code::AuthenticationFailed, "Wrong name or password").into(),
         LoginError::Unavailable(reason) => {
-            tracing::info!(reason, "logging in is not possible");
+            tracing::info!(reason, "login is temporarily unavailable");
             Answer::no(Code::Unavailable, "Logging in is not possible now, try again later").into()
         }
         LoginError::TooMany => End::Bye("Too many failed logins from your network, try again later").into(),

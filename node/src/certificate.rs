@@ -94,7 +94,7 @@ impl Certificate {
                 self.lock().ends = end_of(&chain);
                 let is_renewed = last.replace((chain, key)).is_some();
                 if is_renewed {
-                    tracing::info!("mail programs get a renewed certificate from now on");
+                    tracing::info!("renewed TLS certificate loaded for mail clients");
                 }
             }
             Ok::<_, CertificateError>(())
@@ -102,7 +102,7 @@ impl Certificate {
         let trouble = used.err().map(|error| error.to_string());
         let mut found = self.lock();
         if let Some(trouble) = trouble.as_ref().filter(|_| found.trouble != trouble) {
-            tracing::warn!(trouble, "the files of the certificate cannot be used");
+            tracing::warn!(trouble, "cannot load the TLS certificate files");
         }
         found.trouble = trouble;
     }

@@ -271,7 +271,7 @@ pub async fn run(config: Config) -> Result<(), Failure> {
     if let Some(reason) = failure {
         // What was written since the last good sync is in an unknown state: nothing more may be acknowledged, and
         // nothing is flushed. The process ends here.
-        tracing::error!(reason, "the disk failed; the node stops at once");
+        tracing::error!(reason, "disk failure; the node stops immediately");
         return Err(Failure::new(Exit::Failed, format!("the disk failed: {reason}")));
     }
     node.stop().await;
@@ -291,14 +291,14 @@ fn raise_open_files() {
     if current != maximum
         && let Err(error) = setrlimit(Resource::Nofile, raised)
     {
-        tracing::warn!(%error, ?current, "no more files may be open");
+        tracing::warn!(%error, ?current, "cannot raise the limit on open files");
     }
 }
 
 /// Has a new process take the place of this one, with its number, its arguments and none of its threads; returns only where
 /// that is not possible.
 fn re_exec(reason: &str) -> Failure {
-    tracing::error!(reason, "the index was set aside; the process begins anew");
+    tracing::error!(reason, "the index was quarantined; the process restarts");
     let error = match std::env::current_exe() {
         Ok(program) => Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,

@@ -52,7 +52,7 @@ pub(crate) fn arm(mut environment: Environment, data_dir: &Path) -> Result<Envir
         traps,
         note: PathBuf::from(note),
     });
-    tracing::warn!(points = text, "this process will end itself");
+    tracing::warn!(points = text, "failpoints are set; this process will terminate itself");
     Ok(Environment {
         disk: Arc::new(TrappedDisk {
             disk: environment.disk,
@@ -161,7 +161,7 @@ impl Points {
             .open(&self.note)
             .and_then(|mut file| file.write_all(line.as_bytes()));
         if let Err(error) = written {
-            tracing::error!(%error, path = %self.note.display(), "the point is not written down");
+            tracing::error!(%error, path = %self.note.display(), "cannot record the failpoint");
         }
     }
 }

@@ -171,7 +171,7 @@ async fn open_index(
     let ended = |_| StartError::Storage("index", "the thread that opened it ended".to_owned());
     let (engine, aside) = opened.map_err(ended)?.map_err(failed)?;
     if let Some(aside) = aside {
-        tracing::error!(path = %aside.directory.display(), reason = aside.reason, "the index was damaged and is rebuilt");
+        tracing::error!(path = %aside.directory.display(), reason = aside.reason, "the index was corrupt and is being rebuilt");
     }
     Ok(Arc::new(engine))
 }
@@ -179,7 +179,10 @@ async fn open_index(
 /// Ends the process from a thread that is none of the runtime's, which has none left that could stop the node: its other
 /// threads hang with the index. The next start makes the index anew where it is damaged.
 fn end_process(reason: &str) {
-    tracing::error!(reason, "the index hangs, and the node with it; the process ends here");
+    tracing::error!(
+        reason,
+        "the index is unresponsive and blocks the node; the process exits"
+    );
     std::process::exit(Exit::Failed as i32);
 }
 

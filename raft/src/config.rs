@@ -110,7 +110,7 @@ pub enum GroupError {
     NoLeader,
     /// The receipts were given, or the voters worked out, under another membership or incarnation: the blob is to be stored
     /// again with the present voters. Nothing was proposed.
-    #[error("the membership has changed: it is that of entry {index} of incarnation {incarnation} now")]
+    #[error("the membership has changed: it is now that of entry {index} of incarnation {incarnation}")]
     StaleMembership {
         /// The group's incarnation.
         incarnation: Incarnation,
@@ -118,7 +118,7 @@ pub enum GroupError {
         index: u64,
     },
     /// The receipts cover too few voters.
-    #[error("{have} durable copies of the blob, {wanted} are wanted")]
+    #[error("{have} durable copies of the blob, {wanted} are required")]
     NotEnoughCopies {
         /// How many are wanted now.
         wanted: usize,
@@ -129,7 +129,7 @@ pub enum GroupError {
     #[error("the outcome is unknown")]
     Unknown,
     /// The command is larger than an entry may be.
-    #[error("larger than a log entry may be")]
+    #[error("the command exceeds the maximum log entry size")]
     TooLarge,
     /// This replica is closed; the reason.
     #[error("this replica of the group is closed: {0}")]
@@ -149,7 +149,7 @@ pub enum GroupError {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum BarrierError {
     /// No leader that a majority confirms was reached in time, or this replica did not catch up with it.
-    #[error("no leader that a majority confirms can be reached")]
+    #[error("no leader confirmed by a quorum can be reached")]
     NoLeader,
     /// This replica is closed; the reason.
     #[error("this replica of the group is closed: {0}")]

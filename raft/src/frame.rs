@@ -202,13 +202,13 @@ pub(crate) enum Attempt<T> {
 pub(crate) enum Rejection {
     #[error("the node has no replica of group {0}")]
     UnknownGroup(GroupId),
-    #[error("group {group} is in incarnation {ours} here")]
+    #[error("group {group} is in incarnation {ours} on this node")]
     OtherIncarnation { group: GroupId, ours: Incarnation },
     #[error("the replica is closed: {0}")]
     Closed(String),
-    #[error("not acceptable: {0}")]
+    #[error("invalid request: {0}")]
     Invalid(String),
-    #[error("the replica has begun anew and takes part in no election before it has caught up")]
+    #[error("the replica is being rebuilt and does not vote until it has caught up")]
     Behind,
 }
 

@@ -421,7 +421,7 @@ impl<'a> StoredRows<'a> {
             .first_chunk()
             .filter(|prefix| prefix.first() == Some(&KEY_VERSION))
             .copied()
-            .ok_or_else(|| KvError::Damaged(format!("a key that cannot be: {first:02x?}")))?;
+            .ok_or_else(|| KvError::Damaged(format!("invalid key: {first:02x?}")))?;
         let mut rows = Self {
             engine,
             prefix,
@@ -430,7 +430,7 @@ impl<'a> StoredRows<'a> {
         rows.live = match rows.meta(META_BASE)?.as_deref() {
             None => 0,
             Some([base]) if *base < BASES => *base,
-            Some(other) => return Err(KvError::Damaged(format!("a live base that cannot be: {other:02x?}"))),
+            Some(other) => return Err(KvError::Damaged(format!("invalid live base: {other:02x?}"))),
         };
         Ok(Some(rows))
     }

@@ -229,7 +229,7 @@ impl Group {
         }
         // It would show what was long ago, or nothing, where the one before it has shown more.
         if !replica.has_what_was_before() {
-            return Err(GroupError::Closed("it begins anew".to_owned()));
+            return Err(GroupError::Closed("it is being rebuilt".to_owned()));
         }
         replica.rows.read(read).await;
         Ok(())

@@ -228,7 +228,7 @@ impl Groups {
 
     fn replica(&self, group: GroupId) -> Result<Group, Unavailable> {
         self.group(group)
-            .ok_or_else(|| Unavailable(group, "no replica here".to_owned()))
+            .ok_or_else(|| Unavailable(group, "no replica on this node".to_owned()))
     }
 
     /// All open groups, in the order of their ids.
@@ -321,7 +321,7 @@ impl Groups {
         });
         if let Err(error) = closed.await {
             // What is lost of the index is made again from snapshots and log.
-            tracing::warn!(%error, "the index was not closed in order");
+            tracing::warn!(%error, "the index was not closed cleanly");
         }
     }
 }
@@ -454,14 +454,16 @@ impl Inner {
                 tracing::info!(
                     group = id.0,
                     index = behind,
-                    "the replica has caught up with what took it out"
+                    "the rebuilt replica has caught up with its removal"
                 );
                 replica.has_caught_up();
                 group.inner.raft.runtime_config().elect(true);
                 // Until now nothing could be read.
                 replica.publish_replaced();
             }
-            Err(error) => tracing::warn!(group = id.0, error = %error, "it is tried again"),
+            Err(error) => {
+                tracing::warn!(group = id.0, error = %error, "cannot record that the rebuilt replica has caught up; retrying")
+            }
         }
     }
 
@@ -645,18 +647,18 @@ impl Inner {
         };
         match self.open(group, replica.incarnation, replica.kind, ties).await {
             Ok(opened) => {
-                tracing::info!(group = group.0, "the disk works again; replica opened again");
+                tracing::info!(group = group.0, "the disk works again; replica reopened");
                 opened.inner.replica.publish_replaced();
             }
-            Err(OpenError::Index(KvError::Full)) => {
-                self.failed.tell("the index does not see that the disk has room again")
-            }
+            Err(OpenError::Index(KvError::Full)) => self
+                .failed
+                .tell("the index still reports a full disk although there is free space"),
             Err(error) => {
                 if let OpenError::NeedsRepair { reason, .. } = &error {
                     replica.ties.may_pass.store(false, Ordering::Release);
                     replica.close_for_repair(reason);
                 }
-                tracing::warn!(group = group.0, error = %error, "replica not opened again");
+                tracing::warn!(group = group.0, error = %error, "cannot reopen the replica");
             }
         }
     }
@@ -677,7 +679,7 @@ impl Inner {
             Ok(()) => self.full_checkpoints.store(0, Ordering::Relaxed),
             // What is not durable yet is still in memory and in the log, and the log is not purged without a snapshot.
             Err(error) if error.kind == DiskErrorKind::Full && !self.is_stuck().await => {
-                tracing::warn!(error = %error, "the index was not made durable; it is tried again");
+                tracing::warn!(error = %error, "cannot sync the index; retrying");
             }
             Err(error) => {
                 self.give_up(&format!("checkpoint: {error}"));

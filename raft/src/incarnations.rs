@@ -118,7 +118,7 @@ impl Groups {
         for group in ended {
             match self.follow(group).await {
                 Ok(()) => drop(self.inner.behind().remove(&group)),
-                Err(error) => tracing::error!(group = group.0, error, "the group's new life is not followed yet"),
+                Err(error) => tracing::error!(group = group.0, error, "cannot join the group's new incarnation yet"),
             }
         }
     }
@@ -176,14 +176,14 @@ impl Inner {
                 group = id.0,
                 old = old.0,
                 new = new.0,
-                "two nodes recovered one group, each without the other: this life ends here"
+                "two nodes recovered the same group independently; ending the incarnation on this node"
             );
         } else if ended.status().applied.is_some() {
             tracing::warn!(
                 group = id.0,
                 old = old.0,
                 new = new.0,
-                "the group was recovered elsewhere: its old life ends here"
+                "the group was recovered on another node; ending its old incarnation on this node"
             );
         }
         let membership = ended.membership();

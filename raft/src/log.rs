@@ -164,16 +164,16 @@ impl fmt::Display for Damage {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
     /// No room for the next segment. Nothing of the request is kept; works again when there is room.
-    #[error("the log has no room on the disk: {0}")]
+    #[error("no disk space for the log: {0}")]
     Full(DiskError),
     /// A sync or a write failed, now or before: the node must stop.
-    #[error("the log failed and takes nothing more: {0}")]
+    #[error("the log failed and accepts no more writes: {0}")]
     SyncFailed(DiskError),
     /// Reading failed.
     #[error("the log cannot be read: {0}")]
     Disk(DiskError),
     /// What was durable is damaged. The groups concerned must not vote until they are created anew.
-    #[error("the log is damaged: {0}")]
+    #[error("the log is corrupt: {0}")]
     Corrupt(Arc<Damage>),
     /// An entry that is not the one after the last.
     #[error("group {key}: entry {index} does not follow the last one")]
@@ -184,10 +184,10 @@ pub enum LogError {
         index: u64,
     },
     /// The group was not created, or is removed.
-    #[error("the log knows no group {0}")]
+    #[error("the log has no group {0}")]
     NoGroup(GroupKey),
     /// The process ends.
-    #[error("the log ends with the process")]
+    #[error("the log is closed because the process is stopping")]
     Ended,
     /// A record above [`limits::LOG_RECORD_BYTES_MAX`].
     #[error("a record of {0} bytes is too large for the log")]
@@ -345,14 +345,14 @@ impl SharedLog {
         disk.create_dir_all(&config.directory).map_err(LogError::of_write)?;
         let mut scan = match Scan::run(&*disk, &config, None) {
             Err(LogError::Corrupt(damage)) => {
-                tracing::error!(%damage, "nothing of the log can be read; it is set aside as lost");
+                tracing::error!(%damage, "the entire log is unreadable; it is quarantined and treated as lost");
                 identity::quarantine(&*disk, &config)?;
                 Scan::run(&*disk, &config, None)?
             }
             read => read?,
         };
         for damage in &scan.damages {
-            tracing::error!(%damage, "the log is damaged where it was durable");
+            tracing::error!(%damage, "the log is corrupt in a part that was synced");
         }
         let mut writer = Writer::open(&*disk, &config, entropy, &mut scan)?;
         let Scan {
@@ -367,7 +367,7 @@ impl SharedLog {
         if is_lost {
             tracing::error!(
                 directory = config.directory,
-                "the log that this node once began is gone, and with it the votes of its groups"
+                "this node's log is gone, including the votes of its groups"
             );
         } else if damages.iter().any(|damage| damage.groups.is_none()) {
             // Groups whose records all stood in what is gone are not known any more, and their damage neither.
@@ -493,7 +493,7 @@ impl SharedLog {
                 read => read,
             };
             if let Err(LogError::Corrupt(damage)) = &read {
-                tracing::error!(%damage, "the log is damaged where it was durable");
+                tracing::error!(%damage, "the log is corrupt in a part that was synced");
                 self.inner.lock().index.damage_entry(key, mark.index, place, damage);
             }
             entries.push(read?);
@@ -585,7 +585,10 @@ impl SharedLog {
         };
         self.inner.start();
         told.await.map_err(|_| self.failure().unwrap_or(LogError::Ended))??;
-        tracing::warn!(start = stored, "the log goes on above what is remembered of it");
+        tracing::warn!(
+            start = stored,
+            "the log's start counter was raised above the value that other nodes have seen"
+        );
         self.inner.lock().found = higher;
         Ok(())
     }
@@ -724,7 +727,7 @@ fn read_entry(
             segment: segment.path.clone(),
             offset: place.offset,
             groups: Some(vec![key]),
-            detail: "an entry is not what was written",
+            detail: "an entry differs from what was written",
         }))),
     }
 }

@@ -77,7 +77,7 @@ impl LogStore {
             let _gone = tell.send(read);
         }));
         told.await
-            .map_err(|_| io::Error::other("the pool for disk reads is gone"))?
+            .map_err(|_| io::Error::other("the thread pool for disk reads has stopped"))?
     }
 }
 

@@ -282,7 +282,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             if may_pass(error) {
                 self.replica.note_passing();
             }
-            self.replica.close(&format!("install of a snapshot: {error}"));
+            self.replica.close(&format!("cannot install a snapshot: {error}"));
         }
         result
     }
@@ -369,7 +369,7 @@ impl Machine {
         let refused = DiskError::new(
             DiskErrorKind::Damaged,
             &file.path,
-            "the rows of the snapshot are not those of its digest",
+            "the snapshot's rows do not match its digest",
         );
         let removed = blocking::run(&*self.replica.pool, move || {
             disk.remove(&file.path)?;
@@ -404,7 +404,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
                 Err(error)
             }
             Err(error) if !self.is_forced => {
-                tracing::error!(group = self.replica.group.0, error = %error, "snapshot not made");
+                tracing::error!(group = self.replica.group.0, error = %error, "cannot create a snapshot");
                 Ok(Snapshot {
                     meta: SnapshotMeta::default(),
                     snapshot: None,

@@ -62,7 +62,7 @@ impl Inner {
         let row = replica.rows.machine_row().map_err(|error| error.to_string())?;
         let row = row.map(|bytes| MachineRow::decode(&bytes)).transpose();
         let row = row.map_err(|error| error.to_string())?;
-        let applied = row.and_then(|row| row.applied).ok_or("the replica here has nothing")?;
+        let applied = row.and_then(|row| row.applied).ok_or("the local replica is empty")?;
         let key = GroupKey {
             group: replica.group,
             incarnation: replica.incarnation,
@@ -177,7 +177,9 @@ impl Inner {
     ) -> Result<(Incarnation, RecoveryRow), String> {
         let replica = &closed.inner.replica;
         let (group, ended) = (replica.group, replica.incarnation);
-        let life = ended.next(self.config.node).ok_or("no life is left for the group")?;
+        let life = ended
+            .next(self.config.node)
+            .ok_or("the group has no incarnation numbers left")?;
         let Left { applied, last, tail } = self.left(replica).await?;
         let alone = alone.filter(|alone| alone.island.fork == applied);
         let mut row = RecoveryRow {
@@ -198,7 +200,7 @@ impl Inner {
                 (&own, Arc::default())
             }
         };
-        let mut changed = Err("the state was not read".to_owned());
+        let mut changed = Err("cannot read the replica's state".to_owned());
         fork.read(&mut |view| changed = new_state(view, &changes, replica.kind, &tail, life, &mut row))
             .await;
         let changes = changed?;
@@ -288,9 +290,7 @@ fn new_state(
     let reader = state::group::Reader::new(view);
     let slot = reader.slot_of(row.by).map_err(|error| error.to_string())?;
     if slot.is_none() && kind == MachineKind::Mailbox {
-        return Err(
-            "the replica here never got a place of its own among the group's: it was only being added".to_owned(),
-        );
+        return Err("the local replica has no slot in the group: it was still being added".to_owned());
     }
     row.lost_episode = reader.replica(row.by).map_err(|error| error.to_string())?.lost_episode;
     let mut state = Overlay::new(view);

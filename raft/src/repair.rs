@@ -119,7 +119,7 @@ impl Groups {
                 tracing::error!(
                     group = group.0,
                     reason = ailing.reason,
-                    "the group was recovered elsewhere, and what this replica had cannot be handed in: it stays on the disk"
+                    "the group was recovered on another node, and this replica's changes cannot be merged; its data stays on disk"
                 );
                 (life, exit)
             }
@@ -130,7 +130,7 @@ impl Groups {
         self.inner.lock_quarantine().remove(&group);
         tracing::info!(
             group = group.0,
-            "replica begun anew; it follows as soon as it is added again"
+            "replica reset; it resyncs once it is added to the group again"
         );
         opened.inner.replica.publish_replaced();
         Ok(opened)
@@ -256,10 +256,10 @@ impl PeerResponses {
         let names =
             |nodes: &mut dyn Iterator<Item = u64>| nodes.map(|node| node.to_string()).collect::<Vec<_>>().join(", ");
         if let Some(refused) = &self.refused {
-            return format!("the leader did not take it out: {refused}");
+            return format!("the leader did not remove it from the group: {refused}");
         }
         if self.voters.is_empty() {
-            return "no other node that answers has a replica of the group".to_owned();
+            return "no other reachable node has a replica of the group".to_owned();
         }
         let all = names(&mut self.voters.iter().copied());
         if is_voter && others.len() < needed {
@@ -302,7 +302,7 @@ mod tests {
             let said = heard.wanting(NodeId(3));
             assert!(said.contains(text), "{said}");
         };
-        says(heard(&[], &[]), "no other node that answers has a replica");
+        says(heard(&[], &[]), "no other reachable node has a replica");
         says(heard(&[3], &[1]), "without this one are no majority");
         says(
             heard(&[1, 3], &[1]),

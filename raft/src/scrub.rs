@@ -54,7 +54,7 @@ impl Group {
             Ok(false) => {}
             Ok(true) => replica.close_for_repair("rows of the index are not what was written"),
             Err(error) => {
-                tracing::warn!(group = %replica.group, %error, "the rows of a replica were not compared with their digest")
+                tracing::warn!(group = %replica.group, %error, "cannot verify a replica's rows against their digest")
             }
         }
     }

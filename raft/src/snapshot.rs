@@ -63,7 +63,7 @@ impl SnapshotFile {
     /// no use to any other replica, and another has to be made.
     pub(crate) fn check_again(&self) {
         if let Err(error) = verify_open(&self.path, Arc::clone(&self.file)) {
-            tracing::error!(path = self.path, error = %error, "a snapshot is spoilt, and is made anew");
+            tracing::error!(path = self.path, error = %error, "a snapshot is corrupt and will be rebuilt");
             self.is_spoilt.store(true, Ordering::Release);
         }
     }
@@ -111,7 +111,7 @@ impl Drop for Writer {
         if !self.is_published && self.disk.remove(&self.temporary).is_err() {
             tracing::warn!(
                 path = self.temporary,
-                "an unfinished snapshot stays until the next start"
+                "cannot delete an incomplete snapshot; it stays until the next start"
             );
         }
     }
@@ -208,7 +208,7 @@ fn verify_open(path: &str, file: Arc<dyn File>) -> Result<SnapshotFile, DiskErro
     let mut reader = RowReader::open(path, Arc::clone(&file))?;
     while !reader.next_rows(BUFFER_BYTES)?.is_empty() {}
     let Some(hash) = reader.verified else {
-        return Err(reader.damaged("rows do not end"));
+        return Err(reader.damaged("the rows are incomplete"));
     };
     Ok(SnapshotFile {
         path: path.to_owned(),
@@ -263,11 +263,11 @@ pub(crate) fn load_newest(disk: &dyn Disk, group: GroupId, incarnation: Incarnat
             Ok(file) if file.header.group == group && file.header.incarnation == incarnation => newest = Some(file),
             Ok(_) => disk.remove(&path)?,
             Err(error) if matches!(error.kind, DiskErrorKind::Damaged | DiskErrorKind::UnexpectedEnd) => {
-                tracing::error!(path, error = %error, "damaged snapshot removed");
+                tracing::error!(path, error = %error, "corrupt snapshot removed");
                 disk.remove(&path)?;
             }
             Err(error) => {
-                tracing::warn!(path, error = %error, "a snapshot was not read, and is kept");
+                tracing::warn!(path, error = %error, "cannot read a snapshot; keeping it");
                 unread.get_or_insert(error);
             }
         }
@@ -346,8 +346,9 @@ pub(crate) fn noted_behind(
     };
     let mut bytes = vec![0; usize::try_from(file.len()?.min(BEHIND_BYTES_MAX)).unwrap_or(0)];
     file.read_exact_at(0, &mut bytes)?;
-    let damaged =
-        |why: &dyn fmt::Display| format!("{path}, which says up to where it was taken out, is damaged: {why}");
+    let damaged = |why: &dyn fmt::Display| {
+        format!("{path}, which records the log index of the replica's removal, is corrupt: {why}")
+    };
     // The version before had no checksum.
     if let Ok(index) = codec::decode::<u64>(1, &bytes, BEHIND_BYTES_MAX) {
         return Ok(Some(Ok(index)));
@@ -355,7 +356,7 @@ pub(crate) fn noted_behind(
     Ok(Some(
         match codec::decode::<(u64, u32)>(BEHIND_VERSION, &bytes, BEHIND_BYTES_MAX) {
             Ok((index, checksum)) if checksum == checksum_of(index) => Ok(index),
-            Ok(_) => Err(damaged(&"its checksum does not fit")),
+            Ok(_) => Err(damaged(&"checksum mismatch")),
             Err(error) => Err(damaged(&error)),
         },
     ))
@@ -472,7 +473,7 @@ impl RowReader {
             return Err(self.damaged("hash"));
         }
         if self.used != self.buffer.len() || self.file.len()? != self.offset {
-            return Err(self.damaged("bytes behind the end"));
+            return Err(self.damaged("trailing bytes"));
         }
         self.verified = Some(computed);
         Ok(())
@@ -494,7 +495,7 @@ impl RowReader {
             self.buffer.truncate(old + got);
             self.offset += got as u64;
             if got == 0 {
-                return Err(self.damaged("file ends early"));
+                return Err(self.damaged("unexpected end of file"));
             }
         }
         let bytes = self
@@ -514,7 +515,7 @@ impl RowReader {
 
 /// Bytes that were read are wrong.
 fn damaged(path: &str, what: &str) -> DiskError {
-    DiskError::new(DiskErrorKind::Damaged, path, format!("damaged snapshot: {what}"))
+    DiskError::new(DiskErrorKind::Damaged, path, format!("corrupt snapshot: {what}"))
 }
 
 #[cfg(test)]

@@ -327,7 +327,7 @@ fn unless_merge_pending(is_in_doubt: bool, answer: Result<Outcome, ProposeError>
 }
 
 fn silent(group: GroupId) -> Unavailable {
-    let reason = "no majority answers, and the node that goes on alone does not either";
+    let reason = "no quorum, and the node in survivor mode does not answer either";
     Unavailable(group, reason.to_owned())
 }
 
@@ -389,7 +389,7 @@ impl Consensus for GroupRouter {
                 }
                 Mode::Merging(_) => {
                     if !matches!(timeout_at(deadline, standing.changed()).await, Ok(Ok(()))) {
-                        let reason = "it is merged with what others did meanwhile";
+                        let reason = "survivor-mode changes are being merged";
                         let error = Unavailable(group, reason.to_owned()).into();
                         return unless_merge_pending(is_in_doubt, Err(error));
                     }
@@ -457,7 +457,7 @@ impl Consensus for GroupRouter {
                 self.hides_nothing(group, unnoted).await
             }
             Mode::Survivor(_) | Mode::Merging(_) => {
-                let reason = "what was done here without the others is not merged yet";
+                let reason = "this node's survivor-mode changes are not merged yet";
                 Err(Unavailable(group, reason.to_owned()))
             }
         }
@@ -499,7 +499,7 @@ impl Inner {
         is_in_doubt: bool,
     ) -> Option<Result<Outcome, ProposeError>> {
         if !matches!(&command.op, Op::Mailbox(op) if op.is_for_islands()) {
-            let reason = "this node is alone, and a majority has to decide that";
+            let reason = "this node is in survivor mode, and the operation requires a quorum";
             return Some(Err(Unavailable(group, reason.to_owned()).into()));
         }
         // As the group's leader would: with its disk full a survivor could not even show what it has.
@@ -523,11 +523,11 @@ impl Inner {
             Err(IslandError::Sealed) => return None,
             Err(IslandError::Full) => Err(ProposeError::Full),
             Err(IslandError::Unsettled(error)) => {
-                tracing::error!(%group, %error, "a change made without the others is not durable");
+                tracing::error!(%group, %error, "a survivor-mode change is not durable");
                 Err(ProposeError::Unknown)
             }
             Err(error) => {
-                tracing::error!(%group, %error, "a change was not made without the others");
+                tracing::error!(%group, %error, "a survivor-mode change failed");
                 Err(Unavailable(group, error.to_string()).into())
             }
         })

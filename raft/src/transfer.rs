@@ -108,7 +108,7 @@ async fn send_once(
         }
         if failures > RETRIES {
             return Err(StreamingError::Network(NetworkError::from_string(
-                "the snapshot does not get on",
+                "the snapshot transfer makes no progress",
             )));
         }
     }
@@ -137,7 +137,11 @@ impl Incoming {
     /// Begins a new file in place of what was received before.
     pub(crate) fn create(disk: &dyn Disk, path: String, chunk: &Chunk) -> Result<Self, DiskError> {
         if chunk.length > disk.free_bytes()? {
-            return Err(DiskError::new(DiskErrorKind::Full, &path, "no room for the snapshot"));
+            return Err(DiskError::new(
+                DiskErrorKind::Full,
+                &path,
+                "no disk space for the snapshot",
+            ));
         }
         disk.create_dir_all(snapshot::DIRECTORY)?;
         let file = disk.open(&path, OpenMode::CreateOrOpen)?;
@@ -187,7 +191,7 @@ impl Incoming {
             return Err(DiskError::new(
                 DiskErrorKind::Other,
                 &self.path,
-                "the snapshot is not whole",
+                "the snapshot is incomplete",
             ));
         }
         self.file.sync_data()?;

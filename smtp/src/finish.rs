@@ -47,7 +47,7 @@ pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Messag
                 tracing::info!(%peer, %id, size, recipient = ?recipient.address.to_string(), outcome = %name(delivered), "message taken");
             }
             Err(error) => {
-                tracing::warn!(%peer, %id, size, recipient = ?recipient.address.to_string(), %error, "message not taken");
+                tracing::warn!(%peer, %id, size, recipient = ?recipient.address.to_string(), %error, "message not accepted");
             }
         }
     }
@@ -188,7 +188,7 @@ async fn report_success(
         .map(|(recipient, _)| Reported::delivered(&recipient.address, recipient.original.as_deref()))
         .collect();
     if let Err(error) = report(context, message, from, &reported, Elsewhere::Omit).await {
-        tracing::warn!(%error, "no report of the delivery could be sent");
+        tracing::warn!(%error, "cannot send a success DSN");
     }
 }
 

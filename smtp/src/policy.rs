@@ -74,7 +74,7 @@ pub(crate) fn store_refusal(error: &StoreError) -> Reply {
 
 /// What is answered where the directory cannot.
 pub(crate) fn lookup_refusal(error: &LookupError) -> Reply {
-    tracing::warn!(%error, "address not looked up");
+    tracing::warn!(%error, "address lookup failed");
     DIRECTORY
 }
 
@@ -83,7 +83,7 @@ pub(crate) async fn check_room(context: &Context, size: u64) -> Verdict {
     match context.store.check_room(size).await {
         Ok(()) => Verdict::Accepted,
         Err(error) => {
-            tracing::warn!(size, %error, "no mail is taken");
+            tracing::warn!(size, %error, "mail is not being accepted");
             Verdict::Refused(store_refusal(&error))
         }
     }
@@ -161,7 +161,7 @@ async fn look_up_for_user(
     match directory.recipient(address).await {
         Ok(found) => Ok((found, false)),
         Err(error) if is_unknown().await => {
-            tracing::warn!(domain = %address.domain, %error, "taken for another's domain, unconfirmed");
+            tracing::warn!(domain = %address.domain, %error, "directory lookup failed; treating the domain as external");
             Ok((Recipient::NotLocal, true))
         }
         Err(error) => Err(lookup_refusal(&error)),

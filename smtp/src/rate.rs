@@ -39,12 +39,12 @@ async fn try_count(context: &Context, account: &Account, recipients: usize) -> R
     match context.store.count_recipients(account, recipients, limit).await {
         Ok(None) => Ok(()),
         Ok(Some(wait)) => {
-            tracing::warn!(account = %account.id, recipients, limit, "an account sends to too many recipients");
+            tracing::warn!(account = %account.id, recipients, limit, "an account exceeded its recipient rate limit");
             Err(too_many(limit, wait.as_secs() + 1))
         }
         Err(StoreError::Refused(Refusal::NoSuchAccount)) => Err(ACCOUNT_GONE),
         Err(error) => {
-            tracing::warn!(account = %account.id, %error, "recipients not counted: nothing is taken");
+            tracing::warn!(account = %account.id, %error, "cannot check the recipient rate limit; message not accepted");
             Err(policy::store_refusal(&error))
         }
     }

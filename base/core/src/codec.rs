@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The first byte names a version that this program does not know.
-    #[error("unknown version {found}, this program knows {known}")]
+    #[error("unknown format version {found}; this binary supports version {known}")]
     UnknownVersion {
         /// The version in the bytes.
         found: u8,

@@ -117,7 +117,11 @@ impl dyn File {
         while !buffer.is_empty() {
             let count = self.read_at(offset, buffer)?;
             if count == 0 {
-                return Err(DiskError::new(DiskErrorKind::UnexpectedEnd, "file", "file ends early"));
+                return Err(DiskError::new(
+                    DiskErrorKind::UnexpectedEnd,
+                    "file",
+                    "unexpected end of file",
+                ));
             }
             offset += count as u64;
             buffer = buffer.get_mut(count..).unwrap_or_default();

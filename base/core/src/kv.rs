@@ -150,7 +150,7 @@ pub fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum KvError {
     /// What is stored does not verify: the index is set aside and rebuilt.
-    #[error("index damaged: {0}")]
+    #[error("index is corrupt: {0}")]
     Damaged(String),
     /// The system refused a read or a write.
     #[error("index input/output: {0}")]

@@ -84,7 +84,7 @@ impl Resolver {
             let mut servers = current.lock().unwrap_or_else(PoisonError::into_inner);
             if servers.addresses != addresses(&config) {
                 *servers = Servers::new(config, options).ok()?;
-                tracing::info!(servers = ?servers.addresses, "DNS did not answer, and the system names other servers by now");
+                tracing::info!(servers = ?servers.addresses, "DNS did not answer; switching to the system's new name servers");
             }
             Some(servers.clone())
         });

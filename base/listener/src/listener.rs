@@ -65,13 +65,13 @@ pub async fn serve_listener<F>(
             Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors, or the peer is gone already: the next attempt may do better.
-                tracing::warn!(%error, "a connection was not accepted");
+                tracing::warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
         let Some(permit) = limiter.admit(peer.ip()) else {
-            tracing::info!(%peer, "turned away: too many connections");
+            tracing::info!(%peer, "connection refused: too many connections");
             if !listening.implicit_tls {
                 let _ = tokio::time::timeout(BUSY_TIMEOUT, stream.write_all(busy)).await;
             }

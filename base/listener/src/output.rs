@@ -18,7 +18,7 @@ pub enum OutputError {
     #[error(transparent)]
     Io(#[from] io::Error),
     /// The client did not read for [`WRITE_TIMEOUT`].
-    #[error("the client does not read its answers")]
+    #[error("the client is not reading responses")]
     Timeout,
 }
 

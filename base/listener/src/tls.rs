@@ -25,7 +25,7 @@ pub enum TlsError {
     #[error("handshake: {0}")]
     Handshake(#[from] std::io::Error),
     /// The handshake took too long.
-    #[error("the handshake took longer than {TLS_HANDSHAKE_TIMEOUT:?}")]
+    #[error("the TLS handshake timed out after {TLS_HANDSHAKE_TIMEOUT:?}")]
     Timeout,
 }
 

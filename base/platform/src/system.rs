@@ -59,7 +59,7 @@ impl Entropy for SystemEntropy {
                 Err(rustix::io::Errno::INTR) => {}
                 // Without randomness no key, no GUID and no op id is safe: nothing sound can be done any more.
                 Err(error) => {
-                    tracing::error!(%error, "the system gives no randomness");
+                    tracing::error!(%error, "cannot get random bytes from the operating system");
                     std::process::abort();
                 }
             }

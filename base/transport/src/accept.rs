@@ -108,9 +108,10 @@ async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Conn
     let Ok(Some(theirs)) = timeout(HELLO_TIMEOUT, exchange_hello(inner, &connection)).await else {
         if connection.close_reason().is_none() {
             close(&connection, CloseCode::BadHello);
-            inner
-                .refusals
-                .note(connection.remote_address(), "no hello, or no common version");
+            inner.refusals.note(
+                connection.remote_address(),
+                "no hello received, or no common protocol version",
+            );
         }
         return;
     };

@@ -385,7 +385,9 @@ async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: Soc
             return Err(reason.into());
         }
         connection.close(CloseCode::BadHello.number(), CloseCode::BadHello.reason());
-        return Err(Failure::Refusal("no hello in time, or no common version".to_owned()));
+        return Err(Failure::Refusal(
+            "hello timed out, or no common protocol version".to_owned(),
+        ));
     };
     let far = way
         .is_far

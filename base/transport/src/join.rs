@@ -25,7 +25,7 @@ use crate::token::JoinToken;
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// None of the token's addresses answers.
-    #[error("none of the cluster's addresses answers: {0}")]
+    #[error("no cluster address responds: {0}")]
     Unreachable(String),
     /// Whoever answers is not the cluster that made the token.
     #[error("{address} does not belong to the token's cluster: {reason}")]
@@ -36,7 +36,7 @@ pub enum JoinError {
         reason: String,
     },
     /// The token is spent, expired, or not known to the cluster.
-    #[error("the token is spent, expired or unknown; make a new one with `everpost node add`")]
+    #[error("the token is already used, expired or unknown; create a new one with `everpost node add`")]
     TokenRefused,
     /// The cluster answered that it will not.
     #[error("refused: {0}")]
@@ -45,10 +45,10 @@ pub enum JoinError {
     #[error("{0} did not answer in time; try again with the same token")]
     NoAnswer(SocketAddr),
     /// The request is larger than allowed.
-    #[error("the request to join is too large")]
+    #[error("the join request is too large")]
     TooLarge,
     /// The local side cannot be set up.
-    #[error("cannot join from here: {0}")]
+    #[error("cannot join from this node: {0}")]
     Local(String),
 }
 

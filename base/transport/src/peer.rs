@@ -292,7 +292,7 @@ impl Peer {
                     before = &*before.path.ours,
                     before_to = &*before.path.theirs,
                     reason,
-                    "another way to a node is used"
+                    "switched to another path to a node"
                 );
             }
             ways.used = Some(Used {
@@ -407,13 +407,13 @@ fn best(links: &[Arc<Link>], rank: impl Fn(&Link) -> (bool, bool, u64)) -> Optio
 fn reason(candidates: &[Candidate], before: u64, now: u64) -> &'static str {
     let find = |serial: u64| candidates.iter().find(|candidate| candidate.serial == serial);
     match (find(before), find(now)) {
-        (None, _) => "the connection ended",
-        (Some(before), _) if before.is_silent => "it is silent",
-        (Some(before), _) if before.is_late => "it did not answer in time",
-        (Some(before), _) if before.is_lossy => "it loses much",
-        (Some(before), Some(now)) if before.is_metered && !now.is_metered => "one that costs nothing works again",
-        (Some(before), Some(now)) if !before.is_trusted && now.is_trusted => "a better one works again",
-        _ => "another one is faster",
+        (None, _) => "the connection closed",
+        (Some(before), _) if before.is_silent => "the path is unresponsive",
+        (Some(before), _) if before.is_late => "the path timed out",
+        (Some(before), _) if before.is_lossy => "high packet loss",
+        (Some(before), Some(now)) if before.is_metered && !now.is_metered => "an unmetered path works again",
+        (Some(before), Some(now)) if !before.is_trusted && now.is_trusted => "a preferred path works again",
+        _ => "another path is faster",
     }
 }
 

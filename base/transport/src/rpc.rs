@@ -150,7 +150,7 @@ pub enum CallError {
     #[error("frame too large: {0} bytes")]
     TooLarge(u64),
     /// Too many requests to this node wait already.
-    #[error("too many requests to node {0} are under way")]
+    #[error("too many requests to node {0} are in flight")]
     Busy(NodeId),
 }
 

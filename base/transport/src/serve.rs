@@ -190,7 +190,10 @@ async fn execute(inner: &Arc<Inner>, link: &Link, request: Request, body: Bytes)
         return serve_sealed(inner, from, request.timeout, body).await;
     }
     if inner.peers_source.is_remote(from) {
-        return (Status::Refused, "what comes from another site has to be sealed".into());
+        return (
+            Status::Refused,
+            "requests from another site must be encrypted with the site encryption key".into(),
+        );
     }
     serve_locally(inner, from, request.service, request.timeout, body).await
 }
@@ -200,7 +203,7 @@ async fn serve_sealed(inner: &Inner, from: NodeId, time_limit: Duration, sealed:
     let (exchange, service, body) = match Exchange::open_request(&keys, (from, inner.node), sealed) {
         Ok(opened) => opened,
         Err(DecryptError::OtherKey) => return (Status::Done, seal::other_keys(&keys)),
-        Err(DecryptError::Broken) => return (Status::Refused, "the seal is broken".into()),
+        Err(DecryptError::Broken) => return (Status::Refused, "site encryption: cannot decrypt the request".into()),
     };
     let (status, answer) = serve_locally(inner, from, service, time_limit, body).await;
     match exchange.seal_answer(status, &answer, inner.entropy.as_ref()) {
@@ -294,7 +297,10 @@ pub(crate) async fn serve_joiner(inner: &Inner, connection: &quinn::Connection, 
             Ok(Frame::Request(request)) if request.service == ServiceId::JOIN && request.route == Route::Direct => {
                 let body = frame::read_body(&mut recv, bytes, JOIN_BYTES_MAX).await.ok()?;
                 let Some(service) = inner.join_service() else {
-                    return Some((Status::Unsupported, Bytes::from_static(b"this node takes no joiners")));
+                    return Some((
+                        Status::Unsupported,
+                        Bytes::from_static(b"this node does not accept join requests"),
+                    ));
                 };
                 Some(match service.join(token_key, body).await {
                     Ok(answer) => (Status::Done, answer),

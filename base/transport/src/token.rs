@@ -30,7 +30,7 @@ pub enum TokenError {
     #[error("not a join token: it must begin with {TOKEN_PREFIX}")]
     Prefix,
     /// It is cut or changed.
-    #[error("the join token is damaged; copy it whole")]
+    #[error("the join token is corrupt; copy the complete token")]
     Damaged,
     /// It names no address, or too many.
     #[error("the join token must name 1 to {JOIN_TOKEN_ADDRESSES_MAX} addresses")]

@@ -404,7 +404,7 @@ async fn what_comes_from_another_site_without_a_seal_is_refused() {
     net.directory.set_far(2, 1, Vec::new(), &[]);
     let refused = ask(&one, 2).await;
     assert!(
-        matches!(&refused, Err(CallError::Refused(why)) if why.contains("sealed")),
+        matches!(&refused, Err(CallError::Refused(why)) if why.contains("must be encrypted")),
         "{refused:?}"
     );
 }

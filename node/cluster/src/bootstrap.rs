@@ -75,7 +75,7 @@ impl Cluster {
             .await?;
         }
         files::remove(self.disk.as_ref(), FOUNDING).map_err(|error| failed(error.to_string()))?;
-        tracing::info!("cluster founded");
+        tracing::info!("cluster created");
         Ok(())
     }
 

@@ -67,7 +67,7 @@ impl Cluster {
         let close = async {
             tasks.shutdown().await;
             if let Err(error) = self.groups.checkpoint().await {
-                tracing::warn!(%error, "the index was not synced; it will be brought up from the log");
+                tracing::warn!(%error, "cannot sync the index; it will be recovered from the log");
             }
             let replicas = self.groups.list();
             self.groups.shutdown().await;
@@ -75,7 +75,7 @@ impl Cluster {
         };
         let Ok(replicas) = tokio::time::timeout(INDEX_TIMEOUT, close).await else {
             // Nothing was acknowledged on it: the next start finds what a crash would have left.
-            tracing::error!("the index does not come to an end; the node stops without it");
+            tracing::error!("timeout while closing the index; the node stops without closing it");
             return;
         };
         let _ = tokio::time::timeout(STOP_TIMEOUT, self.store.blobs().flush()).await;
@@ -125,7 +125,7 @@ impl Cluster {
     pub(crate) fn not_opened(&self, group: GroupId, error: &StartError) {
         // One that is repaired was told of.
         if !self.repairs.contains(group) && self.health.not_opened(group, error.to_string()) {
-            tracing::error!(%group, %error, "the group was not opened; it is tried again");
+            tracing::error!(%group, %error, "cannot open the group; retrying");
         }
     }
 

@@ -260,8 +260,8 @@ async fn refetch(cluster: Arc<Cluster>) {
     }));
     while let Some(blob) = wrong.recv().await {
         match cluster.fetcher.fetch(blob, &cluster.store.blob_nodes()).await {
-            Ok(()) => tracing::info!(%blob, "a damaged blob was replaced from another node"),
-            Err(error) => tracing::error!(%blob, %error, "a damaged blob cannot be replaced now"),
+            Ok(()) => tracing::info!(%blob, "a corrupt blob was repaired from another node"),
+            Err(error) => tracing::error!(%blob, %error, "cannot repair a corrupt blob now"),
         }
     }
 }
@@ -271,7 +271,7 @@ async fn scrub(cluster: Arc<Cluster>) {
         tokio::time::sleep(cluster.intervals.scrub).await;
         match cluster.store.blobs().scrub_pass(SCRUB_BYTES_PER_SECOND).await {
             Ok(report) => tracing::info!(checked = report.checked, corrupt = report.corrupt, "scrubbed"),
-            Err(error) => tracing::warn!(%error, "scrubbing ended early"),
+            Err(error) => tracing::warn!(%error, "scrub aborted"),
         }
     }
 }
@@ -327,7 +327,7 @@ async fn collect(cluster: Arc<Cluster>) {
                 );
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "the collection ended early"),
+            Err(error) => tracing::warn!(%error, "blob garbage collection aborted"),
         }
     }
 }
@@ -356,7 +356,7 @@ async fn sync_manifest(cluster: Arc<Cluster>) {
     loop {
         tokio::time::sleep(MANIFEST_SYNC_EVERY).await;
         if let Err(error) = cluster.manifest.sync().await {
-            tracing::warn!(%error, "the manifest was not synced");
+            tracing::warn!(%error, "cannot sync the manifest");
         }
     }
 }

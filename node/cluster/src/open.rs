@@ -174,7 +174,7 @@ fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
         Ok(seed) => Ok(seed.unwrap_or(none)),
         Err(files::FileError::Disk(error)) => Err(StartError::File(error.to_string())),
         Err(error) => {
-            tracing::error!(%error, "the list of the other nodes is damaged; they are taken from the directory");
+            tracing::error!(%error, "the saved member list is corrupt; using the directory's");
             Ok(none)
         }
     }

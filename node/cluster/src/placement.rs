@@ -328,7 +328,7 @@ async fn write_plan(cluster: &Cluster, known: &Known) -> Result<(), String> {
         };
         let outcome = cluster.store.directory().propose(op).await;
         if let Outcome::Refused(refusal) = outcome.map_err(|error| error.to_string())? {
-            tracing::info!(group = %row.group, %refusal, "the plan was not taken");
+            tracing::info!(group = %row.group, %refusal, "the placement plan was not accepted");
         }
     }
     Ok(())
@@ -374,7 +374,7 @@ async fn reconcile(
             Ok(_) => return Ok(()),
             Err(_) if row.site.is_some() && steps::only_restores(&step, &membership.voters, &row.voters) => {
                 if matches!(step, Step::Voters(_)) {
-                    tracing::info!(group = %id, "a voter gets its place back, though the directory does not answer");
+                    tracing::info!(group = %id, "restoring a voter although the directory does not answer");
                 }
                 new.retain(|node| row.voters.contains(node));
                 gone.clear();
@@ -388,7 +388,7 @@ async fn reconcile(
         group.add_learner(node).await.map_err(text)?;
     }
     if !gone.is_empty() {
-        tracing::info!(group = %id, nodes = ?gone, "replicas of removed nodes or mirrors leave");
+        tracing::info!(group = %id, nodes = ?gone, "removing the replicas of removed nodes or mirrors");
         group.remove_learners(&gone).await.map_err(text)?;
     }
     // Nobody else gives its UIDs as long as clients may remember what it gave without the others.

@@ -41,7 +41,7 @@ impl Repairs {
         let mut repairs = self.lock();
         let group = ailing.group;
         repairs.entry(group).or_insert_with(|| {
-            tracing::error!(%group, reason = ailing.reason, "the replica cannot go on; it is being repaired from the others");
+            tracing::error!(%group, reason = ailing.reason, "the replica failed and is being repaired from the other nodes");
             RepairState {
                 ailing,
                 is_attended: was_open,
@@ -170,7 +170,7 @@ async fn once(cluster: &Arc<Cluster>, ailing: &FailedReplica) -> Option<Repaired
         .collect();
     match cluster.groups.repair_group(ailing, &others).await {
         Ok(opened) => {
-            tracing::info!(group = %ailing.group, "the replica is begun anew and fetches everything from the others");
+            tracing::info!(group = %ailing.group, "the replica was reset and is being rebuilt from the other nodes");
             cluster.health.opened(ailing.group);
             Some(match cluster.repairs.mark_healthy(ailing.group) {
                 true => Repaired::Attended,

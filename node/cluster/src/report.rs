@@ -72,7 +72,7 @@ enum Response {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 enum RequestError {
     /// Its program is older than the question.
-    #[error("its program does not know the question: {0}")]
+    #[error("the node's version does not support the request: {0}")]
     Unknown(String),
     /// It does not answer questions yet.
     #[error("{}", STARTING)]
@@ -328,7 +328,7 @@ pub(crate) async fn of_all(
                 is_leaving,
                 ..report
             }),
-            Ok(_) => Err("an answer to another question".to_owned()),
+            Ok(_) => Err("unexpected response type".to_owned()),
             Err(error) => Err(error.to_string()),
         };
         (*node, report)
@@ -359,7 +359,7 @@ pub(crate) async fn mailboxes(
 ) -> Result<(Option<u64>, Vec<MailboxDigest>), String> {
     match ask(cluster, node, Request::Mailboxes { group }, MAILBOXES_TIMEOUT).await {
         Ok(Response::Mailboxes(index, mailboxes)) => Ok((index, mailboxes)),
-        Ok(_) => Err("an answer to another question".to_owned()),
+        Ok(_) => Err("unexpected response type".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -381,7 +381,7 @@ pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, 
     match answer {
         Ok(Response::Links(links)) => Ok(links),
         Ok(Response::Ways(ways)) => Ok(ways.into_iter().map(Link::from).collect()),
-        Ok(_) => Err("an answer to another question".to_owned()),
+        Ok(_) => Err("unexpected response type".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -405,7 +405,7 @@ pub(crate) async fn rests(cluster: &Cluster, node: NodeId) -> Vec<String> {
 pub async fn rest(cluster: &Cluster, node: NodeId, uplink: String, time: Duration) -> Result<bool, String> {
     match ask(cluster, node, Request::Rest { uplink, time }, TIMEOUT).await {
         Ok(Response::Rest(is_known)) => Ok(is_known),
-        Ok(_) => Err("an answer to another question".to_owned()),
+        Ok(_) => Err("unexpected response type".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

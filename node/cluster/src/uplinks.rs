@@ -36,7 +36,7 @@ pub(crate) fn open(config: &Config, network: &dyn Network, are_open: &[String]) 
     let open = |uplink: &config::Uplink| {
         let socket = network.uplink_socket(uplink.listen, uplink.device.as_deref());
         let socket = socket.inspect_err(|error| {
-            tracing::warn!(uplink = uplink.name, address = %uplink.listen, %error, "an uplink cannot be opened; it is tried again");
+            tracing::warn!(uplink = uplink.name, address = %uplink.listen, %error, "cannot open an uplink; retrying");
         });
         Some(transport::Uplink {
             name: uplink.name.clone(),
@@ -155,7 +155,7 @@ pub async fn ping(cluster: &Cluster, site: SiteId) -> Result<Vec<api::Pong>, Adm
 pub(crate) fn rest(cluster: &Cluster, uplink: &str, time: Duration) -> bool {
     let is_known = cluster.config.uplinks.iter().any(|known| known.name == uplink);
     if is_known {
-        tracing::info!(uplink, ?time, "an administrator has an uplink rest");
+        tracing::info!(uplink, ?time, "an administrator changed the drain time of an uplink");
         cluster.rests.set(uplink, time);
         if !time.is_zero() {
             cluster.transport.remove_uplink(uplink);
@@ -279,7 +279,7 @@ async fn publish(cluster: &Cluster, sightings: &mut BTreeMap<String, ObservedAdd
         .advertised()
         .filter(|address| *address != row.address && is_somewhere(address))
     {
-        tracing::info!(address, before = row.address, "this node is reached elsewhere now");
+        tracing::info!(address, before = row.address, "this node's advertised address changed");
         ops.push(DirectoryOp::SetNodeAddress { node: this, address });
     }
     if uplinks != known {
@@ -289,7 +289,7 @@ async fn publish(cluster: &Cluster, sightings: &mut BTreeMap<String, ObservedAdd
     for op in ops {
         let outcome = directory.propose(op).await.map_err(|error| error.to_string())?;
         if let Outcome::Refused(refusal) = outcome {
-            tracing::warn!(%refusal, "the directory refuses what this node's configuration says of its addresses");
+            tracing::warn!(%refusal, "the directory refuses the addresses in this node's configuration");
             return Err(refusal.to_string());
         }
     }

@@ -85,14 +85,14 @@ impl Device {
         }
         self.ask(RTM_NEWADDR, NLM_F_CREATE | NLM_F_REPLACE)?;
         if !std::mem::replace(&mut self.holds, true) {
-            tracing::info!(address = %self.address, device = interface.name, "this node holds the floating address");
+            tracing::info!(address = %self.address, device = interface.name, "floating address acquired");
         }
         self.say(&arp::announcement(self.mac, self.address))
     }
 
     pub(super) fn release(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.holds) {
-            tracing::info!(address = %self.address, "this node gives the floating address up");
+            tracing::info!(address = %self.address, "floating address released");
         }
         match self.ask(RTM_DELADDR, 0) {
             Err(error) if error.kind() == ErrorKind::AddrNotAvailable => Ok(()),
@@ -159,7 +159,7 @@ fn find(address: Ipv4Addr, is_lent: bool) -> io::Result<(NetworkInterface, Mac)>
         is_lent,
     ) {
         (true, false) => return Err(io::Error::other("this machine already has it")),
-        (false, true) => return Err(io::Error::other("it was not renewed in time, or was taken away")),
+        (false, true) => return Err(io::Error::other("its lease expired, or it was removed from the device")),
         _ => {}
     }
     let found = all.into_iter().find_map(|one| {
@@ -170,7 +170,7 @@ fn find(address: Ipv4Addr, is_lent: bool) -> io::Result<(NetworkInterface, Mac)>
         let mac = one.mac?.octets();
         (is_in_lan && one.is_running() && one.is_broadcast()).then_some((one, mac))
     });
-    found.ok_or_else(|| io::Error::other("no network device that is connected has an address in its LAN"))
+    found.ok_or_else(|| io::Error::other("no network device that is up has an address in its subnet"))
 }
 
 const ETH_P_ARP: u16 = 0x0806;

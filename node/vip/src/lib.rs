@@ -30,7 +30,7 @@ impl Trouble {
         let message = why.map(|why| format!("this node cannot hold the floating address {address}: {why}."));
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if message.is_some() && *known != message {
-            tracing::warn!(%address, why, "the floating address cannot be held; it is tried again");
+            tracing::warn!(%address, why, "cannot acquire the floating address; retrying");
         }
         *known = message;
     }

@@ -158,7 +158,7 @@ pub enum ProposeError {
     #[error(transparent)]
     Unavailable(#[from] Unavailable),
     /// It was not committed: the receipts were made under another membership. The blob is to be stored again.
-    #[error("the group's membership is another than the receipts were made under")]
+    #[error("the group's membership has changed since the blob receipts were issued")]
     StaleMembership,
     /// It was not committed: the receipts name too few copies.
     #[error("{present} durable copies, {needed} are needed")]
@@ -172,14 +172,14 @@ pub enum ProposeError {
     #[error("the outcome is not known")]
     Unknown,
     /// It was not committed: it is larger than an entry may be.
-    #[error("the command is larger than a log entry may be")]
+    #[error("the command exceeds the maximum log entry size")]
     TooLarge,
     /// It was not committed: the leader's disk has too little room. There may be room later.
     #[error("no space left on the disk of the group's leader")]
     Full,
     /// As `StaleMembership`, but an earlier leader may have committed it. Storing the blob again and repeating the command is
     /// harmless where messages and queue entries keep their ids; whatever comes of that, the first one may have been done.
-    #[error("the group's membership is another than the receipts were made under, and the outcome is not known")]
+    #[error("the group's membership has changed since the blob receipts were issued, and the outcome is unknown")]
     StaleAndUnknown,
 }
 

@@ -260,7 +260,7 @@ impl LocalGroups {
     fn local(&self, group: GroupId) -> Result<&Local, Unavailable> {
         self.groups
             .get(&group)
-            .ok_or_else(|| Unavailable(group, "no replica here".to_owned()))
+            .ok_or_else(|| Unavailable(group, "no replica on this node".to_owned()))
     }
 
     fn majority(&self, group: GroupId) -> Result<&Local, Unavailable> {

@@ -196,7 +196,7 @@ impl Inner {
             None
         };
         if let Some(change) = change {
-            tracing::warn!(group = self.replica.group.0, %node, "a replica that cannot go on is taken out");
+            tracing::warn!(group = self.replica.group.0, %node, "removing a failed replica from the group");
             let changed = match timeout_at(deadline, self.raft.change_membership(change, false)).await {
                 Ok(result) => self.changed(result, deadline).await,
                 Err(_) => Attempt::Unknown,

@@ -135,7 +135,7 @@ impl Inner {
         // Set before it closes: a restart must not open the wrong rows again.
         let marked = blocking::run(&*self.replica.pool, move || snapshot::mark(&*disk, group, life, &text));
         if let Err(error) = marked.await {
-            tracing::error!(%group, error = %error, "the divergence of a replica could not be noted");
+            tracing::error!(%group, error = %error, "cannot record the divergence of a replica");
         }
         self.replica.close_for_repair(&reason);
     }
@@ -203,7 +203,7 @@ impl Inner {
                 .map_err(|error| self.stopped(&error))
         } else {
             Err(Rejection::Invalid(
-                "the snapshot is not one of this group and leader".to_owned(),
+                "the snapshot does not belong to this group and leader".to_owned(),
             ))
         };
         let current = self.replica.current_snapshot();
@@ -243,7 +243,7 @@ fn check_sender(from: NodeId, vote: &Vote) -> Result<(), Rejection> {
         Ok(())
     } else {
         Err(Rejection::Invalid(format!(
-            "node {from} speaks for node {}",
+            "node {from} sent a request on behalf of node {}",
             vote.leader_id.voted_for
         )))
     }

@@ -17,7 +17,7 @@ pub(super) async fn watch_index(inner: Weak<Inner>) {
         let Some(present) = inner.upgrade() else { return };
         if let Some(reason) = present.dependencies.engine.damage() {
             present.give_up(&format!(
-                "the index is damaged ({reason}); it is made anew at the next start"
+                "the index is corrupt ({reason}); it will be rebuilt at the next start"
             ));
             return;
         }

@@ -167,9 +167,9 @@ pub fn quarantine(directory: &Path, reason: String) -> Result<Quarantined, KvErr
     let aside = (1_u32..)
         .map(|count| directory.with_file_name(format!("{name}.damaged-{count}")))
         .find(|path| !path.exists())
-        .ok_or_else(|| KvError::Io("no name left for the damaged index".to_owned()))?;
+        .ok_or_else(|| KvError::Io("no unused name to quarantine the corrupt index under".to_owned()))?;
     fs::rename(directory, &aside).map_err(from_io)?;
-    tracing::error!(directory = %aside.display(), reason, "index set aside");
+    tracing::error!(directory = %aside.display(), reason, "index quarantined");
     Ok(Quarantined {
         directory: aside,
         reason,
@@ -298,7 +298,7 @@ impl KvEngine for SledEngine {
 
     fn damage(&self) -> Option<String> {
         let is_stuck = locked(&self.writing).is_some_and(|since| since.elapsed() >= INDEX_WRITE_TIME_MAX);
-        let stuck = || format!("a write has not ended for {} s", INDEX_WRITE_TIME_MAX.as_secs());
+        let stuck = || format!("a write has been blocked for {} s", INDEX_WRITE_TIME_MAX.as_secs());
         self.damage.get().cloned().or_else(|| is_stuck.then(stuck))
     }
 
@@ -314,7 +314,7 @@ fn in_pieces(batch: &Batch, write: &mut dyn FnMut(sled::Batch, usize) -> Result<
     for _ in 0..batch.len().div_ceil(INDEX_BATCH_ROWS_MAX) {
         let (writes, bytes) = piece(&mut rows);
         write(writes, bytes).map_err(|error| match batch.len() > INDEX_BATCH_ROWS_MAX {
-            true => KvError::Damaged(format!("changes were written in part: {error}")),
+            true => KvError::Damaged(format!("changes were only partly written: {error}")),
             false => error,
         })?;
     }
@@ -512,7 +512,7 @@ mod tests {
         since(INDEX_WRITE_TIME_MAX / 2);
         assert_eq!(engine.damage(), None);
         since(INDEX_WRITE_TIME_MAX);
-        assert_eq!(engine.damage().as_deref(), Some("a write has not ended for 60 s"));
+        assert_eq!(engine.damage().as_deref(), Some("a write has been blocked for 60 s"));
         engine.write(&batch(&[("a", "1")], &[])).unwrap();
         assert_eq!(engine.damage(), None);
     }
@@ -538,7 +538,7 @@ mod tests {
                 Ok(())
             })
             .unwrap();
-        assert!(reason.unwrap().contains("a write has not ended"));
+        assert!(reason.unwrap().contains("a write has been blocked"));
     }
 
     #[test]
@@ -618,7 +618,7 @@ mod tests {
         drop(engine);
         // Now it was not.
         let (_, aside) = open_again(&path);
-        assert!(aside.unwrap().reason.contains("a key that cannot be"));
+        assert!(aside.unwrap().reason.contains("invalid key"));
     }
 
     #[test]
@@ -679,7 +679,7 @@ mod tests {
         // The same octets, as a copy has them.
         fs::write(path.join("conf"), older).unwrap();
         let (_, aside) = open_again(&path);
-        assert!(aside.unwrap().reason.contains("a key that cannot be"));
+        assert!(aside.unwrap().reason.contains("invalid key"));
     }
 
     #[test]
@@ -691,7 +691,7 @@ mod tests {
         drop(engine);
         fs::write(path.join("conf.copy"), []).unwrap();
         let (_, aside) = open_again(&path);
-        assert!(aside.unwrap().reason.contains("a key that cannot be"));
+        assert!(aside.unwrap().reason.contains("invalid key"));
     }
 
     #[test]

@@ -46,7 +46,7 @@ pub(super) fn start(
             let Some(writing) = writing.upgrade() else { return };
             let since = *writing.lock().unwrap_or_else(PoisonError::into_inner);
             if since.is_some_and(|since| since.elapsed() >= timeout.most) {
-                return end(&format!("a write has not ended for {} s", timeout.most.as_secs()));
+                return end(&format!("a write has been blocked for {} s", timeout.most.as_secs()));
             }
         }
     };

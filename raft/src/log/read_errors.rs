@@ -54,7 +54,7 @@ impl Inner {
             segment: segment.path.clone(),
             offset: place.offset,
             groups: Some(vec![key]),
-            detail: "the disk does not read an entry any more",
+            detail: "an entry is no longer readable from disk",
         }))
     }
 }

@@ -155,7 +155,7 @@ impl Scan {
                     offset: bad.offset,
                     groups: bad.groups.filter(|_| is_alone),
                     detail: match unread.iter().any(|range| bad.offset < range.end) {
-                        true => "the disk does not read it",
+                        true => "disk read error",
                         false => bad.detail,
                     },
                 });
@@ -197,7 +197,7 @@ impl Scan {
         };
         let marker = Marker::decode(from(bytes, offset), context, offset);
         let Some((marker, length)) = marker.filter(|(marker, _)| marker.seq > self.last_seq) else {
-            return Err(bad(offset, None, offset, "the head of a batch is damaged"));
+            return Err(bad(offset, None, offset, "a batch header is corrupt"));
         };
         let mut place = offset + length as u64;
         let end = place.saturating_add(marker.bytes);
@@ -205,7 +205,7 @@ impl Scan {
         while place < end {
             let record = Stored::decode(from(bytes, place), context, place, marker.seq);
             let Some((stored, length)) = record.filter(|(_, length)| place + *length as u64 <= end) else {
-                return Err(bad(place, marker.groups, end, "a record is damaged"));
+                return Err(bad(place, marker.groups, end, "a record is corrupt"));
             };
             batch.push((
                 stored,
@@ -391,7 +391,7 @@ fn damaged_header(path: &str) -> Damage {
         segment: path.to_owned(),
         offset: 0,
         groups: None,
-        detail: "the header of a segment is damaged",
+        detail: "a segment header is corrupt",
     }
 }
 
@@ -400,7 +400,7 @@ fn cut_segment(path: &str, length: u64) -> Damage {
         segment: path.to_owned(),
         offset: length,
         groups: None,
-        detail: "the rest of a segment is cut off",
+        detail: "a segment is truncated",
     }
 }
 

@@ -105,7 +105,7 @@ pub(crate) fn begin(inner: &Arc<Inner>, number: u64) {
             step_later(inner);
         }
         // It is made when it is needed, and what is wrong told then.
-        Err(error) => tracing::warn!(%error, "no segment of the log is made ahead"),
+        Err(error) => tracing::warn!(%error, "cannot preallocate a log segment"),
     }
 }
 
@@ -138,7 +138,7 @@ fn step(inner: &Arc<Inner>) {
             }
         }
         Err(LogError::Full(error)) => {
-            tracing::warn!(%error, "no room to make a segment of the log ahead");
+            tracing::warn!(%error, "no disk space to preallocate a log segment");
             drop(spare);
             let _removed = inner.disk.remove(&path_of(&inner.config));
             inner.spares.put(State::None);

@@ -275,7 +275,7 @@ fn make_durable(segment: &Segment, tail: &Tail) -> Result<(), LogError> {
         tracing::warn!(
             path = segment.path,
             offset = tail.end,
-            "a torn tail of the log is cut off"
+            "truncating a torn write at the end of the log"
         );
         let zeros = vec![0; usize::try_from(tail.torn_end - tail.end).unwrap_or(0)];
         segment.file.write_at(tail.end, &zeros).map_err(LogError::SyncFailed)?;
@@ -492,7 +492,7 @@ fn delete_unneeded(inner: &Inner, writer: &mut Writer) -> Result<(), LogError> {
     }
     for (number, segment) in unneeded {
         if let Err(error) = inner.disk.remove(&segment.path) {
-            tracing::warn!(%error, "a segment of the log cannot be deleted; left for later");
+            tracing::warn!(%error, "cannot delete a log segment; will retry later");
             return Ok(());
         }
         // One by one: a crash must leave no gap.
@@ -521,7 +521,7 @@ pub(crate) fn fail(inner: &Inner, error: &LogError, items: Vec<Item>) {
 
 /// No room: fails what is not written and has memory show again what the disk holds.
 fn give_back(inner: &Inner, writer: &Writer, error: &LogError, items: Vec<Item>) {
-    tracing::warn!(%error, "no room for the log");
+    tracing::warn!(%error, "no disk space for the log");
     let (waiting, unreadable) = {
         let mut shared = inner.lock();
         let waiting = std::mem::take(&mut shared.queue);

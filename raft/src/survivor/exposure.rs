@@ -84,7 +84,7 @@ impl GroupRouter {
         };
         self.inner.groups.read(group, read).await?;
         if hides {
-            let reason = "what was done alone is merged with what others did";
+            let reason = "survivor-mode changes are being merged";
             return Err(Unavailable(group, reason.to_owned()));
         }
         Ok(())

@@ -163,14 +163,14 @@ impl GroupRouter {
             (Some(known), Some(found)) if known.header == found.header => known.locked().holders = found.holders,
             (_, Some(found)) => match self.follow(group, found).await {
                 Ok(follower) => {
-                    tracing::warn!(group = id.0, survivor = %follower.survivor(), "no majority answers: the group is served through a node that goes on alone");
+                    tracing::warn!(group = id.0, survivor = %follower.survivor(), "quorum lost: serving the group through a node in survivor mode");
                     self.inner.set_mode(id, Mode::Proxied(Arc::new(follower)));
                 }
                 Err(reason) => {
                     tracing::warn!(
                         group = id.0,
                         reason,
-                        "the group cannot be served through the node that goes on alone"
+                        "cannot serve the group through the node in survivor mode"
                     );
                     return false;
                 }
@@ -178,7 +178,7 @@ impl GroupRouter {
             (Some(known), None) => {
                 let is_back = group.read_barrier(POLL_INTERVAL).await.is_ok();
                 if is_back && self.may_leave(group, &known).await {
-                    tracing::info!(group = id.0, survivor = %known.survivor(), "a majority answers for the group again");
+                    tracing::info!(group = id.0, survivor = %known.survivor(), "the group has a quorum again");
                     self.inner.set_mode(id, Mode::Quorate);
                 }
                 return is_back;
@@ -217,7 +217,7 @@ impl GroupRouter {
     async fn follow(&self, group: &Group, alone: SurvivorInfo) -> Result<Follower, String> {
         let (replica, header) = (&group.inner.replica, alone.header);
         if replica.closed().is_some() || !replica.has_what_was_before() {
-            return Err("the replica here is not whole".to_owned());
+            return Err("the local replica is incomplete".to_owned());
         }
         let copy = self
             .inner
@@ -225,10 +225,10 @@ impl GroupRouter {
             .find(&header)
             .await
             .map_err(|error| error.to_string())?;
-        let copy = copy.ok_or("what is done there is not copied here yet")?;
+        let copy = copy.ok_or("the survivor's journal is not replicated to this node yet")?;
         let Present { pin: fork, applied, .. } = Present::of(replica).await?;
         let missing = self.missing(&header, applied).await?;
-        let mut begun = Err("the state was not read".to_owned());
+        let mut begun = Err("cannot read the replica's state".to_owned());
         fork.read(&mut |view| begun = apply_all(view, &missing, header.island.replica))
             .await;
         let (changes, lost_episode) = begun?;
@@ -258,7 +258,7 @@ impl GroupRouter {
         let fork = header.island.fork;
         if applied > fork {
             return Err(format!(
-                "the state here is that of entry {applied}, and it went on from {fork}"
+                "the local state is at entry {applied}, but the survivor's fork point is {fork}"
             ));
         }
         let mut missing = Vec::new();
@@ -309,7 +309,7 @@ impl GroupRouter {
             Ok(effects) if effects.is_empty() => {}
             Ok(effects) => group.inner.replica.publish(effects.into()),
             Err(error) => {
-                tracing::error!(group = header.group.0, %error, "the copy of what is done elsewhere is not read")
+                tracing::error!(group = header.group.0, %error, "cannot read the replica of the survivor's journal")
             }
         }
     }
@@ -411,10 +411,13 @@ impl GroupRouter {
         let reason = match answer {
             // It is merged now.
             Ok(Response::Shown(false)) if !look.is_changed => return self.hides_nothing(group, look.unnoted).await,
-            Ok(_) => "what was done alone is merged with what others did".to_owned(),
+            Ok(_) => "survivor-mode changes are being merged".to_owned(),
             Err(error) => error.to_string(),
         };
-        Err(Unavailable(group, format!("what is shown was not noted: {reason}")))
+        Err(Unavailable(
+            group,
+            format!("cannot record what was exposed to the client: {reason}"),
+        ))
     }
 }
 

@@ -77,6 +77,6 @@ async fn change(replica: &Replica, change: impl FnOnce() -> Result<(), KvError>)
     if let Ok(_busy) = replica.lock_open().await
         && let Err(error) = change()
     {
-        tracing::warn!(group = replica.group.0, %error, "the index does not say where this node left the others");
+        tracing::warn!(group = replica.group.0, %error, "cannot update the fork point in the index");
     }
 }

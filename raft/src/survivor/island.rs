@@ -34,13 +34,13 @@ use consensus::ReadFn;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum IslandError {
     /// What it did is being merged.
-    #[error("what was done here without the others is merged")]
+    #[error("this node's survivor-mode changes are being merged")]
     Sealed,
     /// It could not be noted that somebody is told of a mailbox.
-    #[error("what is shown was not noted: {0}")]
+    #[error("cannot record what was exposed to the client: {0}")]
     NotShown(String),
     /// It holds as much as it may.
-    #[error("the island has as many changes as it can hold")]
+    #[error("the limit on survivor-mode changes is reached")]
     Full,
     /// The state failed.
     #[error(transparent)]
@@ -49,7 +49,7 @@ pub(crate) enum IslandError {
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// It is done here, and not durable yet: it may be there after a restart, or not.
-    #[error("whether it is done is not known: {0}")]
+    #[error("the outcome is unknown: {0}")]
     Unsettled(DiskError),
 }
 
@@ -314,7 +314,7 @@ impl Island {
         let written = self.journal.wait(count).await;
         written.map_err(|error| {
             if error.kind != DiskErrorKind::Full {
-                self.node.tell(&format!("the journal of an island: {error}"));
+                self.node.tell(&format!("survivor-mode journal: {error}"));
             }
             IslandError::Unsettled(error)
         })

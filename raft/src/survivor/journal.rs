@@ -274,7 +274,7 @@ pub(crate) fn put_away(disk: &dyn Disk, path: &str) -> Result<(), DiskError> {
         disk.rename(path, &aside)?;
         tracing::error!(
             path = aside,
-            "a journal of what this node did without the others is damaged from its beginning, and is set aside"
+            "a survivor-mode journal is corrupt from its start and is quarantined"
         );
     } else {
         disk.remove(path)?;
@@ -391,8 +391,7 @@ impl Journal {
         let (end, twin) = (self.durable.borrow().end, self.twin.clone());
         let read = blocking::run(&*self.pool, move || {
             let mut next = || {
-                duplicate::next(twin.as_ref(), &mut reader, end)?
-                    .ok_or_else(|| invalid(&path, &"a record is not there any more"))
+                duplicate::next(twin.as_ref(), &mut reader, end)?.ok_or_else(|| invalid(&path, &"a record is missing"))
             };
             let _header = next()?;
             let mut rows = Batch::default();
@@ -430,7 +429,7 @@ impl Journal {
             tracing::warn!(
                 path,
                 from = writer.end,
-                "the end of an island's journal is not whole, and is cut off"
+                "truncating an incomplete record at the end of a survivor-mode journal"
             );
             writer.file.set_len(writer.end)?;
         }

@@ -246,7 +246,7 @@ fn find(disk: &dyn Disk) -> Result<(Vec<Held>, u64), DiskError> {
             Err(error) if error.kind == DiskErrorKind::SyncFailed => return Err(error),
             Err(error) => {
                 unread += 1;
-                tracing::error!(path = name, %error, "a copy of what another node did alone cannot be read, and is left as it is");
+                tracing::error!(path = name, %error, "cannot read the replica of another node's survivor-mode journal; leaving it unchanged");
             }
         }
     }
@@ -291,7 +291,7 @@ impl Held {
 
     fn take(&mut self, offset: u64, bytes: &[u8], is_whole: bool) -> Result<u64, DiskError> {
         if self.is_closed {
-            return Err(invalid(&self.path, &"the copy was removed"));
+            return Err(invalid(&self.path, &"the journal replica was removed"));
         }
         if let Some(failed) = &self.writer.failed {
             return Err(failed.clone());

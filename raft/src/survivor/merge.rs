@@ -60,7 +60,7 @@ impl GroupRouter {
                 }
                 let rebased = island.rebase(&mut part, &mut shared, &before.1).await;
                 rebased.map_err(|error| error.to_string())?;
-                tracing::info!(group = group.0, %account, ops, "an account that was merged before is merged once more");
+                tracing::info!(group = group.0, %account, ops, "an already merged account is being merged again");
             }
             self.settle_shared(group, &shared, &mut part).await?;
             let begin = || island.note_submitted(*account);

@@ -177,7 +177,7 @@ impl GroupRouter {
         let lost = Op::Group(GroupOp::ReplicaLost { replica, episode });
         match self.ask_for(group, &self.inner.own_for_read(lost)).await {
             Some(Outcome::Done) => Ok(()),
-            other => Err(format!("that node {replica} is lost is not written down: {other:?}")),
+            other => Err(format!("cannot record the loss of node {replica}: {other:?}")),
         }
     }
 
@@ -191,6 +191,6 @@ impl GroupRouter {
 }
 
 fn unmerged(group: GroupId) -> Unavailable {
-    let reason = "what was done without a majority is not merged yet";
+    let reason = "survivor-mode changes are not merged yet";
     Unavailable(group, reason.to_owned())
 }

@@ -367,22 +367,18 @@ impl GroupRouter {
                     group = group.group().0,
                     fork = island.id().fork,
                     copies = island.feeds.in_step().len(),
-                    "no majority answers: this node goes on without the others"
+                    "quorum lost: this node enters survivor mode"
                 );
                 if let Some(survivor) = survivor {
                     let lost = survivor.survivor();
-                    tracing::warn!(group = group.group().0, %lost, "this node takes the place of the one through which it served the group");
+                    tracing::warn!(group = group.group().0, %lost, "this node succeeds the survivor through which it served the group");
                 }
                 self.inner.set_mode(group.group(), Mode::Survivor(island));
                 true
             }
             Ok(None) => false,
             Err(error) => {
-                tracing::error!(
-                    group = group.group().0,
-                    error,
-                    "this node cannot go on without the others"
-                );
+                tracing::error!(group = group.group().0, error, "this node cannot enter survivor mode");
                 false
             }
         }
@@ -390,10 +386,7 @@ impl GroupRouter {
 
     /// Goes on alone with an island whose merge did not come to its end.
     async fn go_on(&self, group: &Group, island: &Arc<Island>) {
-        tracing::warn!(
-            group = group.group().0,
-            "the others are lost again in the middle of a merge"
-        );
+        tracing::warn!(group = group.group().0, "quorum lost again during a merge");
         self.feed(group, island);
         island.feeds.gather().await;
         island.go_on().await;
@@ -496,7 +489,7 @@ impl GroupRouter {
             }
             Err(error) => {
                 self.inner.note_read(id, Some(&error));
-                tracing::error!(group = id.0, %error, "whether this node went on without the others is not known");
+                tracing::error!(group = id.0, %error, "cannot determine whether this node was in survivor mode");
                 return false;
             }
         };
@@ -536,7 +529,7 @@ impl GroupRouter {
                 tracing::warn!(
                     group = id.0,
                     ops = island.ops(),
-                    "what this node did without the others waits to be merged"
+                    "found survivor-mode changes that are waiting to be merged"
                 );
                 let island = Arc::new(island);
                 let standing = if has_met_others {
@@ -553,7 +546,7 @@ impl GroupRouter {
             // It has no header, and was put away: there may be another one.
             Ok(None) => false,
             Err(error) => {
-                tracing::error!(group = id.0, %error, "the journal of what this node did without the others is not read");
+                tracing::error!(group = id.0, %error, "cannot read the survivor-mode journal");
                 false
             }
         }
@@ -603,7 +596,7 @@ impl GroupRouter {
                     mailboxes_renamed = counts.mailboxes_renamed,
                     mailboxes_deleted = counts.mailboxes_deleted,
                     mailboxes_kept = counts.mailboxes_kept,
-                    "what this node did without the others is merged"
+                    "this node's survivor-mode changes were merged"
                 );
                 self.inner.note_merge(Merge {
                     group: id,
@@ -617,7 +610,7 @@ impl GroupRouter {
                 let (disk, path) = (Arc::clone(&group.inner.replica.disk), island.path().to_owned());
                 let retired = blocking::run(&*group.inner.replica.pool, move || journal::retire(&*disk, &path)).await;
                 if let Err(error) = retired {
-                    tracing::warn!(group = id.0, %error, "a merged journal is merged again at the next start, which changes nothing");
+                    tracing::warn!(group = id.0, %error, "a merged journal will be merged again at the next start, which is harmless");
                 }
                 true
             }
@@ -625,7 +618,7 @@ impl GroupRouter {
                 tracing::warn!(
                     group = id.0,
                     reason,
-                    "what this node did without the others is not merged yet"
+                    "this node's survivor-mode changes are not merged yet"
                 );
                 // Where a majority answers that only has no room, this node does not part from it again.
                 let is_alone = has_quorum_contact(group, true).await.is_none();
@@ -647,7 +640,7 @@ impl GroupRouter {
 fn stop_unless_synced(group: &Group, error: &DiskError) {
     if error.kind == DiskErrorKind::SyncFailed {
         let failed = &group.inner.replica.ties.failed;
-        failed.tell(&format!("the journal of an island: {error}"));
+        failed.tell(&format!("survivor-mode journal: {error}"));
     }
 }
 

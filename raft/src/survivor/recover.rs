@@ -60,7 +60,7 @@ pub enum RecoverError {
     #[error("group {0}: {1}")]
     Unusable(GroupId, String),
     /// Enough voters answer.
-    #[error("group {0} has its majority: there is nothing to recover")]
+    #[error("group {0} has a quorum: there is nothing to recover")]
     HasMajority(GroupId),
     /// Something failed on the way.
     #[error("group {0} was not recovered: {1}")]
@@ -75,11 +75,11 @@ impl GroupRouter {
     pub async fn remains(&self, id: GroupId) -> Result<RecoveryPreview, RecoverError> {
         let unusable = |reason: String| RecoverError::Unusable(id, reason);
         let Some(group) = self.inner.groups.group(id) else {
-            return Err(unusable("this node has no replica of it that is open".to_owned()));
+            return Err(unusable("this node has no open replica of it".to_owned()));
         };
         let status = group.status();
         if let Some(reason) = status.closed {
-            return Err(unusable(format!("the replica here is closed: {reason}")));
+            return Err(unusable(format!("the local replica is closed: {reason}")));
         }
         let mut time = Ok(None);
         let read = group
@@ -88,7 +88,7 @@ impl GroupRouter {
         read.map_err(|error| unusable(error.to_string()))?;
         let applied = status
             .applied
-            .ok_or_else(|| unusable("the replica here has nothing yet".to_owned()))?;
+            .ok_or_else(|| unusable("the local replica is still empty".to_owned()))?;
         let voters: Vec<NodeId> = status.membership.voters.into_iter().collect();
         let mut alone = match self.mode(id) {
             Mode::Quorate | Mode::Proxied(_) => 0,
@@ -160,7 +160,7 @@ impl GroupRouter {
         let opened = inner.open(id, life, replica.kind, ties).await;
         drop(opening);
         if let Err(error) = &opened {
-            tracing::error!(group = id.0, life = life.0, %error, "the group is opened at the next start");
+            tracing::error!(group = id.0, life = life.0, %error, "the group will be opened at the next start");
         }
         let (life, row) = begun.map_err(failed)?;
         tracing::warn!(
@@ -169,7 +169,7 @@ impl GroupRouter {
             life = life.0,
             applied = row.applied,
             begun = row.begun,
-            "the group was recovered from this replica alone"
+            "the group was recovered from this replica only"
         );
         if let Some(island) = island {
             self.inner.set_mode(id, Mode::Quorate);
@@ -179,11 +179,16 @@ impl GroupRouter {
                 let _ = blocking::run(&*replica.pool, move || journal::retire(&*disk, &path)).await;
             }
         }
-        let opened = opened.map_err(|error| failed(format!("it begins at the next start of this node: {error}")))?;
+        let opened =
+            opened.map_err(|error| failed(format!("it will be opened at the next start of this node: {error}")))?;
         opened.inner.replica.publish_replaced();
         // It elects itself within a moment.
         let leads = opened.read_barrier(opened.inner.config.request_timeout).await;
-        leads.map_err(|error| failed(format!("it begins its new life, but does not lead yet: {error}")))?;
+        leads.map_err(|error| {
+            failed(format!(
+                "its new incarnation has started, but has no leader yet: {error}"
+            ))
+        })?;
         Ok((life, row))
     }
 }

@@ -39,7 +39,7 @@ impl GroupRouter {
     /// # Errors
     /// What is wanting. It is to be asked again.
     pub async fn hand_in(&self, key: GroupKey) -> Result<Vec<QueueEntry>, String> {
-        let trunk = self.inner.groups.group(key.group).ok_or("no replica here")?;
+        let trunk = self.inner.groups.group(key.group).ok_or("no replica on this node")?;
         // What is compared with must be what the group has now.
         let timeout = trunk.inner.config.request_timeout;
         trunk.read_barrier(timeout).await.map_err(|error| error.to_string())?;
@@ -94,7 +94,7 @@ impl GroupRouter {
             lives.iter().rev().map(|(_, row)| row).find(|row| {
                 row.ended == replica.incarnation || own_lives.iter().any(|(_, own)| own.ended == row.ended)
             });
-        let ended = ended.ok_or("the two have no life in common")?;
+        let ended = ended.ok_or("the two replicas have no incarnation in common")?;
         let inner = &self.inner.groups.inner;
         let Left { applied, mut tail, .. } = match inner.left(replica).await {
             Ok(left) => left,
@@ -133,7 +133,7 @@ impl GroupRouter {
             ?slot,
             applied,
             tail = tail.len(),
-            "what an ended life had here is handed in"
+            "this node's changes from an ended incarnation are merged"
         );
         self.make_accounts(old, &changes).await?;
         if is_beyond {
@@ -165,7 +165,7 @@ impl GroupRouter {
     /// What the end of its log makes of the replica's state.
     async fn end_of_log(&self, old: &Group, tail: &[Logged]) -> Result<(Batch, Slot), String> {
         let (replica, node) = (&old.inner.replica, old.inner.config.node);
-        let mut done = Err("the state was not read".to_owned());
+        let mut done = Err("cannot read the replica's state".to_owned());
         let read = &mut |view: &dyn KvRead| {
             let slot = state::group::Reader::new(view).slot_of(node);
             // Numbers of a replica without a slot are given anew in any case.
@@ -308,7 +308,7 @@ impl GroupRouter {
             tracing::error!(
                 from,
                 begins,
-                "the log of the directory's old life begins too late: accounts, aliases and settings that were changed before may be missing"
+                "the log of the directory's old incarnation is incomplete: earlier changes to accounts, aliases and settings may be missing"
             );
             from = begins;
         }
@@ -321,11 +321,11 @@ impl GroupRouter {
                 // Another node, or an earlier attempt, was first.
                 Outcome::Refused(Refusal::AlreadyExists | Refusal::AlreadySettled | Refusal::OpIdReused) => {}
                 Outcome::Refused(refusal) => {
-                    tracing::warn!(%refusal, op = name_of(&op), "what the directory's old life had decided does not fit any more");
+                    tracing::warn!(%refusal, op = name_of(&op), "a change from the directory's old incarnation conflicts with the current state and is skipped");
                 }
                 _ => tracing::info!(
                     op = name_of(&op),
-                    "what the directory's old life had decided is done again"
+                    "a change from the directory's old incarnation was reapplied"
                 ),
             }
         }
@@ -395,7 +395,7 @@ impl GroupRouter {
         let name = address.local_part.as_str().chars().filter(char::is_ascii_alphanumeric);
         let name: String = name.take(NAME_CHARS).collect();
         let other = format!("recovered-{name}-{:.8}@{}", account.to_string(), address.domain);
-        tracing::error!(%address, other, "an address was given again after the recovery: the account that had it comes back under another one");
+        tracing::error!(%address, other, "an address was reassigned after the recovery: its previous account is restored under another address");
         Address::parse(&other).map_err(|error| error.to_string())
     }
 

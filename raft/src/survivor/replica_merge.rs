@@ -86,7 +86,7 @@ impl GroupRouter {
         let copies = match self.inner.copies.list(Some(id)).await {
             Ok(copies) => copies,
             Err(error) => {
-                tracing::error!(group = id.0, %error, "copies of what other nodes did alone are not read");
+                tracing::error!(group = id.0, %error, "cannot read the replicas of other nodes' survivor-mode journals");
                 return;
             }
         };
@@ -115,7 +115,7 @@ impl GroupRouter {
             match self.merge_from_replica(id, &header, &copy, turn).await {
                 Ok(()) => wait.has_accounts = true,
                 Err(error) => {
-                    tracing::warn!(group = id.0, survivor = %header.island.replica, error, "what a lost node did alone is not handed in yet");
+                    tracing::warn!(group = id.0, survivor = %header.island.replica, error, "a lost node's survivor-mode changes are not merged yet");
                 }
             }
         }
@@ -232,7 +232,7 @@ impl GroupRouter {
                 accounts,
                 brought = counts.brought,
                 brought_anew = counts.brought_anew,
-                "what a lost node did alone is merged from a copy"
+                "a lost node's survivor-mode changes were merged from a journal replica"
             );
             self.inner.note_merge(Merge {
                 group: id,
@@ -260,7 +260,7 @@ impl GroupRouter {
         let op = Op::Group(GroupOp::ReplicaLost { replica, episode: 1 });
         match self.ask(group, op).await {
             Some(Outcome::Done) => Ok(()),
-            other => Err(format!("that a node was lost is not written down: {other:?}")),
+            other => Err(format!("cannot record the loss of a node: {other:?}")),
         }
     }
 

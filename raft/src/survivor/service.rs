@@ -36,11 +36,11 @@ impl GroupRouter {
                 is_whole,
             } => {
                 if header.island.replica != from {
-                    return Err("only a survivor says what it did".to_owned());
+                    return Err("the node is not in survivor mode".to_owned());
                 }
                 let group = self.inner.groups.group(header.group);
                 if group.is_none_or(|group| group.incarnation() != header.incarnation) {
-                    return Err("the node does not follow that life of the group".to_owned());
+                    return Err("the node is not in that incarnation of the group".to_owned());
                 }
                 let taken = self.inner.copies.take(&header, offset, bytes, is_whole).await;
                 if matches!(self.mode(header.group), Mode::Proxied(_)) {
@@ -113,7 +113,7 @@ impl GroupRouter {
     async fn entries(&self, header: &Header, after: u64) -> Result<Response, String> {
         let group = self.inner.groups.group(header.group);
         let (Some(group), Some(_)) = (group, self.island_of(header)) else {
-            return Err("the island is none any more".to_owned());
+            return Err("the island is closed".to_owned());
         };
         let key = GroupKey {
             group: header.group,
@@ -128,7 +128,7 @@ impl GroupRouter {
             .state(key)
             .and_then(|state| state.purged);
         if purged.is_some_and(|purged| purged.index > after) {
-            return Err(format!("the log does not have what came after entry {after} any more"));
+            return Err(format!("the log no longer has the entries after {after}"));
         }
         let range = after.saturating_add(1)..header.island.fork.saturating_add(1);
         let (logged, next) = self

@@ -112,7 +112,7 @@ impl JournalShipper {
         let mut state = self.locked();
         for (node, feed) in &mut state.feeds {
             if feed.is_in_step && feed.copied < count {
-                tracing::warn!(%node, "a copy of what is done here alone does not follow, and is left out until it has caught up");
+                tracing::warn!(%node, "a replica of the survivor-mode journal is not keeping up; excluded until it has caught up");
                 feed.is_in_step = false;
             }
         }
@@ -177,7 +177,7 @@ async fn feed(island: Weak<Island>, rpc: Arc<dyn Rpc>, to: NodeId) {
             Ok(()) => {
                 let was_in_step = std::mem::replace(&mut is_in_step, island.feeds.tried(to, Some(now.count)));
                 if is_in_step && !was_in_step {
-                    tracing::info!(group = island.header.group.0, node = %to, "another node has a copy of what is done here alone");
+                    tracing::info!(group = island.header.group.0, node = %to, "another node has a replica of this node's survivor-mode journal");
                 }
                 drop(island);
                 if durable.changed().await.is_err() {
@@ -186,7 +186,7 @@ async fn feed(island: Weak<Island>, rpc: Arc<dyn Rpc>, to: NodeId) {
             }
             Err(error) => {
                 if is_in_step {
-                    tracing::warn!(group = island.header.group.0, node = %to, error, "a copy of what is done here alone is left out until it has caught up");
+                    tracing::warn!(group = island.header.group.0, node = %to, error, "a replica of the survivor-mode journal is excluded until it has caught up");
                 }
                 is_in_step = island.feeds.tried(to, None);
                 drop(island);
@@ -235,7 +235,9 @@ async fn send(
         };
         cuts += u32::from(end < upto);
         if end > now.end || cuts > 2 {
-            return Err(format!("its copy has {end} octets, and is another one"));
+            return Err(format!(
+                "its journal replica has {end} bytes and does not match this journal"
+            ));
         }
         *has = Some(end);
     }

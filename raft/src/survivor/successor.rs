@@ -75,13 +75,13 @@ impl GroupRouter {
         slot: Slot,
     ) -> Result<Vec<Record>, String> {
         if applied != survivor.applied {
-            return Err("the state here is not the one on which the survivor's changes stand".to_owned());
+            return Err("the local state is not at the survivor's fork point".to_owned());
         }
         let done = survivor.done(&*group.inner.replica.pool).await;
         let (changes, revision) = done.map_err(|error| error.to_string())?;
         let island = survivor.header.island;
         let command = self.inner.own(Op::Mailbox(MailboxOp::TakeOver { island, revision }));
-        let mut records = Err("the state was not read".to_owned());
+        let mut records = Err("cannot read the replica's state".to_owned());
         pin.read(&mut |fork| records = taken_over(fork, &changes, slot, &command))
             .await;
         records
@@ -97,7 +97,7 @@ impl GroupRouter {
         let episode = self.lost_episode(id, replica).await?.saturating_add(1);
         match self.ask(id, Op::Group(GroupOp::ReplicaLost { replica, episode })).await {
             Some(Outcome::Done) => Ok(()),
-            other => Err(format!("that this node was away is not written down: {other:?}")),
+            other => Err(format!("cannot record this node's absence: {other:?}")),
         }
     }
 

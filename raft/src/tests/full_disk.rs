@@ -166,7 +166,7 @@ async fn damage_that_is_met_in_the_index_stops_the_node() {
     let reason = timeout(TIMEOUT, groups.failed()).await.unwrap();
     assert_eq!(
         reason,
-        "the index is damaged (a page is rotten); it is made anew at the next start"
+        "the index is corrupt (a page is rotten); it will be rebuilt at the next start"
     );
     assert_eq!(group.status().closed.as_deref(), Some(reason.as_str()));
 }
@@ -181,9 +181,9 @@ async fn an_index_that_hangs_stops_the_node_though_everything_waits_for_it() {
     // By now there was a checkpoint.
     tokio::time::sleep(Duration::from_secs(60)).await;
     assert!(!threads.waiting.lock().unwrap().is_empty());
-    *engine.damage.lock().unwrap() = Some("a write has not ended".to_owned());
+    *engine.damage.lock().unwrap() = Some("a write has been blocked".to_owned());
     let reason = timeout(TIMEOUT, groups.failed()).await.unwrap();
-    assert!(reason.contains("a write has not ended"), "{reason}");
+    assert!(reason.contains("a write has been blocked"), "{reason}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -415,7 +415,7 @@ async fn a_snapshot_whose_rows_are_not_those_of_its_digest_is_refused() {
     cluster.group(1).add_learner(NodeId(2)).await.unwrap();
     let refused = |cluster: &Cluster| {
         let closed = cluster.group(2).status().closed;
-        closed.is_some_and(|reason| reason.contains("not those of its digest"))
+        closed.is_some_and(|reason| reason.contains("do not match its digest"))
     };
     cluster.until("it is refused", refused).await;
     assert_eq!(cluster.group(2).status().applied, None);

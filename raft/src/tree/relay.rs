@@ -43,7 +43,9 @@ impl Tree {
                 patience: time_limit,
             } if self.rpc.remote_site(from).is_none() => (append, targets, time_limit),
             Request::Bundle(_) | Request::HandedDown { .. } => {
-                return Err(Rejection::Invalid(format!("node {from} speaks for another node")));
+                return Err(Rejection::Invalid(format!(
+                    "node {from} sent a request on behalf of another node"
+                )));
             }
             request => return here(from, request).await,
         };
@@ -102,7 +104,7 @@ impl Tree {
         drop(timeout(self.timeout / 2, complete).await);
         let Some(found) = found else { return Ok(None) };
         if found.iter().map(|entry| entry.len() as u64).sum::<u64>() > limits::FRAME_BYTES_MAX {
-            return Err(Rejection::Invalid("more entries than a frame takes".to_owned()));
+            return Err(Rejection::Invalid("too many entries for one frame".to_owned()));
         }
         let entries: Result<_, _> = found.iter().map(|entry| frame::decode(entry)).collect();
         Ok(Some(Append {

@@ -274,7 +274,7 @@ async fn renew(egress: &Egress, found: &mut BTreeMap<Line, (Instant, Option<Inle
         if inlets.iter().ne(known.inlets.get(&node).into_iter().flatten())
             && leads(&egress.cluster.groups, GroupId::DIRECTORY)
         {
-            tracing::info!(%node, ?inlets, "whether mail gets in by the uplinks of a node");
+            tracing::info!(%node, ?inlets, "inbound SMTP reachability of a node's uplinks changed");
             let told = egress
                 .cluster
                 .store

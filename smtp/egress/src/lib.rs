@@ -293,7 +293,7 @@ async fn test_names(egress: &Egress, tested: &mut BTreeMap<String, (Option<IpAdd
         if let Ok(trouble) = found {
             let before = egress.troubles().insert(exit.uplink.clone(), trouble.clone());
             if trouble.is_some() && before.flatten() != trouble {
-                tracing::warn!(uplink = exit.uplink, trouble, "no mail leaves by an uplink");
+                tracing::warn!(uplink = exit.uplink, trouble, "an uplink is not used for outbound mail");
             }
         }
     }

@@ -101,7 +101,7 @@ impl Blocked {
         blocked.remove(&(by.node, by.exit.uplink.clone()));
         for Candidate { node, exit, .. } in unconnected {
             if blocked.insert((*node, exit.uplink.clone()), Instant::now()).is_none() {
-                tracing::warn!(%node, uplink = exit.uplink, instead = by.exit.hostname, "an uplink gets no connection to mail servers");
+                tracing::warn!(%node, uplink = exit.uplink, instead = by.exit.hostname, "cannot connect to mail servers through an uplink");
             }
         }
     }

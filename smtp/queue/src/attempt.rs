@@ -79,7 +79,7 @@ pub(crate) async fn attempt(
         Ok(Some(_)) => return Ok((End::NotTried, Some(UncommittedResult::abandoned(deadline)))),
         Ok(None) => return Ok((End::NotTried, None)),
         Err(error) => {
-            tracing::warn!(%group, queue_id = %id, %error, "attempt not announced");
+            tracing::warn!(%group, queue_id = %id, %error, "cannot record the start of a delivery attempt");
             // It may have been committed all the same: nobody is to wait for its deadline.
             return Ok((End::NotTried, Some(UncommittedResult::abandoned(deadline))));
         }
@@ -155,7 +155,7 @@ impl Attempt<'_> {
         }
         self.log(&outcomes, message_id.as_deref());
         let untold = told.err().map(|error| {
-            tracing::warn!(queue_id = %self.entry.id, %error, "an attempt's end is not written down yet");
+            tracing::warn!(queue_id = %self.entry.id, %error, "the result of a delivery attempt is not committed yet");
             UncommittedResult::finished(finished, self.deadline)
         });
         let end = match (silence, silent) {
@@ -226,7 +226,7 @@ impl Attempt<'_> {
                 may_be_there: false,
             }),
             Err(error) => {
-                tracing::warn!(queue_id = %self.entry.id, %error, "no report could be written; to be tried again");
+                tracing::warn!(queue_id = %self.entry.id, %error, "cannot create a DSN; will retry");
                 self.defer(outcomes, &error.to_string());
                 None
             }

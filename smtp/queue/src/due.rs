@@ -99,7 +99,7 @@ impl GroupQueue {
             let part = part.await?;
             for (id, error) in part.damaged {
                 if self.damaged.insert(id) && !told.contains(&id) {
-                    tracing::error!(%group, queue_id = %id, %error, "an entry of the queue is damaged; the others go on");
+                    tracing::error!(%group, queue_id = %id, %error, "skipping a corrupt queue entry");
                     worker.counters.damaged.fetch_add(1, Ordering::Relaxed);
                     groups.request_scrub(group);
                 }
@@ -159,7 +159,7 @@ fn read_part(
             Ok(Some(entry)) => part.due.push((entry, claim::free_at(view, alone, id)?)),
             Ok(None) => part
                 .damaged
-                .push((id, ReadError::Corrupt("it is due, and not there".to_owned()))),
+                .push((id, ReadError::Corrupt("the entry is scheduled but missing".to_owned()))),
             Err(error @ ReadError::Corrupt(_)) => part.damaged.push((id, error)),
             Err(error) => return Err(error),
         }

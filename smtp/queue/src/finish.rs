@@ -107,7 +107,7 @@ impl Finished {
         now: UnixMillis,
         reason: &str,
     ) -> Result<(), StoreError> {
-        tracing::warn!(queue_id = %self.entry, reason, "no report could be sent; to be tried again");
+        tracing::warn!(queue_id = %self.entry, reason, "cannot send a DSN; will retry");
         let results = self.results.iter().cloned();
         let results = results.map(|(index, state)| (index, self.without_report(state, reason)));
         let results = results.collect();
@@ -197,7 +197,7 @@ pub(crate) async fn commit_result(
                 let limits = (untold.deadline, is_last);
                 let told = finished.propose(store, group, now, limits).await.map(|()| true);
                 if let Some(reason) = finished.put_off.as_ref().filter(|_| told.is_ok()) {
-                    tracing::info!(queue_id = %id, reason, "what the log calls given up is tried again: no report could be sent");
+                    tracing::info!(queue_id = %id, reason, "cannot send a DSN; recipients logged as failed will be retried");
                 }
                 told
             }
@@ -212,10 +212,12 @@ pub(crate) async fn commit_result(
         };
         match told {
             Ok(is_settled) => return is_settled,
-            Err(error) => tracing::debug!(queue_id = %id, %error, "an attempt's end is not written down yet"),
+            Err(error) => {
+                tracing::debug!(queue_id = %id, %error, "the result of a delivery attempt is not committed yet")
+            }
         }
     }
-    tracing::warn!(queue_id = %id, "an attempt's end was not written down: the entry is tried again");
+    tracing::warn!(queue_id = %id, "the result of a delivery attempt was not committed; the entry will be retried");
     false
 }
 

@@ -50,9 +50,11 @@ impl Reporter<'_> {
             return Ok(());
         };
         match self.store.deliver_internal(&message, &from, &[to], false).await.pop() {
-            Some(Err(StoreError::Refused(refusal))) => tracing::warn!(%refusal, "the sender does not take the report"),
+            Some(Err(StoreError::Refused(refusal))) => {
+                tracing::warn!(%refusal, "the sender's address does not accept the DSN")
+            }
             Some(Err(error)) => return Err(error),
-            Some(Ok(_)) | None => tracing::info!(blob = %origin.blob, recipients = recipients.len(), "report sent"),
+            Some(Ok(_)) | None => tracing::info!(blob = %origin.blob, recipients = recipients.len(), "DSN sent"),
         }
         Ok(())
     }
@@ -83,7 +85,7 @@ impl Reporter<'_> {
             Ok(Recipient::Known { accounts, foreign, .. }) => (accounts, foreign),
             Ok(Recipient::NotLocal) => (Vec::new(), vec![sender.clone()]),
             Ok(Recipient::Unknown | Recipient::Unattended | Recipient::TooMany) => {
-                tracing::warn!(blob = %origin.blob, "the sender does not exist: no report");
+                tracing::warn!(blob = %origin.blob, "the sender does not exist; no DSN sent");
                 return Ok(None);
             }
             Err(error) => return Err(StoreError::Unavailable(error.to_string())),
@@ -153,7 +155,7 @@ impl Reporter<'_> {
             Err(error) => Err(error),
         };
         let mut bytes = bytes.unwrap_or_else(|error| {
-            tracing::warn!(blob = %origin.blob, %error, "the report returns nothing of the message");
+            tracing::warn!(blob = %origin.blob, %error, "cannot read the original message; the DSN omits it");
             Vec::new()
         });
         if !whole {

@@ -289,7 +289,7 @@ impl Rounds {
                 }
             }
             // An attempt catches its own: see `attempt`.
-            Err(error) => tracing::error!(%error, "a task of the queue ended in disorder"),
+            Err(error) => tracing::error!(%error, "a queue task ended abnormally"),
         }
     }
 
@@ -310,13 +310,13 @@ async fn attempt(worker: Worker, times: Arc<Times>, start: Start) -> Ended {
     let (end, untold) = match attempt.await {
         Ok(Ok(ended)) => ended,
         Ok(Err(error)) => {
-            tracing::warn!(group = %entry.group, queue_id = %entry.id, %error, "an entry cannot be read now");
+            tracing::warn!(group = %entry.group, queue_id = %entry.id, %error, "cannot read a queue entry now");
             // The entry may be due still: not again at once.
             tokio::time::sleep(PAUSE_AFTER_ERROR).await;
             (End::NotWritten, None)
         }
         Err(_) => {
-            tracing::error!(group = %entry.group, queue_id = %entry.id, "an attempt ended in disorder");
+            tracing::error!(group = %entry.group, queue_id = %entry.id, "a delivery attempt ended abnormally");
             tokio::time::sleep(PAUSE_AFTER_ERROR).await;
             (End::NotWritten, None)
         }
@@ -339,12 +339,12 @@ async fn postpone(worker: Worker, times: Arc<Times>, postponed: Postponed) -> En
         for queue_id in &postponed.entries {
             tracing::info!(
                 group = %postponed.group, %queue_id, destination = %postponed.lane, reason = ?outcome.reply, wait_seconds,
-                "put off with all mail for its destination, which could not be reached"
+                "deferred with all mail for its destination, which is unreachable"
             );
         }
     }
     if let Err(error) = &done {
-        tracing::warn!(group = %postponed.group, %error, "entries of a silent domain were not put off");
+        tracing::warn!(group = %postponed.group, %error, "cannot defer the entries of an unresponsive domain");
         tokio::time::sleep(PAUSE_AFTER_ERROR).await;
     }
     Ended::Postponed(postponed, done.is_ok())

@@ -253,7 +253,7 @@ impl MailStore {
         let Some(record) = self.record_of(step, doubted).await else {
             return Err(error);
         };
-        tracing::warn!(queue_id = %record.id, blob = %record.blob, %error, "no group takes a message: it is spooled");
+        tracing::warn!(queue_id = %record.id, blob = %record.blob, %error, "no group can accept a message; spooling it");
         self.spool_record(message, &record).await
     }
 

@@ -22,7 +22,7 @@ pub enum StoreError {
     #[error("no space left on the disk")]
     Full,
     /// The message's bytes are on no node that can be reached, or damaged here and not to be had elsewhere.
-    #[error("the bytes of message {0} cannot be had now")]
+    #[error("the body of message {0} is temporarily unavailable")]
     BlobMissing(BlobId),
     /// Larger than a limit allows; which.
     #[error("too large: {0}")]

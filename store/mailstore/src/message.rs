@@ -55,7 +55,7 @@ impl MessageBytes {
             Err(BlobError::Corrupt(_)) => self.fetcher.open_blob(self.blob, &self.nodes).await?,
             // The one here may be good, and would be opened again.
             Err(error @ BlobError::Disk(_)) => {
-                tracing::warn!(blob = %self.blob, %error, "read from a peer instead");
+                tracing::warn!(blob = %self.blob, %error, "cannot read the local copy of a blob; reading from a peer instead");
                 let elsewhere = self.fetcher.open_remote(self.blob, &self.nodes).await;
                 elsewhere.map_err(|_| error)?
             }

@@ -51,7 +51,7 @@ impl MailStore {
         // Who has arrived may have gone on or been removed: what it left behind is not to come to life again here.
         if mover.order().await?.is_none() {
             return Err(StoreError::Unavailable(
-                "the account is not on this way any more".to_owned(),
+                "the account move is no longer current".to_owned(),
             ));
         }
         let mut has_left = row.is_there;
@@ -214,7 +214,7 @@ impl MailStore {
         // What a node did without the others is to be merged first, and what it shows meanwhile lacks what they did.
         let check = || match self.inner.groups.alone(group) {
             Some(_) => Err(StoreError::Unavailable(format!(
-                "group {group} is without its majority here"
+                "group {group} has no quorum on this node"
             ))),
             None => Ok(()),
         };
@@ -309,7 +309,7 @@ impl Mover<'_> {
             if pass.elapsed() >= SHORT {
                 // As long as that people would have to wait.
                 return Err(StoreError::Unavailable(
-                    "more comes than is brought meanwhile".to_owned(),
+                    "the account changes faster than it can be copied".to_owned(),
                 ));
             }
             self.check_wanted().await?;
@@ -353,7 +353,9 @@ impl Mover<'_> {
                 }
                 left -= 1;
                 if left == 0 {
-                    break Err(StoreError::Unavailable("it takes too long; people wait".to_owned()));
+                    break Err(StoreError::Unavailable(
+                        "the move timed out while users were waiting".to_owned(),
+                    ));
                 }
                 let next = u64::from_le_bytes(self.store.inner.entropy.bytes());
                 beats.push(next);
@@ -479,7 +481,7 @@ impl Mover<'_> {
             while !span.is_empty() {
                 let (rows, piece): (Vec<Row>, Span) = self.ask(RelocationRequest::Rows(span.clone())).await?;
                 if piece.to <= span.from {
-                    return Err(StoreError::Internal("an answer that leads nowhere".to_owned()));
+                    return Err(StoreError::Internal("the response makes no progress".to_owned()));
                 }
                 span.from.clone_from(&piece.to);
                 brought += rows.len().max(1);
@@ -493,7 +495,7 @@ impl Mover<'_> {
     async fn check_wanted(&self) -> Result<(), StoreError> {
         match self.order().await? {
             Some(row) if !row.is_stopped => Ok(()),
-            _ => Err(StoreError::Unavailable("the account is to stay".to_owned())),
+            _ => Err(StoreError::Unavailable("the account move was stopped".to_owned())),
         }
     }
 
@@ -601,7 +603,7 @@ impl Mover<'_> {
     async fn tell_arrived(&self) -> Result<(), StoreError> {
         let (account, number) = (self.account, self.number);
         self.tell(DirectoryOp::AccountRelocated { account, number }).await?;
-        tracing::info!(%account, from = %self.from, to = %self.to, "an account lives in another group now");
+        tracing::info!(%account, from = %self.from, to = %self.to, "account moved to another group");
         Ok(())
     }
 
@@ -670,7 +672,7 @@ impl News {
             return Ok(());
         };
         if (known.incarnation, known.membership_index) != (receipts.incarnation, receipts.membership_index) {
-            return Err(StoreError::Unavailable("the group has other voters now".to_owned()));
+            return Err(StoreError::Unavailable("the group's voters have changed".to_owned()));
         }
         // Those that have all of them.
         known.nodes.retain(|node| receipts.nodes.contains(node));

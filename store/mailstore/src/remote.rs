@@ -255,7 +255,7 @@ impl MailStore {
             patience: 0,
             ask,
         };
-        let mut last = StoreError::Unavailable(format!("no node with group {group} is reached"));
+        let mut last = StoreError::Unavailable(format!("no node with group {group} is reachable"));
         loop {
             let (site, nodes) = self.home(group).await?;
             if nodes.is_empty() && self.inner.groups.groups().contains(&group) {
@@ -327,7 +327,7 @@ impl MailStore {
             if rpc.is_reachable(node) {
                 was_reached = true;
             } else if was_reached && holders.iter().any(|other| rpc.is_reachable(*other)) {
-                return RemoteError::InDoubt(StoreError::Unavailable(format!("node {node} fell silent")));
+                return RemoteError::InDoubt(StoreError::Unavailable(format!("node {node} stopped responding")));
             }
             tokio::time::sleep(PAUSE).await;
         }

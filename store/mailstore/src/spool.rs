@@ -166,7 +166,7 @@ impl Spool {
         {
             let mut state = self.lock();
             if !may_enter(&state) {
-                return Err(StoreError::Unavailable("this node leaves the cluster".to_owned()));
+                return Err(StoreError::Unavailable("this node is leaving the cluster".to_owned()));
             }
             if !state.enter(record, self.0.bounds)? {
                 return Ok(());
@@ -327,7 +327,7 @@ fn read_all(disk: &dyn Disk) -> Result<State, DiskError> {
         }
         let whole_name = name.strip_suffix(DAMAGED).unwrap_or(&name);
         let Some(blob) = whole_name.split_once('.').and_then(|(_, blob)| BlobId::parse_hex(blob)) else {
-            tracing::warn!(%name, "a file that does not belong into the spool");
+            tracing::warn!(%name, "unexpected file in the spool");
             continue;
         };
         let found = match whole_name == name {
@@ -344,7 +344,7 @@ fn read_all(disk: &dyn Disk) -> Result<State, DiskError> {
             Ok(Found::Nothing) => {}
             // No reason not to start; it stays as it is, and its message is kept.
             Err(error) => {
-                tracing::error!(%name, %error, "a spooled message cannot be read now; the next start tries it again");
+                tracing::error!(%name, %error, "cannot read a spooled message; it will be retried at the next start");
                 *state.blobs.entry(blob).or_default() += 1;
                 state.damaged += 1;
             }
@@ -359,14 +359,14 @@ fn read_or_quarantine(disk: &dyn Disk, name: &str) -> Result<Found, DiskError> {
     let reason = match read(disk, &path) {
         Ok(bytes) => match Record::decode(&bytes) {
             Ok(record) if name_of(record.id, record.blob) == name => return Ok(Found::Whole(Box::new(record))),
-            Ok(_) => "it is another message's".to_owned(),
+            Ok(_) => "the record belongs to another message".to_owned(),
             Err(error) => error.to_string(),
         },
         Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Found::Nothing),
         Err(error) if error.kind == DiskErrorKind::UnexpectedEnd => error.to_string(),
         Err(error) => return Err(error),
     };
-    tracing::error!(%path, reason, "a spooled message is damaged and set aside");
+    tracing::error!(%path, reason, "a spooled message is corrupt and was quarantined");
     disk.rename(&path, &format!("{path}{DAMAGED}"))?;
     disk.sync_dir(DIRECTORY)?;
     Ok(Found::Damaged)

@@ -45,7 +45,7 @@ impl MailStore {
                 | StoreError::Unknown
                 | StoreError::Refused(Refusal::Held(_) | Refusal::Moved(_))),
             ) => {
-                tracing::warn!(account = %account.id, %error, "recipients are counted by this node alone");
+                tracing::warn!(account = %account.id, %error, "the recipient rate limit is counted on this node only");
                 let now = self.inner.clock.now();
                 self.inner.counted_here.count(account.id, now, recipients, limit)
             }

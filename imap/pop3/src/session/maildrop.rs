@@ -45,7 +45,7 @@ impl MaildropSource {
             )),
             Ok(None) => Err(Refusal::Temporary),
             Err(error) => {
-                tracing::warn!(account = %account.address, %error, "a maildrop was not opened");
+                tracing::warn!(account = %account.address, %error, "cannot open the maildrop");
                 Err(of_store(&error))
             }
         }
@@ -80,7 +80,7 @@ impl MaildropSource {
         match self.mail.expunge(self.inbox, guids, false).await {
             Ok(_) => Ok(()),
             Err(error) => {
-                tracing::warn!(account = %self.mail.account().address, %error, "the deletes of QUIT were not committed");
+                tracing::warn!(account = %self.mail.account().address, %error, "cannot commit the deletions at QUIT");
                 Err(of_store(&error))
             }
         }
@@ -97,7 +97,7 @@ impl OpenMessage {
                 let end = self.position.saturating_add(PIECE_BYTES as u64);
                 let read = self.bytes.read(self.position..end).await;
                 read.map_err(|error| {
-                    tracing::warn!(%error, "a message broke off while it was sent");
+                    tracing::warn!(%error, "message transfer aborted");
                     of_store(&error)
                 })?
             }
@@ -150,7 +150,7 @@ async fn read_page(
 }
 
 fn logged(guid: MessageGuid, error: &StoreError) -> Refusal {
-    tracing::warn!(message = %guid, %error, "a message was not opened");
+    tracing::warn!(message = %guid, %error, "cannot open a message");
     of_store(error)
 }
 

@@ -92,7 +92,7 @@ impl BlobKeeper {
             }
             match self.repair_step().await {
                 Ok(next) => pause = next,
-                Err(error) => tracing::warn!(group = %self.group, %error, "blobs could not be repaired now"),
+                Err(error) => tracing::warn!(group = %self.group, %error, "cannot repair blobs now"),
             }
             self.cluster.health.repaired(self.group, self.repair.report());
             if self.repair.is_verified_locally() {

@@ -25,7 +25,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
         let found = match cluster.survivors.copied_blobs().await {
             Ok(found) => found,
             Err(error) => {
-                tracing::warn!(%error, "which messages came to nodes that are alone is not read");
+                tracing::warn!(%error, "cannot list the messages that other nodes received in survivor mode");
                 continue;
             }
         };

@@ -70,7 +70,7 @@ pub(crate) async fn write(cluster: Arc<Cluster>, group: GroupId, incarnation: In
     let marked = match last_mark(&cluster.manifest, group, incarnation).await {
         Ok(marked) => marked,
         Err(error) => {
-            tracing::warn!(%group, %error, "the manifest was not read; it is written anew");
+            tracing::warn!(%group, %error, "cannot read the manifest; rebuilding it");
             None
         }
     };
@@ -118,7 +118,7 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
         writer.lock().await.mark(&book);
     }
     if let Err(error) = cluster.manifest.sync().await {
-        tracing::warn!(%error, "the manifest was not synced");
+        tracing::warn!(%error, "cannot sync the manifest");
     }
 }
 
@@ -164,7 +164,7 @@ impl Writer {
         match book.manifest.append(self.group, line) {
             Ok(waiting) => waiting,
             Err(error) => {
-                tracing::warn!(group = %self.group, %error, "a manifest line was not written");
+                tracing::warn!(group = %self.group, %error, "cannot write a manifest line");
                 book.health.manifest_gap(self.group);
                 0
             }
@@ -173,12 +173,12 @@ impl Writer {
 
     /// The replica has another state now.
     fn replaced(&mut self, book: &Book<'_>) {
-        tracing::info!(group = %self.group, "the state was replaced and its manifest is written anew");
+        tracing::info!(group = %self.group, "the replica's state was replaced; rebuilding its manifest");
         self.missed(book);
     }
 
     fn lagged(&mut self, book: &Book<'_>, missed: u64) {
-        tracing::info!(group = %self.group, missed, "the manifest missed changes and is written anew");
+        tracing::info!(group = %self.group, missed, "the manifest missed changes; rebuilding it");
         self.missed(book);
     }
 
@@ -222,7 +222,7 @@ impl Writer {
                 book.health.manifest_whole(self.group);
             }
             Err(error) => {
-                tracing::warn!(group = %self.group, %error, "the manifest cannot be written anew now");
+                tracing::warn!(group = %self.group, %error, "cannot rebuild the manifest now");
                 book.health.manifest_gap(self.group);
                 tokio::time::sleep(RESYNC_AGAIN).await;
             }
@@ -265,9 +265,9 @@ impl Writer {
     async fn look_and_compact(&mut self, book: &Book<'_>) {
         match self.compact(book, COMPACT_BYTES_MIN).await {
             Ok(false) => {}
-            Ok(true) => tracing::info!(group = %self.group, "the manifest was written anew, without what is dead"),
+            Ok(true) => tracing::info!(group = %self.group, "manifest compacted"),
             Err(error) => {
-                tracing::warn!(group = %self.group, %error, "the manifest cannot be made smaller now");
+                tracing::warn!(group = %self.group, %error, "cannot compact the manifest now");
                 self.looked_bytes = 0;
             }
         }

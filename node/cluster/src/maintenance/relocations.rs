@@ -77,7 +77,7 @@ async fn relocate(cluster: Arc<Cluster>, row: RelocationRow) {
     };
     let error = moved.await.err();
     if let Some(error) = &error {
-        tracing::warn!(account = %row.account, from = %row.from, to = %row.to, %error, "an account cannot be moved on now");
+        tracing::warn!(account = %row.account, from = %row.from, to = %row.to, %error, "an account move cannot proceed now");
     }
     cluster
         .health

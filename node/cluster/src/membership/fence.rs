@@ -54,7 +54,7 @@ impl Fence {
     /// Reads what was remembered; what cannot be read is forgotten.
     pub(crate) fn open(disk: &dyn Disk) -> Arc<Self> {
         let book: Option<Book> = files::read_value(disk, REMEMBERED).unwrap_or_else(|error| {
-            tracing::warn!(%error, "what this node remembers of the others cannot be read");
+            tracing::warn!(%error, "cannot read the recorded log positions of the other nodes");
             None
         });
         Arc::new(Self {
@@ -135,7 +135,7 @@ impl Fence {
             }
         };
         if let Err(error) = files::write_value(disk, REMEMBERED, &book) {
-            tracing::warn!(%error, "what this node remembers of the others was not written down");
+            tracing::warn!(%error, "cannot save the log positions of the other nodes");
             self.remembered().is_written = false;
         }
     }
@@ -219,7 +219,7 @@ impl<S: Service> Service for GatedService<S> {
     async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
         if !self.fence.has_heard(from) {
             return Err(Refused(
-                "this node still has to hear what the asker remembers of it".to_owned(),
+                "this node has not yet checked its log position with the requesting node".to_owned(),
             ));
         }
         self.service.serve(from, request).await
@@ -298,9 +298,9 @@ async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> b
             "this disk is an older image: node {node} remembers start {} of this node, up to batch {} of its log",
             highest.boot, highest.seq
         );
-        tracing::error!(%node, reason, "every replica of this node is repaired from the others");
+        tracing::error!(%node, reason, "every replica on this node will be rebuilt from the other nodes");
         if let Err(error) = cluster.groups.fence(&reason, highest.boot).await {
-            tracing::error!(%error, "the replicas were not set aside; it is tried again, and nothing is taken from that node");
+            tracing::error!(%error, "cannot quarantine the replicas; retrying, and refusing requests from that node meanwhile");
             return false;
         }
     }

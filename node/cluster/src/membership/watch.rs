@@ -105,7 +105,7 @@ pub(crate) async fn come_back(cluster: &Arc<Cluster>) -> Result<(), String> {
         return Ok(());
     }
     seal_keys::renew(cluster).await;
-    tracing::info!("the node was removed and has joined again; it waits until a majority confirms its directory");
+    tracing::info!("the node was removed and has rejoined; waiting for a quorum to confirm its directory");
     let confirmed = async {
         loop {
             if let Some(directory) = cluster.groups.group(GroupId::DIRECTORY)
@@ -149,7 +149,7 @@ pub(crate) async fn apply_lifecycle_state(cluster: &Cluster) {
             cluster.store.spool().close(is_leaving);
             cluster.store.intake().close(is_closing);
         }
-        Err(error) => tracing::warn!(%error, "whether this node is to leave could not be read"),
+        Err(error) => tracing::warn!(%error, "cannot read whether this node is being removed"),
     }
 }
 
@@ -195,10 +195,10 @@ pub(crate) async fn renew_members(cluster: &Arc<Cluster>) -> bool {
     if let Some(places) = moved
         && let Err(error) = files::write_value(cluster.disk.as_ref(), PLACES, &places)
     {
-        tracing::warn!(%error, "where the nodes stand was not written down");
+        tracing::warn!(%error, "cannot save the cluster topology");
     }
     if changed && let Err(error) = files::write_value(cluster.disk.as_ref(), SEED, &cluster.members.seed()) {
-        tracing::warn!(%error, "the members were not written down");
+        tracing::warn!(%error, "cannot save the member list");
     }
     is_open
 }
@@ -211,7 +211,7 @@ async fn read_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
         .directory()
         .query(|reader| Ok((reader.nodes()?, reader.join_tokens()?, reader.uplinks()?)))
         .await;
-    read.inspect_err(|error| tracing::warn!(%error, "the members could not be read"))
+    read.inspect_err(|error| tracing::warn!(%error, "cannot read the member list"))
         .ok()
 }
 
@@ -260,7 +260,7 @@ async fn bootstrap_groups(cluster: &Arc<Cluster>) -> Result<(), String> {
         if let Outcome::Refused(refusal) = told.map_err(|error| error.to_string())? {
             return Err(refusal.to_string());
         }
-        tracing::info!(%group, "the group begins");
+        tracing::info!(%group, "group bootstrapped");
     }
     Ok(())
 }

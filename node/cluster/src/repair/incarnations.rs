@@ -29,7 +29,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             if cluster.health.handed_in(key.group, error.clone())
                 && let Some(error) = error
             {
-                tracing::warn!(group = %key.group, error, "what was here before the group's recovery is not handed in yet; it is tried again");
+                tracing::warn!(group = %key.group, error, "changes from before the group's recovery are not merged yet; retrying");
             }
         }
     }
@@ -47,7 +47,7 @@ async fn hand_in(cluster: &Cluster, key: GroupKey) -> Result<(), String> {
         .forget(key)
         .await
         .map_err(|error: OpenError| error.to_string())?;
-    tracing::info!(group = %key.group, life = %key.incarnation, "what was here before the group's recovery is handed in");
+    tracing::info!(group = %key.group, life = %key.incarnation, "changes from before the group's recovery are merged");
     Ok(())
 }
 
@@ -128,7 +128,7 @@ async fn recover_here(cluster: &Cluster, group: GroupId) -> Result<api::Recovere
     if let Some(opened) = cluster.groups.group(group)
         && let Err(error) = note_incarnation(cluster, &opened).await
     {
-        tracing::warn!(%group, error, "the directory does not say yet that the group was recovered");
+        tracing::warn!(%group, error, "the group's recovery is not recorded in the directory yet");
     }
     Ok(api::Recovered {
         group: group.0,

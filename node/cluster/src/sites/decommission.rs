@@ -180,7 +180,7 @@ pub(super) async fn let_go(cluster: &Cluster, known: &Known) -> Result<(), Strin
             .remove_files(old)
             .await
             .map_err(|error| error.to_string())?;
-        tracing::info!(%group, "its mirror here is removed");
+        tracing::info!(%group, "the group's mirror was removed from this node");
     }
     Ok(())
 }

@@ -34,7 +34,7 @@ pub async fn fail_over(cluster: &Cluster, group: GroupId) -> Result<(), AdminErr
     };
     let held = lag::held_at(cluster, &known, mirror.sides(row).1).await;
     let Some(best) = lag::best(&held, group) else {
-        let text = format!("no node that has the mirror of group {group} answers");
+        let text = format!("no node with a mirror of group {group} answers");
         return Err(AdminError::new(Kind::Unreachable, text));
     };
     match hand_to(cluster, row, best).await {
@@ -76,7 +76,7 @@ pub(super) async fn here(cluster: &Arc<Cluster>, group: GroupId) -> Result<(), S
     incarnations::recover(cluster, group)
         .await
         .map_err(|error| error.to_string())?;
-    tracing::warn!(%group, "the mirror has taken over");
+    tracing::warn!(%group, "failover to the mirror completed");
     Ok(())
 }
 
@@ -131,7 +131,7 @@ pub(super) async fn where_due(cluster: &Cluster, known: &Known) {
         if let Some(best) = best.filter(|best| best.as_of.is_some() && best.lacking <= LACKING_MAX)
             && let Err(error) = hand_to(cluster, row, best).await
         {
-            tracing::warn!(group = %row.group, error, "the mirror cannot take over now");
+            tracing::warn!(group = %row.group, error, "cannot fail over to the mirror now");
         }
     }
 }

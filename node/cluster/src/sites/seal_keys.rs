@@ -42,7 +42,7 @@ impl Keyring {
         } else if has_other_sites {
             tracing::warn!(
                 file = SEAL_KEYS,
-                "the keys for what crosses sites are taken from the directory; where that is lost as well, copy the file from another node"
+                "taking the site encryption keys from the directory; if the directory is lost too, copy the file from another node"
             );
         }
     }
@@ -77,7 +77,7 @@ pub(crate) async fn renew(cluster: &Cluster) {
     if let Some(all) = keyring.add(rows).filter(|_| sites > 1) {
         match files::write_value(cluster.disk.as_ref(), SEAL_KEYS, &all) {
             Ok(()) => keyring.note_kept(),
-            Err(error) => tracing::warn!(%error, "the keys for what crosses sites were not written down"),
+            Err(error) => tracing::warn!(%error, "cannot save the site encryption keys"),
         }
     }
 }
@@ -98,7 +98,7 @@ pub(crate) async fn rotate_if_due(cluster: &Cluster) -> Result<(), String> {
         let secret = Secret(cluster.entropy.bytes());
         let rotated = directory.propose(DirectoryOp::RotateSealKey { secret }).await;
         rotated.map_err(|error| error.to_string())?;
-        tracing::info!("what crosses sites is sealed with a new key");
+        tracing::info!("traffic between sites is encrypted with a new key");
     }
     Ok(())
 }

@@ -36,7 +36,7 @@ impl Duplicate {
             Ok(file) => Ok(Some(Self { path, file })),
             Err(error) if error.kind == DiskErrorKind::SyncFailed => Err(error),
             Err(error) => {
-                tracing::warn!(path, %error, "an island's journal goes on without its twin");
+                tracing::warn!(path, %error, "a survivor-mode journal continues without its second copy");
                 Ok(None)
             }
         }
@@ -62,8 +62,7 @@ impl Duplicate {
         let Some(payload) = own.next(reach)? else {
             found?;
             let text = format!(
-                "it and its journal are both damaged at octet {at}; when the other nodes are back, and not before, remove this file: \
-                 what stands before the damage is merged then, and the rest given up"
+                "this copy and its journal are both corrupt at byte {at}; remove this file only after the other nodes are back: changes before that offset are then merged, and the rest are lost"
             );
             return Err(invalid(&self.path, &text));
         };
@@ -75,7 +74,7 @@ impl Duplicate {
             tracing::warn!(
                 twin = self.path,
                 at,
-                "an island's journal is damaged, and is mended from its twin"
+                "a survivor-mode journal is corrupt and is mended from its twin (the second copy)"
             );
         }
         Ok(Some(payload))

@@ -106,7 +106,7 @@ impl MailStore {
                 Ok(Some(_)) | Err(_) => {}
             }
             if heard.elapsed() >= SILENT_FOR {
-                tracing::warn!(%account, "the account is used again: who was to move it is silent");
+                tracing::warn!(%account, "account released: the node that was moving it is unresponsive");
                 let release = Step::Release { account, beat };
                 // Whether or not that was heard: the next look tells.
                 let _ = self.propose(group, MailboxOp::Relocate(Box::new(release))).await;

@@ -89,7 +89,7 @@ impl AccountMail {
     /// Before a change: nobody waits for a home that is known to be away.
     pub(crate) fn check_writable(&self) -> Result<(), StoreError> {
         if self.as_of().is_some() {
-            let reason = "the home site is away, and its mirror can only be read";
+            let reason = "the home site is unreachable, and its mirror is read-only";
             return Err(StoreError::Unavailable(reason.to_owned()));
         }
         self.whereabouts.fallback.rule_out();

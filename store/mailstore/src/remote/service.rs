@@ -41,7 +41,9 @@ impl MailStore {
         let timeout = Duration::from_millis(timeout);
         if group == GroupId::DIRECTORY || !self.is_local(group) {
             // Never handed on: whoever asks knows the others as well.
-            return Err(StoreError::Unavailable(format!("no replica of group {group} here")));
+            return Err(StoreError::Unavailable(format!(
+                "no replica of group {group} on this node"
+            )));
         }
         match ask {
             Operation::Propose(command) => wire::encode(&self.inner.groups.propose(group, command, timeout).await?),
@@ -160,7 +162,7 @@ impl MailStore {
         });
         match fetched.await {
             Ok(fetched) => Ok(fetched?),
-            Err(_) => Err(StoreError::Unavailable("the node ends".to_owned())),
+            Err(_) => Err(StoreError::Unavailable("the node is stopping".to_owned())),
         }
     }
 }

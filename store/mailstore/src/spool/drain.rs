@@ -128,7 +128,7 @@ impl MailStore {
                 (handed, unavailable) = (handed + 1, 0);
                 continue;
             };
-            tracing::warn!(queue_id = %id, %group, %error, "a spooled message was not handed over; it is tried again");
+            tracing::warn!(queue_id = %id, %group, %error, "cannot move a spooled message to the queue; retrying");
             failed += 1;
             // It may be this message's fault alone, or the group is gone again.
             let is_unavailable = matches!(error, StoreError::Unavailable(_) | StoreError::Unknown);
@@ -155,13 +155,13 @@ impl MailStore {
             if Duration::from_millis(age) >= SPOOL_AGE_MAX {
                 let recipients = part.entries.iter().flat_map(|entry| &entry.recipients);
                 let recipients: Vec<String> = recipients.map(|recipient| recipient.address.to_string()).collect();
-                tracing::error!(queue_id = %id, blob = %record.blob, ?recipients, "a spooled message is too old to be handed over, and held");
+                tracing::error!(queue_id = %id, blob = %record.blob, ?recipients, "a spooled message is too old to be queued automatically and is held");
                 spool.hold(id, group);
                 return Ok(());
             }
             let message = self.take_again(record.blob).await?;
             self.enqueue_in(group, &message, &part.entries, true).await?;
-            tracing::info!(queue_id = %id, %group, owner = %record.owner, "a spooled message came into the queue");
+            tracing::info!(queue_id = %id, %group, owner = %record.owner, "a spooled message was moved to the queue");
         }
         if spool.is_done_with(id, group) {
             spool.remove(id).await?;
@@ -182,7 +182,7 @@ impl MailStore {
             let now = self.group_time(group).await?;
             if now <= time {
                 return Err(StoreError::Unavailable(format!(
-                    "its time is before {}, which a node's clock said when it accepted the message",
+                    "the group's clock is before {}, the time at which a node accepted the message",
                     from.0
                 )));
             }

@@ -73,7 +73,7 @@ impl Record {
         let malformed = |what: &str| CodecError::Malformed(what.to_owned());
         let (value, checksum) = bytes.split_last_chunk().ok_or(CodecError::Empty)?;
         if crc32c::crc32c(value).to_le_bytes() != *checksum {
-            return Err(malformed("its checksum does not fit"));
+            return Err(malformed("checksum mismatch"));
         }
         let stored: Stored = codec::decode(VERSION, value, RECORD_BYTES_MAX)?;
         let mut parts = Vec::with_capacity(stored.parts.len());

@@ -40,11 +40,11 @@ impl Service for SpoolService {
             Request::Keep(bytes) => {
                 let record = Record::decode(&bytes).map_err(|error| refused(&error))?;
                 if record.owner != from {
-                    return Err(Refused("it is another node's".to_owned()));
+                    return Err(Refused("the spool entry belongs to another node".to_owned()));
                 }
                 store.check_room(0).await.map_err(|error| refused(&error))?;
                 if !store.blobs().has(record.blob).await.map_err(|error| refused(&error))? {
-                    return Err(Refused("its blob is not here".to_owned()));
+                    return Err(Refused("its blob is not on this node".to_owned()));
                 }
                 store.spool().keep(&record).await.map_err(|error| refused(&error))?;
             }
@@ -76,7 +76,7 @@ impl MailStore {
             });
             let copied = copied.await.unwrap_or_else(|_| Err("no answer in time".to_owned()));
             if let Err(error) = &copied {
-                tracing::warn!(%node, queue_id = %record.id, error, "no copy of a spooled message");
+                tracing::warn!(%node, queue_id = %record.id, error, "cannot replicate a spooled message");
             }
             copied.is_ok()
         });
