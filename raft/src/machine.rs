@@ -67,7 +67,7 @@ impl MachineRow {
 }
 
 fn apply(replica: &Replica, view: &dyn KvRead, command: &Command) -> Result<state::Applied, ApplyError> {
-    if !command.op.may_take_long() {
+    if !command.op.properties().may_take_long {
         return (replica.apply)(view, replica.kind, command);
     }
     let mut applied = Err(ApplyError::Corrupt("the op was not applied".to_owned()));

@@ -9,23 +9,6 @@ use state::{Command, MailboxOp, Op};
 
 use crate::config::GroupError;
 
-/// The receipts that a command carries, if it is one that needs them.
-pub(crate) fn of(command: &Command) -> Option<&Receipts> {
-    match &command.op {
-        Op::Mailbox(MailboxOp::Deliver(delivery)) => Some(&delivery.receipts),
-        Op::Mailbox(MailboxOp::Enqueue(entry)) => Some(&entry.receipts),
-        // All are of one message.
-        Op::Mailbox(MailboxOp::EnqueueAll(entries) | MailboxOp::EnqueueShared(entries)) => {
-            entries.first().map(|entry| &entry.receipts)
-        }
-        Op::Mailbox(MailboxOp::Relocate(step)) => match &**step {
-            Step::Bring(brought) if !brought.bytes.is_empty() => Some(&brought.receipts),
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
 /// Refuses receipts that do not cover `min(3, voters that take blobs)` of the present voters, and, where there are two
 /// voters or more, at least two. A skipped voter is one that does not take blobs now.
 pub(crate) fn check(

@@ -5,8 +5,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use core_types::{BlockingPool, Disk, Flags};
-use state::{Command, MailboxOp, Op};
+use core_types::{BlockingPool, Disk};
 use tokio::time::Instant;
 
 use crate::blocking;
@@ -59,30 +58,5 @@ impl Space {
 
     fn locked(&self) -> MutexGuard<'_, SpaceSample> {
         self.looked.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-/// Whether an op makes room, now or once it is pruned; also what leads to that, and what a group says of itself.
-pub(crate) fn makes_room(command: &Command) -> bool {
-    match &command.op {
-        Op::Directory(_) => false,
-        Op::Group(_) => true,
-        Op::Mailbox(op) => match op {
-            MailboxOp::RemoveAccount { .. }
-            | MailboxOp::Expunge { .. }
-            | MailboxOp::DeleteMailbox { .. }
-            | MailboxOp::DeleteNamed { .. }
-            // Mail that leaves makes room.
-            | MailboxOp::AttemptStarted { .. }
-            | MailboxOp::AttemptFinished { .. }
-            | MailboxOp::Postpone { .. }
-            | MailboxOp::DelayTold { .. }
-            | MailboxOp::AbandonAttempts { .. }
-            | MailboxOp::QueueControl { .. }
-            | MailboxOp::Prune { .. } => true,
-            // IMAP marks messages before it expunges them.
-            MailboxOp::StoreFlags { flags, .. } => flags.has(Flags::DELETED),
-            _ => false,
-        },
     }
 }

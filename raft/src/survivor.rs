@@ -498,15 +498,15 @@ impl Inner {
         command: &Command,
         is_in_doubt: bool,
     ) -> Option<Result<Outcome, ProposeError>> {
-        if !matches!(&command.op, Op::Mailbox(op) if op.is_for_islands()) {
+        if !command.op.properties().allowed_on_island {
             let reason = "this node is in survivor mode, and the operation requires a quorum";
             return Some(Err(Unavailable(group, reason.to_owned()).into()));
         }
         // As the group's leader would: with its disk full a survivor could not even show what it has.
-        if !space::makes_room(command) && self.groups.inner.space.is_low().await {
+        if !command.op.properties().allowed_on_full_disk && self.groups.inner.space.is_low().await {
             return Some(Err(ProposeError::Full));
         }
-        if let Some(receipts) = receipts::of(command)
+        if let Some(receipts) = command.op.properties().receipts
             && let Err((present, needed)) = receipts::check_on_island(receipts, &island.holders(), is_in_doubt)
         {
             return Some(Err(ProposeError::NotEnoughCopies { present, needed }));

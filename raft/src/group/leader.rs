@@ -40,7 +40,7 @@ impl Inner {
         if let Some(other) = self.other_leader() {
             return Attempt::NotLeader(other);
         }
-        if !space::makes_room(&command) && self.space.is_low().await {
+        if !command.op.properties().allowed_on_full_disk && self.space.is_low().await {
             return Attempt::Refused(GroupError::Full);
         }
         let receiver = {
@@ -48,7 +48,7 @@ impl Inner {
             if let Some(other) = self.other_leader() {
                 return Attempt::NotLeader(other);
             }
-            if let Some(receipts) = receipts::of(&command) {
+            if let Some(receipts) = command.op.properties().receipts {
                 let membership = self.membership();
                 let checked = receipts::check(receipts, self.replica.incarnation, membership.index, &membership.voters);
                 if let Err(error) = checked {

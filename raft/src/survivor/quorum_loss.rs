@@ -656,7 +656,8 @@ fn replay(fork: &dyn KvRead, slot: Slot, tail: &[Logged], records: &mut Vec<Reco
     let mut changes = Batch::default();
     records.iter().for_each(|record| record.add_to(&mut changes));
     for Logged { command, .. } in tail {
-        if matches!(&command.op, Op::Mailbox(op) if op.is_for_islands() || op.brings_account()) {
+        let properties = command.op.properties();
+        if properties.allowed_on_island || properties.brings_account {
             let view = Changed {
                 base: fork,
                 batch: &changes,

@@ -118,7 +118,7 @@ pub fn apply_on_island_too(view: &dyn KvRead, slot: Slot, command: &Command) -> 
 fn on_island(view: &dyn KvRead, side: Side, command: &Command) -> Result<Applied, ApplyError> {
     // Only the majority makes accounts, or has them come. An island that finds one at the end of its log gives it the numbers that it has
     // there.
-    let is_account = matches!(&command.op, Op::Mailbox(op) if op.brings_account());
+    let is_account = command.op.properties().brings_account;
     let side = if is_account { Side::Trunk } else { side };
     apply_as(view, MachineKind::Mailbox, side, command)
 }
@@ -203,7 +203,7 @@ fn op_time(previous: Option<UnixMillis>, claimed: UnixMillis) -> UnixMillis {
 }
 
 fn run(tx: &mut Tx<'_>, kind: MachineKind, may_decide: bool, op: &Op) -> Result<Outcome, Halt> {
-    if !may_decide && !matches!(op, Op::Mailbox(op) if op.is_for_islands()) {
+    if !may_decide && !op.properties().allowed_on_island {
         return refuse(Refusal::NeedsMajority);
     }
     match (kind, op) {

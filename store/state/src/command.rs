@@ -1,7 +1,9 @@
 //! What can be asked of a group: commands, as they stand in the log.
 
+mod properties;
 mod sites;
 
+pub use properties::Properties;
 pub use sites::SiteOp;
 
 use core_types::{
@@ -43,14 +45,6 @@ pub enum Op {
     Directory(DirectoryOp),
     /// For every group: what it says of its own replicas.
     Group(GroupOp),
-}
-
-impl Op {
-    /// Whether it may change so much that others should not wait for the thread that applies it.
-    #[must_use]
-    pub fn may_take_long(&self) -> bool {
-        matches!(self, Self::Mailbox(MailboxOp::MergeIsland { .. }))
-    }
 }
 
 /// Entries that a group writes about itself.
@@ -342,54 +336,6 @@ pub enum MailboxOp {
         /// The last of its ops that changed or showed something of an account, as far as this node has them.
         revision: u64,
     },
-}
-
-impl MailboxOp {
-    /// Whether a survivor may do it without the others.
-    #[must_use]
-    pub fn is_for_islands(&self) -> bool {
-        if let Self::Relocate(step) = self {
-            return matches!(**step, Step::Release { .. });
-        }
-        matches!(
-            self,
-            Self::Deliver(_)
-                | Self::StoreFlags { .. }
-                | Self::Copy { .. }
-                | Self::Move { .. }
-                | Self::Expunge { .. }
-                | Self::CreateMailbox { .. }
-                | Self::DeleteMailbox { .. }
-                | Self::RenameMailbox { .. }
-                | Self::DeleteNamed { .. }
-                | Self::RenameNamed { .. }
-                | Self::Subscribe { .. }
-                | Self::Show { .. }
-                | Self::Enqueue(_)
-                | Self::EnqueueAll(_)
-                | Self::EnqueueShared(_)
-                | Self::AttemptStarted { .. }
-                | Self::AttemptFinished { .. }
-                | Self::AbandonAttempts { .. }
-                | Self::Postpone { .. }
-                | Self::DelayTold { .. }
-                | Self::QueueControl { .. }
-                | Self::ShareQueue
-                | Self::TakeOver { .. }
-        )
-    }
-}
-
-impl MailboxOp {
-    /// Whether an account comes to the group by it. A survivor carries out what stands at the end of its log.
-    #[must_use]
-    pub fn brings_account(&self) -> bool {
-        match self {
-            Self::CreateAccount { .. } => true,
-            Self::Relocate(step) => matches!(**step, Step::Prepare { .. } | Step::Bring(_) | Step::Receive { .. }),
-            _ => false,
-        }
-    }
 }
 
 /// What to do with flags.

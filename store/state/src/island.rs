@@ -240,30 +240,7 @@ pub enum Part {
 /// Which part a changed row is of.
 #[must_use]
 pub fn part_of(key: &[u8]) -> Part {
-    const ACCOUNTS: [Space; 14] = [
-        Space::Account,
-        Space::Mailbox,
-        Space::MailboxName,
-        Space::Subscription,
-        Space::Message,
-        Space::Change,
-        Space::Guid,
-        Space::Retained,
-        Space::DeletedMailbox,
-        Space::IslandMailbox,
-        Space::IslandAccount,
-        Space::IslandFlags,
-        Space::IslandName,
-        Space::IslandSubscription,
-    ];
-    let is_in = |space: &Space| key.first() == Some(&(*space as u8));
-    if ACCOUNTS.iter().any(is_in) {
-        Part::Accounts
-    } else if [Space::Queue, Space::QueueGone].iter().any(is_in) {
-        Part::Queue
-    } else {
-        Part::None
-    }
+    Space::of(key).map_or(Part::None, |space| space.class().part)
 }
 
 /// The blob of a row that says that messages refer to it.

@@ -71,18 +71,35 @@
 //!
 //! Not here: what is in the rows ([`crate::rows`]).
 
+mod class;
+
 use core_types::kv::prefix_end;
 use core_types::{
     AccountId, Address, BlobId, Domain, GroupId, Incarnation, MailboxGuid, MailboxName, MessageGuid, ModSeq, NodeId,
     OpId, QueueId, SiteId, Slot, Uid, UnixMillis,
 };
 
+pub(crate) use self::class::OnMove;
 use crate::island::IslandId;
 
-/// The spaces. See the table above.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(crate) enum Space {
+/// Declares [`Space`] together with the list of its variants.
+macro_rules! spaces {
+    ($($name:ident = $byte:literal,)*) => {
+        /// The key spaces. See the table above.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[repr(u8)]
+        pub(crate) enum Space {
+            $($name = $byte,)*
+        }
+
+        impl Space {
+            /// Every space, in key order.
+            pub(crate) const ALL: &[Self] = &[$(Self::$name,)*];
+        }
+    };
+}
+
+spaces! {
     Meta = 0x01,
     Digest = 0x02,
     Slot = 0x03,

@@ -16,7 +16,7 @@ use serde_bytes::ByteBuf;
 
 use crate::apply::millis;
 use crate::command::Receipts;
-use crate::keys::{self, Space};
+use crate::keys::{self, OnMove, Space};
 use crate::outcome::Refusal;
 use crate::rows::{AccountRow, ArrivingRow, DeletedMailboxRow, Doomed, LeavingRow, MessageRow, RetainedRow};
 use crate::store::{self, ReadError};
@@ -156,30 +156,14 @@ impl Span {
 
     /// The mailbox that its rows are of, if they are of one.
     pub(crate) fn mailbox(&self) -> Option<MailboxGuid> {
-        let (space, rest) = self.from.split_first()?;
-        let is_of_mailbox = OF_MAILBOXES.iter().any(|known| *known as u8 == *space);
-        is_of_mailbox.then(|| rest.first_chunk().copied().map(MailboxGuid))?
+        let is_of_mailbox = matches!(Space::of(&self.from)?.class().on_move, OnMove::WithMailbox(_));
+        is_of_mailbox.then(|| self.from.get(1..)?.first_chunk().copied().map(MailboxGuid))?
     }
 
     pub(crate) fn holds(&self, key: &[u8]) -> bool {
         self.from.as_slice() <= key && key < self.to.as_slice()
     }
 }
-
-const OF_MAILBOXES: [Space; 5] = [
-    Space::Mailbox,
-    Space::Message,
-    Space::Change,
-    Space::Recovered,
-    Space::DeletedMailbox,
-];
-const OF_ACCOUNTS: [Space; 5] = [
-    Space::Guid,
-    Space::Retained,
-    Space::Subscription,
-    Space::Submission,
-    Space::MailboxName,
-];
 
 /// The mailboxes of an account of which there are rows: also deleted ones, and those that came with an account that arrives.
 ///
@@ -208,11 +192,23 @@ pub fn mailboxes(view: &dyn KvRead, account: AccountId) -> Result<BTreeSet<Mailb
 /// there, what belongs to them is found.
 #[must_use]
 pub fn spans(account: AccountId, mailboxes: &BTreeSet<MailboxGuid>) -> Vec<Span> {
-    let of_mailboxes = mailboxes
+    let (mut of_mailbox, mut of_account) = (Vec::new(), Vec::new());
+    for &space in Space::ALL {
+        match space.class().on_move {
+            OnMove::NotCopied => {}
+            OnMove::WithMailbox(position) => of_mailbox.push((position, space)),
+            OnMove::WithAccount(position) => of_account.push((position, space)),
+        }
+    }
+    of_mailbox.sort_by_key(|(position, _)| *position);
+    of_account.sort_by_key(|(position, _)| *position);
+    let owners = mailboxes
         .iter()
-        .flat_map(|mailbox| OF_MAILBOXES.map(|space| Span::of(space.range(&[&mailbox.0]))));
-    let of_accounts = OF_ACCOUNTS.map(|space| Span::of(space.range(&[&account.0])));
-    of_mailboxes.chain(of_accounts).collect()
+        .map(|mailbox| (&of_mailbox, mailbox.0))
+        .chain([(&of_account, account.0)]);
+    owners
+        .flat_map(|(spaces, id)| spaces.iter().map(move |(_, space)| Span::of(space.range(&[&id]))))
+        .collect()
 }
 
 /// What there is in the first part of a span, of so many rows: all of it, if they are fewer.

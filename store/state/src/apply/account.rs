@@ -47,10 +47,11 @@ pub(crate) fn remove(tx: &mut Tx<'_>, account: AccountId) -> Result<Outcome, Hal
     for (_, mailbox) in mailboxes::names(tx, account)? {
         mailboxes::delete(tx, account, mailbox)?;
     }
-    for key in store::keys(tx.view(), &Space::Subscription.range(&[&account.0]), usize::MAX)? {
-        tx.delete(key);
+    for space in Space::ALL.iter().filter(|space| space.class().deleted_with_account) {
+        for key in store::keys(tx.view(), &space.range(&[&account.0]), usize::MAX)? {
+            tx.delete(key);
+        }
     }
-    tx.delete(keys::submission(account));
     tx.remove_account(account);
     tx.announce_list(account);
     tx.manifest(manifest::account_gone(account));

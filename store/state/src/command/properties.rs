@@ -1,0 +1,119 @@
+//! How the layers around `apply` treat each op.
+//!
+//! No match here has a wildcard arm, so a new op does not compile until it is classified.
+
+use core_types::Flags;
+
+use super::{MailboxOp, Op, Receipts};
+use crate::relocation::Step;
+
+/// See the module.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Properties<'a> {
+    /// A survivor may accept it without a quorum.
+    pub allowed_on_island: bool,
+    /// It brings an account to the group. A survivor applies such ops from the uncommitted end of its log.
+    pub brings_account: bool,
+    /// It is accepted on a nearly full disk, because it frees space or leads to that.
+    pub allowed_on_full_disk: bool,
+    /// It may change so many rows that it is applied on a blocking thread.
+    pub may_take_long: bool,
+    /// The receipts for its blob, which the leader checks against the membership.
+    pub receipts: Option<&'a Receipts>,
+}
+
+impl Op {
+    /// How this op is treated.
+    #[must_use]
+    pub fn properties(&self) -> Properties<'_> {
+        match self {
+            Self::Mailbox(op) => op.properties(),
+            Self::Directory(_) => Properties::default(),
+            Self::Group(_) => Properties {
+                allowed_on_full_disk: true,
+                ..Properties::default()
+            },
+        }
+    }
+}
+
+impl MailboxOp {
+    fn properties(&self) -> Properties<'_> {
+        let quorum = Properties::default();
+        let island = Properties {
+            allowed_on_island: true,
+            ..quorum
+        };
+        match self {
+            Self::SetQuota { .. }
+            | Self::CountRecipients { .. }
+            | Self::StageIsland { .. }
+            | Self::MergeQueue { .. } => quorum,
+            Self::CreateAccount { .. } => Properties {
+                brings_account: true,
+                ..quorum
+            },
+            Self::RemoveAccount { .. } | Self::Prune { .. } => Properties {
+                allowed_on_full_disk: true,
+                ..quorum
+            },
+            Self::MergeIsland { .. } => Properties {
+                may_take_long: true,
+                ..quorum
+            },
+            Self::Copy { .. }
+            | Self::Move { .. }
+            | Self::CreateMailbox { .. }
+            | Self::RenameMailbox { .. }
+            | Self::RenameNamed { .. }
+            | Self::Subscribe { .. }
+            | Self::Show { .. }
+            | Self::ShareQueue
+            | Self::TakeOver { .. } => island,
+            // Mail that leaves the queue frees space, too.
+            Self::Expunge { .. }
+            | Self::DeleteMailbox { .. }
+            | Self::DeleteNamed { .. }
+            | Self::AttemptStarted { .. }
+            | Self::AttemptFinished { .. }
+            | Self::Postpone { .. }
+            | Self::DelayTold { .. }
+            | Self::AbandonAttempts { .. }
+            | Self::QueueControl { .. } => Properties {
+                allowed_on_full_disk: true,
+                ..island
+            },
+            // IMAP marks messages before it expunges them.
+            Self::StoreFlags { flags, .. } => Properties {
+                allowed_on_full_disk: flags.has(Flags::DELETED),
+                ..island
+            },
+            Self::Deliver(delivery) => Properties {
+                receipts: Some(&delivery.receipts),
+                ..island
+            },
+            Self::Enqueue(entry) => Properties {
+                receipts: Some(&entry.receipts),
+                ..island
+            },
+            // All entries belong to one message.
+            Self::EnqueueAll(entries) | Self::EnqueueShared(entries) => Properties {
+                receipts: entries.first().map(|entry| &entry.receipts),
+                ..island
+            },
+            Self::Relocate(step) => match &**step {
+                Step::Hold { .. } | Step::Send { .. } | Step::Clear { .. } => quorum,
+                Step::Release { .. } => island,
+                Step::Prepare { .. } | Step::Receive { .. } => Properties {
+                    brings_account: true,
+                    ..quorum
+                },
+                Step::Bring(brought) => Properties {
+                    brings_account: true,
+                    receipts: (!brought.bytes.is_empty()).then_some(&brought.receipts),
+                    ..quorum
+                },
+            },
+        }
+    }
+}
