@@ -45,7 +45,7 @@ pub async fn mail(from_blobs: &Path, to: &Path) -> Result<(), Failure> {
             Exit::TryAgain,
             format!("{} is in use: stop the node first", path.display()),
         ),
-        error @ LockError::Io(..) => failed(&error),
+        error @ (LockError::Io(..) | LockError::NewerFormat(..)) => failed(&error),
     })?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
     let pool: Arc<dyn BlockingPool> = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));

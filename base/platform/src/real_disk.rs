@@ -26,6 +26,29 @@ pub enum LockError {
     /// It cannot be made or opened.
     #[error("the data directory {0} cannot be opened: {1}")]
     Io(PathBuf, io::Error),
+    /// A later version has converted it.
+    #[error(
+        "the data directory {0} has format version {1}, but this everpost reads only up to format version \
+         {FORMAT_VERSION}; nothing was changed. Install the newer everpost again"
+    )]
+    NewerFormat(PathBuf, u32),
+}
+
+/// The newest format of a data directory that this program reads.
+const FORMAT_VERSION: u32 = 1;
+/// Holds the directory's format version as a decimal number. Version 1 has no such file; a later version writes it
+/// before it stores anything that version 1 cannot read.
+const FORMAT_FILE: &str = "format";
+
+fn format_version(root: &Path) -> io::Result<u32> {
+    match fs::read_to_string(root.join(FORMAT_FILE)) {
+        Ok(text) => text
+            .trim()
+            .parse()
+            .map_err(|_| io::Error::other(format!("the file `{FORMAT_FILE}` holds no version number"))),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(1),
+        Err(error) => Err(error),
+    }
 }
 
 impl RealDisk {
@@ -36,6 +59,10 @@ impl RealDisk {
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, LockError> {
         let root = root.into();
         let at = |error| LockError::Io(root.clone(), error);
+        let version = format_version(&root).map_err(at)?;
+        if version > FORMAT_VERSION {
+            return Err(LockError::NewerFormat(root, version));
+        }
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -240,6 +267,23 @@ fn from_io(path: &str, error: &io::Error) -> DiskError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_directory_of_a_newer_format_is_refused_and_not_touched() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = |format: &str| {
+            fs::write(dir.path().join("format"), format).unwrap();
+            RealDisk::open(dir.path()).map_err(|error| error.to_string())
+        };
+        let error = open("2\n").unwrap_err();
+        assert!(
+            error.contains("has format version 2") && error.contains("up to format version 1"),
+            "{error}"
+        );
+        assert!(open("two").unwrap_err().contains("no version number"));
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+        open("1\n").unwrap();
+    }
 
     #[test]
     fn files_are_written_read_renamed_and_listed() {
