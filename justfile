@@ -38,7 +38,7 @@ release-check seeds="3000":
     echo "failed:${failed:- nothing}"
     [ -z "$failed" ]
 
-# The figures of docs/performance.md, on a site of three nodes on this machine.
+# The figures of docs/development/benchmarks.md, on a site of three nodes on this machine.
 bench *options:
     cargo build --release --workspace --locked
     python3 node/tests/e2e/bench_smoke.py --binary target/release/everpost --seconds 10 {{options}}

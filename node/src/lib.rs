@@ -4,6 +4,7 @@
 
 mod admin_listeners;
 mod certificate;
+pub mod cli;
 pub mod commands;
 #[cfg(feature = "failpoints")]
 mod failpoints;

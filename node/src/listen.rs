@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
+use futures_util::future::BoxFuture;
 use listener::{Connection, Limiter, Listening, ServerTls, serve_listener};
 use rustix::process::{Resource, getrlimit};
 use smtp::Role;
@@ -15,49 +16,51 @@ use config::PlainLogin;
 const POP3_BUSY: &[u8] = b"-ERR [SYS/TEMP] Too many connections, try again later\r\n";
 
 /// Binds everything that the configuration names.
-pub(crate) async fn bind_all(
-    cluster: &Arc<Cluster>,
-    tls: &Arc<ServerTls>,
-    listeners: &mut JoinSet<()>,
-) -> Result<(), StartError> {
-    let bind = Binding {
-        cluster: Arc::clone(cluster),
-        tls: Arc::clone(tls),
-        limiter: Limiter::new(connections_max(), CONNECTIONS_PER_ADDRESS_MAX),
-    };
-    let listen = &cluster.config.listen;
-    let hostname: Arc<str> = cluster.config.hostname.as_str().into();
-    let roles = [
-        ("smtp", listen.smtp, false, Role::Relay),
-        ("submission", listen.submission, false, Role::Submission),
-        ("submissions", listen.submissions, true, Role::Submission),
-        ("lmtp", listen.lmtp, false, Role::Lmtp),
-    ];
-    for (service, address, implicit_tls, role) in roles {
-        let context = smtp::Context {
-            store: cluster.store.clone(),
-            hostname: Arc::clone(&hostname),
-            role,
+pub(crate) fn bind_all<'a>(
+    cluster: &'a Arc<Cluster>,
+    tls: &'a Arc<ServerTls>,
+    listeners: &'a mut JoinSet<()>,
+) -> BoxFuture<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        let bind = Binding {
+            cluster: Arc::clone(cluster),
+            tls: Arc::clone(tls),
+            limiter: Limiter::new(connections_max(), CONNECTIONS_PER_ADDRESS_MAX),
         };
-        let serve = move |connection: Connection| smtp::serve(connection, context.clone());
-        bind.serve(service, address, implicit_tls, smtp::BUSY, serve, listeners)
-            .await?;
-    }
-    let imap = imap::Context::new(cluster.store.clone());
-    for (service, address, implicit_tls) in [("imap", listen.imap, false), ("imaps", listen.imaps, true)] {
-        let context = imap.clone();
-        let serve = move |connection: Connection| imap::serve(connection, context.clone());
-        bind.serve(service, address, implicit_tls, imap::BUSY, serve, listeners)
-            .await?;
-    }
-    let pop3 = pop3::Context::new(cluster.store.clone(), &cluster.config.hostname);
-    for (service, address, implicit_tls) in [("pop3", listen.pop3, false), ("pop3s", listen.pop3s, true)] {
-        let context = pop3.clone();
-        let serve = move |connection: Connection| pop3::serve(connection, context.clone());
-        bind.serve(service, address, implicit_tls, POP3_BUSY, serve, listeners)
-            .await?;
-    }
-    Ok(())
+        let listen = &cluster.config.listen;
+        let hostname: Arc<str> = cluster.config.hostname.as_str().into();
+        let roles = [
+            ("smtp", listen.smtp, false, Role::Relay),
+            ("submission", listen.submission, false, Role::Submission),
+            ("submissions", listen.submissions, true, Role::Submission),
+            ("lmtp", listen.lmtp, false, Role::Lmtp),
+        ];
+        for (service, address, implicit_tls, role) in roles {
+            let context = smtp::Context {
+                store: cluster.store.clone(),
+                hostname: Arc::clone(&hostname),
+                role,
+            };
+            let serve = move |connection: Connection| smtp::serve(connection, context.clone());
+            bind.serve(service, address, implicit_tls, smtp::BUSY, serve, listeners)
+                .await?;
+        }
+        let imap = imap::Context::new(cluster.store.clone());
+        for (service, address, implicit_tls) in [("imap", listen.imap, false), ("imaps", listen.imaps, true)] {
+            let context = imap.clone();
+            let serve = move |connection: Connection| imap::serve(connection, context.clone());
+            bind.serve(service, address, implicit_tls, imap::BUSY, serve, listeners)
+                .await?;
+        }
+        let pop3 = pop3::Context::new(cluster.store.clone(), &cluster.config.hostname);
+        for (service, address, implicit_tls) in [("pop3", listen.pop3, false), ("pop3s", listen.pop3s, true)] {
+            let context = pop3.clone();
+            let serve = move |connection: Connection| pop3::serve(connection, context.clone());
+            bind.serve(service, address, implicit_tls, POP3_BUSY, serve, listeners)
+                .await?;
+        }
+        Ok(())
+    })
 }
 
 /// [`CONNECTIONS_MAX`], or fewer where the process may not have so many files open: each connection is one, and so is each message while it is

@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 
 use core_types::{Incarnation, NodeId, limits};
 use state::command::Receipts;
-use state::relocation::Step;
-use state::{Command, MailboxOp, Op};
 
 use crate::config::GroupError;
 

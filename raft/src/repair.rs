@@ -9,7 +9,7 @@
 //!    node founded the only one. Therefore it neither votes nor asks for votes before it has applied the change of 2.
 //! 5. It is added again, as any other new replica is: learner, caught up, voter (not here).
 //!
-//! The argument why this loses nothing stands in `docs/invariants.md`. A crash anywhere leaves the mark, and the repair begins
+//! The argument why this loses nothing stands in `docs/design/invariants.md`. A crash anywhere leaves the mark, and the repair begins
 //! again at 2.
 //!
 //! Not here: finding out that a replica is damaged ([`crate::log`], the comparison of digests), and when to try again.

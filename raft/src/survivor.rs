@@ -1,5 +1,5 @@
 //! Survivor mode: a group that has lost its majority goes on at the voter that is left, and what was done there is merged when the
-//! others are back. `docs/survivor-mode.md` has the rules and the argument.
+//! others are back. `docs/design/survivor-mode.md` has the rules and the argument.
 //!
 //! [`GroupRouter`] stands between the groups and the layers above, and looks like them ([`Consensus`]). While a majority answers it hands
 //! everything through. Once none has answered for the set time, it begins an island at what this replica has applied, carries
@@ -36,7 +36,7 @@ use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::{Groups, blocking, receipts, space};
+use crate::{Groups, blocking, receipts};
 use consensus::{Alone, Consensus, Membership, Mirror, ProposeError, ReadFn, Unavailable};
 use follower::{Follower, RETRY_PAUSE};
 use island::{Island, IslandError};

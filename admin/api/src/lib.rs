@@ -335,7 +335,7 @@ pub struct Failure {
 /// The inside of [`Failure`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FailureDetail {
-    /// The exit code that the command line gives: see `docs/operations.md`.
+    /// The exit code that the command line gives: see `docs/reference/cli.md`.
     pub exit_code: u8,
     /// A word for programs, such as `no_such_object`.
     pub kind: String,

@@ -12,6 +12,8 @@ pub mod output;
 
 mod commands;
 
+use futures_util::future::BoxFuture;
+
 pub use cli::{Cli, Local};
 pub use exit::{Exit, Failure};
 
@@ -19,6 +21,6 @@ pub use exit::{Exit, Failure};
 ///
 /// # Errors
 /// [`Failure`], with the exit code.
-pub async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
-    commands::run(cli).await
+pub fn run(cli: Cli) -> BoxFuture<'static, Result<Option<Local>, Failure>> {
+    Box::pin(async move { commands::run(cli).await })
 }

@@ -1,4 +1,4 @@
-//! Bugs that can be planted, to see that the simulation finds them: `docs/simulation.md`, "Planted bugs".
+//! Bugs that can be planted, to see that the simulation finds them: `docs/development/simulation.md`, "Planted bugs".
 //!
 //! Each has its place in the product, a line that asks [`is_planted`] beside the right code. Without the feature `mutants`
 //! that is a constant `false`, and nothing of it is in the program. With it, one bug at most is planted in the whole process.

@@ -2,7 +2,7 @@
 //!
 //! TLS ends at each node on the way; this does not, and the keys of TLS do not open it. Each message has a key of its own, drawn from the
 //! organisation's, both nodes and random octets, so that nobody has to count nonces; that of an answer is drawn from its request's.
-//! ChaCha20-Poly1305 (RFC 8439). `docs/formats.md` has the layout.
+//! ChaCha20-Poly1305 (RFC 8439). `docs/design/formats.md` has the layout.
 //!
 //! Keys travel in the directory, which itself comes this way. So a node that lacks a key says which ones it has, and is asked with the newest
 //! of these.

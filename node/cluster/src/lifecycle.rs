@@ -1,9 +1,12 @@
 //! Start and stop order of a node's replicas and background tasks.
+//!
+//! The futures are boxed so that the tasks are compiled in this crate, and not again in each crate that starts a node.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{GroupId, Incarnation, limits};
+use futures_util::future::BoxFuture;
 use raft::{FailedReplica, Group, OpenError};
 use state::MachineKind;
 use tokio::task::JoinSet;
@@ -19,69 +22,73 @@ impl Cluster {
     ///
     /// # Errors
     /// [`StartError`].
-    pub async fn start(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
-        // No group votes here before this node has heard whether it was further than its disk says.
-        fence::first_round(self).await;
-        tasks.spawn(fence::run(Arc::clone(self)));
-        self.open_directory(tasks).await?;
-        self.bootstrap(tasks).await?;
-        tasks.spawn(repair::run(Arc::clone(self)));
-        watch::come_back(self).await.map_err(StartError::File)?;
-        watch::renew_members(self).await;
-        if let Some(reason) = self.health.removal.reason() {
-            return Err(StartError::Removed(reason));
-        }
-        self.transport.register_join(Arc::new(join::Joining(Arc::clone(self))));
-        let placed = watch::placed_here(self).await;
-        for (group, incarnation) in placed {
-            if self.groups.group(group).is_some() {
-                continue;
+    pub fn start<'a>(self: &'a Arc<Self>, tasks: &'a mut JoinSet<()>) -> BoxFuture<'a, Result<(), StartError>> {
+        Box::pin(async move {
+            // No group votes here before this node has heard whether it was further than its disk says.
+            fence::first_round(self).await;
+            tasks.spawn(fence::run(Arc::clone(self)));
+            self.open_directory(tasks).await?;
+            self.bootstrap(tasks).await?;
+            tasks.spawn(repair::run(Arc::clone(self)));
+            watch::come_back(self).await.map_err(StartError::File)?;
+            watch::renew_members(self).await;
+            if let Some(reason) = self.health.removal.reason() {
+                return Err(StartError::Removed(reason));
             }
-            // One group that cannot be opened here does not keep the others, nor the front ends, from working.
-            if let Err(error) = self.open_group(group, incarnation, MachineKind::Mailbox, tasks).await {
-                self.not_opened(group, &error);
+            self.transport.register_join(Arc::new(join::Joining(Arc::clone(self))));
+            let placed = watch::placed_here(self).await;
+            for (group, incarnation) in placed {
+                if self.groups.group(group).is_some() {
+                    continue;
+                }
+                // One group that cannot be opened here does not keep the others, nor the front ends, from working.
+                if let Err(error) = self.open_group(group, incarnation, MachineKind::Mailbox, tasks).await {
+                    self.not_opened(group, &error);
+                }
             }
-        }
-        tasks.spawn(watch::follow_directory(Arc::clone(self)));
-        tasks.spawn(watch::watch_membership(Arc::clone(self)));
-        tasks.spawn(uplinks::run(Arc::clone(self)));
-        tasks.spawn(placement::run(Arc::clone(self)));
-        maintenance::spawn_all(self, tasks);
-        // Nobody is shown anything before what was done here without the others is known again.
-        self.survivors.resume_all().await;
-        // Nor does it say before that what it has: it might be removed with it.
-        self.transport
-            .register(ServiceId::REPORT, Arc::new(report::ReportService(Arc::clone(self))));
-        self.transport
-            .register(ServiceId::ISLAND, Arc::new(self.survivors.clone()));
-        tasks.spawn(survival::run(Arc::clone(self)));
-        tasks.spawn(incarnations::run(Arc::clone(self)));
-        crate::sites::offer(self, tasks);
-        watch::apply_lifecycle_state(self).await;
-        Ok(())
+            tasks.spawn(watch::follow_directory(Arc::clone(self)));
+            tasks.spawn(watch::watch_membership(Arc::clone(self)));
+            tasks.spawn(uplinks::run(Arc::clone(self)));
+            tasks.spawn(placement::run(Arc::clone(self)));
+            maintenance::spawn_all(self, tasks);
+            // Nobody is shown anything before what was done here without the others is known again.
+            self.survivors.resume_all().await;
+            // Nor does it say before that what it has: it might be removed with it.
+            self.transport
+                .register(ServiceId::REPORT, Arc::new(report::ReportService(Arc::clone(self))));
+            self.transport
+                .register(ServiceId::ISLAND, Arc::new(self.survivors.clone()));
+            tasks.spawn(survival::run(Arc::clone(self)));
+            tasks.spawn(incarnations::run(Arc::clone(self)));
+            crate::sites::offer(self, tasks);
+            watch::apply_lifecycle_state(self).await;
+            Ok(())
+        })
     }
 
     /// Transfers leaderships, ends `tasks`, syncs everything and closes the transport.
-    pub async fn stop(self: &Arc<Self>, tasks: &mut JoinSet<()>) {
-        self.transfer_leadership().await;
-        let close = async {
-            tasks.shutdown().await;
-            if let Err(error) = self.groups.checkpoint().await {
-                tracing::warn!(%error, "cannot sync the index; it will be recovered from the log");
-            }
-            let replicas = self.groups.list();
-            self.groups.shutdown().await;
-            replicas
-        };
-        let Ok(replicas) = tokio::time::timeout(INDEX_TIMEOUT, close).await else {
-            // Nothing was acknowledged on it: the next start finds what a crash would have left.
-            tracing::error!("timeout while closing the index; the node stops without closing it");
-            return;
-        };
-        let _ = tokio::time::timeout(STOP_TIMEOUT, self.store.blobs().flush()).await;
-        manifests::finish(self, &replicas).await;
-        self.transport.shutdown().await;
-        tracing::info!("stopped");
+    pub fn stop<'a>(self: &'a Arc<Self>, tasks: &'a mut JoinSet<()>) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            self.transfer_leadership().await;
+            let close = async {
+                tasks.shutdown().await;
+                if let Err(error) = self.groups.checkpoint().await {
+                    tracing::warn!(%error, "cannot sync the index; it will be recovered from the log");
+                }
+                let replicas = self.groups.list();
+                self.groups.shutdown().await;
+                replicas
+            };
+            let Ok(replicas) = tokio::time::timeout(INDEX_TIMEOUT, close).await else {
+                // Nothing was acknowledged on it: the next start finds what a crash would have left.
+                tracing::error!("timeout while closing the index; the node stops without closing it");
+                return;
+            };
+            let _ = tokio::time::timeout(STOP_TIMEOUT, self.store.blobs().flush()).await;
+            manifests::finish(self, &replicas).await;
+            self.transport.shutdown().await;
+            tracing::info!("stopped");
+        })
     }
 
     /// Opens the replica of a group and everything that goes with it.

@@ -1,6 +1,6 @@
 //! The coded health checks: what is not as it should be, and one sentence that says what to do.
 //!
-//! The codes are documented in `docs/operations.md` and never change their meaning.
+//! The codes are documented in `docs/reference/health-codes.md` and never change their meaning.
 
 pub(crate) mod addresses;
 pub(crate) mod queue;

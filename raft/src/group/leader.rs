@@ -14,7 +14,6 @@ use super::{Inner, LeaderRequest};
 use crate::config::{GroupError, Proposed};
 use crate::frame::{Attempt, Change, Exit, Response};
 use crate::receipts;
-use crate::space;
 use crate::types::EncodedCommand;
 
 impl Inner {

@@ -1,4 +1,4 @@
-//! Rows of `docs/bad-inputs.tsv` that belong to this crate, each a test of its name, and what else peers may get wrong.
+//! Rows of `docs/reference/bad-inputs.tsv` that belong to this crate, each a test of its name, and what else peers may get wrong.
 
 use core_types::KvRead;
 use openraft::EntryPayload;

@@ -1,4 +1,4 @@
-//! The rules of survivor mode (`docs/survivor-mode.md`) as a small program: one account, several mailboxes, a trunk, islands
+//! The rules of survivor mode (`docs/design/survivor-mode.md`) as a small program: one account, several mailboxes, a trunk, islands
 //! that leave it at any point of its history, and their merge.
 //!
 //! It is written to be read, not to be fast: states are copied, nothing is indexed. The state machine of the product is compared

@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::time::Time;
 
-/// A broken invariant. Ids: `I01`... are those of `docs/invariants.md` and the project's list of simulation invariants;
+/// A broken invariant. Ids: `I01`... are those of `docs/design/invariants.md` and the project's list of simulation invariants;
 /// `U1`...`U4` the rules of numbering; `S01`... the rules of a session's view (see [`crate::session`]).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {

@@ -1,4 +1,4 @@
-//! The simulation is strong enough to find each bug of a list that is planted into the product: `docs/simulation.md`.
+//! The simulation is strong enough to find each bug of a list that is planted into the product: `docs/development/simulation.md`.
 
 #![cfg(feature = "mutants")]
 

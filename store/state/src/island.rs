@@ -2,7 +2,7 @@
 //!
 //! An island's state is the trunk's at its fork point and what [`crate::apply_on_island`] made of it. [`hand_in`] says what is
 //! different, account by account: not what was done, but what came of it, so that a hundred thousand ops on one message are one
-//! change, and a merge needs neither the fork point nor the order of what happened. `docs/survivor-mode.md` has the rules.
+//! change, and a merge needs neither the fork point nor the order of what happened. `docs/design/survivor-mode.md` has the rules.
 //!
 //! Not here: merging ([`crate::MailboxOp::MergeIsland`]), journals, who is alone.
 

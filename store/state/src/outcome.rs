@@ -81,7 +81,7 @@ pub enum Outcome {
     },
 }
 
-/// What a merge made of an account: how often each rule of `docs/survivor-mode.md` decided.
+/// What a merge made of an account: how often each rule of `docs/design/survivor-mode.md` decided.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergeCounts {
     /// Messages that came from the island, with the UIDs that they had there.

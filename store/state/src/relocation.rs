@@ -2,7 +2,7 @@
 //!
 //! The rows are brought as they are to where they will stand, piece by piece, while people use the account; nobody sees them there. At the
 //! end the account is held for a moment, what has changed since is brought, and it lives in the other group: with the same GUIDs, UIDs,
-//! UIDVALIDITYs and MODSEQs, its tombstones, and the memory of what was delivered. `docs/sites.md` has the steps.
+//! UIDVALIDITYs and MODSEQs, its tombstones, and the memory of what was delivered. `docs/design/wan-transport.md` has the steps.
 //!
 //! Not here: changing anything ([`crate::MailboxOp::Relocate`]), who asks whom (`mailstore`).
 

@@ -1,6 +1,6 @@
 //! `MergeIsland`: what an island made of an account becomes part of the trunk, all at once.
 //!
-//! The rules stand in `docs/survivor-mode.md`, and as a small program in `simtests/model`, with which this is compared step by step. No
+//! The rules stand in `docs/design/survivor-mode.md`, and as a small program in `simtests/model`, with which this is compared step by step. No
 //! message is dropped: what a limit keeps out, and what has no account any more, is retained as if it had been expunged.
 
 use std::collections::{BTreeMap, BTreeSet};

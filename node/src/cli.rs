@@ -1,0 +1,156 @@
+//! Parses the command line and carries it out.
+
+use std::path::Path;
+use std::process::ExitCode;
+
+use backup::recover;
+use clap::Parser;
+use config::{Config, Log};
+use ctl::{Cli, Exit, Failure, Local, output};
+use tracing_subscriber::EnvFilter;
+
+use crate::{commands, quickstart};
+
+/// Runs the command line of this process.
+#[must_use]
+pub fn main() -> ExitCode {
+    let cli = Cli::parse();
+    let json = cli.json;
+    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            output::note(&format!("everpost: cannot start the async runtime: {error}"));
+            return ExitCode::from(Exit::Failed as u8);
+        }
+    };
+    let result = runtime.block_on(carry_out(cli));
+    // Blocking jobs of a node that has stopped are not waited for.
+    runtime.shutdown_background();
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => {
+            if json {
+                let (exit, message) = (failure.exit, &failure.message);
+                let error = serde_json::json!({ "kind": exit.kind(), "exit_code": exit as u8, "message": message });
+                let _ = output::json(&serde_json::json!({ "error": error }));
+            }
+            output::note(&format!("everpost: {failure}"));
+            ExitCode::from(failure.exit as u8)
+        }
+    }
+}
+
+async fn carry_out(cli: Cli) -> Result<(), Failure> {
+    let Some(local) = ctl::run(cli).await? else {
+        return Ok(());
+    };
+    match local {
+        Local::Quickstart { dir, options, json } => quickstart::run(&dir, options, json).await,
+        Local::Run { config } => {
+            let path = config;
+            let config = commands::load_config(&path)?;
+            start_log(&config, &path)?;
+            commands::run(config).await
+        }
+        Local::ClusterInit {
+            config,
+            name,
+            site,
+            mailbox_groups,
+        } => {
+            let path = config;
+            let config = commands::load_config(&path)?;
+            commands::cluster_init(&config, &name, &site, mailbox_groups)?;
+            output::line(&format!(
+                "The first node of a new cluster is initialized. Start it: everpost run --config {}",
+                path.display()
+            ));
+            Ok(())
+        }
+        Local::NodeJoin { token, config } => {
+            let path = config;
+            let config = commands::load_config(&path)?;
+            let commands::Joined { node, is_back } = commands::node_join(&config, &token).await?;
+            output::line(&format!(
+                "This is node {node} now. Start it: everpost run --config {}",
+                path.display()
+            ));
+            if is_back {
+                output::line(&format!(
+                    "It had been removed and will merge the data that only it has. On another node, everpost node \
+                     remove {node} waits for the merge and removes it again."
+                ));
+            }
+            Ok(())
+        }
+        Local::RecoverMail { from_blobs, to } => recover::mail(&from_blobs, &to).await,
+    }
+}
+
+fn start_log(config: &Config, path: &Path) -> Result<(), Failure> {
+    let Log { filter, json } = &config.log;
+    let filter = EnvFilter::try_new(with_moved_targets(filter))
+        .map_err(|error| Failure::new(Exit::Configuration, format!("{}: log.filter: {error}", path.display())))?;
+    let builder = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(std::io::stderr)
+        .with_target(true);
+    if *json {
+        builder.json().init()
+    } else {
+        builder.with_ansi(false).init()
+    }
+    Ok(())
+}
+
+/// Log targets of format version 1, each with a target that its code logs under.
+const MOVED_TARGETS: &[(&str, &str)] = &[
+    ("node", "cluster"),
+    ("node", "egress"),
+    ("node", "management"),
+    ("node", "vip"),
+    ("node", "dns"),
+    ("node", "backup"),
+    ("node::agreement", "cluster::consistency"),
+    ("node::care", "cluster::maintenance"),
+    ("node::dns", "dns"),
+    ("node::exits", "egress"),
+    ("node::face", "cluster::membership::join"),
+    ("node::fence", "cluster::membership::fence"),
+    ("node::floating", "vip"),
+    ("node::follow", "cluster::membership::watch"),
+    ("node::lives", "cluster::repair::incarnations"),
+    ("node::manifests", "cluster::maintenance::manifests"),
+    ("node::placement", "cluster::placement"),
+    ("node::repair", "cluster::repair"),
+    ("node::seal_keys", "cluster::sites::seal_keys"),
+    ("node::sites", "cluster::sites"),
+    ("node::uplinks", "cluster::uplinks"),
+    ("wire", "listener"),
+];
+
+/// Makes a filter that names such a target cover the same code. The additions come first, so the filter's own
+/// directive for a target wins.
+fn with_moved_targets(filter: &str) -> String {
+    let added = filter.split(',').flat_map(|directive| {
+        let (target, level) = directive.split_at(directive.find('=').unwrap_or(directive.len()));
+        let moved = MOVED_TARGETS.iter().filter(move |(old, _)| *old == target.trim());
+        moved.map(move |(_, new)| format!("{new}{level},"))
+    });
+    added.collect::<String>() + filter
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_filter_for_released_log_targets_covers_the_same_code() {
+        assert_eq!(with_moved_targets("info,smtp=debug"), "info,smtp=debug");
+        assert_eq!(
+            with_moved_targets("warn,node::placement=debug,wire"),
+            "cluster::placement=debug,listener,warn,node::placement=debug,wire"
+        );
+        assert!(with_moved_targets("warn,node=info").starts_with("cluster=info,egress=info,"));
+    }
+}
