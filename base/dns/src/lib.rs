@@ -30,7 +30,7 @@ pub trait Dns: Send + Sync {
     /// [`DnsError`]; always, of who does not ask for them.
     async fn names(&self, address: IpAddr) -> Result<Vec<String>, DnsError> {
         Err(DnsError::Unavailable(format!(
-            "nobody is asked for the name of {address}"
+            "this resolver does no reverse lookup for {address}"
         )))
     }
 }

@@ -97,7 +97,7 @@ impl Finder<'_> {
                 no_such_domain(domain)
             } else {
                 let text =
-                    format!("the mail server {host} of {domain} has no address: tell the people there, by another way");
+                    format!("the mail server {host} of {domain} has no address: contact its postmaster by other means");
                 Outcome::never(Status(5, 4, 4), text)
             });
         }

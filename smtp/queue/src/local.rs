@@ -52,7 +52,7 @@ pub(crate) async fn deliver(worker: &Worker, entry: &QueueEntry, waiting: &[(u32
                 let each = each.map(|outcome| outcome.unwrap_or_else(|| not_now("not tried")));
                 // One that has it gets it no second time.
                 each.max_by_key(|outcome| outcome.fate == Fate::Later)
-                    .unwrap_or_else(|| not_now("nobody has this address"))
+                    .unwrap_or_else(|| not_now("no user has this address"))
             }
             Err(outcome) => outcome,
         });
@@ -90,7 +90,7 @@ async fn find(worker: &Worker, recipient: &QueuedRecipient) -> Result<Vec<(Group
                 Ok(accounts.iter().map(|account| (account.group, account.id)).collect())
             }
             Ok(Recipient::Unattended) => Err(not_now(
-                "the address is here now, and nobody reads its mail yet: set `postmaster`",
+                "the address is local now, but has no recipient yet: set `postmaster`",
             )),
             Ok(Recipient::Unknown) => Err(Outcome {
                 fate: Fate::Never,
