@@ -103,7 +103,8 @@ fn start_log(config: &Config, path: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Log targets of format version 1, each with a target that its code logs under.
+/// Log targets of format version 1, each with a target that its code logs under. Of two directives for
+/// one target the later wins, so modules follow their crate.
 const MOVED_TARGETS: &[(&str, &str)] = &[
     ("node", "cluster"),
     ("node", "egress"),
@@ -132,10 +133,11 @@ const MOVED_TARGETS: &[(&str, &str)] = &[
 /// Makes a filter that names such a target cover the same code. The additions come first, so the filter's own
 /// directive for a target wins.
 fn with_moved_targets(filter: &str) -> String {
-    let added = filter.split(',').flat_map(|directive| {
-        let (target, level) = directive.split_at(directive.find('=').unwrap_or(directive.len()));
-        let moved = MOVED_TARGETS.iter().filter(move |(old, _)| *old == target.trim());
-        moved.map(move |(_, new)| format!("{new}{level},"))
+    let added = MOVED_TARGETS.iter().flat_map(|(old, new)| {
+        filter.split(',').filter_map(move |directive| {
+            let (target, level) = directive.split_at(directive.find('=').unwrap_or(directive.len()));
+            (target.trim() == *old).then(|| format!("{new}{level},"))
+        })
     });
     added.collect::<String>() + filter
 }
@@ -151,6 +153,7 @@ mod tests {
             with_moved_targets("warn,node::placement=debug,wire"),
             "cluster::placement=debug,listener,warn,node::placement=debug,wire"
         );
+        assert!(with_moved_targets("node::dns=debug,node=warn").contains("dns=warn,backup=warn,dns=debug,"));
         assert!(with_moved_targets("warn,node=info").starts_with("cluster=info,egress=info,"));
     }
 }

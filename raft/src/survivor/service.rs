@@ -36,7 +36,7 @@ impl GroupRouter {
                 is_whole,
             } => {
                 if header.island.replica != from {
-                    return Err("the node is not in survivor mode".to_owned());
+                    return Err("the sender does not own this survivor-mode journal".to_owned());
                 }
                 let group = self.inner.groups.group(header.group);
                 if group.is_none_or(|group| group.incarnation() != header.incarnation) {

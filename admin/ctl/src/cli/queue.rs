@@ -90,7 +90,7 @@ pub enum QueueState {
     UnderWay,
     /// Held by an administrator.
     Held,
-    /// Corrupt; will not be delivered.
+    /// Corrupt; not attempted until repaired.
     Damaged,
 }
 

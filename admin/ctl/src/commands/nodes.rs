@@ -199,7 +199,7 @@ impl Session {
         if self.json {
             return output::json(&json!({ "done": true }));
         }
-        output::line(&format!("node {node} is removed; its number will not be reused"));
+        output::line(&format!("node {node} is removed; no other node gets its number"));
         Ok(())
     }
 

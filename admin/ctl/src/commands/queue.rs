@@ -367,7 +367,7 @@ fn state(entry: &api::QueueEntry) -> String {
 fn print_entry(entry: &api::QueueEntry, now: u64) {
     output::line(&format!("{} (group {})", entry.id, entry.group));
     if entry.state == api::QueueState::Damaged {
-        output::line("  is corrupt and will not be delivered: `everpost check` shows which replicas differ");
+        output::line("  is corrupt and waits for repair: `everpost check` shows which replicas differ");
         return output::line("");
     }
     let came = format!(
@@ -416,10 +416,7 @@ fn tell_limits(page: &api::QueuePage) {
         ));
     }
     if page.damaged > 0 {
-        output::note(&format!(
-            "{} entries are corrupt and will not be delivered",
-            page.damaged
-        ));
+        output::note(&format!("{} entries are corrupt and wait for repair", page.damaged));
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec
             "QUEUE_DAMAGED",
             Health::Error,
             format!(
-                "{} queue entries are corrupt and will not be delivered: {}.",
+                "{} queue entries are corrupt and wait for repair: {}.",
                 survey.damaged,
                 damaged(survey)
             ),
