@@ -461,3 +461,33 @@ const FRAME_ROW_BYTES: usize = 40;
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    /// The compressed frames are only decoded: another version of zstd may compress differently.
+    #[test]
+    fn a_blob_file_of_two_frames_keeps_its_layout() {
+        let raw = b"everpost".repeat(BLOB_FRAME_BYTES / 8 + 1);
+        let id = BlobId::of(&raw);
+        let file = fixtures::v1!().bytes("blob-file", "zstd", || encode(&raw).unwrap().2);
+        let table = Table::decode_tail(id, &file, file.len() as u64).unwrap();
+        assert!(file.ends_with(&table.encode_skippable()));
+        let frame = |index| {
+            let (offset, length) = table.place(index).unwrap();
+            table
+                .outline()
+                .decode_frame(index, &file[usize::try_from(offset).unwrap()..][..length])
+                .unwrap()
+        };
+        assert!([frame(0), frame(1)].concat() == raw);
+
+        let plain = plain_table(&table.outline());
+        fixtures::v1!().check_bytes("blob-file", "plain-table", &plain.encode());
+        assert_eq!(
+            Table::decode_beside(id, &plain.encode(), raw.len() as u64).unwrap(),
+            plain
+        );
+    }
+}

@@ -275,3 +275,43 @@ pub(crate) const KEY_OFFSETS: [u64; 2] = [512, 1024];
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn a_segment_keeps_its_bytes() {
+        let key = [1; 32];
+        let header = Header {
+            seq: 2,
+            batch: 3,
+            batch_start: 4,
+            prior_end: 5,
+            id: BlobId([6; 32]),
+            payload_len: 7,
+            payload_crc: 8,
+        };
+        let mark = Mark {
+            seq: 2,
+            durable_end: 9,
+            released: true,
+        };
+        let mut segment = vec![0; 8192];
+        for (label, offset, bytes) in [
+            ("mark", 0, mark.encode()),
+            ("key", 512, encode_key(&key)),
+            ("record", 4096, header.encode(&key)),
+        ] {
+            fixtures::v1!().check_bytes("journal", label, &bytes);
+            segment[offset..][..bytes.len()].copy_from_slice(&bytes);
+        }
+        let found = scan(&segment);
+        assert_eq!((found.seq, found.safe_end, found.released), (2, 9, true));
+        assert_eq!(
+            (found.records[0].offset, &found.records[0].header),
+            (RECORDS_START, &header)
+        );
+        assert_eq!((KEY_OFFSETS, record_len(1)), ([512, 1024], 96));
+    }
+}

@@ -89,3 +89,18 @@ pub(crate) fn decode_response(bytes: &[u8]) -> Result<Response, BlobError> {
 }
 
 const VERSION: u8 = 1;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v1!().check_with("request", |request| encode_request(request).unwrap(), decode_request);
+        fixtures::v1!().check_with(
+            "response",
+            |response| encode_response(response).unwrap(),
+            decode_response,
+        );
+    }
+}

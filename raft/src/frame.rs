@@ -221,3 +221,14 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, CodecError> {
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     codec::decode(VERSION, bytes, limits::FRAME_BYTES_MAX)
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v1!().check::<Frame>("request", VERSION);
+        fixtures::v1!().check::<Reply>("response", VERSION);
+    }
+}

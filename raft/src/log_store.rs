@@ -281,3 +281,16 @@ const ENTRY_BYTES_MAX: u64 = limits::LOG_RECORD_BYTES_MAX as u64 - 1;
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn entries_and_votes_keep_their_bytes() {
+        fixtures::v1!().check::<Entry>("entry", ENTRY_VERSION);
+        fixtures::v1!().check_with("vote", |vote| encode_vote(vote).unwrap(), decode_vote);
+        // The fixtures of commands are in the crate `state`.
+        fixtures::v1!().check_bytes("command", "version", &[crate::types::COMMAND_VERSION]);
+    }
+}

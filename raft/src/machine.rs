@@ -521,3 +521,17 @@ pub(crate) fn may_pass(error: &io::Error) -> bool {
 fn index_may_do_better(error: &KvError) -> bool {
     matches!(error, KvError::Full | KvError::Io(_))
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn the_machine_row_keeps_its_bytes() {
+        fixtures::v1!().check_with(
+            "machine-row",
+            |row: &MachineRow| row.encode().unwrap(),
+            MachineRow::decode,
+        );
+    }
+}

@@ -656,3 +656,40 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    fn check_file(disk: &dyn Disk, label: &str, path: &str) {
+        let file = disk.open(path, OpenMode::Read).unwrap();
+        let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
+        file.read_exact_at(0, &mut bytes).unwrap();
+        fixtures::v1!().check_bytes("snapshot-files", label, &bytes);
+    }
+
+    #[test]
+    fn files_keep_their_names_and_bytes() {
+        fixtures::v1!().check::<Header>("snapshot-header", HEADER_VERSION);
+        let (disk, group, incarnation) = (Arc::new(platform::FaultyDisk::new()), GroupId(1), Incarnation(2));
+        let meta = SnapshotMeta {
+            last_log_id: Some(crate::types::log_id(3, 4)),
+            ..SnapshotMeta::default()
+        };
+        let header = Header {
+            group,
+            incarnation,
+            meta,
+        };
+        let mut writer = Writer::create(disk.clone(), header.clone()).unwrap();
+        writer.add(&[(b"key".to_vec(), b"value".to_vec())]).unwrap();
+        writer.seal().unwrap();
+        let path = writer.publish().unwrap();
+        check_file(&*disk, "snapshot", "snapshots/1-2-3-4.snap");
+        assert_eq!(verify(&*disk, &path).unwrap().header, header);
+
+        note_behind(&*disk, group, incarnation, 5).unwrap();
+        check_file(&*disk, "behind", "snapshots/1-2.behind");
+        assert_eq!(noted_behind(&*disk, group, incarnation).unwrap(), Some(Ok(5)));
+    }
+}

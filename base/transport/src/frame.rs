@@ -438,3 +438,65 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn notices_keep_their_bytes() {
+        fixtures::v1!().check_with("hello", |body| encode_body(body).unwrap(), Hello::decode);
+        fixtures::v1!().check_with("reach", |body| encode_body(body).unwrap(), Reach::decode);
+        fixtures::v1!().check_with("path-report", |body| encode_body(body).unwrap(), PathReport::decode);
+    }
+
+    #[test]
+    fn headers_keep_their_bytes() {
+        let check = |label: &str, frame: Frame| {
+            let header = frame.encode().unwrap();
+            fixtures::v1!().check_bytes("request-header", label, &head(&header, 7));
+            assert_eq!(Frame::decode(&header).unwrap(), frame);
+        };
+        check("hello", Frame::Hello);
+        check("reach", Frame::Reach);
+        check("path-report", Frame::Sight);
+        let (to, from) = (Route::Relay(NodeId(20)), Route::Relayed(NodeId(21)));
+        for (label, service, class, route) in [
+            ("raft", ServiceId::RAFT, Class::Log, Route::Direct),
+            ("blob", ServiceId::BLOB, Class::Blob, to),
+            ("store", ServiceId::STORE, Class::Store, from),
+            ("join", ServiceId::JOIN, Class::Control, Route::Direct),
+            ("fence", ServiceId::FENCE, Class::Control, to),
+            ("report", ServiceId::REPORT, Class::Store, to),
+            ("spool", ServiceId::SPOOL, Class::Store, to),
+            ("island", ServiceId::ISLAND, Class::Bulk, to),
+            ("sealed", ServiceId::SEALED, Class::Bulk, to),
+            ("egress", ServiceId::EXIT, Class::Bulk, to),
+            ("sites", ServiceId::SITES, Class::Store, to),
+        ] {
+            let timeout = Duration::from_millis(300);
+            check(
+                label,
+                Frame::Request(Request {
+                    class,
+                    service,
+                    route,
+                    timeout,
+                }),
+            );
+        }
+        for status in [
+            Status::Done,
+            Status::Refused,
+            Status::Unsupported,
+            Status::Busy,
+            Status::TooLarge,
+            Status::Unreachable,
+            Status::NoAnswer,
+        ] {
+            let header = status.encode().unwrap();
+            fixtures::v1!().check_bytes("response-header", &format!("{status:?}"), &header);
+            assert_eq!(Status::decode(&header).unwrap(), status);
+        }
+    }
+}

@@ -607,3 +607,13 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn an_identity_keeps_its_bytes() {
+        fixtures::v1!().check::<StoredIdentity>("identity", IDENTITY_VERSION);
+    }
+}

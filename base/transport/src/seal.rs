@@ -257,3 +257,28 @@ mod tests {
         assert!(spoilt(&sealed).all(|sealed| one.open_answer(sealed).is_none()));
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn encrypted_messages_keep_their_bytes() {
+        let (keys, nodes) = ([SealKey::new([1; 32])], (NodeId(2), NodeId(3)));
+        let exchange = Exchange::of(&keys[0], nodes, [4; 24]);
+        let request = exchange.seal_request(ServiceId::STORE, b"request").unwrap();
+        fixtures::v1!().check_bytes("sealed", "request", &request);
+        let (_, service, body) = Exchange::open_request(&keys, nodes, request).unwrap();
+        assert_eq!((service, &body[..]), (ServiceId::STORE, &b"request"[..]));
+
+        let response = exchange
+            .seal_answer(Status::Busy, b"response", &crate::testing::Seeded::new(5))
+            .unwrap();
+        fixtures::v1!().check_bytes("sealed", "response", &response);
+        assert_eq!(
+            exchange.open_answer(response),
+            Some(Response::Opened(Status::Busy, "response".into()))
+        );
+        fixtures::v1!().check_bytes("sealed", "other-keys", &other_keys(&keys));
+    }
+}

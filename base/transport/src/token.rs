@@ -194,3 +194,14 @@ mod tests {
         assert_eq!(token(&["x".repeat(301).as_str()]).unwrap_err(), TokenError::Addresses);
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn a_token_keeps_its_text() {
+        let parse = |text: &[u8]| JoinToken::parse(std::str::from_utf8(text).unwrap());
+        fixtures::v1!().check_with("join-token", |token: &JoinToken| token.text().unwrap(), parse);
+    }
+}

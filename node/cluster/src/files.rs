@@ -239,3 +239,30 @@ mod tests {
         assert_eq!(read_value::<Seed>(&disk, SEED).unwrap(), Some(seed));
     }
 }
+
+#[cfg(test)]
+pub(crate) mod format_tests {
+    use super::*;
+
+    /// Checks the value in one of these files, with its checksum.
+    pub(crate) fn check<T: Serialize + DeserializeOwned>(name: &str) {
+        let disk = platform::FaultyDisk::new();
+        let encode = |value: &T| {
+            write_value(&disk, name, value).unwrap();
+            read(&disk, name).unwrap().unwrap()
+        };
+        let decode = |bytes: &[u8]| {
+            write(&disk, name, bytes).unwrap();
+            read_value(&disk, name).map(Option::unwrap)
+        };
+        fixtures::v1!().check_with(&format!("files/{name}"), encode, decode);
+    }
+
+    #[test]
+    fn files_keep_their_names_and_bytes() {
+        check::<Seed>(SEED);
+        check::<Places>(PLACES);
+        check::<Founding>(FOUNDING);
+        check::<Vec<state::rows::SealKeyRow>>(SEAL_KEYS);
+    }
+}

@@ -485,3 +485,17 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v1!().check::<Request>("report-request", VERSION);
+        fixtures::v1!().check::<Response>("report-response", VERSION);
+        let waiting = Response::Waiting(Some([((GroupId(1), core_types::SiteId(2)), 3)].into()));
+        let bytes = codec::encode(VERSION, &waiting, FRAME_BYTES_MAX).unwrap();
+        fixtures::v1!().check_bytes("report-waiting", "one", &bytes);
+    }
+}

@@ -567,3 +567,80 @@ mod tests {
         }
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    const CONTEXT: Context<'_> = Context {
+        salt: &[1; 16],
+        segment: 2,
+    };
+    const KEY: GroupKey = GroupKey {
+        group: GroupId(3),
+        incarnation: Incarnation(4),
+    };
+
+    #[test]
+    fn segment_headers_and_markers_keep_their_bytes() {
+        let header = SegmentHeader {
+            node: NodeId(1),
+            number: 2,
+            first_seq: 3,
+            salt: [4; 16],
+            previous_end: 5,
+            oldest: 6,
+            capacity: 7,
+        };
+        fixtures::v1!().check_bytes("log", "segment-header", &header.encode());
+        assert_eq!(SegmentHeader::decode(&header.encode()), Ok(Some(header)));
+        for (label, groups) in [("marker", Some(vec![KEY])), ("marker-without-groups", None)] {
+            let (marker, mut bytes) = (
+                Marker {
+                    seq: 5,
+                    durable: 6,
+                    bytes: 7,
+                    groups,
+                },
+                Vec::new(),
+            );
+            marker.encode(&mut bytes, CONTEXT, 512);
+            fixtures::v1!().check_bytes("log", label, &bytes);
+            assert_eq!(Marker::decode(&bytes, CONTEXT, 512), Some((marker, bytes.len())));
+        }
+    }
+
+    #[test]
+    fn records_keep_their_bytes() {
+        fixtures::v1!().check::<Meta>("log-carry", META_VERSION);
+        let (mark, body) = (LogMark { term: 5, index: 6 }, Bytes::from("body"));
+        let of_group = |record| Stored::Group(KEY, record);
+        for (label, stored) in [
+            ("vote", of_group(Record::Vote(body.clone()))),
+            ("append", of_group(Record::Append(LogEntry { mark, body }))),
+            ("truncate", of_group(Record::Truncate { from: 7 })),
+            ("purge", of_group(Record::Purge { upto: mark })),
+            ("committed", of_group(Record::Committed(mark))),
+            ("created", of_group(Record::Created)),
+            ("removed", of_group(Record::Removed)),
+            (
+                "carry",
+                Stored::Carry(
+                    KEY,
+                    Meta {
+                        vote: None,
+                        purged: Some(mark),
+                        committed: None,
+                    },
+                ),
+            ),
+            ("boot", Stored::Boot { count: 7, nonce: 8 }),
+            ("oldest", Stored::Oldest { segment: 7 }),
+        ] {
+            let mut bytes = Vec::new();
+            stored.encode(&mut bytes, CONTEXT, 512, 9);
+            fixtures::v1!().check_bytes("log", label, &bytes);
+            assert_eq!(Stored::decode(&bytes, CONTEXT, 512, 9), Some((stored, bytes.len())));
+        }
+    }
+}

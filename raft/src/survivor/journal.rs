@@ -586,3 +586,16 @@ pub(super) fn invalid(path: &str, error: &dyn std::fmt::Display) -> DiskError {
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn a_journal_keeps_its_bytes() {
+        fixtures::v1!().check::<Header>("journal-header", VERSION);
+        fixtures::v1!().check::<Record>("journal-record", VERSION);
+        let (bytes, _) = framed([1; 32], &[b"first".to_vec(), b"second".to_vec()]);
+        fixtures::v1!().check_bytes("journal", "chain", &bytes);
+    }
+}

@@ -127,3 +127,14 @@ pub(crate) async fn ask(
     let answer = rpc.call(to, class, ServiceId::ISLAND, bytes, timeout).await?;
     decode(&answer).map_err(|error| CallError::Refused(error.to_string()))
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v1!().check::<Request>("survivor-request", VERSION);
+        fixtures::v1!().check::<Response>("survivor-response", VERSION);
+    }
+}

@@ -376,3 +376,14 @@ const LAST_WORDS: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v1!().check::<Request>("tunnel-request", VERSION);
+        fixtures::v1!().check::<Response>("tunnel-response", VERSION);
+    }
+}

@@ -328,3 +328,13 @@ pub enum Address {
     /// The group ends; IMAP shows `(NIL NIL NIL NIL)`.
     GroupEnd,
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn a_structure_keeps_its_bytes() {
+        fixtures::v1!().check_with("structure", Structure::to_bytes, Structure::from_bytes);
+    }
+}

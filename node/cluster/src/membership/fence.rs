@@ -464,3 +464,15 @@ mod tests {
         assert!(service.serve(NodeId(3), Bytes::new()).await.is_err());
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_and_the_file_keep_their_bytes() {
+        fixtures::v1!().check::<LogPosition>("fence-request", VERSION);
+        fixtures::v1!().check::<Memory>("fence-response", VERSION);
+        files::format_tests::check::<Book>(REMEMBERED);
+    }
+}

@@ -158,3 +158,15 @@ impl JoinService for Joining {
         Ok(bytes.into())
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v1!().check::<JoinRequest>("join-request", JOIN_VERSION);
+        fixtures::v1!().check::<JoinRequest>("rejoin-request", RETURN_VERSION);
+        fixtures::v1!().check::<JoinResponse>("join-response", JOINED_VERSION);
+    }
+}

@@ -82,3 +82,15 @@ const QUESTION_BYTES_MAX: u64 = 64;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The group's whole state is written anew.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        fixtures::v1!().check::<Request>("sites-request", VERSION);
+        fixtures::v1!().check::<Vec<lag::Held>>("sites-held", VERSION);
+        fixtures::v1!().check::<Option<Duration>>("sites-missed", VERSION);
+    }
+}

@@ -185,3 +185,37 @@ fn unusable(error: CodecError) -> StoreError {
         error => StoreError::Internal(format!("between nodes: {error}")),
     }
 }
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    use state::mailbox::{Changes, Quota};
+    use state::outcome::Placed;
+    use state::relocation::Row;
+    use state::rows::{ArrivingRow, MailboxRow};
+
+    const FIXTURES: fixtures::Fixtures = fixtures::v1!();
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        FIXTURES.check::<Request>("request", VERSION);
+        FIXTURES.check::<Response>("response", VERSION);
+    }
+
+    /// A response carries one of these, encoded again; the request decides which.
+    #[test]
+    fn results_keep_their_bytes() {
+        FIXTURES.check::<state::Outcome>("results/propose", VERSION);
+        FIXTURES.check::<Vec<Result<Placed, Refusal>>>("results/deliver", VERSION);
+        FIXTURES.check::<ChangeBatch>("results/changed", VERSION);
+        FIXTURES.check::<Vec<MailboxRow>>("results/mailboxes", VERSION);
+        FIXTURES.check::<Messages>("results/messages", VERSION);
+        FIXTURES.check::<Option<(MailboxGuid, MessageRow)>>("results/message-by-guid", VERSION);
+        FIXTURES.check::<Option<Changes>>("results/changes", VERSION);
+        FIXTURES.check::<Quota>("results/quota", VERSION);
+        FIXTURES.check::<Vec<(BlobId, ByteBuf)>>("results/structures", VERSION);
+        FIXTURES.check::<(Vec<Row>, Span)>("results/rows", VERSION);
+        FIXTURES.check::<Option<ArrivingRow>>("results/arriving", VERSION);
+    }
+}

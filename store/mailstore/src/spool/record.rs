@@ -94,3 +94,23 @@ impl Record {
 const VERSION: u8 = 1;
 /// Octets of a record: its entries fit one op, and the rest is small.
 pub(crate) const RECORD_BYTES_MAX: u64 = 2 * ENTRY_BYTES_MAX;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn a_record_keeps_its_bytes() {
+        fixtures::v1!().check::<Stored>("spool-record", VERSION);
+        let entries = vec![fixtures::sample()];
+        let part = Part {
+            group: GroupId(1),
+            group_time: UnixMillis(2),
+            entries,
+        };
+        let record = Record::new(NodeId(3), vec![NodeId(4)], vec![part]).unwrap();
+        let bytes = record.encode().unwrap();
+        fixtures::v1!().check_bytes("spool-file", "record", &bytes);
+        assert_eq!(Record::decode(&bytes).unwrap(), record);
+    }
+}

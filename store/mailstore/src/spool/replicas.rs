@@ -146,3 +146,13 @@ const GIVE_UP_AFTER: u32 = 3;
 const VERSION: u8 = 1;
 /// Octets of a request: a record and a little.
 const REQUEST_BYTES_MAX: u64 = RECORD_BYTES_MAX + 64;
+
+#[cfg(test)]
+mod format_tests {
+    use super::*;
+
+    #[test]
+    fn requests_keep_their_bytes() {
+        fixtures::v1!().check::<Request>("spool-request", VERSION);
+    }
+}
