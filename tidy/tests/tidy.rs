@@ -90,6 +90,8 @@ const MISSING_TESTS: &[&str] = &[];
 /// simulates all of it.
 const SYSTEM_ALLOWED: &[&str] = &[
     "base/platform/",
+    // Only tests use it.
+    "base/fixtures/",
     "node/src/",
     "node/config/",
     "node/vip/",
@@ -557,7 +559,7 @@ struct Source {
 impl Source {
     /// Whether the whole file is for tests.
     fn is_test(&self) -> bool {
-        self.path.contains("/tests/") || self.path.ends_with("/tests.rs") || self.path.contains("testing")
+        self.path.contains("/tests/") || self.path.ends_with("tests.rs") || self.path.contains("testing")
     }
 
     /// The file without the tests at its bottom.

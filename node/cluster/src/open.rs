@@ -48,102 +48,104 @@ impl Cluster {
         config: Config,
         environment: Environment,
     ) -> BoxFuture<'static, Result<(Arc<Self>, ShutdownGuard), StartError>> {
-        Box::pin(async move {
-            let Environment {
-                disk,
-                pool,
-                clock,
-                entropy,
-                engine,
-                network,
-                tuning,
-            } = environment;
-            let (disk, sync_failure) = watched(disk);
-            let identity = load_identity(disk.as_ref(), &config.data_dir)?;
-            let node = identity.node();
-            let log = open_log(node, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
-            let members = Arc::new(load_members(node, disk.as_ref())?);
-            let transport = Arc::new(start_transport(
-                &config,
-                &identity,
-                &members,
-                &clock,
-                &entropy,
-                network.as_ref(),
-            )?);
-            let rpc: Arc<dyn Rpc> = Arc::clone(&transport) as Arc<dyn Rpc>;
-            let (stopper, shutdown) = Stopper::new();
-            let guard = ShutdownGuard {
-                stopper,
-                transport: Arc::clone(&transport),
-            };
+        Box::pin(Self::wire(config, environment))
+    }
 
-            let fence = Fence::open(disk.as_ref());
-            let raft = raft::Dependencies {
-                disk: Arc::clone(&disk),
-                pool: Arc::clone(&pool),
-                engine: Arc::clone(&engine),
-                rpc: Arc::clone(&rpc),
-                log: log.clone(),
-            };
-            let groups = open_groups((tuning.raft)(node), raft, &transport, &fence);
-            let (blobs, manifest, spool) = open_messages(tuning.blobs, &disk, &pool, &entropy).await?;
+    async fn wire(config: Config, environment: Environment) -> Result<(Arc<Self>, ShutdownGuard), StartError> {
+        let Environment {
+            disk,
+            pool,
+            clock,
+            entropy,
+            engine,
+            network,
+            tuning,
+        } = environment;
+        let (disk, sync_failure) = watched(disk);
+        let identity = load_identity(disk.as_ref(), &config.data_dir)?;
+        let node = identity.node();
+        let log = open_log(node, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
+        let members = Arc::new(load_members(node, disk.as_ref())?);
+        let transport = Arc::new(start_transport(
+            &config,
+            &identity,
+            &members,
+            &clock,
+            &entropy,
+            network.as_ref(),
+        )?);
+        let rpc: Arc<dyn Rpc> = Arc::clone(&transport) as Arc<dyn Rpc>;
+        let (stopper, shutdown) = Stopper::new();
+        let guard = ShutdownGuard {
+            stopper,
+            transport: Arc::clone(&transport),
+        };
 
-            let survivors = GroupRouter::new(groups.clone(), Arc::clone(&clock), entropy.as_ref());
-            let consensus: Arc<dyn Consensus> = Arc::new(survivors.clone());
-            let op_ids = OpIds::new(node, entropy.as_ref());
-            let directory = Directory::new(directory::Dependencies {
-                groups: Arc::clone(&consensus),
-                pool: Arc::clone(&pool),
-                clock: Arc::clone(&clock),
-                entropy: Arc::clone(&entropy),
-                op_ids: Arc::clone(&op_ids),
-                cost: password_cost(&config),
-            });
-            let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
-            let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
-            let store = MailStore::new(mailstore::Dependencies {
-                groups: consensus,
-                directory,
-                blobs: blobs.clone(),
-                replicator: replicator.clone(),
-                fetcher: fetcher.clone(),
-                spool,
-                rpc,
-                clock: Arc::clone(&clock),
-                entropy: Arc::clone(&entropy),
-                op_ids,
-            });
-            answer_for(&store, &transport);
-            let cluster = Arc::new(Self {
-                moves: watch::Sender::new(0),
-                rests: uplinks::DrainedUplinks::default(),
-                repair_turns: Semaphore::new(maintenance::copies::TURNS),
-                config,
-                identity,
-                disk,
-                engine,
-                log,
-                members,
-                transport,
-                groups,
-                survivors,
-                store,
-                fetcher,
-                manifest,
-                manifests: Manifests::default(),
-                clock,
-                entropy,
-                network,
-                intervals: tuning.intervals,
-                health: maintenance::Health::default(),
-                sync_failure,
-                repairs: repair::Repairs::default(),
-                fence,
-                shutdown,
-            });
-            Ok((cluster, guard))
-        })
+        let fence = Fence::open(disk.as_ref());
+        let raft = raft::Dependencies {
+            disk: Arc::clone(&disk),
+            pool: Arc::clone(&pool),
+            engine: Arc::clone(&engine),
+            rpc: Arc::clone(&rpc),
+            log: log.clone(),
+        };
+        let groups = open_groups((tuning.raft)(node), raft, &transport, &fence);
+        let (blobs, manifest, spool) = open_messages(tuning.blobs, &disk, &pool, &entropy).await?;
+
+        let survivors = GroupRouter::new(groups.clone(), Arc::clone(&clock), entropy.as_ref());
+        let consensus: Arc<dyn Consensus> = Arc::new(survivors.clone());
+        let op_ids = OpIds::new(node, entropy.as_ref());
+        let directory = Directory::new(directory::Dependencies {
+            groups: Arc::clone(&consensus),
+            pool: Arc::clone(&pool),
+            clock: Arc::clone(&clock),
+            entropy: Arc::clone(&entropy),
+            op_ids: Arc::clone(&op_ids),
+            cost: password_cost(&config),
+        });
+        let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
+        let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
+        let store = MailStore::new(mailstore::Dependencies {
+            groups: consensus,
+            directory,
+            blobs: blobs.clone(),
+            replicator: replicator.clone(),
+            fetcher: fetcher.clone(),
+            spool,
+            rpc,
+            clock: Arc::clone(&clock),
+            entropy: Arc::clone(&entropy),
+            op_ids,
+        });
+        answer_for(&store, &transport);
+        let cluster = Arc::new(Self {
+            moves: watch::Sender::new(0),
+            rests: uplinks::DrainedUplinks::default(),
+            repair_turns: Semaphore::new(maintenance::copies::TURNS),
+            config,
+            identity,
+            disk,
+            engine,
+            log,
+            members,
+            transport,
+            groups,
+            survivors,
+            store,
+            fetcher,
+            manifest,
+            manifests: Manifests::default(),
+            clock,
+            entropy,
+            network,
+            intervals: tuning.intervals,
+            health: maintenance::Health::default(),
+            sync_failure,
+            repairs: repair::Repairs::default(),
+            fence,
+            shutdown,
+        });
+        Ok((cluster, guard))
     }
 }
 
