@@ -18,6 +18,7 @@ use bytes::Bytes;
 use core_types::{
     BlockingPool, Disk, DiskError, DiskErrorKind, GroupId, Incarnation, KvEngine, KvError, NodeId, WatchedDisk,
 };
+use futures_util::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
 use openraft::{Raft, SnapshotPolicy};
 use state::{Command, Effect, MachineKind, Outcome};
@@ -145,30 +146,33 @@ impl Groups {
     ///
     /// # Errors
     /// [`OpenError`]; the other groups are not touched.
-    pub async fn open_group(
+    pub fn open_group(
         &self,
         group: GroupId,
         incarnation: Incarnation,
         kind: MachineKind,
-    ) -> Result<Group, OpenError> {
-        let _opening = self.inner.opening.lock().await;
-        if self.group(group).is_some() {
-            return Err(OpenError::IsOpen(group));
-        }
-        let ties = ReplicaHandles::new(self.inner.failed.clone());
-        if self.latest(group) < incarnation
-            && self
-                .inner
-                .dependencies
-                .log
-                .groups()
-                .iter()
-                .any(|key| key.group == group)
-        {
-            // The group was recovered while this node was away.
-            return self.inner.begin_to_follow(group, incarnation, kind, ties).await;
-        }
-        self.inner.open(group, incarnation, kind, ties).await
+    ) -> BoxFuture<'_, Result<Group, OpenError>> {
+        // Boxed, so that callers in other crates do not compile it again.
+        Box::pin(async move {
+            let _opening = self.inner.opening.lock().await;
+            if self.group(group).is_some() {
+                return Err(OpenError::IsOpen(group));
+            }
+            let ties = ReplicaHandles::new(self.inner.failed.clone());
+            if self.latest(group) < incarnation
+                && self
+                    .inner
+                    .dependencies
+                    .log
+                    .groups()
+                    .iter()
+                    .any(|key| key.group == group)
+            {
+                // The group was recovered while this node was away.
+                return self.inner.begin_to_follow(group, incarnation, kind, ties).await;
+            }
+            self.inner.open(group, incarnation, kind, ties).await
+        })
     }
 
     /// Returns, with the reason, once something failed after which nothing on this node's disk can be relied on: the node must

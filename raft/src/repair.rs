@@ -18,6 +18,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, MutexGuard, PoisonError};
 
 use core_types::{GroupId, Incarnation, NodeId};
+use futures_util::future::BoxFuture;
 use state::MachineKind;
 use transport::{CallError, Class};
 
@@ -101,39 +102,46 @@ impl Groups {
     ///
     /// # Errors
     /// [`RepairError`]. The replica takes no part in its group then.
-    pub async fn repair_group(&self, ailing: &FailedReplica, others: &[NodeId]) -> Result<Group, RepairError> {
-        let FailedReplica {
-            group,
-            incarnation,
-            kind,
-            ..
-        } = *ailing;
-        let ties = self.inner.quarantine(ailing).await?;
-        let asked = self.inner.request_removal(group, incarnation, others).await;
-        let (incarnation, exit) = match (asked, self.inner.heard.later(group, incarnation)) {
-            (Ok(exit), _) => (incarnation, exit),
-            (Err(error), None) => return Err(error),
-            // The group was recovered without this replica. It may have been in that life, too.
-            (Err(_), Some(life)) => {
-                let exit = self.inner.request_removal(group, life, others).await?;
-                tracing::error!(
-                    group = group.0,
-                    reason = ailing.reason,
-                    "the group was recovered on another node, and this replica's changes cannot be merged; its data stays on disk"
-                );
-                (life, exit)
-            }
-        };
-        let _opening = self.inner.opening.lock().await;
-        self.inner.rebuild(GroupKey { group, incarnation }, exit).await?;
-        let opened = self.inner.open(group, incarnation, kind, ties).await?;
-        self.inner.lock_quarantine().remove(&group);
-        tracing::info!(
-            group = group.0,
-            "replica reset; it resyncs once it is added to the group again"
-        );
-        opened.inner.replica.publish_replaced();
-        Ok(opened)
+    pub fn repair_group<'a>(
+        &'a self,
+        ailing: &'a FailedReplica,
+        others: &'a [NodeId],
+    ) -> BoxFuture<'a, Result<Group, RepairError>> {
+        // Boxed, so that callers in other crates do not compile it again.
+        Box::pin(async move {
+            let FailedReplica {
+                group,
+                incarnation,
+                kind,
+                ..
+            } = *ailing;
+            let ties = self.inner.quarantine(ailing).await?;
+            let asked = self.inner.request_removal(group, incarnation, others).await;
+            let (incarnation, exit) = match (asked, self.inner.heard.later(group, incarnation)) {
+                (Ok(exit), _) => (incarnation, exit),
+                (Err(error), None) => return Err(error),
+                // The group was recovered without this replica. It may have been in that life, too.
+                (Err(_), Some(life)) => {
+                    let exit = self.inner.request_removal(group, life, others).await?;
+                    tracing::error!(
+                        group = group.0,
+                        reason = ailing.reason,
+                        "the group was recovered on another node, and this replica's changes cannot be merged; its data stays on disk"
+                    );
+                    (life, exit)
+                }
+            };
+            let _opening = self.inner.opening.lock().await;
+            self.inner.rebuild(GroupKey { group, incarnation }, exit).await?;
+            let opened = self.inner.open(group, incarnation, kind, ties).await?;
+            self.inner.lock_quarantine().remove(&group);
+            tracing::info!(
+                group = group.0,
+                "replica reset; it resyncs once it is added to the group again"
+            );
+            opened.inner.replica.publish_replaced();
+            Ok(opened)
+        })
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use core_types::limits::{ISLAND_HAND_IN_AFTER, SURVIVOR_PATIENCE_MAX};
 use core_types::{Batch, DiskError, DiskErrorKind, GroupId, KvRead, NodeId, Slot};
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
@@ -108,40 +109,46 @@ impl Known {
 
 impl GroupRouter {
     /// Finds what an earlier process did without the others, before anybody is shown anything.
-    pub async fn resume_all(&self) {
-        for group in self.inner.groups.list() {
-            self.inner.doubts.raise(group.group());
-            // Once more for each journal that was never begun in earnest.
-            let mut attempts = 0;
-            while group.group() != GroupId::DIRECTORY && attempts < RESUME_ATTEMPTS && !self.resume(&group).await {
-                attempts += 1;
+    pub fn resume_all(&self) -> BoxFuture<'_, ()> {
+        // Boxed, so that callers in other crates do not compile it again.
+        Box::pin(async move {
+            for group in self.inner.groups.list() {
+                self.inner.doubts.raise(group.group());
+                // Once more for each journal that was never begun in earnest.
+                let mut attempts = 0;
+                while group.group() != GroupId::DIRECTORY && attempts < RESUME_ATTEMPTS && !self.resume(&group).await {
+                    attempts += 1;
+                }
             }
-        }
+        })
     }
 
     /// Looks after all groups, for as long as the node runs.
-    pub async fn run(self, settings: watch::Receiver<Settings>) {
-        // One task for each group: a merge takes its time, and holds up no other group.
-        let mut tasks = JoinSet::new();
-        let mut attended: BTreeMap<GroupId, AbortHandle> = BTreeMap::new();
-        let mut looks = looks();
-        loop {
-            looks.tick().await;
-            while tasks.try_join_next().is_some() {}
-            let groups = Consensus::groups(&self.inner.groups);
-            attended.retain(|group, task| {
-                let is_here = groups.contains(group) && !task.is_finished();
-                if !is_here {
-                    task.abort();
+    pub fn run(self, settings: watch::Receiver<Settings>) -> BoxFuture<'static, ()> {
+        // Boxed, so that callers in other crates do not compile it again.
+        Box::pin(async move {
+            // One task for each group: a merge takes its time, and holds up no other group.
+            let mut tasks = JoinSet::new();
+            let mut attended: BTreeMap<GroupId, AbortHandle> = BTreeMap::new();
+            let mut looks = looks();
+            loop {
+                looks.tick().await;
+                while tasks.try_join_next().is_some() {}
+                let groups = Consensus::groups(&self.inner.groups);
+                attended.retain(|group, task| {
+                    let is_here = groups.contains(group) && !task.is_finished();
+                    if !is_here {
+                        task.abort();
+                    }
+                    is_here
+                });
+                for group in groups.into_iter().filter(|group| *group != GroupId::DIRECTORY) {
+                    attended
+                        .entry(group)
+                        .or_insert_with(|| tasks.spawn(self.clone().attend(group, settings.clone())));
                 }
-                is_here
-            });
-            for group in groups.into_iter().filter(|group| *group != GroupId::DIRECTORY) {
-                attended
-                    .entry(group)
-                    .or_insert_with(|| tasks.spawn(self.clone().attend(group, settings.clone())));
             }
-        }
+        })
     }
 
     async fn attend(self, id: GroupId, settings: watch::Receiver<Settings>) {

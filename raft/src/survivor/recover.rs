@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{GroupId, Incarnation, NodeId, UnixMillis};
+use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
 use state::rows::RecoveryRow;
 use transport::Class;
@@ -115,81 +116,84 @@ impl GroupRouter {
     ///
     /// # Errors
     /// [`RecoverError`]; the group is as it was.
-    pub async fn recover(&self, id: GroupId) -> Result<(Incarnation, RecoveryRow), RecoverError> {
-        let turn = self.inner.turn(id);
-        let _turn = turn.lock().await;
-        if self.remains(id).await?.has_majority() {
-            return Err(RecoverError::HasMajority(id));
-        }
-        let failed = |error: String| RecoverError::Failed(id, error);
-        let island = match self.mode(id) {
-            Mode::Survivor(island) | Mode::Merging(island) => Some(island),
-            Mode::Quorate | Mode::Proxied(_) => None,
-        };
-        if let Some(island) = &island {
-            // From here on changes wait for the new life.
-            island.seal(true);
-            self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
-            if let Err(error) = island.settle().await {
-                island.seal(false);
-                self.inner.set_mode(id, Mode::Survivor(Arc::clone(island)));
-                return Err(failed(error.to_string()));
+    pub fn recover(&self, id: GroupId) -> BoxFuture<'_, Result<(Incarnation, RecoveryRow), RecoverError>> {
+        // Boxed, so that callers in other crates do not compile it again.
+        Box::pin(async move {
+            let turn = self.inner.turn(id);
+            let _turn = turn.lock().await;
+            if self.remains(id).await?.has_majority() {
+                return Err(RecoverError::HasMajority(id));
             }
-        }
-        let inner = &self.inner.groups.inner;
-        let opening = inner.opening.lock().await;
-        let Some(closed) = inner.close_group(id).await else {
-            return Err(failed("the replica was closed meanwhile".to_owned()));
-        };
-        let alone = island.as_ref().and_then(|island| {
-            let (fork, changes) = island.whole()?;
-            Some(IslandChanges {
-                island: island.id(),
-                fork,
-                changes,
-            })
-        });
-        let begun = inner.begin_incarnation(&closed, alone, self.inner.clock.now()).await;
-        let replica = &closed.inner.replica;
-        let ties = ReplicaHandles {
-            may_pass: Arc::default(),
-            ..replica.ties.clone()
-        };
-        let life = begun.as_ref().map_or(replica.incarnation, |(life, _)| *life);
-        // Whatever fails from here on: the next start opens the latest life that the log knows.
-        let opened = inner.open(id, life, replica.kind, ties).await;
-        drop(opening);
-        if let Err(error) = &opened {
-            tracing::error!(group = id.0, life = life.0, %error, "the group will be opened at the next start");
-        }
-        let (life, row) = begun.map_err(failed)?;
-        tracing::warn!(
-            group = id.0,
-            ended = row.ended.0,
-            life = life.0,
-            applied = row.applied,
-            begun = row.begun,
-            "the group was recovered from this replica only"
-        );
-        if let Some(island) = island {
-            self.inner.set_mode(id, Mode::Quorate);
-            if row.island == Some(island.id()) {
-                let (disk, path) = (Arc::clone(&replica.disk), island.path().to_owned());
-                // Merged once more it would change nothing.
-                let _ = blocking::run(&*replica.pool, move || journal::retire(&*disk, &path)).await;
+            let failed = |error: String| RecoverError::Failed(id, error);
+            let island = match self.mode(id) {
+                Mode::Survivor(island) | Mode::Merging(island) => Some(island),
+                Mode::Quorate | Mode::Proxied(_) => None,
+            };
+            if let Some(island) = &island {
+                // From here on changes wait for the new life.
+                island.seal(true);
+                self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
+                if let Err(error) = island.settle().await {
+                    island.seal(false);
+                    self.inner.set_mode(id, Mode::Survivor(Arc::clone(island)));
+                    return Err(failed(error.to_string()));
+                }
             }
-        }
-        let opened =
-            opened.map_err(|error| failed(format!("it will be opened at the next start of this node: {error}")))?;
-        opened.inner.replica.publish_replaced();
-        // It elects itself within a moment.
-        let leads = opened.read_barrier(opened.inner.config.request_timeout).await;
-        leads.map_err(|error| {
-            failed(format!(
-                "its new incarnation has started, but has no leader yet: {error}"
-            ))
-        })?;
-        Ok((life, row))
+            let inner = &self.inner.groups.inner;
+            let opening = inner.opening.lock().await;
+            let Some(closed) = inner.close_group(id).await else {
+                return Err(failed("the replica was closed meanwhile".to_owned()));
+            };
+            let alone = island.as_ref().and_then(|island| {
+                let (fork, changes) = island.whole()?;
+                Some(IslandChanges {
+                    island: island.id(),
+                    fork,
+                    changes,
+                })
+            });
+            let begun = inner.begin_incarnation(&closed, alone, self.inner.clock.now()).await;
+            let replica = &closed.inner.replica;
+            let ties = ReplicaHandles {
+                may_pass: Arc::default(),
+                ..replica.ties.clone()
+            };
+            let life = begun.as_ref().map_or(replica.incarnation, |(life, _)| *life);
+            // Whatever fails from here on: the next start opens the latest life that the log knows.
+            let opened = inner.open(id, life, replica.kind, ties).await;
+            drop(opening);
+            if let Err(error) = &opened {
+                tracing::error!(group = id.0, life = life.0, %error, "the group will be opened at the next start");
+            }
+            let (life, row) = begun.map_err(failed)?;
+            tracing::warn!(
+                group = id.0,
+                ended = row.ended.0,
+                life = life.0,
+                applied = row.applied,
+                begun = row.begun,
+                "the group was recovered from this replica only"
+            );
+            if let Some(island) = island {
+                self.inner.set_mode(id, Mode::Quorate);
+                if row.island == Some(island.id()) {
+                    let (disk, path) = (Arc::clone(&replica.disk), island.path().to_owned());
+                    // Merged once more it would change nothing.
+                    let _ = blocking::run(&*replica.pool, move || journal::retire(&*disk, &path)).await;
+                }
+            }
+            let opened =
+                opened.map_err(|error| failed(format!("it will be opened at the next start of this node: {error}")))?;
+            opened.inner.replica.publish_replaced();
+            // It elects itself within a moment.
+            let leads = opened.read_barrier(opened.inner.config.request_timeout).await;
+            leads.map_err(|error| {
+                failed(format!(
+                    "its new incarnation has started, but has no leader yet: {error}"
+                ))
+            })?;
+            Ok((life, row))
+        })
     }
 }
 

@@ -12,6 +12,7 @@
 use std::sync::{Arc, PoisonError};
 
 use core_types::{AccountId, Address, Batch, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
+use futures_util::future::BoxFuture;
 use state::island::{self, IslandAccount, IslandId};
 use state::recovery::Held;
 use state::rows::{QueueEntry, RecoveryRow};
@@ -38,35 +39,38 @@ impl GroupRouter {
     ///
     /// # Errors
     /// What is wanting. It is to be asked again.
-    pub async fn hand_in(&self, key: GroupKey) -> Result<Vec<QueueEntry>, String> {
-        let trunk = self.inner.groups.group(key.group).ok_or("no replica on this node")?;
-        // What is compared with must be what the group has now.
-        let timeout = trunk.inner.config.request_timeout;
-        trunk.read_barrier(timeout).await.map_err(|error| error.to_string())?;
-        let lives = self.recoveries(key.group).await?;
-        let is_ours = |row: &RecoveryRow| row.ended == key.incarnation && row.by == trunk.inner.config.node;
-        if lives.iter().any(|(_, row)| is_ours(row)) {
-            // The new life began with all that the replica had, but for islands that had left it earlier.
+    pub fn hand_in(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<QueueEntry>, String>> {
+        // Boxed, so that callers in other crates do not compile it again.
+        Box::pin(async move {
+            let trunk = self.inner.groups.group(key.group).ok_or("no replica on this node")?;
+            // What is compared with must be what the group has now.
+            let timeout = trunk.inner.config.request_timeout;
+            trunk.read_barrier(timeout).await.map_err(|error| error.to_string())?;
+            let lives = self.recoveries(key.group).await?;
+            let is_ours = |row: &RecoveryRow| row.ended == key.incarnation && row.by == trunk.inner.config.node;
+            if lives.iter().any(|(_, row)| is_ours(row)) {
+                // The new life began with all that the replica had, but for islands that had left it earlier.
+                self.merge_journals(key).await?;
+                return Ok(Vec::new());
+            }
+            let opened = {
+                let inner = &self.inner.groups.inner;
+                let _opening = inner.opening.lock().await;
+                let ties = ReplicaHandles::new(inner.failed.clone());
+                let opened = inner.open_replica(key.group, key.incarnation, kind_of(key.group), ties, false);
+                opened.await.map_err(|error| error.to_string())?
+            };
+            let handed = self.merge_replica(&opened, &lives).await;
+            groups::stop(&opened).await;
+            opened.inner.replica.end();
+            drop(opened.inner.replica.busy.lock().await);
+            let left = handed?;
             self.merge_journals(key).await?;
-            return Ok(Vec::new());
-        }
-        let opened = {
-            let inner = &self.inner.groups.inner;
-            let _opening = inner.opening.lock().await;
-            let ties = ReplicaHandles::new(inner.failed.clone());
-            let opened = inner.open_replica(key.group, key.incarnation, kind_of(key.group), ties, false);
-            opened.await.map_err(|error| error.to_string())?
-        };
-        let handed = self.merge_replica(&opened, &lives).await;
-        groups::stop(&opened).await;
-        opened.inner.replica.end();
-        drop(opened.inner.replica.busy.lock().await);
-        let left = handed?;
-        self.merge_journals(key).await?;
-        if trunk.inner.is_mirror() {
-            *self.inner.handed_abroad.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
-        }
-        Ok(left)
+            if trunk.inner.is_mirror() {
+                *self.inner.handed_abroad.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+            }
+            Ok(left)
+        })
     }
 
     async fn recoveries(&self, group: GroupId) -> Result<Vec<(Incarnation, RecoveryRow)>, String> {
