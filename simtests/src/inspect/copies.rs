@@ -73,7 +73,7 @@ const DAMAGE: [&str; 5] = [
     "disk.ignored_sync",
 ];
 
-/// Whether a fault of a disk is one of [`DAMAGE`].
+/// Whether a fault of a disk is one of `DAMAGE`.
 #[must_use]
 pub fn is_damage(name: &str) -> bool {
     DAMAGE.iter().any(|kind| name.starts_with(kind))
