@@ -170,7 +170,7 @@ fn find(address: Ipv4Addr, is_lent: bool) -> io::Result<(NetworkInterface, Mac)>
         let mac = one.mac?.octets();
         (is_in_lan && one.is_running() && one.is_broadcast()).then_some((one, mac))
     });
-    found.ok_or_else(|| io::Error::other("no connected network device has an address in its subnet"))
+    found.ok_or_else(|| io::Error::other("no network device that is connected has an address in its subnet"))
 }
 
 const ETH_P_ARP: u16 = 0x0806;
