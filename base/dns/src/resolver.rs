@@ -1,5 +1,9 @@
 //! DNS for mail to other domains, by hickory: the system's servers, or those that the configuration names.
 //!
+//! Servers are asked one at a time and in order, as libc does: the next one only after a timeout or a failure. Each has
+//! a hickory resolver of its own, because hickory's pool stops at REFUSED and lets a silent server use up the whole
+//! timeout.
+//!
 //! An answer that there is nothing counts only when it is one: a chain of CNAME records that does not end is a failure to try
 //! again after, and so are addresses of which only an empty answer without its zone's SOA record (RFC 2308 2.2) says that there are none. Such
 //! answers come from servers that do not look further, and the mail of everybody would bounce. Names are asked for as they are, without search domains.
@@ -7,6 +11,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::Domain;
@@ -34,6 +39,12 @@ type System = Arc<dyn Fn() -> Result<(ResolverConfig, ResolverOpts), NetError> +
 #[derive(Clone)]
 struct Servers {
     addresses: Vec<SocketAddr>,
+    in_order: Arc<[Server]>,
+    /// How often each is asked at most.
+    rounds: usize,
+}
+
+struct Server {
     resolver: TokioResolver,
 }
 
@@ -101,15 +112,39 @@ impl Servers {
     }
 
     fn new(config: ResolverConfig, mut options: ResolverOpts) -> io::Result<Self> {
-        // That nobody answers is known before whoever asks gives up, whatever patience the system wants.
-        options.timeout = options.timeout.min(RELAY_DNS_TIMEOUT / 4);
-        options.attempts = options.attempts.min(2);
-        let addresses = addresses(&config);
-        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-        let resolver = builder.with_options(options).build().map_err(io::Error::other)?;
-        Ok(Self { addresses, resolver })
+        let count = u32::try_from(config.name_servers().len()).unwrap_or(u32::MAX).max(1);
+        options.timeout = options.timeout.min(TIME_FOR_ALL / count.max(3));
+        let rounds_in_time = (1..=3).filter(|rounds| options.timeout * count * *rounds <= TIME_FOR_ALL);
+        let rounds = rounds_in_time.count().min(options.attempts.saturating_add(1));
+        options.attempts = 0;
+        let in_order = config.name_servers().iter().map(|server| {
+            let config = ResolverConfig::from_parts(None, Vec::new(), vec![server.clone()]);
+            let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+            let resolver = builder.with_options(options.clone()).build();
+            resolver.map(|resolver| Server { resolver }).map_err(io::Error::other)
+        });
+        Ok(Self {
+            addresses: addresses(&config),
+            in_order: in_order.collect::<io::Result<_>>()?,
+            rounds,
+        })
     }
 
+    async fn records(&self, name: Name, kind: RecordType) -> Result<Vec<RData>, DnsError> {
+        let mut failure = DnsError::Unavailable("no name server is configured".to_owned());
+        for _ in 0..self.rounds {
+            for server in self.in_order.iter() {
+                match server.records(name.clone(), kind).await {
+                    Err(error @ DnsError::Unavailable(_)) => failure = error,
+                    answer => return answer,
+                }
+            }
+        }
+        Err(failure)
+    }
+}
+
+impl Server {
     async fn records(&self, name: Name, kind: RecordType) -> Result<Vec<RData>, DnsError> {
         match self.ask(name, kind).await {
             Ok(records) => Ok(records),
@@ -223,10 +258,12 @@ fn name_server(address: SocketAddr) -> NameServerConfig {
 }
 
 const DNS_PORT: u16 = 53;
+/// What all servers together may take. That none answers is known before the caller gives up.
+const TIME_FOR_ALL: Duration = Duration::from_secs(RELAY_DNS_TIMEOUT.as_secs() * 3 / 4);
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use hickory_resolver::proto::op::{Message, OpCode, Query};
     use hickory_resolver::proto::rr::Record;
@@ -394,6 +431,69 @@ mod tests {
         assert!(matches!(before, Err(DnsError::Unavailable(_))), "{before:?}");
         *named.lock().unwrap() = vec![server().await];
         assert_eq!(exchangers(&resolver, "x.example").await.unwrap().len(), 2);
+    }
+
+    /// A server that gives every question this code after 30 ms, or no answer, and counts the questions.
+    async fn uniform_server(code: Option<ResponseCode>) -> (SocketAddr, Arc<AtomicUsize>) {
+        let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let (address, count) = (socket.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+        let counter = Arc::clone(&count);
+        tokio::spawn(async move {
+            let mut buffer = [0; 1500];
+            loop {
+                let (length, from) = socket.recv_from(&mut buffer).await.unwrap();
+                counter.fetch_add(1, Ordering::Relaxed);
+                let asked = Message::from_vec(&buffer[..length]).unwrap();
+                let Some(code) = code else { continue };
+                tokio::time::sleep(Duration::from_millis(30)).await;
+                let answer = message(asked.metadata.id, &asked.queries[0], code, Vec::new());
+                socket.send_to(&answer.to_vec().unwrap(), from).await.unwrap();
+            }
+        });
+        (address, count)
+    }
+
+    #[tokio::test]
+    async fn the_second_server_is_not_asked_while_the_first_answers() {
+        let (denying, questions) = uniform_server(Some(ResponseCode::NXDomain)).await;
+        let resolver = Resolver::new(&[server().await, denying]).unwrap();
+        assert_eq!(exchangers(&resolver, "x.example").await.unwrap().len(), 2);
+        assert_eq!(exchangers(&resolver, "gone.example").await, Err(DnsError::NoSuchName));
+        assert_eq!(questions.load(Ordering::Relaxed), 0);
+        // The first one's answer stands although the second is faster.
+        let resolver = Resolver::new(&[denying, server().await]).unwrap();
+        assert_eq!(exchangers(&resolver, "x.example").await, Err(DnsError::NoSuchName));
+    }
+
+    #[tokio::test]
+    async fn the_next_server_is_asked_after_a_failure_or_silence() {
+        for code in [
+            Some(ResponseCode::Refused),
+            Some(ResponseCode::ServFail),
+            Some(ResponseCode::NotImp),
+            None,
+        ] {
+            let (failing, questions) = uniform_server(code).await;
+            let servers = vec![name_server(failing), name_server(server().await)];
+            let mut options = ResolverOpts::default();
+            options.timeout = Duration::from_secs(1);
+            let servers = Servers::new(ResolverConfig::from_parts(None, Vec::new(), servers), options).unwrap();
+            let found = servers.records(name("x.example."), RecordType::MX).await;
+            assert_eq!(found.map(|records| records.len()), Ok(2), "{code:?}");
+            assert!(questions.load(Ordering::Relaxed) > 0);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn many_silent_servers_share_the_time() {
+        let mut servers = Vec::new();
+        for _ in 0..6 {
+            servers.push(uniform_server(None).await.0);
+        }
+        let (resolver, begun) = (Resolver::new(&servers).unwrap(), Instant::now());
+        let silent = exchangers(&resolver, "x.example").await;
+        assert!(matches!(silent, Err(DnsError::Unavailable(_))), "{silent:?}");
+        assert!(begun.elapsed() < RELAY_DNS_TIMEOUT, "{:?}", begun.elapsed());
     }
 
     #[tokio::test]
