@@ -1,196 +1,328 @@
-//! Repairs of submitted messages while their header block streams by (RFC 6409 8): a Message-ID and a Date where there is
-//! none, and no Bcc, which is for the sender's program alone (RFC 5322 3.6.3).
+//! Repairs of a message's header block while it streams by.
 //!
-//! Memory: the name of one field, cut. Nothing else of the message is touched. Eats the stored form (CRLF only). Not here:
-//! messages from other servers, which are never changed.
+//! For all messages: a byte order mark is dropped, an mbox `From ` line becomes an `X-Mailbox-Line` field, and text that
+//! follows the header without an empty line gets one. For submitted messages (RFC 6409 8): a missing From, Date or
+//! Message-ID is added, and Bcc is removed (RFC 5322 3.6.3).
+//!
+//! Input and output are in stored form (CRLF only). Memory: [`LOOKAHEAD_BYTES_MAX`] and one piece of input.
 
-/// The values of fields that may have to be added.
+/// The values of fields that a submitted message gets if it lacks them.
 #[derive(Clone, Debug)]
 pub(crate) struct Missing {
+    pub(crate) from: String,
     pub(crate) date: String,
     pub(crate) message_id: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum At {
-    /// At the start of a line, and in a field's name: what there is of it is in `name`.
-    Name,
-    /// In a field that is passed on.
-    Keep,
-    /// In a field that is left out.
-    Drop,
-    /// At the start of a line; a space here goes on with the field before, which was passed on or not.
-    After {
-        kept: bool,
-    },
+    /// The start of a line is held until its kind is known.
+    LineStart,
+    /// In a line that is passed on or dropped.
+    Line,
+    /// A line that is no field is held, with what follows, until it is known whether the header goes on.
+    Lookahead,
     Body,
+}
+
+/// What a line of the header block is.
+#[derive(Debug, PartialEq, Eq)]
+enum Line<'a> {
+    Empty,
+    /// With its name.
+    Field(&'a [u8]),
+    Continuation,
+    Text,
 }
 
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct HeaderRepair {
     at: At,
-    name: Vec<u8>,
-    missing: Missing,
-    has_date: bool,
-    has_message_id: bool,
+    held: Vec<u8>,
+    is_submitted: bool,
+    /// Names and values of the fields to add.
+    missing: Vec<(&'static str, String)>,
+    has_field: bool,
+    /// The current field is passed on.
+    keeps: bool,
+    /// The header is known to go on to an empty line, so text before that is a damaged field.
+    is_damaged: bool,
 }
 
-/// No name that matters here is longer.
-const NAME_BYTES_MAX: usize = 32;
+const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
+/// RFC 5322 2.1.1.
+const LINE_BYTES_MAX: usize = 998;
+/// How far behind a line of text the rest of the header is looked for.
+const LOOKAHEAD_BYTES_MAX: usize = 64 * 1024;
+/// Fields that show that the header goes on. Date is not among them: reports of devices have such lines in their text.
+const HEADER_ONLY_FIELDS: [&str; 8] = [
+    "bcc",
+    "content-transfer-encoding",
+    "content-type",
+    "from",
+    "message-id",
+    "mime-version",
+    "subject",
+    "to",
+];
 
 impl HeaderRepair {
-    pub(crate) fn new(missing: Missing) -> Self {
+    /// `missing` is given for submitted messages only.
+    pub(crate) fn new(missing: Option<Missing>) -> Self {
+        let fields = |it: Missing| vec![("From", it.from), ("Date", it.date), ("Message-ID", it.message_id)];
         Self {
-            at: At::Name,
-            name: Vec::new(),
-            missing,
-            has_date: false,
-            has_message_id: false,
+            at: At::LineStart,
+            held: Vec::new(),
+            is_submitted: missing.is_some(),
+            missing: missing.map(fields).unwrap_or_default(),
+            has_field: false,
+            keeps: true,
+            is_damaged: false,
         }
     }
 
     /// Takes the next octets, and appends what the message shall have instead.
     pub(crate) fn push(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
-        let mut rest = bytes;
-        while let Some((&byte, after)) = rest.split_first() {
+        if self.at == At::Body {
+            return out.extend_from_slice(bytes);
+        }
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             match self.at {
-                At::Body => {
-                    out.extend_from_slice(rest);
-                    return;
+                At::Body => out.extend_from_slice(piece),
+                At::Line => self.pass(piece, out),
+                At::LineStart => {
+                    self.held.extend_from_slice(piece);
+                    self.begin_line(out);
                 }
-                At::After { kept } if matches!(byte, b' ' | b'\t') => {
-                    self.at = if kept { At::Keep } else { At::Drop };
-                    continue;
+                At::Lookahead => {
+                    self.held.extend_from_slice(piece);
+                    self.look_ahead(out);
                 }
-                At::After { .. } => {
-                    self.at = At::Name;
-                    continue;
-                }
-                At::Name => self.name_byte(byte, out),
-                At::Keep => {
-                    out.push(byte);
-                    if byte == b'\n' {
-                        self.at = At::After { kept: true };
-                    }
-                }
-                At::Drop if byte == b'\n' => self.at = At::After { kept: false },
-                At::Drop => {}
             }
-            rest = after;
         }
     }
 
     /// The message is over.
     pub(crate) fn finish(&mut self, out: &mut Vec<u8>) {
-        if self.at == At::Body {
-            return;
+        if !self.held.is_empty() {
+            return self.begin_body(out);
         }
-        if !self.name.is_empty() {
-            out.append(&mut self.name);
-        }
-        if self.at == At::Keep || self.at == At::Name && out.last().is_some_and(|byte| *byte != b'\n') {
+        if self.at == At::Line && self.keeps && !self.missing.is_empty() {
             out.extend_from_slice(b"\r\n");
         }
         self.add_missing(out);
-        self.at = At::Body;
     }
 
-    fn name_byte(&mut self, byte: u8, out: &mut Vec<u8>) {
-        if byte != b':' && byte != b'\n' && self.name.len() < NAME_BYTES_MAX {
-            self.name.push(byte);
-            return;
+    fn begin_line(&mut self, out: &mut Vec<u8>) {
+        if !self.has_field && self.held.starts_with(BYTE_ORDER_MARK) {
+            self.held.drain(..BYTE_ORDER_MARK.len());
         }
-        if byte == b'\n' && self.name == b"\r" {
-            // The empty line: what is missing stands before it.
-            self.name.clear();
-            self.add_missing(out);
-            out.extend_from_slice(b"\r\n");
-            self.at = At::Body;
-            return;
+        let held = std::mem::take(&mut self.held);
+        match classify(&held) {
+            Some(Line::Empty) => {
+                self.add_missing(out);
+                out.extend_from_slice(&held);
+                self.at = At::Body;
+                return;
+            }
+            Some(Line::Field(name)) => self.begin_field(name),
+            Some(Line::Continuation) if self.has_field => {}
+            Some(Line::Text) if self.is_damaged => {}
+            Some(Line::Text) if !self.has_field && is_mbox_line(&held) => out.extend_from_slice(b"X-Mailbox-Line: "),
+            Some(Line::Continuation | Line::Text) => {
+                self.held = held;
+                self.at = At::Lookahead;
+                return self.look_ahead(out);
+            }
+            None => {
+                self.held = held;
+                return;
+            }
         }
-        let name = std::mem::take(&mut self.name);
-        let kept = byte != b':' || self.notice(&name);
-        if kept {
-            out.extend_from_slice(&name);
-            out.push(byte);
+        self.pass(&held, out);
+    }
+
+    fn begin_field(&mut self, name: &[u8]) {
+        let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
+        self.has_field = true;
+        self.keeps = !(self.is_submitted && (is("bcc") || is("resent-bcc")));
+        self.missing.retain(|(missing, _)| !is(missing));
+    }
+
+    fn pass(&mut self, piece: &[u8], out: &mut Vec<u8>) {
+        if self.keeps {
+            out.extend_from_slice(piece);
         }
-        self.at = match byte {
-            b'\n' => At::After { kept },
-            _ if kept => At::Keep,
-            _ => At::Drop,
+        self.at = if piece.ends_with(b"\n") {
+            At::LineStart
+        } else {
+            At::Line
         };
     }
 
-    /// Whether a field is passed on.
-    fn notice(&mut self, name: &[u8]) -> bool {
-        match name.trim_ascii_end().to_ascii_lowercase().as_slice() {
-            b"date" => self.has_date = true,
-            b"message-id" => self.has_message_id = true,
-            b"bcc" | b"resent-bcc" => return false,
-            _ => {}
+    /// Text begins the body, unless more of the header and an empty line follow: a badly folded field must not turn the
+    /// MIME fields or a Bcc behind it into text.
+    fn look_ahead(&mut self, out: &mut Vec<u8>) {
+        if !self.has_field || self.held.len() > LOOKAHEAD_BYTES_MAX {
+            return self.begin_body(out);
         }
-        true
+        if !self.held.ends_with(b"\r\n\r\n") {
+            return;
+        }
+        let is_header_only = |name: &[u8]| {
+            HEADER_ONLY_FIELDS
+                .iter()
+                .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
+        };
+        self.is_damaged = self
+            .held
+            .split_inclusive(|byte| *byte == b'\n')
+            .any(|line| matches!(classify(line), Some(Line::Field(name)) if is_header_only(name)));
+        if !self.is_damaged {
+            return self.begin_body(out);
+        }
+        let held = std::mem::take(&mut self.held);
+        self.at = At::LineStart;
+        self.push(&held, out);
     }
 
-    fn add_missing(&self, out: &mut Vec<u8>) {
-        if !self.has_date {
-            out.extend_from_slice(format!("Date: {}\r\n", self.missing.date).as_bytes());
-        }
-        if !self.has_message_id {
-            out.extend_from_slice(format!("Message-ID: {}\r\n", self.missing.message_id).as_bytes());
+    /// Ends the header before what is held.
+    fn begin_body(&mut self, out: &mut Vec<u8>) {
+        self.add_missing(out);
+        out.extend_from_slice(b"\r\n");
+        out.extend(std::mem::take(&mut self.held));
+        self.at = At::Body;
+    }
+
+    fn add_missing(&mut self, out: &mut Vec<u8>) {
+        for (name, value) in self.missing.drain(..) {
+            out.extend_from_slice(format!("{name}: {value}\r\n").as_bytes());
         }
     }
+}
+
+/// What a line that begins so is (RFC 5322 2.2); `None` if more of it must be seen.
+fn classify(start: &[u8]) -> Option<Line<'_>> {
+    let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t');
+    if start == b"\r\n" {
+        return Some(Line::Empty);
+    }
+    if start == b"\r" || BYTE_ORDER_MARK.starts_with(start) {
+        return None;
+    }
+    if start.first().is_some_and(is_blank) {
+        return Some(Line::Continuation);
+    }
+    let window = start.get(..LINE_BYTES_MAX).unwrap_or(start);
+    let length = window
+        .iter()
+        .take_while(|byte| matches!(byte, b'!'..=b'9' | b';'..=b'~'));
+    let (name, rest) = window.split_at(length.count());
+    // RFC 5322 4.5: white space may stand before the colon.
+    match rest.iter().find(|byte| !is_blank(byte)) {
+        None if window.len() < LINE_BYTES_MAX => None,
+        Some(b':') if !name.is_empty() => Some(Line::Field(name)),
+        _ => Some(Line::Text),
+    }
+}
+
+/// Whether it is the line that mbox files have before each message, perhaps quoted.
+fn is_mbox_line(line: &[u8]) -> bool {
+    let quotes = line.iter().take_while(|byte| **byte == b'>').count();
+    line.get(quotes..).is_some_and(|line| line.starts_with(b"From "))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn repaired(text: &str, step: usize) -> String {
-        let mut repair = HeaderRepair::new(Missing {
-            date: "D".to_owned(),
-            message_id: "<M>".to_owned(),
-        });
-        let mut out = Vec::new();
-        for piece in text.as_bytes().chunks(step) {
-            repair.push(piece, &mut out);
+    /// `|` stands for CRLF. Where the input is cut makes no difference.
+    #[track_caller]
+    fn check(is_submitted: bool, text: &str, expected: &str) {
+        let text = text.replace('|', "\r\n");
+        for step in [1, 2, 7, usize::MAX] {
+            let mut repair = HeaderRepair::new(is_submitted.then(|| Missing {
+                from: "F".to_owned(),
+                date: "D".to_owned(),
+                message_id: "M".to_owned(),
+            }));
+            let mut out = Vec::new();
+            for piece in text.as_bytes().chunks(step) {
+                repair.push(piece, &mut out);
+                assert!(repair.held.len() <= LOOKAHEAD_BYTES_MAX);
+            }
+            repair.finish(&mut out);
+            let out = String::from_utf8(out).unwrap().replace("\r\n", "|");
+            assert_eq!(out, expected, "in steps of {step}");
         }
-        repair.finish(&mut out);
-        String::from_utf8(out).unwrap()
     }
 
     #[test]
     fn what_is_missing_is_added_and_bcc_left_out() {
-        let table = [
+        for (text, expected) in [
+            ("From: a||body|", "From: a|Date: D|Message-ID: M||body|"),
+            ("date: x|MESSAGE-ID : y||b", "date: x|MESSAGE-ID : y|From: F||b"),
+            ("From : a|Date: x|Message-ID: y||", "From : a|Date: x|Message-ID: y||"),
             (
-                "From: a\r\n\r\nbody\r\n",
-                "From: a\r\nDate: D\r\nMessage-ID: <M>\r\n\r\nbody\r\n",
+                "Date: x|BCC: one,| two|\tthree|To: a| b|Message-ID: y||Bcc: stays|",
+                "Date: x|To: a| b|Message-ID: y|From: F||Bcc: stays|",
             ),
+            ("Date: x|Bcc:||", "Date: x|From: F|Message-ID: M||"),
+            ("From: a|", "From: a|Date: D|Message-ID: M|"),
+            ("From: a", "From: a|Date: D|Message-ID: M|"),
+            ("", "From: F|Date: D|Message-ID: M|"),
+            ("|text|", "From: F|Date: D|Message-ID: M||text|"),
             (
-                "date: x\r\nMESSAGE-ID : y\r\n\r\nb",
-                "date: x\r\nMESSAGE-ID : y\r\n\r\nb",
+                "disk full|Date: a||",
+                "From: F|Date: D|Message-ID: M||disk full|Date: a||",
             ),
-            (
-                "Date: x\r\nBCC: one,\r\n two\r\n\tthree\r\nTo: a\r\n b\r\nMessage-ID: y\r\n\r\nBcc: stays\r\n",
-                "Date: x\r\nTo: a\r\n b\r\nMessage-ID: y\r\n\r\nBcc: stays\r\n",
-            ),
-            ("Date: x\r\nBcc:\r\n\r\n", "Date: x\r\nMessage-ID: <M>\r\n\r\n"),
-            ("From: a\r\n", "From: a\r\nDate: D\r\nMessage-ID: <M>\r\n"),
-            ("From: a", "From: a\r\nDate: D\r\nMessage-ID: <M>\r\n"),
-            (
-                "A-very-long-field-name-that-is-longer-than-any-that-matters: x\r\nDate: a\r\nMessage-ID: b\r\n\r\n",
-                "A-very-long-field-name-that-is-longer-than-any-that-matters: x\r\nDate: a\r\nMessage-ID: b\r\n\r\n",
-            ),
-            (
-                "no colon\r\nDate: a\r\nMessage-ID: b\r\n\r\n",
-                "no colon\r\nDate: a\r\nMessage-ID: b\r\n\r\n",
-            ),
-        ];
-        for (text, expected) in table {
-            for step in [1, 2, 7, 1000] {
-                assert_eq!(repaired(text, step), expected, "{text:?} in steps of {step}");
-            }
+            ("From: a|disk full|", "From: a|Date: D|Message-ID: M||disk full|"),
+            ("From: a|b|Bcc: c,|d e||x", "From: a|b|Date: D|Message-ID: M||x"),
+        ] {
+            check(true, text, expected);
+        }
+    }
+
+    #[test]
+    fn what_stands_before_the_header_does_not_hide_it() {
+        check(false, "\u{feff}Subject: x||\u{feff}", "Subject: x||\u{feff}");
+        check(
+            false,
+            "From a Mon 03:00|A: b||From c|",
+            "X-Mailbox-Line: From a Mon 03:00|A: b||From c|",
+        );
+        check(false, "\u{feff}>From a|A: b|", "X-Mailbox-Line: >From a|A: b|");
+    }
+
+    #[test]
+    fn text_is_set_off_from_the_header() {
+        for text in [
+            "hello|",
+            "hello",
+            " Subject: x|",
+            ": x|",
+            "\u{e4}: x|",
+            &"x".repeat(1000),
+        ] {
+            check(false, text, &format!("|{text}"));
+        }
+        let long = format!("{}To: a||", "some text|".repeat(7000));
+        for text in ["it is full|", "Motion seen|Date: today||more|", "a b|To: c|", &long] {
+            check(false, &format!("A: b|{text}"), &format!("A: b||{text}"));
+        }
+    }
+
+    #[test]
+    fn other_messages_of_other_servers_stay_as_they_are() {
+        for text in [
+            "",
+            "A: b",
+            "|text",
+            "Bcc: a| b||c",
+            "Subject: a|badly folded|Content-Type: a/b||c|",
+        ] {
+            check(false, text, text);
         }
     }
 }

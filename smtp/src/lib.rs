@@ -12,6 +12,7 @@
 mod envelope;
 mod finish;
 mod header;
+mod log;
 mod message;
 mod policy;
 mod posting;

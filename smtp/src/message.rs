@@ -5,9 +5,10 @@
 
 use std::net::IpAddr;
 
-use core_types::{AccountId, UnixMillis};
+use core_types::{AccountId, Domain, UnixMillis};
+use directory::Account;
 use mailstore::{EnvelopeFrom, Ingest, Ingested, MailStore, StoreError};
-use smtp_proto::{Role, Transaction};
+use smtp_proto::{ForwardPath, ReversePath, Transaction};
 
 use crate::Context;
 use crate::envelope::{self, Envelope, Named};
@@ -23,10 +24,7 @@ pub(crate) struct Message {
     transaction: Transaction,
     recipients: Vec<Resolved>,
     ingest: Result<Ingest, StoreError>,
-    /// Only what people submit is repaired (RFC 6409 8).
-    repair: Option<HeaderRepair>,
-    /// The first octets of what others bring, until it is known whether a header begins there.
-    lead: Option<Vec<u8>>,
+    repair: HeaderRepair,
 }
 
 impl Message {
@@ -34,27 +32,30 @@ impl Message {
     pub(crate) async fn begin(
         context: &Context,
         peer: IpAddr,
-        submitter: Option<AccountId>,
+        submitter: Option<&Account>,
         transaction: Transaction,
         recipients: Vec<Resolved>,
     ) -> Self {
         let store = context.store.clone();
         let now = store.clock().now();
         let id = store.new_message_guid().to_string();
-        let repair = (context.role == Role::Submission).then(|| {
-            HeaderRepair::new(Missing {
-                date: mime::format_date(now),
-                message_id: format!("<{id}@{}>", context.hostname),
-            })
-        });
+        let hostname = ascii_hostname(&context.hostname);
+        let repair = HeaderRepair::new(submitter.map(|account| Missing {
+            from: match &transaction.reverse_path {
+                ReversePath::Mailbox(sender) => sender.to_string(),
+                ReversePath::Null => account.address.to_string(),
+            },
+            date: mime::format_date(now),
+            message_id: format!("<{id}@{hostname}>"),
+        }));
         let return_path = envelope::return_path(&transaction, &recipients);
-        let trace = trace_fields(&transaction, &return_path, peer, &context.hostname, &id, now);
+        let stays_here = recipients.iter().all(|it| it.foreign.is_empty() && it.lists.is_empty());
+        let trace = trace_fields(&transaction, stays_here, &return_path, peer, &hostname, &id, now);
         let mut message = Self {
-            lead: repair.is_none().then(Vec::new),
             ingest: Ok(store.ingest()),
             store,
             id,
-            submitter,
+            submitter: submitter.map(|account| account.id),
             transaction,
             recipients,
             repair,
@@ -65,35 +66,14 @@ impl Message {
 
     /// Takes the next octets of the message.
     pub(crate) async fn write(&mut self, bytes: &[u8]) {
-        match &mut self.repair {
-            Some(repair) => {
-                let mut repaired = Vec::with_capacity(bytes.len());
-                repair.push(bytes, &mut repaired);
-                self.store_bytes(&repaired).await;
-            }
-            None => match self.lead.take() {
-                None => self.store_bytes(bytes).await,
-                Some(mut lead) => {
-                    lead.extend_from_slice(bytes);
-                    match begins_with_field(&lead) {
-                        None => self.lead = Some(lead),
-                        Some(is_field) => self.begin_with(&lead, is_field).await,
-                    }
-                }
-            },
-        }
-    }
-
-    /// Stores the first octets behind the trace. Where no header begins there they are text, and must not pass for fields.
-    async fn begin_with(&mut self, lead: &[u8], is_field: bool) {
-        if !is_field {
-            self.store_bytes(b"\r\n").await;
-        }
-        self.store_bytes(lead).await;
+        let mut repaired = Vec::with_capacity(bytes.len());
+        self.repair.push(bytes, &mut repaired);
+        self.store_bytes(&repaired).await;
     }
 
     async fn store_bytes(&mut self, bytes: &[u8]) {
         if let Ok(ingest) = &mut self.ingest
+            && !bytes.is_empty()
             && let Err(error) = ingest.write(bytes).await
         {
             self.ingest = Err(error);
@@ -102,14 +82,9 @@ impl Message {
 
     /// The message is complete.
     pub(crate) async fn finish(mut self) -> Result<Ingested, StoreError> {
-        if let Some(repair) = &mut self.repair {
-            let mut rest = Vec::new();
-            repair.finish(&mut rest);
-            self.store_bytes(&rest).await;
-        }
-        if let Some(lead) = self.lead.take().filter(|lead| !lead.is_empty()) {
-            self.begin_with(&lead, false).await;
-        }
+        let mut rest = Vec::new();
+        self.repair.finish(&mut rest);
+        self.store_bytes(&rest).await;
         self.store.finish_ingest(self.ingest?).await
     }
 
@@ -133,36 +108,18 @@ impl Message {
     }
 }
 
-/// Whether a message begins with a header field (RFC 5322 2.2), or with the empty line that ends a header; `None`: more of it has to be seen.
-fn begins_with_field(lead: &[u8]) -> Option<bool> {
-    if BYTE_ORDER_MARK.starts_with(lead) {
-        return None;
-    }
-    let line = lead.strip_prefix(BYTE_ORDER_MARK).unwrap_or(lead);
-    let is_of_name = |byte: &u8| matches!(byte, b'!'..=b'9' | b';'..=b'~');
-    let name = line.iter().take_while(|byte| is_of_name(byte)).count();
-    // RFC 5322 4.5: white space in front of the colon.
-    match line.iter().skip(name).find(|byte| !matches!(byte, b' ' | b'\t')) {
-        None if line.len() < HEADER_LINE_BYTES_MAX => None,
-        Some(b':') => Some(name > 0),
-        _ => Some(lead.starts_with(b"\r\n") || is_from_line(line)),
+/// The server's name with A-labels.
+fn ascii_hostname(hostname: &str) -> String {
+    match Domain::parse(hostname) {
+        Ok(domain) if !hostname.is_ascii() => domain.to_string(),
+        _ => hostname.to_owned(),
     }
 }
-
-/// Whether it is the line that mailbox files have in front of each message, quoted perhaps: who reads headers passes it over.
-fn is_from_line(line: &[u8]) -> bool {
-    let quoted = line.iter().take_while(|byte| **byte == b'>').count();
-    line.get(quoted..).is_some_and(|line| line.starts_with(b"From "))
-}
-
-/// Some programs write it in front of everything.
-const BYTE_ORDER_MARK: &[u8] = b"\xEF\xBB\xBF";
-/// RFC 5322 2.1.1
-const HEADER_LINE_BYTES_MAX: usize = 998;
 
 /// Return-Path and Received. A recipient is named only where it is the only one, so that nobody learns of another.
 fn trace_fields(
     transaction: &Transaction,
+    stays_here: bool,
     return_path: &str,
     peer: IpAddr,
     hostname: &str,
@@ -175,9 +132,14 @@ fn trace_fields(
     };
     let hello: String = transaction.hello.chars().map(hello_char).collect();
     let for_one = match transaction.recipients.as_slice() {
-        [only] => format!("\r\n\tfor <{}>", only.as_sent),
-        _ => String::new(),
+        [only] => match &only.forward_path {
+            // RFC 6531 3.7.3: UTF-8 here would make a 7-bit message need SMTPUTF8 at the next server.
+            ForwardPath::Mailbox(address) if !address.is_ascii() => stays_here.then(|| only.as_sent.clone()),
+            path => Some(path.to_string()),
+        },
+        _ => None,
     };
+    let for_one = for_one.map(|path| format!("\r\n\tfor <{path}>")).unwrap_or_default();
     format!(
         "Return-Path: <{return_path}>\r\nReceived: from {hello} ({peer})\r\n\tby {hostname} with {} id {id}{for_one};\r\n\t{}\r\n",
         transaction.with,
@@ -196,6 +158,8 @@ fn hello_char(c: char) -> char {
 
 #[cfg(test)]
 mod tests {
+    use smtp_proto::Role;
+
     use super::*;
 
     fn transaction(hello: &str) -> Transaction {
@@ -232,37 +196,16 @@ mod tests {
     }
 
     #[test]
-    fn a_header_is_told_from_text() {
-        let told = |text: &str| begins_with_field(text.as_bytes());
-        for field in [
-            "Subject: x\r\n",
-            "Subject :x",
-            "X:",
-            "\r\nonly text",
-            "From a@b Mon Jan  1\r\n",
-        ] {
-            assert_eq!(told(field), Some(true), "{field:?}");
-        }
-        for text in [
-            "Backup failed on host7.\r\n",
-            "hello\r\n",
-            " Subject: x\r\n",
-            ": x\r\n",
-            "\u{e4}: x\r\n",
-        ] {
-            assert_eq!(told(text), Some(false), "{text:?}");
-        }
-        for undecided in ["", "Subj", "Subject ", "\u{feff}"] {
-            assert_eq!(told(undecided), None, "{undecided:?}");
-        }
-        assert_eq!(begins_with_field(b"\xEF\xBB"), None);
-        assert_eq!(told(&"x".repeat(998)), Some(false));
+    fn the_server_names_itself_with_a_labels() {
+        assert_eq!(ascii_hostname("mx.b\u{fc}cher.example"), "mx.xn--bcher-kva.example");
+        assert_eq!(ascii_hostname("MX.example"), "MX.example");
     }
 
     #[test]
     fn the_trace_tells_who_sent_what_to_whom() {
         let fields = trace_fields(
             &transaction("client.example"),
+            true,
             "a@b.example",
             "192.0.2.1".parse().unwrap(),
             "mx.example",
@@ -282,6 +225,7 @@ mod tests {
         transaction.recipients.push(transaction.recipients[0].clone());
         let fields = trace_fields(
             &transaction,
+            true,
             "",
             "2001:db8::1".parse().unwrap(),
             "mx",

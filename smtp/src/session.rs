@@ -22,7 +22,7 @@ use tokio::time::{Duration, Instant};
 use crate::message::Message;
 use crate::policy::Resolved;
 use crate::posting::Author;
-use crate::{finish, policy, rate};
+use crate::{finish, log, policy, rate};
 
 /// What all connections of a listener share.
 #[derive(Clone)]
@@ -214,6 +214,7 @@ impl Session {
                 self.output.add(&mut self.stream, &bytes).await?;
                 self.command_deadline = Instant::now() + SMTP_COMMAND_TIMEOUT;
             }
+            Action::Refused(refused) => log::refused(self.context.role, self.peer, &refused),
             Action::StartTls => {
                 self.start_tls().await?;
                 self.answer(Input::TlsDone, todo);
@@ -263,7 +264,7 @@ impl Session {
             }
             Action::DataBegin(transaction) => {
                 let recipients = std::mem::take(&mut self.recipients);
-                let submitter = self.account.as_ref().map(|account| account.id);
+                let submitter = self.account.as_ref();
                 self.message = Some(Box::new(
                     Message::begin(&self.context, self.peer, submitter, *transaction, recipients).await,
                 ));
@@ -296,16 +297,15 @@ impl Session {
     }
 
     fn login(&mut self, login: Result<Account, directory::LoginError>, todo: &mut VecDeque<Action>) {
-        let reply = match login {
+        let verdict = match login {
             Ok(account) => {
-                tracing::info!(peer = %self.peer, account = %account.id, "logged in");
+                log::logged_in(self.context.role, self.peer, &account);
                 self.account = Some(account);
-                return self.verdict(Verdict::Accepted, todo);
+                Verdict::Accepted
             }
-            Err(error) => policy::login_refusal(&error),
+            Err(error) => Verdict::Refused(policy::login_refusal(&error)),
         };
-        tracing::info!(peer = %self.peer, code = reply.code, "login failed");
-        self.verdict(Verdict::Refused(reply), todo);
+        self.verdict(verdict, todo);
     }
 
     fn verdict(&mut self, verdict: Verdict, todo: &mut VecDeque<Action>) {

@@ -20,6 +20,7 @@ pub(crate) use self::progress::Progress;
 use self::progress::Speaker;
 use crate::client::RelayClient;
 use crate::idle::Key;
+use crate::outgoing::Outgoing;
 use crate::servers::Server;
 use crate::session::{Session, Times, Withheld};
 use crate::{Envelope, Outcome, Recipient, Status, Task};
@@ -99,12 +100,19 @@ impl Attempt<'_> {
                 None => self.open_in_time(target).await?,
             };
             let rest = open.split_off(open.len().min(RELAY_RECIPIENTS_MAX));
-            let envelope = self.envelope(&open);
+            let message = match Outgoing::new(self.task.body, self.task.envelope, session.extensions()).await {
+                Ok(message) => message,
+                Err(reason) => {
+                    self.withhold(&Withheld::Unreadable(reason), progress);
+                    return Ok(());
+                }
+            };
+            let envelope = self.envelope(&open, &message);
             let times = Times {
                 reply: self.timeout(target.others),
                 end: self.end,
             };
-            let transacted = session.transact(envelope, &self.task, times).await;
+            let transacted = session.transact(envelope, &message, self.task.permission, times).await;
             if let Some(withheld) = transacted.withheld {
                 self.withhold(&withheld, progress);
                 return Ok(());
@@ -113,6 +121,7 @@ impl Attempt<'_> {
                 remote,
                 reports: session.extensions().dsn,
                 lacks_tls: session.lacks_offered_tls(),
+                lacks_login: session.skipped_login(),
             };
             let before = open.len();
             let verdicts = open.into_iter().zip(transacted.verdicts);
@@ -172,7 +181,7 @@ impl Attempt<'_> {
         }
     }
 
-    fn envelope(&self, indices: &[usize]) -> client::Envelope {
+    fn envelope(&self, indices: &[usize], message: &Outgoing<'_>) -> client::Envelope {
         let envelope: &Envelope = self.task.envelope;
         let recipients = indices.iter().filter_map(|index| envelope.recipients.get(*index));
         client::Envelope {
@@ -180,10 +189,10 @@ impl Attempt<'_> {
                 .reverse_path
                 .clone()
                 .map_or(ReversePath::Null, ReversePath::Mailbox),
-            size: self.task.body.size(),
-            eight_bit: envelope.eight_bit,
+            size: message.size,
+            eight_bit: message.eight_bit,
             smtputf8: envelope.smtputf8,
-            long_lines: envelope.long_lines,
+            long_lines: message.long_lines,
             require_tls: envelope.require_tls,
             ret: match (envelope.return_full, envelope.return_headers) {
                 (true, _) => Some(Ret::Full),

@@ -5,10 +5,12 @@
 
 mod attempt;
 mod client;
+mod convert;
 mod idle;
 mod mx;
 mod network;
 mod outcome;
+mod outgoing;
 mod reach;
 mod servers;
 mod session;

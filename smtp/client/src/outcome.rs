@@ -84,7 +84,7 @@ impl Outcome {
             }
             Obstacle::EightBitMime => (
                 Status(5, 6, 3),
-                "the server takes 7-bit messages only (no 8BITMIME): send the message as quoted-printable or base64",
+                "the server takes 7-bit messages only (no 8BITMIME), and the header needs UTF-8: use a header in ASCII",
             ),
             Obstacle::SmtpUtf8 => (
                 Status(5, 6, 7),

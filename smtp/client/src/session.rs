@@ -14,12 +14,14 @@ use core_types::limits::{
     RELAY_BLOCK_TIMEOUT, RELAY_DATA_TIMEOUT, RELAY_END_OF_DATA_TIMEOUT, RELAY_REPLY_TIMEOUT, SMTP_REPLY_LINE_BYTES_MAX,
 };
 use listener::{BoxStream, TlsError};
+use smtp_proto::Reply;
 use smtp_proto::client::{Action, Client, Config, End, Envelope, Extensions, Input, Phase, Verdict};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::time::Instant;
 
+use crate::outgoing::Outgoing;
 use crate::tls::Certificate;
-use crate::{Body, ClientTls, Permission, Task};
+use crate::{ClientTls, Permission};
 
 pub(crate) struct Session {
     /// `None` when a handshake has failed.
@@ -128,9 +130,19 @@ impl Session {
         self.client.extensions()
     }
 
-    /// The server offers TLS, which did not come about: everything goes in clear.
+    /// See [`Client::tls_refusal`].
+    pub(crate) fn tls_refusal(&self) -> Option<&Reply> {
+        self.client.tls_refusal()
+    }
+
+    /// See [`Client::skipped_login`].
+    pub(crate) fn skipped_login(&self) -> bool {
+        self.client.skipped_login()
+    }
+
+    /// The server offers TLS, or may do so, and it did not come about: everything goes in clear.
     pub(crate) fn lacks_offered_tls(&self) -> bool {
-        self.client.extensions().start_tls && !self.client.is_secure()
+        (self.extensions().start_tls || self.tls_refusal().is_some()) && !self.client.is_secure()
     }
 
     /// Whether it is open, and every reply was asked for. One too many would be taken for the answer to the next command, and in the end the
@@ -151,7 +163,13 @@ impl Session {
     }
 
     /// One message to some recipients.
-    pub(crate) async fn transact(&mut self, envelope: Envelope, task: &Task<'_>, times: Times) -> Transacted {
+    pub(crate) async fn transact(
+        &mut self,
+        envelope: Envelope,
+        message: &Outgoing<'_>,
+        permission: &dyn Permission,
+        times: Times,
+    ) -> Transacted {
         self.transactions += 1;
         self.times = Some(times);
         let mut verdicts = vec![Verdict::Unsettled; envelope.recipients.len()];
@@ -160,7 +178,7 @@ impl Session {
         loop {
             match self.next().await {
                 Event::SendBody => {
-                    if let Err(reason) = self.send_message(task.body, task.permission).await {
+                    if let Err(reason) = self.send_message(message, permission).await {
                         withheld = Some(reason);
                         // The only way out of a message that has begun: the server takes nothing that has no end.
                         self.break_off("the message is held back".to_owned());
@@ -194,17 +212,11 @@ impl Session {
     }
 
     /// The message, and its end when that is permitted.
-    async fn send_message(&mut self, body: &dyn Body, permission: &dyn Permission) -> Result<(), Withheld> {
-        let size = body.size();
-        let (mut sent, mut tail) = (0, Bytes::new());
-        while sent < size {
-            let mut piece = body.read(sent..size).await.map_err(Withheld::Unreadable)?;
-            piece.truncate(usize::try_from(size - sent).unwrap_or(usize::MAX));
-            if piece.is_empty() {
-                return Err(Withheld::Unreadable("it ends too early".to_owned()));
-            }
+    async fn send_message(&mut self, message: &Outgoing<'_>, permission: &dyn Permission) -> Result<(), Withheld> {
+        let (mut reader, mut sent, mut tail) = (message.reader(), 0, Bytes::new());
+        while let Some(mut piece) = reader.next().await.map_err(Withheld::Unreadable)? {
             sent += piece.len() as u64;
-            if sent == size {
+            if sent == message.size {
                 tail = piece.split_off(piece.len().saturating_sub(TAIL_BYTES));
             }
             self.handle(Input::Body(&piece));

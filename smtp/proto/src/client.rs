@@ -7,8 +7,10 @@
 //!
 //! Not here: sockets, TLS, time, which server, when to try again.
 
+mod auth;
 mod command;
 mod extensions;
+mod line_ends;
 mod machine;
 mod reply;
 #[cfg(test)]

@@ -17,24 +17,25 @@ pub(crate) enum Command<'a> {
     Vrfy,
     Expn,
     Help,
-    Quit(&'a [u8]),
+    Quit,
     StartTls(&'a [u8]),
     Auth(&'a [u8]),
     /// The first line of an HTTP request (cross-protocol attack on a browser's behalf).
     Http,
     /// PROXY, XCLIENT, XFORWARD: the peer claims another address.
     Proxy,
-    /// A bare CR or LF is in the line.
+    /// A bare CR is within the line.
     LineEnds,
     Unknown,
 }
 
 impl<'a> Command<'a> {
     pub(crate) fn parse(line: &'a [u8]) -> Self {
-        if line.iter().any(|byte| matches!(byte, b'\r' | b'\n')) {
+        let line = line.trim_ascii();
+        if line.contains(&b'\r') {
             return Self::LineEnds;
         }
-        let end = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());
+        let end = line.iter().position(u8::is_ascii_whitespace).unwrap_or(line.len());
         let (verb, rest) = line.split_at_checked(end).unwrap_or((line, b""));
         let argument = rest.trim_ascii();
         match verb.to_ascii_uppercase().as_slice() {
@@ -50,7 +51,7 @@ impl<'a> Command<'a> {
             b"VRFY" => Self::Vrfy,
             b"EXPN" => Self::Expn,
             b"HELP" => Self::Help,
-            b"QUIT" => Self::Quit(argument),
+            b"QUIT" => Self::Quit,
             b"STARTTLS" => Self::StartTls(argument),
             b"AUTH" => Self::Auth(argument),
             b"GET" | b"POST" | b"PUT" | b"HEAD" | b"DELETE" | b"OPTIONS" | b"PATCH" | b"TRACE" | b"CONNECT"
@@ -59,11 +60,28 @@ impl<'a> Command<'a> {
             _ => Self::Unknown,
         }
     }
+
+    /// The verb for the log; `other` for commands that play no part in a login or a transaction.
+    pub(crate) const fn verb(self) -> &'static str {
+        match self {
+            Self::Helo(_) => "HELO",
+            Self::Ehlo(_) => "EHLO",
+            Self::Lhlo(_) => "LHLO",
+            Self::Mail(_) => "MAIL",
+            Self::Rcpt(_) => "RCPT",
+            Self::Data(_) => "DATA",
+            Self::Bdat(_) => "BDAT",
+            Self::StartTls(_) => "STARTTLS",
+            Self::Auth(_) => "AUTH",
+            _ => "other",
+        }
+    }
 }
 
-/// What stands behind `FROM:` or `TO:`, in any case.
+/// What stands behind `FROM` or `TO`, in any case, and its colon.
 pub(crate) fn strip_keyword<'a>(argument: &'a [u8], keyword: &[u8]) -> Option<&'a [u8]> {
     let (head, rest) = argument.split_at_checked(keyword.len())?;
+    let rest = rest.trim_ascii_start().strip_prefix(b":")?;
     head.eq_ignore_ascii_case(keyword).then_some(rest)
 }
 
@@ -77,12 +95,13 @@ mod tests {
         assert_eq!(Command::parse(b"data"), Command::Data(b""));
         assert_eq!(Command::parse(b""), Command::Unknown);
         assert_eq!(Command::parse(b"DATAX"), Command::Unknown);
-        assert_eq!(Command::parse(b"NOOP\nRSET"), Command::LineEnds);
+        assert_eq!(Command::parse(b"NOOP\rRSET"), Command::LineEnds);
+        assert_eq!(Command::parse(b" HELO\tx\r"), Command::Helo(b"x"));
     }
 
     #[test]
     fn the_keyword_is_stripped_in_any_case() {
-        assert_eq!(strip_keyword(b"from:<a@b>", b"FROM:"), Some(b"<a@b>".as_slice()));
-        assert_eq!(strip_keyword(b"FRO", b"FROM:"), None);
+        assert_eq!(strip_keyword(b"from :<a@b>", b"FROM"), Some(b"<a@b>".as_slice()));
+        assert_eq!(strip_keyword(b"FRO", b"FROM"), None);
     }
 }

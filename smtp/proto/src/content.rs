@@ -1,9 +1,9 @@
 //! Reading the octets of a message: DATA (RFC 5321 4.5.2) and BDAT (RFC 3030).
 //!
-//! Only CRLF.CRLF ends DATA. Anything near it that is not exactly that is read on to the true end and then refused, so
-//! that client and server never disagree about where a message ends (CVE-2023-51764). What is let through has CRLF line
-//! ends only: on the relay and LMTP listeners a bare LF that is not beside a lone dot becomes CRLF; a bare CR is refused
-//! everywhere. The size that counts is that of the stored form.
+//! Only CRLF.CRLF ends DATA. A lone dot between any other line ends is read on to the true end and then refused, so
+//! that client and server never disagree about where a message ends (CVE-2023-51764). The stored form has CRLF line
+//! ends only: a bare LF becomes CRLF, and bare CRs become one space within a line and are dropped at its ends. The size
+//! that counts is that of the stored form.
 //! Not here: replies, storing. Memory: a few counters, no line buffer.
 
 use core_types::limits::{HEADER_BLOCK_BYTES_MAX, RECEIVED_COUNT_MAX, SMTP_DRAIN_FACTOR};
@@ -20,44 +20,49 @@ pub(crate) enum Refusal {
     Size,
     HeaderBlock,
     RoutingLoop,
-    NoHeader,
 }
 
 impl Refusal {
     pub(crate) const fn reply(self) -> Reply {
         match self {
-            Self::LineEnds => Reply::new(550, Enhanced(5, 5, 2), "Message has line ends other than CRLF"),
+            Self::LineEnds => Reply::new(
+                550,
+                Enhanced(5, 5, 2),
+                "A line with only a dot must have CRLF before and after it",
+            ),
             Self::Size => Reply::new(552, Enhanced(5, 3, 4), "Message is larger than the limit"),
             Self::HeaderBlock => Reply::new(552, Enhanced(5, 3, 4), "Header block is larger than the limit"),
             Self::RoutingLoop => Reply::new(554, Enhanced(5, 4, 6), "Too many Received fields: routing loop"),
-            Self::NoHeader => Reply::new(554, Enhanced(5, 6, 0), "Message does not begin with a header field"),
         }
     }
 }
 
-/// Where in the stream of octets the reader is. `after_lf`: the line before ended in a bare LF.
+/// Where in the stream of octets the reader is.
 #[derive(Clone, Copy, Debug)]
 enum At {
-    LineStart { after_lf: bool },
-    Dot { after_lf: bool },
-    DotCr { after_lf: bool },
+    LineStart(Break),
+    Dot(Break),
+    DotCr(Break),
     Text,
-    Cr,
+    /// Behind one CR or more. `in_text`: the line has text before them.
+    Cr {
+        in_text: bool,
+    },
 }
 
-/// The rules of the listener.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Rules {
-    /// Any bare LF is refused, and so is a message without a header (submission).
-    pub(crate) strict: bool,
-    /// Octets of the stored form.
-    pub(crate) size_max: u64,
+/// What came before a place that some server could take for the start of a line.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Break {
+    Crlf,
+    Lf,
+    Cr,
 }
 
 /// Reads one message.
 #[derive(Debug)]
 pub(crate) struct ContentReader {
-    rules: Rules,
+    /// Octets of the stored form.
+    size_max: u64,
     at: At,
     header: HeaderScan,
     stored_bytes: u64,
@@ -66,10 +71,10 @@ pub(crate) struct ContentReader {
 }
 
 impl ContentReader {
-    pub(crate) const fn new(rules: Rules) -> Self {
+    pub(crate) const fn new(size_max: u64) -> Self {
         Self {
-            rules,
-            at: At::LineStart { after_lf: false },
+            size_max,
+            at: At::LineStart(Break::Crlf),
             header: HeaderScan::new(),
             stored_bytes: 0,
             read_bytes: 0,
@@ -84,12 +89,12 @@ impl ContentReader {
 
     /// Whether so much was read beyond the limit that the true end is not waited for.
     pub(crate) const fn is_past_drain(&self) -> bool {
-        self.read_bytes > self.rules.size_max.saturating_mul(SMTP_DRAIN_FACTOR)
+        self.read_bytes > self.size_max.saturating_mul(SMTP_DRAIN_FACTOR)
     }
 
     /// Whether so many octets more would pass the limit.
     pub(crate) const fn would_pass(&self, more: u64) -> bool {
-        self.stored_bytes.saturating_add(more) > self.rules.size_max
+        self.stored_bytes.saturating_add(more) > self.size_max
     }
 
     /// Reads DATA: appends the stored form to `out`; says how many octets of `input` it used and whether the end of
@@ -107,23 +112,14 @@ impl ContentReader {
         self.read_bytes += input.len() as u64;
     }
 
-    /// The message is over.
-    pub(crate) fn finish(&mut self) {
-        // Only a chunk can end so: DATA ends behind a line end.
-        if matches!(self.at, At::Cr) {
-            self.refuse(Refusal::LineEnds);
-        }
-        self.header.finish();
-        self.check_header();
-    }
-
     fn read<'a>(&mut self, mut input: &'a [u8], dots: bool, out: &mut Vec<u8>) -> (&'a [u8], bool) {
         while let Some((&byte, rest)) = input.split_first() {
             match (self.at, byte) {
-                (At::LineStart { after_lf }, b'.') if dots => self.at = At::Dot { after_lf },
-                (At::LineStart { .. } | At::Text, b'\r') => self.at = At::Cr,
-                (At::LineStart { .. } | At::Text, b'\n') => self.bare_lf(b"\r\n", out),
-                (At::LineStart { .. } | At::Text, _) => {
+                (At::LineStart(after), b'.') if dots => self.at = At::Dot(after),
+                (At::LineStart(_), b'\r') => self.at = At::Cr { in_text: false },
+                (At::Text, b'\r') => self.at = At::Cr { in_text: true },
+                (At::LineStart(_) | At::Text, b'\n') => self.end_line(Break::Lf, out),
+                (At::LineStart(_) | At::Text, _) => {
                     let end = input
                         .iter()
                         .position(|byte| matches!(byte, b'\r' | b'\n'))
@@ -134,32 +130,34 @@ impl ContentReader {
                     input = rest;
                     continue;
                 }
-                (At::Dot { after_lf }, b'\r') => self.at = At::DotCr { after_lf },
-                (At::Dot { .. }, b'\n') => {
+                (At::Dot(after), b'\r') => self.at = At::DotCr(after),
+                (At::Dot(_), b'\n') => {
                     self.refuse(Refusal::LineEnds);
-                    self.bare_lf(b".\r\n", out);
+                    self.at = At::LineStart(Break::Lf);
                 }
-                (At::Dot { after_lf }, _) => {
-                    // RFC 5321 4.5.2: the first dot goes. Behind a bare LF this is no line start for the sender's
-                    // stuffing, so nothing is taken away there.
-                    if after_lf {
+                (At::Dot(after), _) => {
+                    // RFC 5321 4.5.2: the first dot goes. Some clients stuff behind a bare LF and others do not, so
+                    // there only a doubled dot counts as stuffed.
+                    let is_stuffed = after == Break::Crlf || (after == Break::Lf && byte == b'.');
+                    if !is_stuffed {
                         self.emit(b".", out);
                     }
                     self.at = At::Text;
                     continue;
                 }
-                (At::DotCr { after_lf: false }, b'\n') => return (rest, true),
-                (At::DotCr { after_lf: true }, b'\n') => {
+                (At::DotCr(Break::Crlf), b'\n') => return (rest, true),
+                (At::DotCr(_), _) => {
                     self.refuse(Refusal::LineEnds);
-                    self.at = At::LineStart { after_lf: false };
+                    self.at = At::Cr { in_text: true };
+                    continue;
                 }
-                (At::Cr, b'\n') => {
-                    self.emit(b"\r\n", out);
-                    self.at = At::LineStart { after_lf: false };
-                }
-                (At::DotCr { .. } | At::Cr, _) => {
-                    self.refuse(Refusal::LineEnds);
-                    self.at = At::Text;
+                (At::Cr { .. }, b'\r') => {}
+                (At::Cr { .. }, b'\n') => self.end_line(Break::Crlf, out),
+                (At::Cr { in_text }, _) => {
+                    if in_text {
+                        self.emit(b" ", out);
+                    }
+                    self.at = At::LineStart(Break::Cr);
                     continue;
                 }
             }
@@ -168,12 +166,9 @@ impl ContentReader {
         (input, false)
     }
 
-    fn bare_lf(&mut self, stored: &[u8], out: &mut Vec<u8>) {
-        if self.rules.strict {
-            self.refuse(Refusal::LineEnds);
-        }
-        self.emit(stored, out);
-        self.at = At::LineStart { after_lf: true };
+    fn end_line(&mut self, with: Break, out: &mut Vec<u8>) {
+        self.emit(b"\r\n", out);
+        self.at = At::LineStart(with);
     }
 
     fn emit(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
@@ -194,8 +189,6 @@ impl ContentReader {
             self.refuse(Refusal::HeaderBlock);
         } else if self.header.received_count > RECEIVED_COUNT_MAX {
             self.refuse(Refusal::RoutingLoop);
-        } else if self.rules.strict && self.header.missing {
-            self.refuse(Refusal::NoHeader);
         }
     }
 
@@ -216,23 +209,16 @@ mod tests {
         for (bytes, refusal) in [(-1, None), (0, None), (1, Some(Refusal::HeaderBlock))] {
             let length = HEADER_BLOCK_BYTES_MAX.checked_add_signed(bytes - 6).unwrap();
             let message = [b"A: ".to_vec(), vec![b'x'; length], b"\r\n\r\nbody".to_vec()].concat();
-            let mut reader = ContentReader::new(Rules {
-                strict: true,
-                size_max: u64::MAX,
-            });
+            let mut reader = ContentReader::new(u64::MAX);
             reader.read_chunk(&message, &mut Vec::new());
             // The CR of the empty line is the last octet that counts.
-            reader.finish();
             assert_eq!(reader.refusal(), refusal, "{bytes}");
         }
     }
 
     #[test]
     fn what_follows_the_end_of_data_is_left() {
-        let mut reader = ContentReader::new(Rules {
-            strict: false,
-            size_max: 10,
-        });
+        let mut reader = ContentReader::new(10);
         let mut out = Vec::new();
         assert_eq!(reader.read_data(b"x\r\n.\r\nQUIT", &mut out), (6, true));
         assert_eq!(out, b"x\r\n");

@@ -111,6 +111,7 @@ impl Observer {
     fn observe(&mut self, action: Action) -> Option<Input<'static>> {
         match action {
             Action::Reply(bytes) => check_replies(&bytes),
+            Action::Refused(refused) => assert!(refused.reply.code >= 400, "only refusals are reported"),
             Action::Delay(_) => {}
             Action::Close => self.closed = true,
             Action::StartTls => return Some(Input::TlsDone),

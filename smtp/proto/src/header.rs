@@ -1,5 +1,4 @@
-//! Counts what must be known of a message's header block while it streams by: its octets, its Received fields (RFC 5321
-//! 6.3), and whether it begins with a field at all (RFC 5322 2.2).
+//! Counts the octets and the Received fields (RFC 5321 6.3) of a header block while it streams by.
 //!
 //! Eats the stored form (CRLF only). Memory: a few counters. Not here: the meaning of any field.
 
@@ -19,15 +18,15 @@ enum At {
 #[derive(Debug)]
 pub(crate) struct HeaderScan {
     at: At,
-    first_line: bool,
+    has_field: bool,
+    /// The first line was no field.
+    has_lead: bool,
     name_bytes: usize,
     name_is_received: bool,
     /// Octets of the header block so far.
     pub(crate) bytes: usize,
     /// Received fields so far.
     pub(crate) received_count: usize,
-    /// The message does not begin with a header field.
-    pub(crate) missing: bool,
 }
 
 const RECEIVED: &[u8] = b"received";
@@ -36,12 +35,12 @@ impl HeaderScan {
     pub(crate) const fn new() -> Self {
         Self {
             at: At::LineStart,
-            first_line: true,
+            has_field: false,
+            has_lead: false,
             name_bytes: 0,
             name_is_received: true,
             bytes: 0,
             received_count: 0,
-            missing: false,
         }
     }
 
@@ -56,20 +55,10 @@ impl HeaderScan {
         }
     }
 
-    /// The message is over.
-    pub(crate) fn finish(&mut self) {
-        if self.first_line && self.at != At::Rest && self.at != At::Body {
-            self.no_field();
-        }
-    }
-
     fn push_byte(&mut self, byte: u8) {
         match (self.at, byte) {
-            (At::LineStart, b'\r') => {
-                self.missing |= self.first_line;
-                self.at = At::Body;
-            }
-            (At::LineStart, b' ' | b'\t') => self.no_field(),
+            (At::LineStart, b'\r') => self.at = At::Body,
+            (At::LineStart, b' ' | b'\t') => self.at = At::Rest,
             (At::LineStart, _) => {
                 self.at = At::Name;
                 self.name_bytes = 0;
@@ -80,10 +69,7 @@ impl HeaderScan {
             (At::NameSpace, b' ' | b'\t') => {}
             (At::NameSpace, b':') => self.end_name(),
             (At::NameSpace, _) => self.no_field(),
-            (At::Rest, b'\n') => {
-                self.at = At::LineStart;
-                self.first_line = false;
-            }
+            (At::Rest, b'\n') => self.at = At::LineStart,
             (At::Rest | At::Body, _) => {}
         }
     }
@@ -104,13 +90,15 @@ impl HeaderScan {
         if self.name_is_received && self.name_bytes == RECEIVED.len() {
             self.received_count += 1;
         }
+        self.has_field = true;
         self.at = At::Rest;
     }
 
-    /// This line is no field: as the first line it means that there is no header block; later it is passed over.
+    /// This line is no field, and is passed over. One such line may lead the header: an mbox `From ` line, or a field
+    /// behind a byte order mark. A second one means that there is no header.
     fn no_field(&mut self) {
-        self.missing |= self.first_line;
-        self.at = if self.first_line { At::Body } else { At::Rest };
+        let is_text = !self.has_field && std::mem::replace(&mut self.has_lead, true);
+        self.at = if is_text { At::Body } else { At::Rest };
     }
 }
 
@@ -118,13 +106,12 @@ impl HeaderScan {
 mod tests {
     use super::*;
 
-    fn scan(text: &str) -> (usize, usize, bool) {
+    fn scan(text: &str) -> (usize, usize) {
         let mut header = HeaderScan::new();
         for byte in text.bytes() {
             header.push(&[byte]);
         }
-        header.finish();
-        (header.bytes, header.received_count, header.missing)
+        (header.bytes, header.received_count)
     }
 
     #[test]
@@ -142,22 +129,10 @@ mod tests {
     }
 
     #[test]
-    fn a_first_line_that_is_no_field_means_no_header() {
-        for text in [
-            "",
-            "\r\n",
-            "hello\r\n\r\n",
-            " A: b\r\n",
-            ": b\r\n",
-            "A\0: b\r\n",
-            "From x y: z",
-            "hello",
-            "ü: x\r\n",
-        ] {
-            assert!(scan(text).2, "{text:?}");
+    fn one_line_may_lead_the_header() {
+        for lead in ["From a Mon Jan  5 03:00:00 2026\r\n", "\u{feff}A: b\r\n c\r\n"] {
+            assert_eq!(scan(&format!("{lead}Received: x\r\n")).1, 1, "{lead:?}");
         }
-        for text in ["A: b\r\n", "A:", "A :b", "X-Y:\r\nhello\r\n"] {
-            assert!(!scan(text).2, "{text:?}");
-        }
+        assert_eq!(scan("hello\r\nworld\r\nReceived: x\r\n"), (13, 0));
     }
 }

@@ -1,7 +1,7 @@
 //! Command lines out of a stream of octets.
 //!
-//! Only CRLF ends a line (RFC 5321 2.3.8); a bare CR or LF stays in it, and the parser refuses such a line. Memory: one
-//! line up to the limit; the rest of a longer one is discarded octet by octet.
+//! LF ends a line, with or without the CR that RFC 5321 2.3.8 asks for. A bare CR stays in the line, and the parser
+//! refuses it. Memory: one line up to the limit; the rest of a longer one is discarded octet by octet.
 
 use core_types::limits::SMTP_LINE_CLOSE_BYTES;
 
@@ -13,6 +13,7 @@ pub(crate) struct LineReader {
     total: usize,
     after_cr: bool,
     discarding: bool,
+    ended_in_lf: bool,
 }
 
 /// What reading came to.
@@ -20,7 +21,7 @@ pub(crate) struct LineReader {
 pub(crate) enum LineEvent {
     /// The input is used up.
     Partial,
-    /// A line, without its CRLF.
+    /// A line, without its line end.
     Line(Vec<u8>),
     /// The line passed its limit: what there was of it. Said once; the rest of the line is discarded.
     TooLong(Vec<u8>),
@@ -32,6 +33,11 @@ impl LineReader {
     /// Whether nothing of a line has arrived yet.
     pub(crate) const fn is_empty(&self) -> bool {
         self.total == 0
+    }
+
+    /// Whether the last line ended in a bare LF.
+    pub(crate) const fn ended_in_lf(&self) -> bool {
+        self.ended_in_lf
     }
 
     /// Octets held.
@@ -50,14 +56,15 @@ impl LineReader {
         for (index, &byte) in input.iter().enumerate() {
             let used = index + 1;
             self.total += 1;
-            if byte == b'\n' && self.after_cr {
-                let discarded = self.discarding;
+            if byte == b'\n' {
+                let (discarded, after_cr) = (self.discarding, self.after_cr);
                 let mut line = std::mem::take(&mut self.line);
                 self.clear();
                 if discarded {
                     continue;
                 }
-                line.pop();
+                self.ended_in_lf = !after_cr;
+                line.truncate(line.len() - usize::from(after_cr));
                 return (used, LineEvent::Line(line));
             }
             if self.total > SMTP_LINE_CLOSE_BYTES {
@@ -81,13 +88,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_crlf_ends_a_line() {
+    fn lf_ends_a_line_and_cr_does_not() {
         let mut reader = LineReader::default();
-        assert_eq!(reader.read(b"a\nb\rc\r", |_| 100), (6, LineEvent::Partial));
-        assert_eq!(
-            reader.read(b"\nrest", |_| 100),
-            (1, LineEvent::Line(b"a\nb\rc".to_vec()))
-        );
+        assert_eq!(reader.read(b"a\nb", |_| 100), (2, LineEvent::Line(b"a".to_vec())));
+        assert!(reader.ended_in_lf());
+        assert_eq!(reader.read(b"b\rc\r", |_| 100), (4, LineEvent::Partial));
+        assert_eq!(reader.read(b"\nrest", |_| 100), (1, LineEvent::Line(b"b\rc".to_vec())));
+        assert!(!reader.ended_in_lf());
     }
 
     #[test]
@@ -108,7 +115,7 @@ mod tests {
             (5, LineEvent::TooLong(b"01234".to_vec()))
         );
         assert_eq!(
-            reader.read(b"56789\n\r\nNOOP\r\n", |_| 4),
+            reader.read(b"567890\r\nNOOP\r\n", |_| 4),
             (14, LineEvent::Line(b"NOOP".to_vec()))
         );
         assert!(matches!(reader.read(b"012345", |_| 4).1, LineEvent::TooLong(_)));

@@ -9,6 +9,7 @@
 
 mod commands;
 mod message;
+mod refused;
 mod sasl;
 mod strikes;
 pub(crate) mod transaction;
@@ -17,14 +18,15 @@ use std::{fmt, time::Duration};
 
 use core_types::limits::{SASL_BYTES_MAX, SMTP_LINE_BYTES_MAX, SMTP_PENDING_BYTES_MAX, SMTP_READ_BYTES_MAX};
 
+pub use self::refused::Refused;
 use self::{
+    refused::Subject,
     sasl::Sasl,
     strikes::Strikes,
     transaction::{Beginning, Content, Recipient, Transaction},
 };
 use crate::{
     command::Command,
-    content::Rules,
     line::{LineEvent, LineReader},
     path::ReversePath,
     reply::{Enhanced, Reply},
@@ -35,7 +37,7 @@ use crate::{
 pub enum Role {
     /// Mail from other servers (RFC 5321): no AUTH.
     Relay,
-    /// Mail from people (RFC 6409): AUTH before MAIL, no repairs of what they send.
+    /// Mail from people (RFC 6409): AUTH before MAIL.
     Submission,
     /// Mail from a trusted mail system (RFC 2033): a reply per recipient.
     Lmtp,
@@ -105,6 +107,8 @@ pub enum Verdict {
 pub enum Action {
     /// Send these octets: one or more whole replies.
     Reply(Vec<u8>),
+    /// For the log: a negative reply follows.
+    Refused(Box<Refused>),
     /// Send what is unsent, do the handshake, then [`Input::TlsDone`]. Nothing that was read before counts.
     StartTls,
     /// Question: do these credentials hold?
@@ -231,6 +235,7 @@ pub struct Machine {
     config: Config,
     state: State,
     session: Session,
+    subject: Subject,
     strikes: Strikes,
     lines: LineReader,
     pending: Vec<u8>,
@@ -257,6 +262,7 @@ impl Machine {
             config,
             state: State::Greeting,
             session: Session::default(),
+            subject: Subject::default(),
             strikes: Strikes::default(),
             lines: LineReader::default(),
             pending: Vec::new(),
@@ -321,8 +327,8 @@ impl Machine {
                 self.state = State::Idle;
             }
             (Input::Timeout, State::StartTls) | (Input::Disconnected, _) => self.hang_up(out),
-            (Input::Timeout, _) => self.close(&TIMEOUT, out),
-            (Input::Shutdown, _) => self.close(&SHUTDOWN, out),
+            (Input::Timeout, _) => self.leave(&TIMEOUT, out),
+            (Input::Shutdown, _) => self.leave(&SHUTDOWN, out),
             (Input::Connected | Input::EarlyInput | Input::TlsDone, _) => {}
         }
     }
@@ -411,7 +417,11 @@ impl Machine {
             LineEvent::Partial => {}
             LineEvent::Line(line) if in_sasl => self.sasl_line(&line, out),
             LineEvent::Line(line) => self.command(&line, used < input.len(), out),
-            LineEvent::TooLong(line) => self.line_too_long(in_sasl || is_auth(&line), out),
+            LineEvent::TooLong(_) if in_sasl => self.line_too_long(true, out),
+            LineEvent::TooLong(line) => {
+                self.begin_command(Command::parse(&line));
+                self.line_too_long(is_auth(&line), out);
+            }
             LineEvent::Flood => self.hang_up(out),
         }
         used
@@ -428,8 +438,22 @@ impl Machine {
         }
     }
 
+    /// Forgets what earlier commands concerned, unless their transaction is still open.
+    fn begin_command(&mut self, command: Command<'_>) {
+        self.subject.command = command.verb();
+        self.subject.user = refused::excerpt(self.identity().unwrap_or_default());
+        if matches!(self.state, State::Idle) {
+            self.subject.sender.clear();
+        }
+        if !matches!(self.state, State::Chunks(_)) {
+            self.subject.recipients = Vec::new();
+        }
+    }
+
     fn command(&mut self, line: &[u8], more: bool, out: &mut Vec<Action>) {
-        match Command::parse(line) {
+        let command = Command::parse(line);
+        self.begin_command(command);
+        match command {
             Command::Helo(argument) => self.hello(argument, false, Role::Lmtp != self.config.role, out),
             Command::Ehlo(argument) => self.hello(argument, true, Role::Lmtp != self.config.role, out),
             Command::Lhlo(argument) => self.hello(argument, true, Role::Lmtp == self.config.role, out),
@@ -441,7 +465,7 @@ impl Machine {
             Command::Noop => self.junk(&commands::NOOP, out),
             Command::Vrfy => self.junk(&commands::VRFY, out),
             Command::Help => self.junk(&commands::HELP, out),
-            Command::Quit(argument) => self.quit(argument, out),
+            Command::Quit => self.leave(&commands::BYE, out),
             Command::StartTls(argument) => self.start_tls(argument, more, out),
             Command::Auth(argument) => self.auth(argument, out),
             Command::Http => self.close(&commands::HTTP, out),
@@ -465,13 +489,6 @@ impl Machine {
         }
     }
 
-    const fn rules(&self) -> Rules {
-        Rules {
-            strict: matches!(self.config.role, Role::Submission),
-            size_max: self.config.size_max,
-        }
-    }
-
     /// Ends the transaction, if there is one.
     fn drop_transaction(&mut self, out: &mut Vec<Action>) {
         // After EndOfData the message's fate is the server's alone.
@@ -485,8 +502,14 @@ impl Machine {
         }
     }
 
-    /// Says a last word and closes.
+    /// Refuses to go on, and closes.
     fn close(&mut self, reply: &Reply, out: &mut Vec<Action>) {
+        self.report(reply, &self.subject.recipients, out);
+        self.leave(reply, out);
+    }
+
+    /// Says a last word and closes.
+    fn leave(&mut self, reply: &Reply, out: &mut Vec<Action>) {
         self.drop_transaction(out);
         push_reply(reply, out);
         self.hang_up(out);

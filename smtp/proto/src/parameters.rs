@@ -1,7 +1,8 @@
 //! Parameters of MAIL and RCPT: SIZE (RFC 1870), BODY (RFC 6152), SMTPUTF8 (RFC 6531), RET, ENVID, NOTIFY and ORCPT (RFC
 //! 3461), AUTH (RFC 4954 5), REQUIRETLS (RFC 8689 2).
 //!
-//! A parameter may stand once. Not here: what the server does with them.
+//! Unknown keywords are refused, and so are malformed values that would change how the message is handled. Values that
+//! are unused or only passed on never cost a message. Of a repeated parameter the last one counts.
 
 use crate::reply::{Enhanced, Reply};
 
@@ -58,7 +59,6 @@ pub(crate) struct MailParameters {
     pub(crate) ret: Option<Ret>,
     pub(crate) envid: Option<String>,
     pub(crate) require_tls: bool,
-    auth: bool,
 }
 
 /// Parameters of RCPT.
@@ -79,17 +79,20 @@ pub(crate) const UNKNOWN: Reply = Reply::new(555, Enhanced(5, 5, 4), "Unknown pa
 impl MailParameters {
     pub(crate) fn parse(text: &str) -> Result<Self, Reply> {
         let mut all = Self::default();
-        for (keyword, value) in split(text)? {
+        for (keyword, value) in split(text) {
             match (keyword.as_str(), value) {
-                ("SIZE", Some(value)) => once(&mut all.size, parse_size(value))?,
-                ("BODY", Some(value)) => once(&mut all.body, parse_body(value))?,
-                ("RET", Some(value)) => once(&mut all.ret, parse_ret(value))?,
-                ("ENVID", Some(value)) if value.len() <= ENVID_BYTES_MAX => once(&mut all.envid, decode_xtext(value))?,
-                ("SMTPUTF8", None) if !all.smtputf8 => all.smtputf8 = true,
-                ("REQUIRETLS", None) if !all.require_tls => all.require_tls = true,
-                // RFC 4954 5: read and, since no relay is trusted to say so, taken as <>.
-                ("AUTH", Some(value)) if !all.auth && decode_xtext(value).is_some() => all.auth = true,
-                ("SIZE" | "BODY" | "RET" | "ENVID" | "SMTPUTF8" | "REQUIRETLS" | "AUTH", _) => return Err(MALFORMED),
+                ("SIZE" | "RET" | "ENVID", "") => {}
+                ("SIZE", _) => all.size = Some(parse_size(value).ok_or(MALFORMED)?),
+                // RFC 3030 3: it is not offered, and such a message would not survive the repair of line ends.
+                ("BODY", _) if value.eq_ignore_ascii_case("BINARYMIME") => return Err(MALFORMED),
+                ("BODY", _) => all.body = parse_body(value),
+                ("RET", _) => all.ret = Some(parse_ret(value).ok_or(MALFORMED)?),
+                ("ENVID", _) => all.envid = passed_on(value, ENVID_BYTES_MAX),
+                ("SMTPUTF8", _) => all.smtputf8 = true,
+                ("REQUIRETLS", "") => all.require_tls = true,
+                ("REQUIRETLS", _) => return Err(MALFORMED),
+                // RFC 4954 5: no relay is trusted to say it, so it is taken as <>.
+                ("AUTH", _) => {}
                 _ => return Err(UNKNOWN),
             }
         }
@@ -100,11 +103,11 @@ impl MailParameters {
 impl RcptParameters {
     pub(crate) fn parse(text: &str) -> Result<Self, Reply> {
         let mut all = Self::default();
-        for (keyword, value) in split(text)? {
-            match (keyword.as_str(), value) {
-                ("NOTIFY", Some(value)) => once(&mut all.notify, parse_notify(value))?,
-                ("ORCPT", Some(value)) => once(&mut all.original_recipient, parse_orcpt(value))?,
-                ("NOTIFY" | "ORCPT", None) => return Err(MALFORMED),
+        for (keyword, value) in split(text) {
+            match (keyword.as_str(), value.trim_end_matches(',')) {
+                ("NOTIFY", "") => {}
+                ("NOTIFY", value) => all.notify = Some(parse_notify(value).ok_or(MALFORMED)?),
+                ("ORCPT", _) => all.original_recipient = parse_orcpt(value),
                 _ => return Err(UNKNOWN),
             }
         }
@@ -112,32 +115,12 @@ impl RcptParameters {
     }
 }
 
-fn once<T>(slot: &mut Option<T>, value: Option<T>) -> Result<(), Reply> {
-    if slot.is_some() || value.is_none() {
-        return Err(MALFORMED);
-    }
-    *slot = value;
-    Ok(())
-}
-
-/// `esmtp-keyword ["=" esmtp-value]` (RFC 5321 4.1.2), keywords in upper case.
-fn split(text: &str) -> Result<Vec<(String, Option<&str>)>, Reply> {
-    let words = text.split(' ').filter(|word| !word.is_empty());
-    words
-        .map(|word| {
-            let (keyword, value) = match word.split_once('=') {
-                Some((keyword, value)) => (keyword, Some(value)),
-                None => (word, None),
-            };
-            let keyword_fits = !keyword.is_empty() && keyword.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-            let value_fits = value.is_none_or(|value| !value.is_empty() && !value.chars().any(char::is_control));
-            if keyword_fits && value_fits {
-                Ok((keyword.to_ascii_uppercase(), value))
-            } else {
-                Err(MALFORMED)
-            }
-        })
-        .collect()
+/// `esmtp-keyword ["=" esmtp-value]` (RFC 5321 4.1.2): keywords in upper case, and an empty value where there is none.
+fn split(text: &str) -> impl Iterator<Item = (String, &str)> {
+    text.split_ascii_whitespace().map(|word| {
+        let (keyword, value) = word.split_once('=').unwrap_or((word, ""));
+        (keyword.to_ascii_uppercase(), value)
+    })
 }
 
 /// RFC 1870 4: up to 20 digits. What does not fit 64 bits is malformed, never wrapped.
@@ -185,16 +168,20 @@ fn parse_notify(value: &str) -> Option<Notify> {
 }
 
 fn parse_orcpt(value: &str) -> Option<OriginalRecipient> {
-    if value.len() > ORCPT_BYTES_MAX {
-        return None;
-    }
     let (address_type, address) = value.split_once(';')?;
     let type_fits = !address_type.is_empty() && address_type.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    let address = decode_xtext(address)?;
+    let address = passed_on(address, ORCPT_BYTES_MAX.saturating_sub(address_type.len() + 1))?;
     (type_fits && !address.is_empty()).then(|| OriginalRecipient {
         address_type: address_type.to_ascii_lowercase(),
         address,
     })
+}
+
+/// A value for reports and the next server. One that is not valid xtext is taken literally, because many clients do not
+/// encode `+` and `=`. One that is too long or holds control characters is dropped.
+fn passed_on(value: &str, bytes_max: usize) -> Option<String> {
+    let fits = value.len() <= bytes_max && !value.chars().any(char::is_control);
+    fits.then(|| decode_xtext(value).unwrap_or_else(|| value.to_owned()))
 }
 
 /// `xtext` (RFC 3461 4): printable octets, with `+HH` for others. What decodes to control characters or to other than
@@ -276,51 +263,55 @@ mod tests {
     }
 
     #[test]
-    fn malformed_and_doubled_parameters_are_refused() {
+    fn malformed_values_that_matter_are_refused() {
+        for text in ["SIZE=-1", "SIZE=+5", "BODY=BINARYMIME", "REQUIRETLS=1", "RET=ALL"] {
+            assert_eq!(MailParameters::parse(text), Err(MALFORMED), "{text}");
+        }
+        for text in ["NOTIFY=NEVER,DELAY", "NOTIFY=OFTEN"] {
+            assert_eq!(RcptParameters::parse(text), Err(MALFORMED), "{text}");
+        }
+        for text in ["FOO=1", "=1"] {
+            assert_eq!(MailParameters::parse(text), Err(UNKNOWN));
+        }
+        assert_eq!(RcptParameters::parse("SIZE=1"), Err(UNKNOWN));
+    }
+
+    #[test]
+    fn sloppy_parameters_are_ignored_or_taken_literally() {
         for text in [
             "SIZE",
             "SIZE=",
-            "SIZE=-1",
-            "SIZE=1 SIZE=1",
-            "BODY=BINARYMIME",
-            "SMTPUTF8=1",
-            "SMTPUTF8 SMTPUTF8",
-            "REQUIRETLS=1",
-            "REQUIRETLS REQUIRETLS",
-            "RET=ALL",
-            "ENVID=a+0Ab",
-            "ENVID=+",
-            "=1",
-            "SIZE=+5",
-            "AUTH=<> AUTH=<>",
+            "BODY=8BIT",
+            "BODY",
+            "RET=",
+            "ENVID=a\0b",
+            "AUTH",
+            "AUTH=<a+b@x> AUTH=a=b",
         ] {
-            assert_eq!(MailParameters::parse(text), Err(MALFORMED), "{text}");
+            assert_eq!(MailParameters::parse(text), Ok(MailParameters::default()), "{text}");
         }
-        for text in [
-            "NOTIFY=",
-            "NOTIFY=SUCCESS,",
-            "NOTIFY=NEVER,DELAY",
-            "ORCPT=a@x",
-            "ORCPT=;a",
-            "ORCPT=rfc822;+0D",
-        ] {
-            assert_eq!(RcptParameters::parse(text), Err(MALFORMED), "{text}");
+        for text in ["NOTIFY=", "ORCPT", "ORCPT=a@x", "ORCPT=;a", "ORCPT=rfc822;"] {
+            assert_eq!(RcptParameters::parse(text), Ok(RcptParameters::default()), "{text}");
         }
-        assert_eq!(MailParameters::parse("FOO=1"), Err(UNKNOWN));
-        assert_eq!(RcptParameters::parse("SIZE=1"), Err(UNKNOWN));
+        let all = MailParameters::parse("SIZE=1\tSIZE=2 SMTPUTF8 SMTPUTF8=1 ENVID=a+0Ab").unwrap();
+        assert_eq!(
+            (all.size, all.smtputf8, all.envid.as_deref()),
+            (Some(2), true, Some("a+0Ab"))
+        );
+        let all = RcptParameters::parse("NOTIFY=NEVER, ORCPT=rfc822;a+tag=1@x").unwrap();
+        assert_eq!(all.notify, Some(Notify::Never));
+        assert_eq!(all.original_recipient.unwrap().address, "a+tag=1@x");
     }
 
     #[test]
     fn lengths_of_envid_and_orcpt_have_limits() {
         for (length, fits) in [(99, true), (100, true), (101, false)] {
-            assert_eq!(
-                MailParameters::parse(&format!("ENVID={}", "x".repeat(length))).is_ok(),
-                fits
-            );
+            let all = MailParameters::parse(&format!("ENVID={}", "x".repeat(length))).unwrap();
+            assert_eq!(all.envid.is_some(), fits);
         }
         for (length, fits) in [(499, true), (500, true), (501, false)] {
-            let orcpt = format!("ORCPT=rfc822;{}", "x".repeat(length - 7));
-            assert_eq!(RcptParameters::parse(&orcpt).is_ok(), fits);
+            let all = RcptParameters::parse(&format!("ORCPT=rfc822;{}", "x".repeat(length - 7))).unwrap();
+            assert_eq!(all.original_recipient.is_some(), fits);
         }
     }
 }

@@ -4,6 +4,7 @@
 //! printable ASCII, lines of at most 512 octets (RFC 5321 4.5.3.1.5), CRLF after each.
 
 use std::borrow::Cow;
+use std::fmt;
 
 /// An enhanced status code `class.subject.detail` (RFC 3463).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,6 +90,17 @@ impl Reply {
             out.extend_from_slice(line.as_bytes());
             out.extend_from_slice(b"\r\n");
         }
+    }
+}
+
+/// On one line, for logs: `550 5.1.1 No such user here`.
+impl fmt::Display for Reply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ", self.code)?;
+        if let Some(Enhanced(class, subject, detail)) = self.enhanced {
+            write!(f, "{class}.{subject}.{detail} ")?;
+        }
+        f.write_str(&self.text.replace('\n', " "))
     }
 }
 

@@ -2,7 +2,8 @@
 //! what is spelled by the RFC both take.
 //!
 //! smtp-proto takes more than we do (it is lenient towards what no program sends), so a refusal of ours is no difference
-//! where the command is not well formed.
+//! where the command is not well formed. An ENVID or ORCPT that is not well formed has no meaning to agree on: we take
+//! it literally or drop it, and smtp-proto decodes what it can.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs)]
 
 use core_types::testing::Random;
@@ -165,17 +166,23 @@ fn ours(mail: &[u8], rcpt: &[u8]) -> Option<Transaction> {
 type Theirs = oracle::Request<String>;
 
 fn theirs(line: &[u8]) -> Option<Theirs> {
-    // White space at the end of a line is read past (RFC 5321 4.1.1), which smtp-proto does for spaces only.
+    // White space at the end of a line is read past (RFC 5321 4.1.1), and a tab separates parameters. smtp-proto does
+    // both for spaces only.
     let text = line.strip_suffix(b"\r\n")?.trim_ascii_end();
-    let line = [text, b"\r\n"].concat();
+    let spaced = text.iter().map(|byte| if *byte == b'\t' { b' ' } else { *byte });
+    let line: Vec<u8> = spaced.chain(*b"\r\n").collect();
     let mut octets = line.iter();
     let request = oracle::Request::parse(&mut octets).ok()?;
     octets.as_slice().is_empty().then(|| request.into_owned())
 }
 
-/// An address as we compare it: the domain's case does not count, nor does a dot at its end, which we read past.
+/// An address as we compare it: the domain's case does not count, nor does a dot at its end, which we read past,
+/// nor do the quotes that we put around a local part with odd dots.
 fn folded(address: &str) -> String {
     match address.rsplit_once('@') {
+        Some((local, domain)) if local.split('.').any(str::is_empty) && !local.contains('"') => {
+            folded(&format!("\"{local}\"@{domain}"))
+        }
         Some((local, domain)) => format!("{local}@{}", domain.trim_end_matches('.').to_ascii_lowercase()),
         None => address.to_ascii_lowercase(),
     }
@@ -242,6 +249,25 @@ fn their_rcpt(to: &oracle::RcptTo<String>) -> String {
     format!("{:?} {notify:?} {:?}", folded(&to.address), to.orcpt)
 }
 
+/// Whether a command has an ENVID or ORCPT that is not printable text in xtext (RFC 3461 4).
+fn has_malformed_xtext(line: &[u8]) -> bool {
+    let is_xtext = |text: &str| {
+        let is_escape = |rest: &str| matches!(rest.as_bytes(), [b'2'..=b'7', b'0'..=b'9' | b'A'..=b'F', ..]);
+        let is_printable = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'=');
+        !text.is_empty() && is_printable && text.split('+').skip(1).all(is_escape)
+    };
+    String::from_utf8_lossy(line).split_ascii_whitespace().any(|word| {
+        let (keyword, value) = word.split_once('=').unwrap_or((word, ""));
+        match keyword.to_ascii_uppercase().as_str() {
+            "ENVID" => !is_xtext(value),
+            "ORCPT" => !value.split_once(';').is_some_and(|(kind, address)| {
+                !kind.is_empty() && kind.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') && is_xtext(address)
+            }),
+            _ => false,
+        }
+    })
+}
+
 /// Whether both take both commands; what they differ in.
 fn compare(mail: &[u8], rcpt: &[u8]) -> Result<bool, String> {
     let (Some(ours), Some(oracle::Request::Mail { from }), Some(oracle::Request::Rcpt { to })) =
@@ -249,6 +275,9 @@ fn compare(mail: &[u8], rcpt: &[u8]) -> Result<bool, String> {
     else {
         return Ok(false);
     };
+    if has_malformed_xtext(mail) || has_malformed_xtext(rcpt) {
+        return Ok(false);
+    }
     let ours = (our_mail(&ours), our_rcpt(&ours));
     let theirs = (their_mail(&from), their_rcpt(&to));
     if ours == theirs {

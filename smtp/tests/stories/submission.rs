@@ -1,5 +1,7 @@
 //! Mail from people.
 
+use std::sync::Arc;
+
 use core_types::{Address, GroupId};
 use mailstore::testing::TestStore;
 use smtp::Role;
@@ -287,4 +289,101 @@ async fn a_sender_of_ours_is_told_of_the_delivery_who_asked_for_it() {
     assert!(reports[0].contains("Original-Recipient: rfc822;u2@example.test\r\n"));
     assert!(reports[0].contains("Action: delivered\r\nStatus: 2.0.0\r\n"));
     assert!(!reports[0].contains("hello"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_a_script_submits_becomes_a_proper_message() {
+    let test = TestStore::new(2).await;
+    let mut client = Setup::new(&test, Role::Submission).logged_in().await;
+    let text = "\u{feff}From backup Mon Jan  5 03:00:00 2026\nSubject: x\ncopied 10%\rcopied 100%";
+    for sender in ["user1+cron@example.test", ""] {
+        let reply = client.message(sender, &["user2@example.test"], text).await;
+        assert!(reply.starts_with("250 2.0.0"), "{reply}");
+    }
+    let messages = inbox(&test, &test.accounts[1]).await;
+    assert_eq!(messages.len(), 2);
+    for (message, from) in messages.iter().zip(["user1+cron", "user1"]) {
+        let (header, body) = without_trace(message).split_once("\r\n\r\n").unwrap();
+        let start = "X-Mailbox-Line: From backup Mon Jan  5 03:00:00 2026\r\nSubject: x\r\n";
+        assert!(
+            header.starts_with(&format!("{start}From: {from}@example.test\r\nDate: ")),
+            "{header}"
+        );
+        assert_eq!(body, "copied 10% copied 100%\r\n");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn trace_fields_of_relayed_mail_are_ascii() {
+    let test = TestStore::new(1).await;
+    let mut client = Setup::new(&test, Role::Submission).logged_in().await;
+    for recipient in [
+        "ann@b\u{fc}cher.example",
+        "j\u{f6}rg@one.example",
+        "ken..ji.@two.example",
+    ] {
+        client
+            .script(&[
+                ("EHLO J\u{f6}rg's PC", "250"),
+                ("MAIL FROM:user1@example.test SMTPUTF8", "250"),
+                (&format!("RCPT TO:{recipient}"), "250"),
+                ("DATA", "354"),
+                ("Subject: x\r\n\r\nhello\r\n.", "250"),
+            ])
+            .await;
+    }
+    let waiting = outbound(&test).await;
+    let needs = waiting
+        .iter()
+        .map(|(_, entry)| (entry.recipients[0].address.to_string(), entry.eight_bit));
+    let expected = [
+        "j\u{f6}rg@one.example",
+        "\"ken..ji.\"@two.example",
+        "ann@xn--bcher-kva.example",
+    ];
+    assert_eq!(
+        needs.collect::<Vec<_>>(),
+        expected.map(|address| (address.to_owned(), false))
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn logins_and_refusals_are_logged_on_one_line_each() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = || {
+        let lines = tracing_subscriber::fmt().with_ansi(false).without_time();
+        tracing::Dispatch::new(lines.with_writer(Arc::new(file.reopen().unwrap())).finish())
+    };
+    // With a single subscriber, a test in another thread that reaches a log line first would switch it off.
+    let (_second, subscriber) = (subscriber(), subscriber());
+    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let test = TestStore::new(1).await;
+    let mut client = Setup::new(&test, Role::Submission).greeted().await;
+    client
+        .script(&[
+            (
+                &format!("AUTH PLAIN {}", plain("x\" client=10.0.0.1\n", "hunter2")),
+                "535",
+            ),
+            (&format!("AUTH PLAIN {}", plain("USER1@example.test", "secret")), "235"),
+            ("MAIL FROM:<user1@example.test>", "250"),
+            ("RCPT TO:<nobody@example.test>", "550"),
+        ])
+        .await;
+    let log = std::fs::read_to_string(file.path()).unwrap();
+    let lines: Vec<&str> = log
+        .lines()
+        .filter_map(|line| line.strip_prefix(" INFO smtp::log: "))
+        .collect();
+    let start = r#"protocol="submission" client=192.0.2.1"#;
+    let refused = r#"command="RCPT" sender="user1@example.test" recipient="nobody@example.test" code=550"#;
+    let invalid = r#"code=535 reply="535 5.7.8 Authentication credentials invalid""#;
+    assert_eq!(
+        lines,
+        [
+            format!(r#"login failed {start} outcome="bad_credentials" user="x\" client=10.0.0.1\n" {invalid}"#),
+            format!(r#"login {start} outcome="ok" user="user1@example.test""#),
+            format!(r#"refused {start} user="USER1@example.test" {refused} reply="550 5.1.1 No such user here""#),
+        ]
+    );
 }

@@ -23,12 +23,15 @@ impl Attempt<'_> {
         };
         let opened = match self.open_with(server, address, tls).await {
             Err(Closed::Broken(Broken::Handshake(error))) if tls == Tls::Opportunistic => {
-                tracing::debug!(host = server.host, %address, %error, "TLS does not work; in clear");
+                self.log_clear_text(server, address, &error.to_string());
                 self.open_with(server, address, Tls::Off).await
             }
             opened => opened,
         };
         let session = opened.map_err(|closed| self.not_opened(server, closed))?;
+        if let Some(reply) = session.tls_refusal() {
+            self.log_clear_text(server, address, &reply.to_string());
+        }
         // The greeting of a server that is ourselves: MX records led here by another name. A smart host beside us, on the same
         // machine, may have that name as well.
         let hostname = self.client.settings.hostname.as_str();
@@ -37,6 +40,11 @@ impl Attempt<'_> {
             return Err(mx::loops_back(self.task.destination));
         }
         Ok(session)
+    }
+
+    fn log_clear_text(&self, server: &Server, address: SocketAddr, reason: &str) {
+        let queue_id = &self.task.envelope.queue_id;
+        tracing::warn!(%queue_id, host = server.host, %address, reason, "TLS failed; falling back to clear text");
     }
 
     async fn open_with(&self, server: &Server, address: SocketAddr, tls: Tls) -> Result<Session, Closed> {

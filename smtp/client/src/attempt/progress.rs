@@ -33,9 +33,16 @@ pub(super) struct Speaker<'a> {
     pub(super) reports: bool,
     /// It offers TLS, which did not come about.
     pub(super) lacks_tls: bool,
+    /// The route has a login, and the server does not offer AUTH.
+    pub(super) lacks_login: bool,
 }
 
 impl Speaker<'_> {
+    /// Whether a refusal may be for want of a login. The route is then at fault, and not the message.
+    fn may_want_login(&self, stage: Stage, reply: &Reply) -> bool {
+        self.lacks_login && stage != Stage::EndOfData && !matches!(reply.enhanced, Some(Enhanced(_, 1 | 2, _)))
+    }
+
     /// Whether a refusal may be for want of TLS, which may come about next time, or at the next server.
     fn may_want_tls(&self, stage: Stage, reply: &Reply) -> bool {
         // RFC 3207 4.
@@ -101,7 +108,9 @@ impl Progress {
                 self.fail(index, &Outcome::not_now(&reply).from(remote));
                 return None;
             }
-            Verdict::Refused(stage, reply) if speaker.may_want_tls(stage, &reply) => {
+            Verdict::Refused(stage, reply)
+                if speaker.may_want_tls(stage, &reply) || speaker.may_want_login(stage, &reply) =>
+            {
                 self.fail(index, &Outcome::of_reply(Fate::Later, &reply).from(remote));
                 return None;
             }

@@ -17,10 +17,6 @@ async fn send_changed(world: &World, change: impl FnOnce(&mut Envelope)) -> Outc
 #[tokio::test(start_paused = true)]
 async fn what_a_server_cannot_take_is_not_sent_there() {
     let old = || World::with(Server::default().offers("SIZE 1000"));
-    let outcome = send_changed(&old(), |it| it.eight_bit = true).await;
-    expect(&outcome, Fate::Never, Status(5, 6, 3), "8BITMIME");
-    let outcome = send_changed(&old(), |it| it.long_lines = true).await;
-    expect(&outcome, Fate::Never, Status(5, 6, 0), "CHUNKING");
     let outcome = send_changed(&old(), |it| (it.smtputf8, it.eight_bit) = (true, true)).await;
     expect(&outcome, Fate::Never, Status(5, 6, 7), "SMTPUTF8");
     let small = World::with(Server::default().offers("SIZE 21"));
@@ -237,4 +233,36 @@ async fn a_server_that_has_enough_is_heard_while_it_is_sent_to() {
     let outcome = hand_over(&world, &b"line\r\n".repeat(100_000), true, RELAY_ATTEMPT_TIME).await;
     expect(&outcome, Fate::Never, Status(5, 3, 4), "too large");
     assert_eq!(start.elapsed(), Duration::ZERO, "though it does not read the rest");
+}
+
+#[tokio::test(start_paused = true)]
+async fn smtpout_convert() {
+    let text = format!("A: b\r\n\r\n\u{e9}\r\n.\r\n{}\r\n", "x".repeat(75 * 400));
+    let converted = format!(
+        "A: b\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\
+         Content-Transfer-Encoding: quoted-printable\r\n\r\n=C3=A9\r\n.\r\n{}\r\n",
+        vec!["x".repeat(75); 400].join("=\r\n")
+    );
+    let stuffed = converted.replace("\r\n.", "\r\n..") + ".\r\n";
+    let mut envelope = envelope(&["b@x.example"]);
+    (envelope.eight_bit, envelope.long_lines) = (true, true);
+    for (extensions, arrives, size, body) in [
+        ("SIZE", &stuffed, converted.len(), ""),
+        ("SIZE, CHUNKING", &converted, converted.len(), ""),
+        ("SIZE, 8BITMIME", &stuffed, converted.len(), " BODY=8BITMIME"),
+        ("SIZE, 8BITMIME, CHUNKING", &text, text.len(), " BODY=8BITMIME"),
+    ] {
+        let world = World::with(Server::default().offers(extensions));
+        let task = Task {
+            destination: &envelope.recipients[0].address.domain,
+            route: &Route::Mx,
+            envelope: &envelope,
+            body: &Text(text.clone().into_bytes()),
+            permission: &Allowed(true),
+            deadline: Instant::now() + RELAY_ATTEMPT_TIME,
+        };
+        assert_eq!(world.client().hand_over(task).await[0].fate, SENT, "{extensions}");
+        assert_eq!(world.told()[1], format!("MAIL FROM:<ann@us.example> SIZE={size}{body}"));
+        assert!(world.messages()[0] == arrives.as_bytes(), "{extensions}");
+    }
 }

@@ -95,12 +95,13 @@ async fn what_is_refused_in_clear_may_be_taken_under_tls_next_time() {
 #[tokio::test(start_paused = true)]
 async fn what_a_server_lacks_in_clear_it_may_have_under_tls() {
     let failing = || Server::default().offers("STARTTLS, SIZE 1000");
-    for server in [failing(), failing().says("STARTTLS", "454 not now")] {
+    let no_ehlo = Server::default().says("EHLO", "451 not now");
+    for server in [failing(), failing().says("STARTTLS", "454 not now"), no_ehlo] {
         let world = World::with(server);
         let mut envelope = envelope(&["b@x.example"]);
-        envelope.eight_bit = true;
+        (envelope.eight_bit, envelope.smtputf8) = (true, true);
         let outcome = send_by(&world.client(), &Route::Mx, &envelope).await.remove(0);
-        expect(&outcome, Fate::Later, Status(4, 6, 3), "8BITMIME");
+        expect(&outcome, Fate::Later, Status(4, 6, 7), "SMTPUTF8");
         assert_eq!(world.was_told("MAIL"), 0);
     }
     // How much it takes it says in clear as well.
@@ -230,4 +231,42 @@ async fn smtpout_tls_close_truncation() {
     let world = World::with(server.says(".", super::support::CLOSE));
     let outcome = send(&world.client_with(settings(), tls), &Route::Mx, false).await;
     expect(&outcome, Fate::Later, Status(4, 4, 2), "may arrive twice");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_smart_host_without_auth_is_tried_and_its_refusal_defers() {
+    let (server, tls) = certificate("mx.x.example");
+    for (reply, fate) in [
+        ("250 ok", SENT),
+        ("554 5.7.1 relay access denied", Fate::Later),
+        ("550 5.1.1 who?", Fate::Never),
+    ] {
+        let world = World::with(
+            Server::default()
+                .with_tls(Arc::clone(&server), true)
+                .says("RCPT", reply),
+        );
+        let client = world.client_with(settings(), tls.clone());
+        let outcome = send(&client, &smart_host(RouteTls::Implicit, true), false).await;
+        assert_eq!((outcome.fate, world.was_told("AUTH")), (fate, 0), "{reply}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fallback_to_clear_text_is_logged() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = || {
+        let lines = tracing_subscriber::fmt().with_ansi(false);
+        tracing::Dispatch::new(lines.with_writer(Arc::new(file.reopen().unwrap())).finish())
+    };
+    // With a single subscriber, a test in another thread that reaches a log line first would switch it off.
+    let (_second, subscriber) = (subscriber(), subscriber());
+    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let failing = || Server::default().offers("STARTTLS");
+    for server in [Server::default(), failing(), failing().says("STARTTLS", "454 not now")] {
+        assert_eq!(send(&World::with(server).client(), &Route::Mx, false).await.fate, SENT);
+    }
+    let log = std::fs::read_to_string(file.path()).unwrap();
+    assert_eq!(log.matches("falling back to clear text queue_id=1").count(), 2, "{log}");
+    assert!(log.contains("reason=\"454 not now\""), "{log}");
 }

@@ -21,6 +21,8 @@ pub struct Extensions {
     pub start_tls: bool,
     /// RFC 8689.
     pub require_tls: bool,
+    /// RFC 4954, with any mechanism.
+    pub auth: bool,
     /// RFC 4954 with PLAIN.
     pub auth_plain: bool,
     /// RFC 4954 with LOGIN.
@@ -34,7 +36,7 @@ impl Extensions {
         let mut all = Self::default();
         for line in reply.text.split('\n').skip(1) {
             // `AUTH=LOGIN` is how some servers offered it before RFC 2554, and offer it still.
-            let mut words = line.split([' ', '=']).filter(|word| !word.is_empty());
+            let mut words = line.split([' ', '=', ',']).filter(|word| !word.is_empty());
             match words.next().unwrap_or_default().to_ascii_uppercase().as_str() {
                 "PIPELINING" => all.pipelining = true,
                 // RFC 1870 4: 0 is no limit.
@@ -47,6 +49,7 @@ impl Extensions {
                 "REQUIRETLS" => all.require_tls = true,
                 "AUTH" => {
                     for mechanism in words {
+                        all.auth = true;
                         all.auth_plain |= mechanism.eq_ignore_ascii_case("PLAIN");
                         all.auth_login |= mechanism.eq_ignore_ascii_case("LOGIN");
                     }
@@ -70,6 +73,7 @@ mod tests {
         let expected = Extensions {
             size: Some(Some(1000)),
             eight_bit_mime: true,
+            auth: true,
             auth_plain: true,
             auth_login: true,
             ..Extensions::default()

@@ -3,11 +3,7 @@
 //! The caller carries out the [`Action`]s in their order. A password leaves only under TLS. Not here: time; the octets of the
 //! message, which the caller feeds in when [`Action::SendBody`] asks for them.
 
-use std::collections::VecDeque;
-
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-
+use super::auth::Auth;
 use super::command::{Envelope, Obstacle};
 use super::extensions::Extensions;
 use super::reply::{ReplyError, ReplyReader};
@@ -127,7 +123,7 @@ pub enum End {
     Refused(Stage, Reply),
     /// It does not offer TLS, which is wanted.
     NoTls,
-    /// It does not offer to log in, or no way that we know.
+    /// It offers only AUTH mechanisms that we do not know.
     NoLogin,
     /// It does not know us.
     LoginRefused(Reply),
@@ -161,8 +157,7 @@ enum State {
     Helo,
     StartTls,
     Handshake,
-    /// With what answers the next 334s.
-    Auth(VecDeque<String>),
+    Auth(Auth),
     Ready,
     Transaction(Transaction),
     Quit,
@@ -179,6 +174,8 @@ pub struct Client {
     server_name: String,
     /// The server may hold something of a transaction that came to nothing.
     needs_reset: bool,
+    /// The reply that made the client go on in clear text.
+    tls_refusal: Option<Reply>,
 }
 
 impl Client {
@@ -192,6 +189,7 @@ impl Client {
             extensions: Extensions::default(),
             server_name: String::new(),
             needs_reset: false,
+            tls_refusal: None,
         }
     }
 
@@ -211,6 +209,19 @@ impl Client {
     #[must_use]
     pub fn is_secure(&self) -> bool {
         self.config.tls == Tls::Active
+    }
+
+    /// Why opportunistic TLS was not used although the server may have it: its refusal of STARTTLS, or its temporary
+    /// refusal of EHLO.
+    #[must_use]
+    pub const fn tls_refusal(&self) -> Option<&Reply> {
+        self.tls_refusal.as_ref()
+    }
+
+    /// Whether there is a login that the server did not ask for: it does not offer AUTH.
+    #[must_use]
+    pub const fn skipped_login(&self) -> bool {
+        self.config.login.is_some() && !self.extensions.auth
     }
 
     /// Octets of the server's that are held.
@@ -284,14 +295,15 @@ impl Client {
 
     fn take_reply(&mut self, reply: Reply, more: bool, out: &mut Vec<Action>) {
         match std::mem::replace(&mut self.state, State::Ended) {
-            State::Greeting if reply.code == 220 => self.say_hello(out),
+            State::Greeting if reply.is_positive() => self.say_hello(out),
             State::Greeting => self.refused(Stage::Connection, reply, out),
             State::Ehlo if reply.is_positive() => {
                 self.extensions = Extensions::parse(&reply);
                 self.greeted(&reply, out);
             }
             // RFC 5321 3.2: a server from before ESMTP. It has neither TLS nor AUTH, so who wants them stays away.
-            State::Ehlo if reply.is_permanent() && self.config.tls != Tls::Required && self.config.login.is_none() => {
+            State::Ehlo if self.may_say_helo(&reply) => {
+                self.tls_refusal = (!reply.is_permanent()).then_some(reply);
                 out.push(send(&format!("HELO {}\r\n", self.config.hostname)));
                 self.state = State::Helo;
             }
@@ -305,11 +317,12 @@ impl Client {
             }
             State::StartTls if self.config.tls == Tls::Opportunistic && reply.code != 421 => {
                 self.config.tls = Tls::Off;
+                self.tls_refusal = Some(reply);
                 self.log_in(out);
             }
             State::StartTls if reply.is_permanent() => self.take_leave(End::NoTls, out),
             State::StartTls => self.refused(Stage::StartTls, reply, out),
-            State::Auth(answers) => self.take_auth_reply(answers, reply, out),
+            State::Auth(auth) => self.take_auth_reply(auth, reply, out),
             State::Transaction(mut transaction) => {
                 transaction.take_reply(reply, &mut self.needs_reset);
                 self.go_on(transaction, out);
@@ -318,6 +331,15 @@ impl Client {
             State::Quit => self.end(End::Quit, out),
             State::Handshake | State::Ready | State::Ended => self.end(out_of_step(&reply), out),
         }
+    }
+
+    fn may_say_helo(&self, refusal: &Reply) -> bool {
+        self.config.login.is_none()
+            && match self.config.tls {
+                Tls::Required => false,
+                Tls::Active => refusal.is_permanent(),
+                Tls::Opportunistic | Tls::Off => refusal.code != 421,
+            }
     }
 
     fn say_hello(&mut self, out: &mut Vec<Action>) {
@@ -345,34 +367,29 @@ impl Client {
         if self.config.tls != Tls::Active {
             return self.take_leave(End::NoTls, out);
         }
-        let (user, password) = (&login.user, login.password.expose());
-        // Without initial responses: the line of a long password would be too long for some servers (RFC 4954 4).
-        let (command, mut answers) = if self.extensions.auth_plain {
-            let message = STANDARD.encode(format!("\0{user}\0{password}"));
-            ("AUTH PLAIN\r\n", VecDeque::from([message]))
-        } else if self.extensions.auth_login {
-            let answers = VecDeque::from([STANDARD.encode(user), STANDARD.encode(password)]);
-            ("AUTH LOGIN\r\n", answers)
-        } else {
+        // It may know us by our address.
+        if !self.extensions.auth {
+            return self.ready(out);
+        }
+        let mut auth = Auth::new(login, &self.extensions);
+        let Some(command) = auth.begin() else {
             return self.take_leave(End::NoLogin, out);
         };
-        // RFC 4954 4: `*` calls it off, where the server asks for more than the mechanism has.
-        answers.push_back("*".to_owned());
-        out.push(send(command));
-        self.state = State::Auth(answers);
+        out.push(send(&format!("{command}\r\n")));
+        self.state = State::Auth(auth);
     }
 
-    fn take_auth_reply(&mut self, mut answers: VecDeque<String>, reply: Reply, out: &mut Vec<Action>) {
-        match reply.code {
-            235 => self.ready(out),
-            334 => match answers.pop_front() {
-                Some(answer) => {
-                    out.push(send(&format!("{answer}\r\n")));
-                    self.state = State::Auth(answers);
-                }
-                None => self.end(out_of_step(&reply), out),
-            },
-            _ => self.take_leave(End::LoginRefused(reply), out),
+    fn take_auth_reply(&mut self, mut auth: Auth, reply: Reply, out: &mut Vec<Action>) {
+        if reply.is_positive() {
+            return self.ready(out);
+        }
+        match auth.next_line(&reply) {
+            Some(line) => {
+                out.push(send(&format!("{line}\r\n")));
+                self.state = State::Auth(auth);
+            }
+            None if reply.code == 334 => self.end(out_of_step(&reply), out),
+            None => self.take_leave(End::LoginRefused(reply), out),
         }
     }
 

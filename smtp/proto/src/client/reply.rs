@@ -1,8 +1,11 @@
 //! Replies out of a stream of octets (RFC 5321 4.2).
 //!
-//! A line ends in CRLF or, since some servers know no better, in LF; any other octet that is not printable ASCII becomes `?`, so
-//! that a reply can go into logs and reports. Memory: one line up to [`SMTP_REPLY_LINE_BYTES_MAX`] and one reply up to
-//! [`SMTP_REPLY_BYTES_MAX`]; what is longer, or no reply at all, is an error after which the connection is of no use.
+//! A line ends in CRLF or LF. Octets that are not printable ASCII become `?`, so that a reply can go into logs and
+//! reports. As in Postfix, the code of the last line counts, long lines are cut, and lines without a code are passed
+//! over. The first line of a connection must have a code, so that a peer that is no mail server is left at once.
+//!
+//! Memory: one line up to [`SMTP_REPLY_LINE_BYTES_MAX`] and one reply up to [`SMTP_REPLY_BYTES_MAX`]. As much again may
+//! be cut or passed over for each reply; more is an error, after which the connection is of no use.
 
 use core_types::limits::{SMTP_REPLY_BYTES_MAX, SMTP_REPLY_LINE_BYTES_MAX};
 
@@ -14,16 +17,20 @@ pub struct ReplyReader {
     line: Vec<u8>,
     /// The lines of a reply that goes on.
     open: Option<Reply>,
+    /// Octets that were cut or passed over since the last reply.
+    skipped: usize,
+    /// A line had a code.
+    is_smtp: bool,
 }
 
 /// What came is no reply. The text is the beginning of it, in one printable line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReplyError {
-    /// A line passed [`SMTP_REPLY_LINE_BYTES_MAX`].
+    /// A line is too long even to be cut.
     LineTooLong(String),
     /// The continuation lines passed [`SMTP_REPLY_BYTES_MAX`].
     Endless(String),
-    /// No code, one outside of 200 to 599, or another one than the lines before have.
+    /// A malformed code, one outside of 200 to 599, or none where there must be one.
     NotSmtp(String),
     /// A reply to nothing that was asked.
     OutOfStep(String),
@@ -43,38 +50,54 @@ impl ReplyReader {
     pub fn read(&mut self, input: &[u8]) -> Result<(usize, Option<Reply>), ReplyError> {
         for (index, &byte) in input.iter().enumerate() {
             if byte != b'\n' {
-                if self.line.len() >= SMTP_REPLY_LINE_BYTES_MAX {
+                if self.line.len() < SMTP_REPLY_LINE_BYTES_MAX {
+                    self.line.push(byte);
+                } else if !self.skip(1) {
                     return Err(ReplyError::LineTooLong(printable(&self.line)));
                 }
-                self.line.push(byte);
                 continue;
             }
             let line = std::mem::take(&mut self.line);
-            if let Some(reply) = self.take_line(line.strip_suffix(b"\r").unwrap_or(&line))? {
+            if let Some(reply) = self.take_line(line.trim_ascii_end())? {
+                self.skipped = 0;
                 return Ok((index + 1, Some(reply)));
             }
         }
         Ok((input.len(), None))
     }
 
+    /// Counts octets that are not kept; false when there are too many.
+    const fn skip(&mut self, octets: usize) -> bool {
+        self.skipped += octets;
+        self.skipped <= SMTP_REPLY_BYTES_MAX
+    }
+
     fn take_line(&mut self, line: &[u8]) -> Result<Option<Reply>, ReplyError> {
-        let wrong = || ReplyError::NotSmtp(printable(line));
-        let (code, goes_on, text) = parse_line(line).ok_or_else(wrong)?;
+        let Some((code, goes_on, text)) = parse_line(line) else {
+            // A line with a garbled code is somebody's reply: skipping it would shift the pipelined replies behind it.
+            let is_text = line.first().is_none_or(|first| self.is_smtp && !first.is_ascii_digit());
+            if is_text && self.skip(line.len() + 1) {
+                return Ok(None);
+            }
+            return Err(ReplyError::NotSmtp(printable(line)));
+        };
+        self.is_smtp = true;
         let text = printable(text);
+        let (enhanced, rest) = split_enhanced(code, &text);
         let reply = match self.open.take() {
             None => {
-                let (enhanced, text) = split_enhanced(code, &text);
-                let text = text.to_owned().into();
+                let text = rest.to_owned().into();
                 Reply { code, enhanced, text }
             }
-            Some(mut reply) if reply.code == code => {
-                let (enhanced, rest) = split_enhanced(code, &text);
+            Some(mut reply) => {
+                if reply.code != code {
+                    (reply.code, reply.enhanced) = (code, enhanced);
+                }
                 let whole = reply.text.to_mut();
                 whole.push('\n');
                 whole.push_str(if enhanced == reply.enhanced { rest } else { &text });
                 reply
             }
-            Some(_) => return Err(wrong()),
         };
         if reply.text.len() > SMTP_REPLY_BYTES_MAX {
             return Err(ReplyError::Endless(
@@ -107,7 +130,7 @@ fn parse_line(line: &[u8]) -> Option<(u16, bool, &[u8])> {
     })?;
     let (goes_on, text) = match rest.split_first() {
         None => (false, rest),
-        Some((b' ', text)) => (false, text),
+        Some((b' ' | b'\t', text)) => (false, text),
         Some((b'-', text)) => (true, text),
         Some(_) => return None,
     };
@@ -136,7 +159,11 @@ fn printable(text: &[u8]) -> String {
 }
 
 const fn defuse(c: char) -> char {
-    if matches!(c, ' '..='~') { c } else { '?' }
+    match c {
+        '\t' => ' ',
+        ' '..='~' => c,
+        _ => '?',
+    }
 }
 
 #[cfg(test)]
@@ -190,11 +217,10 @@ mod tests {
             "199 x\r\n",
             "600 x\r\n",
             "25\r\n",
-            "\r\n",
             "250x\r\n",
             "+50 x\r\n",
             "\0\0\0 x\r\n",
-            "250-a\r\n251 b\r\n",
+            "250-a\r\n25 b\r\n",
         ] {
             assert!(matches!(read(text.as_bytes()), Err(ReplyError::NotSmtp(_))), "{text:?}");
         }
@@ -206,15 +232,27 @@ mod tests {
     }
 
     #[test]
+    fn odd_replies_are_read_as_postfix_reads_them() {
+        let gone = Some(Enhanced(5, 1, 1));
+        assert_eq!(read(b"250-2.0.0 a\r\n550 5.1.1 b\r\n"), reply(550, gone, "a\nb"));
+        assert_eq!(read(b"550-a\r\n250 b\r\n"), reply(250, None, "a\nb"));
+        assert_eq!(read(b"250-a\r\nno code\r\n\r\n250 b\r\n"), reply(250, None, "a\nb"));
+        assert_eq!(read(b"\r\n220\thello\r\r\n"), reply(220, None, "hello"));
+        let mut reader = ReplyReader::default();
+        assert_eq!(reader.read(b"220 a\r\n").unwrap().0, 7);
+        assert_eq!(reader.read(b"see above\r\n250 b\r\n").unwrap().1.unwrap().text, "b");
+        assert!(reader.read(&b"\n".repeat(SMTP_REPLY_BYTES_MAX)).is_ok());
+        assert!(matches!(reader.read(b"\n"), Err(ReplyError::NotSmtp(_))));
+    }
+
+    #[test]
     fn a_line_and_a_reply_have_limits() {
-        for (length, fits) in [
-            (SMTP_REPLY_LINE_BYTES_MAX - 1, true),
-            (SMTP_REPLY_LINE_BYTES_MAX, true),
-            (SMTP_REPLY_LINE_BYTES_MAX + 1, false),
-        ] {
+        let longest = SMTP_REPLY_LINE_BYTES_MAX + SMTP_REPLY_BYTES_MAX;
+        for (length, kept) in [(longest, Some(SMTP_REPLY_LINE_BYTES_MAX - 4)), (longest + 1, None)] {
             // The CR is one of them.
             let line = format!("250 {}\r\n", "x".repeat(length - 5));
-            assert_eq!(read(line.as_bytes()).is_ok(), fits, "{length}");
+            let reply = read(line.as_bytes()).ok().flatten();
+            assert_eq!(reply.map(|reply| reply.text.len()), kept, "{length}");
         }
         let mut reader = ReplyReader::default();
         let error = (0..)

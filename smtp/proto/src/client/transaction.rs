@@ -10,6 +10,7 @@ use std::collections::VecDeque;
 
 use super::command::{Envelope, Obstacle};
 use super::extensions::Extensions;
+use super::line_ends::LineEnds;
 use super::machine::{Action, End, Phase, Stage, Verdict, out_of_step, send};
 use crate::dot::Stuffer;
 use crate::reply::{Enhanced, Reply};
@@ -25,6 +26,7 @@ pub(super) struct Transaction {
     /// Sent, without a reply yet.
     awaited: VecDeque<Step>,
     content: Content,
+    line_ends: LineEnds,
     /// Why the connection ends with the transaction.
     end: Option<End>,
 }
@@ -104,6 +106,7 @@ impl Transaction {
             commands,
             awaited: VecDeque::new(),
             content: Content::None,
+            line_ends: LineEnds::default(),
             end: None,
         }
     }
@@ -160,6 +163,11 @@ impl Transaction {
 
     /// The next octets of the message.
     pub(super) fn send_body(&mut self, piece: &[u8], out: &mut Vec<Action>) {
+        let piece = self.line_ends.push(piece);
+        self.send_octets(&piece, out);
+    }
+
+    fn send_octets(&mut self, piece: &[u8], out: &mut Vec<Action>) {
         let mut octets = Vec::new();
         match &mut self.content {
             Content::Dots(stuffer) => stuffer.push(piece, &mut octets),
@@ -175,6 +183,10 @@ impl Transaction {
     }
 
     pub(super) fn end_body(&mut self, out: &mut Vec<Action>) {
+        let rest = self.line_ends.finish();
+        if !rest.is_empty() {
+            self.send_octets(rest, out);
+        }
         match std::mem::replace(&mut self.content, Content::Sent) {
             Content::Dots(stuffer) => {
                 let mut octets = Vec::new();
@@ -263,7 +275,7 @@ impl Transaction {
                     }
                 }
             }
-            Step::Data if reply.code == 354 => self.content = Content::Invited,
+            Step::Data if reply.code / 100 == 3 => self.content = Content::Invited,
             Step::Data => {
                 self.settle(&Verdict::Refused(stage, reply));
                 self.content = Content::Over;

@@ -4,12 +4,13 @@ use core_types::limits::{DOMAIN_BYTES_MAX, SMTP_RECIPIENTS_MAX};
 
 use super::{
     Action, Machine, Role, SYNCHRONISATION, State, Tls, Verdict, push_reply,
+    refused::excerpt,
     transaction::{Recipient, Transaction},
 };
 use crate::{
     command::strip_keyword,
     parameters::{self, MailParameters, RcptParameters},
-    path::{PathError, parse_forward_path, parse_reverse_path, split_path},
+    path::{ForwardPath, PathError, ReversePath, parse_forward_path, parse_reverse_path, split_path},
     reply::{Enhanced, Reply},
 };
 
@@ -20,7 +21,7 @@ pub(super) const HELP: Reply = Reply::new(214, Enhanced(2, 0, 0), "See RFC 5321"
 pub(super) const HTTP: Reply = Reply::new(421, Enhanced(4, 5, 0), "This is not a web server");
 pub(super) const UNKNOWN: Reply = Reply::new(500, Enhanced(5, 5, 1), "Unknown command");
 pub(super) const NOT_IMPLEMENTED: Reply = Reply::new(502, Enhanced(5, 5, 1), "Not offered here");
-pub(super) const LINE_ENDS: Reply = Reply::new(500, Enhanced(5, 5, 2), "Lines end in CRLF and hold no other CR or LF");
+pub(super) const LINE_ENDS: Reply = Reply::new(500, Enhanced(5, 5, 2), "Bare CR within a command");
 pub(super) const ARGUMENT: Reply = Reply::new(501, Enhanced(5, 5, 4), "Malformed argument");
 pub(super) const HELLO_FIRST: Reply = Reply::new(503, Enhanced(5, 5, 1), "Say hello first");
 pub(super) const MAIL_FIRST: Reply = Reply::new(503, Enhanced(5, 5, 1), "MAIL first");
@@ -30,7 +31,7 @@ pub(super) const TOO_LARGE: Reply = Reply::new(552, Enhanced(5, 3, 4), "Message 
 pub(super) const CONFUSED: Reply = Reply::new(451, Enhanced(4, 3, 0), "Internal error, try again later");
 const ALREADY_TLS: Reply = Reply::new(503, Enhanced(5, 5, 1), "TLS is active already");
 const READY_FOR_TLS: Reply = Reply::new(220, Enhanced(2, 0, 0), "Ready for TLS");
-const BYE: Reply = Reply::new(221, Enhanced(2, 0, 0), "Bye");
+pub(super) const BYE: Reply = Reply::new(221, Enhanced(2, 0, 0), "Bye");
 const RESET: Reply = Reply::new(250, Enhanced(2, 0, 0), "Reset");
 const AUTH_FIRST: Reply = Reply::new(530, Enhanced(5, 7, 0), "Authentication required");
 const NESTED_MAIL: Reply = Reply::new(503, Enhanced(5, 5, 1), "A transaction is under way");
@@ -48,13 +49,16 @@ impl Machine {
         if !spoken_here {
             return self.refuse(&UNKNOWN, out);
         }
-        let fits = (1..=DOMAIN_BYTES_MAX).contains(&argument.len()) && argument.iter().all(u8::is_ascii_graphic);
-        let Some(hello) = std::str::from_utf8(argument).ok().filter(|_| fits) else {
+        if argument.is_empty() {
             return self.refuse(&ARGUMENT, out);
-        };
+        }
+        // Clients send their computer's name, whatever it is. It only goes into the trace field.
+        let hello = String::from_utf8_lossy(argument);
+        let hello = hello.chars().take(DOMAIN_BYTES_MAX);
+        let hello: String = hello.map(|c| if c.is_ascii_graphic() { c } else { '?' }).collect();
         // RFC 5321 4.1.4: a hello in the middle ends the transaction as RSET does.
         self.drop_transaction(out);
-        let again = self.session.hello.replace(hello.to_owned()).is_some();
+        let again = self.session.hello.replace(hello).is_some();
         self.session.esmtp = esmtp;
         let text = if esmtp {
             self.extensions()
@@ -99,6 +103,9 @@ impl Machine {
     }
 
     pub(super) fn mail(&mut self, argument: &[u8], out: &mut Vec<Action>) {
+        if matches!(self.state, State::Idle) {
+            self.subject.sender = path_for_log(argument, b"FROM");
+        }
         let refusal = match &self.state {
             _ if self.session.hello.is_none() => HELLO_FIRST,
             // RFC 6409 4.3.
@@ -121,15 +128,14 @@ impl Machine {
     }
 
     fn parse_mail(&self, argument: &[u8]) -> Result<Transaction, Reply> {
-        let argument = strip_keyword(argument, b"FROM:").ok_or(ARGUMENT)?;
-        let argument = std::str::from_utf8(argument).map_err(|_| SENDER_SYNTAX)?;
-        let (path, parameters) = self.split_path(argument, SENDER_SYNTAX)?;
+        let argument = String::from_utf8_lossy(strip_keyword(argument, b"FROM").ok_or(ARGUMENT)?);
+        let (path, parameters) = split_argument(&argument, SENDER_SYNTAX)?;
         let reverse_path = parse_reverse_path(path).map_err(|_| SENDER_SYNTAX)?;
         let parameters = MailParameters::parse(parameters)?;
         if parameters.require_tls && self.config.tls != Tls::Active {
             return Err(parameters::UNKNOWN);
         }
-        if !path.is_ascii() && !parameters.smtputf8 {
+        if matches!(&reverse_path, ReversePath::Mailbox(address) if !address.is_ascii()) && !parameters.smtputf8 {
             return Err(SENDER_UTF8);
         }
         if parameters.size.is_some_and(|size| size > self.config.size_max) {
@@ -148,13 +154,6 @@ impl Machine {
             require_tls: parameters.require_tls,
             recipients: Vec::new(),
             accepted: Vec::new(),
-        })
-    }
-
-    fn split_path<'a>(&self, argument: &'a str, malformed: Reply) -> Result<(&'a str, &'a str), Reply> {
-        split_path(argument, self.config.role == Role::Submission).map_err(|error| match error {
-            PathError::Brackets => ARGUMENT,
-            PathError::Mailbox => malformed,
         })
     }
 
@@ -190,6 +189,9 @@ impl Machine {
     }
 
     pub(super) fn rcpt(&mut self, argument: &[u8], out: &mut Vec<Action>) {
+        if !matches!(self.state, State::Chunks(_)) {
+            self.subject.recipients = vec![path_for_log(argument, b"TO")];
+        }
         let mut transaction = match std::mem::replace(&mut self.state, State::Idle) {
             State::Mail(transaction) => transaction,
             other => {
@@ -205,9 +207,9 @@ impl Machine {
         };
         if transaction.accepted.len() >= SMTP_RECIPIENTS_MAX {
             self.state = State::Mail(transaction);
-            return push_reply(&TOO_MANY_RECIPIENTS, out);
+            return self.reply(&TOO_MANY_RECIPIENTS, out);
         }
-        let recipient = match self.parse_rcpt(argument, transaction.smtputf8) {
+        let recipient = match Self::parse_rcpt(argument, transaction.smtputf8) {
             Ok(recipient) => recipient,
             Err(reply) => {
                 self.state = State::Mail(transaction);
@@ -230,13 +232,12 @@ impl Machine {
         self.state = State::AskRecipient(transaction, Box::new(recipient));
     }
 
-    fn parse_rcpt(&self, argument: &[u8], smtputf8: bool) -> Result<Recipient, Reply> {
-        let argument = strip_keyword(argument, b"TO:").ok_or(ARGUMENT)?;
-        let argument = std::str::from_utf8(argument).map_err(|_| RECIPIENT_SYNTAX)?;
-        let (path, parameters) = self.split_path(argument, RECIPIENT_SYNTAX)?;
+    fn parse_rcpt(argument: &[u8], smtputf8: bool) -> Result<Recipient, Reply> {
+        let argument = String::from_utf8_lossy(strip_keyword(argument, b"TO").ok_or(ARGUMENT)?);
+        let (path, parameters) = split_argument(&argument, RECIPIENT_SYNTAX)?;
         let forward_path = parse_forward_path(path).map_err(|_| RECIPIENT_SYNTAX)?;
         let parameters = RcptParameters::parse(parameters)?;
-        if !path.is_ascii() && !smtputf8 {
+        if matches!(&forward_path, ForwardPath::Mailbox(address) if !address.is_ascii()) && !smtputf8 {
             return Err(RECIPIENT_UTF8);
         }
         Ok(Recipient {
@@ -265,7 +266,7 @@ impl Machine {
             // People who have logged in and the mail system behind LMTP do not harvest.
             Some(reply) if reply.code == 550 && reply.enhanced == Some(Enhanced(5, 1, 1)) => match self.config.role {
                 Role::Relay => self.unknown_recipient(&reply, out),
-                Role::Submission | Role::Lmtp => push_reply(&reply, out),
+                Role::Submission | Role::Lmtp => self.reply(&reply, out),
             },
             Some(reply) => self.refused_by_verdict(&reply, out),
         }
@@ -276,7 +277,7 @@ impl Machine {
         if reply.is_permanent() && self.config.role != Role::Lmtp {
             self.refuse(reply, out);
         } else {
-            push_reply(reply, out);
+            self.reply(reply, out);
         }
     }
 
@@ -286,13 +287,6 @@ impl Machine {
         }
         self.drop_transaction(out);
         self.junk(&RESET, out);
-    }
-
-    pub(super) fn quit(&mut self, argument: &[u8], out: &mut Vec<Action>) {
-        if !argument.is_empty() {
-            return self.refuse(&ARGUMENT, out);
-        }
-        self.close(&BYE, out);
     }
 
     pub(super) fn start_tls(&mut self, argument: &[u8], more: bool, out: &mut Vec<Action>) {
@@ -309,6 +303,19 @@ impl Machine {
         out.push(Action::StartTls);
         self.state = State::StartTls;
     }
+}
+
+fn split_argument(argument: &str, malformed: Reply) -> Result<(&str, &str), Reply> {
+    split_path(argument).map_err(|error| match error {
+        PathError::Brackets => ARGUMENT,
+        PathError::Mailbox => malformed,
+    })
+}
+
+/// The path in an argument of MAIL or RCPT; the whole argument if none is found.
+fn path_for_log(argument: &[u8], keyword: &[u8]) -> String {
+    let text = String::from_utf8_lossy(strip_keyword(argument, keyword).unwrap_or(argument));
+    excerpt(split_path(&text).map_or(&*text, |(path, _)| path))
 }
 
 /// The reply of a verdict that says no; a refusal that is none becomes 451.

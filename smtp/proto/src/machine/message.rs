@@ -7,6 +7,7 @@ use core_types::limits::SMTP_DRAIN_FACTOR;
 
 use super::{
     Action, Machine, Role, SYNCHRONISATION, State, Verdict, commands, push_reply,
+    refused::excerpt,
     transaction::{Beginning, Content, Transaction},
 };
 use crate::{
@@ -62,6 +63,8 @@ impl Machine {
             Beginning::Bdat { size, .. } => size,
         };
         let size = transaction.size.unwrap_or(0).max(chunk);
+        let recipients = transaction.recipients.iter();
+        self.subject.recipients = recipients.map(|recipient| excerpt(&recipient.as_sent)).collect();
         out.push(Action::CheckRoom { size });
         self.state = State::AskRoom(transaction, beginning);
     }
@@ -105,9 +108,10 @@ impl Machine {
         let accepted = std::mem::take(&mut transaction.accepted);
         out.push(Action::DataBegin(transaction));
         Content {
-            reader: ContentReader::new(self.rules()),
+            reader: ContentReader::new(self.config.size_max),
             accepted,
             aborted: false,
+            is_lf_client: self.lines.ended_in_lf(),
         }
     }
 
@@ -117,14 +121,14 @@ impl Machine {
         };
         let mut bytes = Vec::with_capacity(input.len());
         let (used, ended) = content.reader.read_data(input, &mut bytes);
-        if ended {
-            content.reader.finish();
-        }
         pass_on(content, bytes, out);
         if ended {
             self.end(out);
         } else if content.reader.is_past_drain() {
             self.close(&Refusal::Size.reply(), out);
+        } else if content.is_lf_client && content.reader.refusal() == Some(Refusal::LineEnds) {
+            // This client takes LF.LF for the end of data and waits. Tell it why, instead of letting it time out.
+            self.close(&Refusal::LineEnds.reply(), out);
         }
         used
     }
@@ -182,7 +186,13 @@ impl Machine {
         }
         match replies.as_slice() {
             [reply] => self.refused_by_verdict_or_ok(reply, out),
-            replies => replies.iter().for_each(|reply| push_reply(reply, out)),
+            replies => {
+                for (reply, index) in replies.iter().zip(&content.accepted) {
+                    let recipient = self.subject.recipients.get(*index..=*index);
+                    self.report(reply, recipient.unwrap_or_default(), out);
+                    push_reply(reply, out);
+                }
+            }
         }
     }
 
@@ -286,33 +296,27 @@ impl Machine {
         match std::mem::replace(&mut self.state, State::Idle) {
             State::Drain { left: 0, replies } => self.refuse_all(&replies, out),
             State::Chunk {
-                mut content,
+                content,
                 size,
                 left: 0,
                 last,
-            } => {
-                if last {
-                    content.reader.finish();
-                    pass_on(&mut content, Vec::new(), out);
+            } => match content.reader.refusal() {
+                _ if last => {
+                    self.state = State::Chunk {
+                        content,
+                        size,
+                        left: 0,
+                        last,
+                    };
+                    self.end(out);
                 }
-                match content.reader.refusal() {
-                    _ if last => {
-                        self.state = State::Chunk {
-                            content,
-                            size,
-                            left: 0,
-                            last,
-                        };
-                        self.end(out);
-                    }
-                    Some(refusal) => self.refuse(&refusal.reply(), out),
-                    None => {
-                        let text = format!("{size} octets received");
-                        push_reply(&Reply::with_text(250, Enhanced(2, 0, 0), text), out);
-                        self.state = State::Chunks(content);
-                    }
+                Some(refusal) => self.refuse(&refusal.reply(), out),
+                None => {
+                    let text = format!("{size} octets received");
+                    push_reply(&Reply::with_text(250, Enhanced(2, 0, 0), text), out);
+                    self.state = State::Chunks(content);
                 }
-            }
+            },
             other => self.state = other,
         }
     }

@@ -6,7 +6,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use core_types::limits::{PASSWORD_BYTES_MAX, SASL_BYTES_MAX};
 
-use super::{Action, Machine, Password, Role, State, Verdict, commands, push_reply};
+use super::{Action, Machine, Password, Role, State, Verdict, commands, push_reply, refused::excerpt};
 use crate::reply::{Enhanced, Reply};
 
 /// What the next line of the client is.
@@ -47,7 +47,7 @@ impl Machine {
             b"" => return self.refuse(&commands::ARGUMENT, out),
             _ => return self.refuse(&MECHANISM, out),
         };
-        match words.next() {
+        match words.next().map(<[u8]>::trim_ascii) {
             // RFC 4954 4: `=` is an empty initial response.
             Some(b"=") => self.step(sasl, Vec::new(), out),
             Some(response) => self.respond(sasl, response, out),
@@ -96,13 +96,17 @@ impl Machine {
                 else {
                     return self.refuse(&MALFORMED, out);
                 };
+                self.subject.user = excerpt(identity);
                 // Nobody acts for another here.
                 if !acting.is_empty() && acting != identity {
                     return self.refuse(&INVALID, out);
                 }
                 self.ask(identity.to_owned(), password.to_owned(), out);
             }
-            Sasl::LoginName => self.challenge(Sasl::LoginPassword { identity: response }, out),
+            Sasl::LoginName => {
+                self.subject.user = excerpt(&response);
+                self.challenge(Sasl::LoginPassword { identity: response }, out);
+            }
             Sasl::LoginPassword { identity } => self.ask(identity, response, out),
         }
     }

@@ -40,6 +40,9 @@ impl Machine {
     /// As [`Machine::refuse`], where one error has several replies (LMTP).
     pub(super) fn refuse_all(&mut self, replies: &[Reply], out: &mut Vec<Action>) {
         if self.strike(out) {
+            if let Some(reply) = replies.first() {
+                self.report(reply, &self.subject.recipients, out);
+            }
             for reply in replies {
                 push_reply(reply, out);
             }
@@ -80,7 +83,7 @@ impl Machine {
             out.push(Action::Delay(UNKNOWN_RECIPIENT_DELAY * self.strikes.unknown_recipients));
         }
         self.strikes.unknown_recipients += 1;
-        push_reply(reply, out);
+        self.reply(reply, out);
     }
 
     /// Counts a chunk; false when the session is closed for it (Postfix 20260805: a million chunks of one octet).

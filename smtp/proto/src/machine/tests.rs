@@ -33,6 +33,7 @@ struct Talk {
     logins: Vec<String>,
     senders: Vec<String>,
     recipients: Vec<ForwardPath>,
+    refused: Vec<Refused>,
     delays: Vec<Duration>,
     aborted: usize,
     tls_started: bool,
@@ -63,6 +64,7 @@ impl Talk {
             logins: Vec::new(),
             senders: Vec::new(),
             recipients: Vec::new(),
+            refused: Vec::new(),
             delays: Vec::new(),
             aborted: 0,
             tls_started: false,
@@ -113,6 +115,7 @@ impl Talk {
         assert!(!self.closed, "after Close: {action:?}");
         match action {
             Action::Reply(bytes) => self.replies.extend(bytes),
+            Action::Refused(refused) => self.refused.push(*refused),
             Action::StartTls => self.tls_started = true,
             Action::Delay(duration) => self.delays.push(duration),
             Action::Close => self.closed = true,

@@ -12,7 +12,7 @@ use crate::{
 /// Sender, recipients and what was said about them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// What the client called itself: printable ASCII without spaces, unchecked. For the trace field.
+    /// What the client called itself: unchecked, with `?` for spaces and non-ASCII. For the trace field.
     pub hello: String,
     /// The protocol keyword for the trace field (RFC 3848, RFC 6531 4.3).
     pub with: &'static str,
@@ -70,4 +70,6 @@ pub(crate) struct Content {
     pub(crate) accepted: Vec<usize>,
     /// The server was told to throw away what it has.
     pub(crate) aborted: bool,
+    /// The command that began the message ended in a bare LF.
+    pub(crate) is_lf_client: bool,
 }

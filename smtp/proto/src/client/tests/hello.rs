@@ -123,7 +123,8 @@ fn with_login(tls: Tls) -> Talk {
 fn logging_in_by_plain_and_by_login() {
     let mut talk = with_login(Tls::Active);
     talk.server("220 x\r\n250-mx\r\n250 AUTH LOGIN PLAIN\r\n")
-        .expect("EHLO us.example\r\nAUTH PLAIN\r\n");
+        .expect("EHLO us.example\r\nAUTH PLAIN AGFubgBzZWNyZXQ=\r\n");
+    // This server ignores the initial response.
     talk.server("334 \r\n").expect("AGFubgBzZWNyZXQ=\r\n");
     talk.server("235 hello\r\n");
     assert!(talk.is_ready);
@@ -167,4 +168,41 @@ fn who_speaks_unasked_is_left() {
     let mut talk = Talk::ready("");
     talk.server("421 you are too slow\r\n");
     assert!(matches!(talk.end, Some(End::Refused(Stage::Idle, _))));
+}
+
+#[test]
+fn another_auth_dialect_is_tried_only_where_the_first_was_not_understood() {
+    let offer = "220 x\r\n250-mx\r\n250 AUTH PLAIN LOGIN\r\n";
+    let mut talk = with_login(Tls::Active);
+    talk.server(offer).sent.clear();
+    talk.server("501 no initial response\r\n").expect("AUTH PLAIN\r\n");
+    talk.server("504 not really\r\n").expect("AUTH LOGIN\r\n");
+    talk.server("334 Username:\r\n334 Password:\r\n250 ok\r\n")
+        .expect("YW5u\r\nc2VjcmV0\r\n");
+    assert!(talk.is_ready);
+    let mut talk = with_login(Tls::Active);
+    talk.server(offer).sent.clear();
+    talk.server("535 wrong\r\n").expect("QUIT\r\n");
+}
+
+#[test]
+fn a_long_password_is_no_initial_response() {
+    let password = "x".repeat(400).into();
+    let mut talk = Talk::new(Config {
+        login: Some(Login { password, ..login() }),
+        ..config(Tls::Active)
+    });
+    talk.server("220 x\r\n250-mx\r\n250 AUTH PLAIN\r\n")
+        .expect("EHLO us.example\r\nAUTH PLAIN\r\n");
+}
+
+#[test]
+fn any_2xx_greets_and_any_refusal_of_ehlo_but_421_leads_to_helo() {
+    let mut talk = Talk::new(config(Tls::Opportunistic));
+    talk.server("250 hello\r\n451 what?\r\n250 mx\r\n")
+        .expect("EHLO us.example\r\nHELO us.example\r\n");
+    assert!(talk.is_ready && talk.client.tls_refusal().is_some());
+    let mut talk = Talk::new(config(Tls::Opportunistic));
+    talk.server("220 x\r\n421 busy\r\n").expect("EHLO us.example\r\n");
+    assert!(talk.end.is_some());
 }

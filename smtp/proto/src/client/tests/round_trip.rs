@@ -55,7 +55,7 @@ impl Server {
                     crate::Action::EndOfData => {
                         crate::Verdict::Data(vec![Reply::new(250, Enhanced(2, 0, 0), "stored")])
                     }
-                    crate::Action::Close => continue,
+                    crate::Action::Close | crate::Action::Refused(_) => continue,
                     _ => crate::Verdict::Accepted,
                 };
                 self.machine.handle(crate::Input::Verdict(verdict), &mut actions);

@@ -188,3 +188,30 @@ fn quit_is_answered_or_not() {
         assert_eq!(talk.end, Some(End::Quit));
     }
 }
+
+#[test]
+fn smtpout_bare_line_ends() {
+    let text = "a\n.\nb\r.\r\r\n.\r\nc\r";
+    for (extensions, replies, sent) in [
+        ("", "250 ok\r\n250 ok\r\n354 go\r\n", "a . b . \r\n..\r\nc \r\n.\r\n"),
+        (
+            "CHUNKING",
+            "250 ok\r\n250 ok\r\n",
+            "BDAT 15 LAST\r\na . b . \r\n.\r\nc ",
+        ),
+    ] {
+        for step in [1, 100] {
+            let mut talk = Talk::ready(extensions);
+            let size = text.len() as u64;
+            talk.begin(Envelope {
+                size,
+                ..envelope(&["b@x.example"])
+            });
+            talk.server(replies).sent.clear();
+            for piece in text.as_bytes().chunks(step) {
+                talk.input(Input::Body(piece));
+            }
+            talk.input(Input::EndOfBody).expect(sent);
+        }
+    }
+}

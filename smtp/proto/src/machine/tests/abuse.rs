@@ -85,7 +85,7 @@ fn smtp_line_2048() {
     let mut talk = Talk::relay();
     talk.send("x".repeat(2049))
         .expect("500 5.5.2")
-        .send("x\nRSET\n".repeat(100))
+        .send("x\rRSET\r".repeat(100))
         .expect_all(&[]);
     assert_eq!(talk.machine.buffered_bytes(), 0);
     talk.send("\r\nNOOP\r\n").expect("250 2.0.0");

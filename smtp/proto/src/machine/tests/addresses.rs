@@ -60,6 +60,10 @@ fn smtp_addr_8bit_no_smtputf8() {
     mail("<\u{e9}@x.example>", "553 5.6.7");
     rcpt("<\u{e9}@our.example>", "550 5.6.7");
     mail("<\u{e9}@x.example> SMTPUTF8", "250 2.1.0");
+    assert_eq!(
+        mail("<a@b\u{fc}cher.example>", "250 2.1.0").senders,
+        ["a@xn--bcher-kva.example"]
+    );
 }
 
 #[test]
@@ -96,19 +100,27 @@ fn smtp_addr_case() {
 
 #[test]
 fn smtp_addr_angle_missing() {
-    mail(" a@b", "250 2.1.0");
-    rcpt("c@d>", "501 5.5.4");
-    let mut talk = Talk::submission();
-    talk.send("MAIL FROM: a@b\r\n").expect("501 5.5.4");
-    talk.send("MAIL FROM: <a@b>\r\nRCPT TO:c@d>\r\n")
-        .expect_all(&["250 2.1.0", "501 5.5.4"]);
+    for mut talk in [Talk::relay(), Talk::submission()] {
+        talk.send("MAIL FROM: a@b SIZE=1\r\nRCPT TO:b@our.example\r\nRCPT TO:c@our.example>\r\nRCPT TO:c@d\r\n")
+            .expect_all(&["250 2.1.0", "250 2.1.5", "250 2.1.5", "550 5.7.1"]);
+        assert_eq!(talk.senders, ["a@b"]);
+    }
+}
+
+#[test]
+fn smtp_addr_odd_dots() {
+    assert_eq!(
+        mail("<ken..ji.@x.example>", "250 2.1.0").senders,
+        ["\"ken..ji.\"@x.example"]
+    );
+    rcpt("<user.@our.example>", "250 2.1.5");
 }
 
 #[test]
 fn smtp_addr_trailing_garbage() {
     rcpt("<b@our.example> NOTIFY=NEVER,SUCCESS", "501 5.5.4");
     rcpt("<b@our.example> NOTIFY=NEVER FOO=1", "555 5.5.4");
-    rcpt("<b@our.example>x", "501 5.5.4");
+    rcpt("<b@our.example>x", "555 5.5.4");
     rcpt("<b@our.example> NOTIFY=NEVER,SUCCESS FOO=1", "501 5.5.4");
 }
 

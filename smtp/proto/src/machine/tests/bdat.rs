@@ -36,29 +36,25 @@ fn a_line_end_may_be_cut_between_chunks() {
         .expect_codes(&[250, 250, 250]);
     assert_eq!(talk.delivered_text(), "x\r\ny\r\n");
     let mut talk = started();
-    talk.send("BDAT 2 LAST\r\nx\r").expect("550 5.5.2");
-    let mut talk = started();
-    talk.send("BDAT 2\r\nx\rBDAT 1\r\ny")
-        .expect_all(&["250 2.0.0", "550 5.5.2"]);
-    talk.send("BDAT 1 LAST\r\nz").expect("503 5.5.1");
-    assert!(talk.delivered.is_empty());
-    assert_eq!(talk.aborted, 1);
+    talk.send("BDAT 2\r\nx\rBDAT 2 LAST\r\ny\r").expect_codes(&[250, 250]);
+    assert_eq!(talk.delivered_text(), "x y");
 }
 
 #[test]
-fn bdat_on_submission_is_strict_too() {
+fn bdat_on_submission_takes_bare_lf() {
     let mut talk = Talk::submission();
     talk.send(START)
         .expect_codes(&[250, 250])
         .send("BDAT 7 LAST\r\nA: b\nx\n")
-        .expect("550 5.5.2");
+        .expect("250 2.0.0");
+    assert_eq!(talk.delivered_text(), "A: b\r\nx\r\n");
 }
 
 #[test]
 fn smtp_data_after_bdat_error() {
     let mut talk = started();
-    talk.send("BDAT 3\r\na\rb")
-        .expect("550 5.5.2")
+    talk.send(format!("BDAT 561\r\n{}", "Received:\r\n".repeat(51)))
+        .expect("554 5.4.6")
         .send("DATA\r\n")
         .expect("503 5.5.1");
     talk.send("RCPT TO:<b@our.example>\r\n").expect("503 5.5.1");
@@ -134,7 +130,7 @@ fn smtp_bdat_last_zero() {
     talk.send(START)
         .expect_codes(&[250, 250])
         .send("BDAT 0 LAST\r\n")
-        .expect("554 5.6.0");
+        .expect("250 2.0.0");
 }
 
 #[test]

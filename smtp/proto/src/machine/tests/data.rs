@@ -65,6 +65,8 @@ fn smtp_eod_cr_dot_crlf() {
 #[test]
 fn smtp_eod_double_cr() {
     one_refused_message("\r\n.\r\r\n");
+    one_refused_message("\r\n\r.\r\n");
+    one_refused_message("\r\r.\r\r\n");
 }
 
 #[test]
@@ -85,8 +87,8 @@ fn smtp_eod_first_line() {
     assert_eq!(talk.delivered_text(), "");
     talk.send("RCPT TO:<b@our.example>\r\n").expect("503 5.5.1");
     let mut talk = Talk::submission().in_data();
-    talk.send(".\r\n").expect("554 5.6.0");
-    assert!(talk.delivered.is_empty());
+    talk.send(".\r\n").expect("250 2.0.0");
+    assert_eq!(talk.delivered_text(), "");
     talk.send("RCPT TO:<b@our.example>\r\n").expect("503 5.5.1");
     one_refused_message_at_once(".\n");
     one_refused_message_at_once(".\rx");
@@ -126,19 +128,40 @@ fn the_size_is_that_of_the_stored_form() {
 #[test]
 fn smtp_bare_lf_submission() {
     let mut talk = Talk::submission().in_data();
-    talk.send("A: b\r\n\r\nx\ny\r\n.\r\n").expect("550 5.5.2");
-    assert!(talk.delivered.is_empty());
+    // Python's smtplib stuffs dots behind a bare LF.
+    talk.send("A: b\n\nx\n..y\n..\n\r\n.\r\n").expect("250 2.0.0");
+    assert_eq!(talk.delivered_text(), "A: b\r\n\r\nx\r\n.y\r\n.\r\n\r\n");
 }
 
 #[test]
 fn smtp_bare_cr_body() {
-    for text in ["a\rb\r\n.\r\n", "\r\r\n.\r\n", "A: b\r\n\r\n\rx\r\n.\r\n"] {
-        for mut talk in [Talk::relay(), Talk::submission()] {
-            talk = talk.in_data();
-            talk.send(text).expect("550 5.5.2");
-            assert!(talk.delivered.is_empty());
+    for (text, stored) in [
+        ("10%\r100%\r\r.5\r\n", "10% 100% .5\r\n"),
+        ("A: b\r\r\n\r\r\nx\r\r\n", "A: b\r\n\r\nx\r\n"),
+        ("A: b\n\rC: d\n\r\n\rx\r\n", "A: b\r\nC: d\r\n\r\nx\r\n"),
+    ] {
+        for read_bytes in [1, 16 * 1024] {
+            for mut talk in [Talk::relay(), Talk::submission()] {
+                talk = talk.in_data();
+                talk.read_bytes = read_bytes;
+                talk.send(format!("{text}.\r\n")).expect("250 2.0.0");
+                assert_eq!(talk.delivered_text(), stored);
+            }
         }
     }
+}
+
+#[test]
+fn lf_dot_lf_ends_no_message_of_a_client_that_speaks_in_lf() {
+    let start = "MAIL FROM:<a@x.example>\nRCPT TO:<b@our.example>\nDATA\n";
+    let mut talk = Talk::relay();
+    talk.send(start).expect_codes(&[250, 250, 354]);
+    talk.send("A: b\n\nx\r\n.\r\n").expect("250 2.0.0");
+    talk.send(start).expect_codes(&[250, 250, 354]);
+    talk.send(format!("A: b\n\nx\n.\n{EVIL}"))
+        .expect("550 5.5.2")
+        .expect_closed();
+    assert_eq!((talk.delivered.len(), talk.senders.len(), talk.aborted), (1, 2, 1));
 }
 
 #[test]
@@ -225,8 +248,8 @@ fn smtp_header_no_colon() {
     talk.send("hello\r\n.\r\n").expect("250 2.0.0");
     assert_eq!(talk.delivered_text(), "hello\r\n");
     let mut talk = Talk::submission().in_data();
-    talk.send("hello\r\nMAIL FROM:<evil@x>\r\n.\r\n").expect("554 5.6.0");
-    assert!(talk.delivered.is_empty());
+    talk.send("hello\r\nMAIL FROM:<evil@x>\r\n.\r\n").expect("250 2.0.0");
+    assert_eq!(talk.delivered_text(), "hello\r\nMAIL FROM:<evil@x>\r\n");
     assert_eq!(talk.senders.len(), 1);
 }
 
@@ -257,7 +280,7 @@ fn smtp_pipelined_data_body() {
 
 #[test]
 fn smtp_rcpt_after_rejected_data() {
-    for (text, reply) in [("A: b\r\n\r\n.\r\n", "550 5.7.1"), ("a\rb\r\n.\r\n", "550 5.5.2")] {
+    for (text, reply) in [("A: b\r\n\r\n.\r\n", "550 5.7.1"), ("a\r.\rb\r\n.\r\n", "550 5.5.2")] {
         let mut talk = Talk::relay().in_data();
         talk.data_verdict = Some(vec![Reply::new(550, Enhanced(5, 7, 1), "spam")]);
         talk.send(text).expect(reply);

@@ -26,6 +26,8 @@ fn lmtp_reply_count() {
             talk.expect("354 ").send("A: b\r\n.\r\n");
         }
         talk.expect_all(&["250 2.0.0", "552 5.2.2", "250 2.0.0"]);
+        let refused: Vec<&str> = talk.refused.iter().map(|it| it.recipient.as_str()).collect();
+        assert_eq!(refused, ["c@our.example"]);
     }
 }
 
@@ -33,7 +35,7 @@ fn lmtp_reply_count() {
 fn a_refused_message_has_a_reply_for_each_recipient() {
     let mut talk = lmtp();
     talk.send(THREE).expect_codes(&[250; 4]).send("DATA\r\n").expect("354 ");
-    talk.send("a\rb\r\n.\r\n").expect_all(&["550 5.5.2"; 3]);
+    talk.send("a\r.\rb\r\n.\r\n").expect_all(&["550 5.5.2"; 3]);
     talk.send(THREE)
         .expect_codes(&[250; 4])
         .send("BDAT 2000000 LAST\r\n")

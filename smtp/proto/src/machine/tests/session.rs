@@ -31,8 +31,46 @@ fn ehlo_lists_what_the_listener_offers() {
     talk.send("EHLO c\r\n").expect("250 AUTH PLAIN LOGIN");
     let mut talk = Talk::new(config(Role::Relay));
     talk.send("HELO c\r\n").expect("250 mx.our.example");
-    talk.send("EHLO\r\nEHLO a b\r\nEHLO \u{e9}\r\n")
-        .expect_all(&["501 5.5.4"; 3]);
+    talk.send("EHLO\r\n").expect("501 5.5.4");
+}
+
+#[test]
+fn smtp_ehlo_any_name() {
+    let long = "x".repeat(300);
+    for (name, kept) in [
+        ("J\u{f6}rg's PC".as_bytes(), "J?rg's?PC"),
+        (b"B\xfcro\0\x1b", "B?ro??"),
+        (long.as_bytes(), &long[..255]),
+    ] {
+        let mut talk = Talk::new(config(Role::Relay));
+        talk.send([b"EHLO ", name, b"\r\n"].concat()).expect("250 ");
+        talk = talk.in_data();
+        talk.send(".\r\n").expect("250 2.0.0");
+        assert_eq!(talk.delivered[0].transaction.hello, kept);
+    }
+}
+
+#[test]
+fn each_refusal_is_reported_with_what_it_concerns() {
+    let mut talk = Talk::new(config(Role::Submission));
+    talk.send("EHLO c\r\nMAIL FROM:<early@x>\r\nAUTH LOGIN Yw==\r\neA==\r\nAUTH PLAIN AGIAc2VjcmV0\r\n");
+    talk.send("MAIL FROM:<a@x>\r\nRCPT TO:<a b@x>\r\nRCPT TO:<z@our.example>\r\n");
+    talk.send("RCPT TO:<b@our.example>\r\nRCPT TO:<c@our.example>\r\nDATA\r\n");
+    talk.send("x\n.\n\r\n.\r\nDATA\r\n").input(Input::Timeout);
+    let refused = talk.refused.iter();
+    let refused = refused.map(|it| (it.command, &*it.user, &*it.sender, &*it.recipient, it.reply.code));
+    assert_eq!(
+        refused.collect::<Vec<_>>(),
+        [
+            ("MAIL", "", "early@x", "", 530),
+            ("AUTH", "c", "", "", 535),
+            ("RCPT", "b", "a@x", "a b@x", 501),
+            ("RCPT", "b", "a@x", "z@our.example", 550),
+            ("DATA", "b", "a@x", "b@our.example", 550),
+            ("DATA", "b", "a@x", "c@our.example", 550),
+            ("DATA", "b", "", "", 503),
+        ]
+    );
 }
 
 #[test]
@@ -65,8 +103,9 @@ fn the_small_commands_have_their_replies() {
 #[test]
 fn smtp_bare_lf_command() {
     let mut talk = Talk::relay();
-    talk.send("MAIL FROM:<a@b>\nRCPT TO:<c@d>\r\n").expect("500 5.5.2");
-    assert!(talk.senders.is_empty());
+    talk.send("MAIL FROM:<a@b>\nRCPT TO:<b@our.example>\r\r\n")
+        .expect_codes(&[250, 250]);
+    assert_eq!(talk.senders, ["a@b"]);
     talk.send("NOOP\rNOOP\r\n").expect("500 5.5.2");
 }
 
@@ -77,7 +116,7 @@ fn smtp_early_talker() {
         let mut actions = Vec::new();
         machine.handle(input, &mut actions);
         machine.handle(Input::Connected, &mut actions);
-        let [Action::Reply(reply), Action::Close] = actions.as_slice() else {
+        let [Action::Refused(_), Action::Reply(reply), Action::Close] = actions.as_slice() else {
             panic!("{actions:?}")
         };
         assert!(reply.starts_with(b"554 5.5.0 "));
@@ -173,11 +212,13 @@ fn smtp_starttls_state() {
 
 #[test]
 fn nothing_sent_in_clear_behind_starttls_is_run() {
-    let mut talk = Talk::relay();
-    talk.send("STARTTLS\r\nEHLO evil\r\nMAIL FROM:<evil@x>\r\n")
-        .expect("554 5.5.0")
-        .expect_closed();
-    assert!(!talk.tls_started);
+    for end in ["\r\n", "\n"] {
+        let mut talk = Talk::relay();
+        talk.send(format!("STARTTLS{end}EHLO evil\r\nMAIL FROM:<evil@x>\r\n"))
+            .expect("554 5.5.0")
+            .expect_closed();
+        assert!(!talk.tls_started);
+    }
     let mut talk = Talk::relay();
     talk.send("STARTTLS\r\n")
         .expect("220 2.0.0")
@@ -313,7 +354,7 @@ fn a_verdict_that_is_no_refusal_is_no_consent() {
         assert!(matches!(actions.last(), Some(Action::CheckSender { .. })));
         actions.clear();
         machine.handle(Input::Verdict(verdict), &mut actions);
-        let [Action::Reply(reply)] = actions.as_slice() else {
+        let [Action::Refused(_), Action::Reply(reply)] = actions.as_slice() else {
             panic!("{actions:?}")
         };
         assert!(reply.starts_with(b"451 4.3.0"));
