@@ -94,7 +94,7 @@ impl From<Refusal> for AdminError {
         let kind = match &refusal {
             Refusal::NoSuchAccount | Refusal::NoSuchMailbox | Refusal::NoSuchObject(_) => Kind::NoSuchObject,
             Refusal::AlreadyExists | Refusal::OverQuota | Refusal::Limit(_) => Kind::Exists,
-            Refusal::InUse(_) | Refusal::InboxStays | Refusal::BadToken => Kind::NotAllowed,
+            Refusal::InUse(_) | Refusal::InboxStays | Refusal::BadToken | Refusal::NeedsLevel(_) => Kind::NotAllowed,
             Refusal::IntoItself | Refusal::BadName(_) | Refusal::Invalid(_) => Kind::Usage,
             Refusal::OpIdReused | Refusal::AlreadySettled => Kind::Failed,
             Refusal::NeedsMajority => Kind::Unreachable,

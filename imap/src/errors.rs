@@ -137,6 +137,10 @@ fn refusal_answer(refusal: &Refusal) -> Answer {
         Refusal::Limit(_) => Answer::no(Code::Limit, "A limit would be passed"),
         Refusal::InUse(_) => Answer::no(Code::InUse, "In use"),
         Refusal::NeedsMajority => Answer::no(Code::Unavailable, "That has to wait for the other servers"),
+        Refusal::NeedsLevel(_) => Answer::no(
+            Code::Cannot,
+            "The administrator must run everpost cluster upgrade first",
+        ),
         Refusal::Held(_) | Refusal::Moved(_) => {
             Answer::no(Code::Unavailable, "The account is on its way to other servers")
         }

@@ -351,6 +351,9 @@ impl Consensus for GroupRouter {
 
     async fn propose(&self, group: GroupId, command: Command, time_limit: Duration) -> Result<Outcome, ProposeError> {
         let deadline = Instant::now() + time_limit;
+        if let Some(refusal) = <dyn Consensus>::check_level(self, group, command.op.level()).await? {
+            return Ok(Outcome::Refused(refusal));
+        }
         let mut standing = self.inner.mode(group);
         // The majority was asked, and did not answer: the others may do it yet.
         let mut is_in_doubt = false;

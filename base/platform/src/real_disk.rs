@@ -35,17 +35,19 @@ pub enum LockError {
 }
 
 /// The newest format of a data directory that this program reads.
-const FORMAT_VERSION: u32 = 1;
-/// Holds the directory's format version as a decimal number. Version 1 has no such file; a later version writes it
-/// before it stores anything that version 1 cannot read.
+pub const FORMAT_VERSION: u32 = 2;
+/// Holds the directory's format version as a decimal number. Version 1 has no such file; a node writes it when it
+/// learns that the cluster's feature level was raised.
 const FORMAT_FILE: &str = "format";
 
 fn format_version(root: &Path) -> io::Result<u32> {
     match fs::read_to_string(root.join(FORMAT_FILE)) {
-        Ok(text) => text
-            .trim()
-            .parse()
-            .map_err(|_| io::Error::other(format!("the file `{FORMAT_FILE}` holds no version number"))),
+        Ok(text) => text.trim().parse().map_err(|_| {
+            io::Error::other(format!(
+                "the file `{FORMAT_FILE}` holds no version number; copy it from another node, or delete it if \
+                     this everpost is as new as theirs"
+            ))
+        }),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(1),
         Err(error) => Err(error),
     }
@@ -275,14 +277,15 @@ mod tests {
             fs::write(dir.path().join("format"), format).unwrap();
             RealDisk::open(dir.path()).map_err(|error| error.to_string())
         };
-        let error = open("2\n").unwrap_err();
+        let error = open("3\n").unwrap_err();
         assert!(
-            error.contains("has format version 2") && error.contains("up to format version 1"),
+            error.contains("has format version 3") && error.contains("up to format version 2"),
             "{error}"
         );
         assert!(open("two").unwrap_err().contains("no version number"));
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         open("1\n").unwrap();
+        open("2\n").unwrap();
     }
 
     #[test]

@@ -12,7 +12,7 @@ use quinn::{Connection, Incoming};
 use rustls_pki_types::CertificateDer;
 use tokio::time::timeout;
 
-use crate::dial::{HELLO_TIMEOUT, has_common_version, hello};
+use crate::dial::{HELLO_TIMEOUT, has_common_version, hello, refuse_if_too_old};
 use crate::frame::{self, Frame, Hello, NOTICE_BYTES_MAX, Status};
 use crate::identity::{CertificateName, Presented};
 use crate::link::{CloseCode, write_frame};
@@ -105,7 +105,7 @@ async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, pending:
 }
 
 async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Connection, pending: Pending) {
-    let Ok(Some(theirs)) = timeout(HELLO_TIMEOUT, exchange_hello(inner, &connection)).await else {
+    let Ok(Some(theirs)) = timeout(HELLO_TIMEOUT, exchange_hello(inner, node, &connection)).await else {
         if connection.close_reason().is_none() {
             close(&connection, CloseCode::BadHello);
             inner.refusals.note(
@@ -128,7 +128,7 @@ async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Conn
     peer.wake.notify_one();
 }
 
-async fn exchange_hello(inner: &Inner, connection: &Connection) -> Option<Hello> {
+async fn exchange_hello(inner: &Inner, node: NodeId, connection: &Connection) -> Option<Hello> {
     let (mut send, mut recv) = connection.accept_bi().await.ok()?;
     let (header, bytes) = frame::read_head(&mut recv).await.ok()?;
     if Frame::decode(&header) != Ok(Frame::Hello) {
@@ -136,6 +136,10 @@ async fn exchange_hello(inner: &Inner, connection: &Connection) -> Option<Hello>
     }
     let body = frame::read_body(&mut recv, bytes, NOTICE_BYTES_MAX).await.ok()?;
     let theirs = Hello::decode(&body).ok().filter(has_common_version)?;
+    if let Err(reason) = refuse_if_too_old(inner, node, &theirs, connection) {
+        inner.refusals.note(connection.remote_address(), &reason);
+        return None;
+    }
     let ours = frame::encode_body(&hello(inner, connection)).ok()?;
     write_frame(&mut send, &Status::Done.encode().ok()?, ours).await.ok()?;
     Some(theirs)

@@ -389,6 +389,7 @@ async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: Soc
             "hello timed out, or no common protocol version".to_owned(),
         ));
     };
+    refuse_if_too_old(inner, peer.node, &answer, &connection).map_err(Failure::Refusal)?;
     let far = way
         .is_far
         .then(|| WanState::new(way.port.end(), Some(end_of(&way.remote))));
@@ -412,9 +413,30 @@ pub(crate) fn hello(inner: &Inner, connection: &Connection) -> Hello {
     Hello {
         boot: inner.boot,
         version_min: FRAME_VERSION,
-        version_max: FRAME_VERSION,
+        version_max: u8::try_from(*inner.peers_source.levels().end()).unwrap_or(u8::MAX),
         observed: connection.remote_address().to_string(),
     }
+}
+
+/// Closes the connection to a node that does not support the cluster's feature level. The reason travels with the close,
+/// so the old node logs it too.
+pub(crate) fn refuse_if_too_old(
+    inner: &Inner,
+    node: core_types::NodeId,
+    theirs: &Hello,
+    connection: &Connection,
+) -> Result<(), String> {
+    let (level, supported) = (*inner.peers_source.levels().start(), u32::from(theirs.version_max));
+    if supported >= level {
+        return Ok(());
+    }
+    let reason = format!(
+        "node {node} is too old: it supports feature level {supported}, and the cluster is at level {level}. Install \
+         everpost {} or later on node {node} and restart it",
+        env!("CARGO_PKG_VERSION")
+    );
+    connection.close(CloseCode::BadHello.number(), reason.as_bytes());
+    Err(reason)
 }
 
 /// Whether both nodes read some version of frames.

@@ -94,7 +94,7 @@ pub struct Hello {
     pub boot: u128,
     /// The oldest frame version that it reads.
     pub version_min: u8,
-    /// The newest frame version that it reads; the lower of both newest ones is used.
+    /// The highest feature level that it supports. All levels so far use frame version 1.
     pub version_max: u8,
     /// The address from which it sees the other.
     pub observed: String,

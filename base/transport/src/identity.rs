@@ -315,13 +315,25 @@ impl NodeIdentity {
     /// # Errors
     /// [`IdentityError::Malformed`] when a certificate is absurdly large.
     pub fn to_bytes(&self) -> Result<Vec<u8>, IdentityError> {
+        self.encode(IDENTITY_VERSION)
+    }
+
+    /// The same under a version that format version 1 refuses. Its programs do not check the data directory's format,
+    /// but they read this file before any other.
+    ///
+    /// # Errors
+    /// As [`NodeIdentity::to_bytes`].
+    pub fn to_upgraded_bytes(&self) -> Result<Vec<u8>, IdentityError> {
+        self.encode(UPGRADED_IDENTITY_VERSION)
+    }
+
+    fn encode(&self, version: u8) -> Result<Vec<u8>, IdentityError> {
         let stored = StoredIdentity {
             key: self.key.pkcs8.clone(),
             certificate: self.certificate.to_vec(),
             authority: self.authority.to_vec(),
         };
-        codec::encode(IDENTITY_VERSION, &stored, IDENTITY_BYTES_MAX)
-            .map_err(|error| IdentityError::Malformed(error.to_string()))
+        codec::encode(version, &stored, IDENTITY_BYTES_MAX).map_err(|error| IdentityError::Malformed(error.to_string()))
     }
 
     /// Reads what [`NodeIdentity::to_bytes`] wrote.
@@ -329,7 +341,11 @@ impl NodeIdentity {
     /// # Errors
     /// Any [`IdentityError`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, IdentityError> {
-        let stored: StoredIdentity = codec::decode(IDENTITY_VERSION, bytes, IDENTITY_BYTES_MAX)
+        let version = match codec::version_of(bytes) {
+            Some(UPGRADED_IDENTITY_VERSION) => UPGRADED_IDENTITY_VERSION,
+            _ => IDENTITY_VERSION,
+        };
+        let stored: StoredIdentity = codec::decode(version, bytes, IDENTITY_BYTES_MAX)
             .map_err(|error| IdentityError::Malformed(error.to_string()))?;
         Self::new(
             NodeKey::from_pkcs8(&stored.key)?,
@@ -505,6 +521,7 @@ impl From<rcgen::Error> for IdentityError {
 
 const NAME_SUFFIX: &str = "everpost.internal";
 const IDENTITY_VERSION: u8 = 1;
+const UPGRADED_IDENTITY_VERSION: u8 = 2;
 const IDENTITY_BYTES_MAX: u64 = 64 * 1024;
 const YEAR_9000: u64 = 221_845_392_000;
 /// RFC 8410 7: PrivateKeyInfo with an Ed25519 seed of 32 octets behind it.
@@ -615,5 +632,6 @@ mod format_tests {
     #[test]
     fn an_identity_keeps_its_bytes() {
         fixtures::v1!().check::<StoredIdentity>("identity", IDENTITY_VERSION);
+        fixtures::v2!().check::<StoredIdentity>("upgraded-identity", UPGRADED_IDENTITY_VERSION);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -74,6 +75,9 @@ pub trait Peers: Send + Sync + 'static {
 
     /// Whether this is the key of a join token that is neither spent nor expired.
     fn is_pending_token(&self, key: &[u8; 32]) -> bool;
+
+    /// From the cluster's feature level, which a peer must support, to the highest that this node supports.
+    fn levels(&self) -> RangeInclusive<u32>;
 }
 
 /// Turns `host:port` into addresses.

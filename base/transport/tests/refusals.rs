@@ -137,6 +137,52 @@ async fn a_node_that_is_not_the_one_wanted_is_not_talked_to() {
     assert!(!one.is_reachable(NodeId(3)));
 }
 
+#[tokio::test]
+async fn a_node_below_the_clusters_level_is_refused_and_told_what_to_do() {
+    let net = Net::new();
+    net.directory.set_levels(1, 2..=2);
+    net.directory.set_levels(3, 1..=2);
+    let ((one, address), (two, _), (three, _)) = (net.start(1), net.start(2), net.start(3));
+    for node in [&one, &two, &three] {
+        node.register(ECHO, echo());
+    }
+    let call =
+        async |from: &Transport, to, timeout| from.call(NodeId(to), Class::Log, ECHO, Bytes::new(), timeout).await;
+    // Node 3 has not heard of the upgrade yet, and supports it.
+    call(&one, 3, LONG_TIMEOUT).await.unwrap();
+    three.shutdown().await;
+    assert!(call(&one, 2, SECOND).await.is_err());
+    assert!(call(&two, 1, SECOND).await.is_err());
+
+    let identity = net.identity(4);
+    net.directory.set_member(4, "127.0.0.1:1", identity.key().public());
+    let (_endpoint, connection) = Stranger::showing(&identity).connect(address).await;
+    let connection = connection.unwrap();
+    let hello = Hello {
+        boot: 1,
+        version_min: 1,
+        version_max: 1,
+        observed: String::new(),
+    };
+    let (header, body) = (
+        Frame::Hello.encode().unwrap(),
+        core_types::codec::encode(1, &hello, 1024).unwrap(),
+    );
+    let lengths = ((header.len() as u16).to_le_bytes(), (body.len() as u32).to_le_bytes());
+    let (mut send, _recv) = connection.open_bi().await.unwrap();
+    send.write_all(&[&lengths.0[..], &header, &lengths.1, &body].concat())
+        .await
+        .unwrap();
+    let reason = tokio::time::timeout(LONG_TIMEOUT, connection.closed())
+        .await
+        .unwrap()
+        .to_string();
+    assert!(
+        reason.contains("node 4 is too old: it supports feature level 1, and the cluster is at level 2. Install"),
+        "{reason}"
+    );
+}
+
 /// A member with a connection of its own making, hello said.
 async fn raw_member(net: &Net, node: u64, to: SocketAddr) -> (quinn::Endpoint, quinn::Connection) {
     let identity = net.identity(node);

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use core_types::{GroupId, Incarnation};
-use state::{DirectoryOp, MachineKind, Outcome, Refusal};
+use state::{DirectoryOp, FEATURE_LEVEL, MachineKind, Outcome, Refusal};
 use tokio::task::JoinSet;
 
 use crate::files::{self, FOUNDING, Founding};
 use crate::survival::{SURVIVOR_AFTER_AT_FIRST, SURVIVOR_AFTER_SETTING};
-use crate::{Cluster, StartError};
+use crate::{Cluster, StartError, upgrade};
 
 impl Cluster {
     /// What the first node does at its first start. Every step can be repeated.
@@ -67,6 +67,10 @@ impl Cluster {
                     .await
                     .map_err(|error| failed(error.to_string()))?;
             }
+            // The directory comes first, as in an upgrade.
+            upgrade::raise_group(self, group, FEATURE_LEVEL)
+                .await
+                .map_err(|error| failed(error.to_string()))?;
             self.bootstrap_op(DirectoryOp::SetPlacement {
                 group,
                 voters: vec![node],

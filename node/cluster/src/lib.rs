@@ -18,6 +18,7 @@ pub mod report;
 pub mod sites;
 pub mod survey;
 mod survival;
+pub mod upgrade;
 pub mod uplinks;
 
 use std::sync::Arc;

@@ -15,7 +15,7 @@ use transport::{Rpc as _, ServiceId};
 use crate::maintenance::{self, manifests};
 use crate::membership::{fence, join, watch};
 use crate::repair::{self, incarnations};
-use crate::{Cluster, StartError, placement, report, survival, uplinks};
+use crate::{Cluster, StartError, placement, report, survival, upgrade, uplinks};
 
 impl Cluster {
     /// Opens this node's replicas and spawns the background tasks into `tasks`. May wait for other nodes indefinitely.
@@ -48,6 +48,7 @@ impl Cluster {
             }
             tasks.spawn(watch::follow_directory(Arc::clone(self)));
             tasks.spawn(watch::watch_membership(Arc::clone(self)));
+            tasks.spawn(upgrade::run(Arc::clone(self)));
             tasks.spawn(uplinks::run(Arc::clone(self)));
             tasks.spawn(placement::run(Arc::clone(self)));
             maintenance::spawn_all(self, tasks);

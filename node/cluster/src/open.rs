@@ -22,7 +22,7 @@ use crate::files::{self, IDENTITY, PLACES, Places, SEED, Seed};
 use crate::maintenance::manifests::Manifests;
 use crate::membership::fence::{Fence, GatedRpc, GatedService};
 use crate::membership::members::Members;
-use crate::{Cluster, StartError, maintenance, repair, uplinks};
+use crate::{Cluster, StartError, maintenance, repair, upgrade, uplinks};
 
 /// Ends the cluster's part of a node. Dropping it without [`Cluster::stop`], also during the start, acts like a killed
 /// process: nothing is flushed or sent, and sockets and memory are freed.
@@ -193,6 +193,7 @@ fn load_seed(disk: &dyn Disk) -> Result<Seed, StartError> {
 fn load_members(node: NodeId, disk: &dyn Disk) -> Result<Members, StartError> {
     let places: Places = files::read_value(disk, PLACES).ok().flatten().unwrap_or_default();
     let members = Members::of_seed(node, &load_seed(disk)?, &places);
+    members.raise_level(upgrade::stored_level(disk).unwrap_or(1));
     members.keyring().load(disk, !members.gateway_nodes().is_empty());
     Ok(members)
 }

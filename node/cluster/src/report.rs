@@ -18,6 +18,7 @@ use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
 
 use crate::Cluster;
 use crate::placement::Replicas;
+use crate::upgrade::NodeVersion;
 use crate::uplinks::{self, Link, PathInfo, Waiting};
 
 /// What is asked.
@@ -47,6 +48,8 @@ enum Request {
     Links,
     /// The mail for other sites in its queues.
     Waiting,
+    /// Its version and highest feature level.
+    Version,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -66,6 +69,7 @@ enum Response {
     Resting(Vec<String>),
     Links(Vec<Link>),
     Waiting(Option<Waiting>),
+    Version(NodeVersion),
 }
 
 /// Why there is no answer.
@@ -201,6 +205,7 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
         Request::Resting => Response::Resting(uplinks::resting(cluster)),
         Request::Links => Response::Links(uplinks::links(cluster)),
         Request::Waiting => Response::Waiting(uplinks::waiting(cluster).await),
+        Request::Version => Response::Version(NodeVersion::own()),
     }
 }
 
@@ -369,6 +374,16 @@ pub(crate) async fn waiting(cluster: &Cluster, node: NodeId) -> Option<Waiting> 
     match ask(cluster, node, Request::Waiting, CLOSED_TIMEOUT).await {
         Ok(Response::Waiting(waiting)) => waiting,
         _ => None,
+    }
+}
+
+/// The version that a node runs at this moment.
+pub(crate) async fn version(cluster: &Cluster, node: NodeId) -> Result<NodeVersion, String> {
+    match ask(cluster, node, Request::Version, TIMEOUT).await {
+        Ok(Response::Version(version)) => Ok(version),
+        Err(RequestError::Unknown(_)) => Ok(NodeVersion::first_release()),
+        Ok(_) => Err("unexpected response type".to_owned()),
+        Err(error) => Err(error.to_string()),
     }
 }
 

@@ -9,9 +9,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{AccountId, GroupId, Incarnation, KvRead, NodeId};
-use state::{Command, Effect, Outcome, ReadError};
+use state::{Command, Effect, Outcome, ReadError, Refusal};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
+
+/// How long an op that seems to need an upgrade waits for the directory to catch up.
+const LEVEL_BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What [`Consensus::read`] calls with the state.
 pub type ReadFn<'a> = dyn FnMut(&dyn KvRead) + Send + 'a;
@@ -97,6 +100,19 @@ pub trait Consensus: Send + Sync + 'static {
     /// [`Unavailable`] when there is no replica here, or it is closed. `read` was not called then.
     async fn read(&self, group: GroupId, read: &mut ReadFn<'_>) -> Result<(), Unavailable>;
 
+    /// The feature level of a group, as the local replica knows it.
+    ///
+    /// # Errors
+    /// [`QueryError`].
+    async fn group_level(&self, group: GroupId) -> Result<u32, QueryError> {
+        let mut level = Ok(1);
+        self.read(group, &mut |view| {
+            level = state::group::Reader::new(view).feature_level()
+        })
+        .await?;
+        Ok(level?)
+    }
+
     /// What changes in the group from now on, as the replica here applies it. A receiver that lags must look at
     /// everything anew.
     ///
@@ -115,6 +131,34 @@ pub trait Consensus: Send + Sync + 'static {
 }
 
 impl dyn Consensus {
+    /// The cluster's feature level, which is the directory's, as the local replica knows it. Every member supports it.
+    ///
+    /// # Errors
+    /// [`QueryError`].
+    pub async fn level(&self) -> Result<u32, QueryError> {
+        self.group_level(GroupId::DIRECTORY).await
+    }
+
+    /// The gate before anything of `level` is proposed to `group` or sent to another node: the refusal if the cluster
+    /// has not been upgraded to that level.
+    ///
+    /// # Errors
+    /// [`Unavailable`] if the cluster's level cannot be read.
+    pub async fn check_level(&self, group: GroupId, level: u32) -> Result<Option<Refusal>, Unavailable> {
+        // A group is raised only after the directory, so its own level is proof enough.
+        if level <= 1 || self.group_level(group).await.is_ok_and(|own| own >= level) {
+            return Ok(None);
+        }
+        if self.level().await.is_ok_and(|known| known >= level) {
+            return Ok(None);
+        }
+        // The local replica may not have heard of the upgrade yet.
+        let _ = self.read_barrier(GroupId::DIRECTORY, LEVEL_BARRIER_TIMEOUT).await;
+        let known = self.level().await;
+        let known = known.map_err(|error| Unavailable(GroupId::DIRECTORY, error.to_string()))?;
+        Ok((known < level).then_some(Refusal::NeedsLevel(level)))
+    }
+
     /// [`Consensus::read`] with a result.
     ///
     /// # Errors

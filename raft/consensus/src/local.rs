@@ -6,6 +6,7 @@
 //! sides.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -15,7 +16,7 @@ use state::{Command, Effect, MachineKind, MemoryEngine, Outcome};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
-use crate::{Alone, Consensus, Membership, ProposeError, ReadFn, Unavailable};
+use crate::{Alone, Consensus, Membership, ProposeError, QueryError, ReadFn, Unavailable};
 
 /// See the module.
 pub struct LocalGroups {
@@ -35,6 +36,8 @@ pub struct LocalGroups {
     alone: Mutex<BTreeMap<GroupId, Alone>>,
     /// Groups of which something large is being written.
     writing: Mutex<BTreeSet<GroupId>>,
+    /// The feature level that the gate sees.
+    level: AtomicU32,
 }
 
 enum Next {
@@ -70,7 +73,13 @@ impl LocalGroups {
             absent: Mutex::default(),
             alone: Mutex::default(),
             writing: Mutex::default(),
+            level: AtomicU32::new(state::FEATURE_LEVEL),
         }
+    }
+
+    /// Sets the cluster's feature level, which is the newest one at first.
+    pub fn set_level(&self, level: u32) {
+        self.level.store(level, Ordering::Relaxed);
     }
 
     /// From now on this node answers for a group by itself and takes its changes, or only shows it, or has its majority again.
@@ -286,6 +295,9 @@ impl Consensus for LocalGroups {
     }
 
     async fn propose(&self, group: GroupId, command: Command, timeout: Duration) -> Result<Outcome, ProposeError> {
+        if let Some(refusal) = <dyn Consensus>::check_level(self, group, command.op.level()).await? {
+            return Ok(Outcome::Refused(refusal));
+        }
         self.keep_waiting(group, timeout).await;
         self.majority(group)?;
         if self.is_taken(group, &command) {
@@ -312,6 +324,10 @@ impl Consensus for LocalGroups {
         self.keep_waiting(group, timeout).await;
         self.majority(group)?.catch_up();
         Ok(())
+    }
+
+    async fn group_level(&self, _group: GroupId) -> Result<u32, QueryError> {
+        Ok(self.level.load(Ordering::Relaxed))
     }
 
     fn alone(&self, group: GroupId) -> Option<Alone> {

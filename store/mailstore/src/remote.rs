@@ -155,6 +155,11 @@ impl MailStore {
         if self.is_local(group) {
             return Ok(self.inner.groups.propose(group, command, timeout).await?);
         }
+        // A node of an older version could not even decode the request.
+        let gate = self.inner.groups.check_level(group, command.op.level()).await;
+        if let Some(refusal) = gate.map_err(consensus::ProposeError::from)? {
+            return Ok(Outcome::Refused(refusal));
+        }
         self.call_group(group, Operation::Propose(command), timeout).await
     }
 

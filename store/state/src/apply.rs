@@ -20,6 +20,7 @@ mod messages;
 mod prune;
 mod queue;
 pub(crate) mod recovery;
+mod refusal_codes;
 mod relocation;
 mod submission;
 mod take_over;
@@ -155,9 +156,18 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
     let mut state = Overlay::new(view);
     let mut meta: GroupMetaRow = store::load(view, &keys::meta())?.unwrap_or_default();
     let time = op_time(meta.time, command.time);
+    let level = meta.feature_level.max(1);
     let op_digest = match idempotency::admit(&mut state, command, time)? {
         Admission::New(digest) => digest,
-        Admission::Known(outcome) => {
+        Admission::Known(mut outcome) => {
+            refusal_codes::restore_texts(&mut outcome, || {
+                let (mut tx, may_decide) = begin(view, side, level, time, command);
+                match run(&mut tx, kind, may_decide, &command.op) {
+                    Ok(outcome) => Some(outcome),
+                    Err(Halt::Refused(refusal)) => Some(Outcome::Refused(refusal)),
+                    Err(Halt::Failed(_)) => None,
+                }
+            });
             return Ok(Applied {
                 batch: Batch::default(),
                 outcome,
@@ -171,15 +181,8 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
     meta.time = Some(time);
     state.put(keys::meta(), tx::encoded(&meta)?);
 
-    let (slot, may_decide) = match side {
-        Side::Trunk => (lanes::TRUNK, true),
-        Side::Island { slot, .. } => (slot, false),
-        Side::Left(slot) => (slot, true),
-    };
-    let mut tx = Tx::new(&state, slot, time, command.time);
-    if let Side::Island { is_sole, .. } = side {
-        (tx.is_sole, tx.shared) = (is_sole, (!is_sole).then_some(command.op_id));
-    }
+    let (mut tx, may_decide) = begin(&state, side, level, time, command);
+    let tx_level = tx.level;
     let (outcome, changed) = match run(&mut tx, kind, may_decide, &command.op) {
         Ok(outcome) => (outcome, Some(tx.finish()?)),
         Err(Halt::Refused(refusal)) => (Outcome::Refused(refusal), None),
@@ -190,8 +193,24 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
         state.append(batch);
         effects = caused;
     }
-    idempotency::remember(&mut state, command.op_id, op_digest, &outcome)?;
+    let stored = refusal_codes::stored_form(&outcome, tx_level);
+    idempotency::remember(&mut state, command.op_id, op_digest, stored)?;
     finish(view, state, outcome, effects)
+}
+
+/// Starts a command's transaction. Also returns whether this side may run ops that need a quorum.
+fn begin<'a>(view: &'a dyn KvRead, side: Side, level: u32, time: UnixMillis, command: &Command) -> (Tx<'a>, bool) {
+    let (slot, may_decide) = match side {
+        Side::Trunk => (lanes::TRUNK, true),
+        Side::Island { slot, .. } => (slot, false),
+        Side::Left(slot) => (slot, true),
+    };
+    let mut tx = Tx::new(view, slot, time, command.time);
+    tx.level = level;
+    if let Side::Island { is_sole, .. } = side {
+        (tx.is_sole, tx.shared) = (is_sole, (!is_sole).then_some(command.op_id));
+    }
+    (tx, may_decide)
 }
 
 /// The group's time after an op: never back, and never far ahead at once, so that one wrong clock cannot end all memories.

@@ -26,9 +26,9 @@ impl<'a> Reader<'a> {
         Ok(self.meta()?.time)
     }
 
-    /// The level at which `apply` works; 0 before any entry said so.
+    /// The level at which `apply` works; 1 until an entry raises it.
     pub fn feature_level(&self) -> Result<u32, ReadError> {
-        Ok(self.meta()?.feature_level)
+        Ok(self.meta()?.feature_level.max(1))
     }
 
     /// Which replica holds which slot.

@@ -29,7 +29,9 @@ pub mod relocation;
 pub mod rows;
 mod store;
 
-pub use apply::{Applied, ApplyError, MachineKind, apply, apply_on_island, apply_on_island_too, apply_tail, recover};
+pub use apply::{
+    Applied, ApplyError, FEATURE_LEVEL, MachineKind, apply, apply_on_island, apply_on_island_too, apply_tail, recover,
+};
 pub use command::{Command, DirectoryOp, GroupOp, MailboxOp, Op, SiteOp};
 pub use kept_engine::KeptEngine;
 pub use memory_engine::MemoryEngine;

@@ -219,6 +219,12 @@ pub enum Refusal {
     /// The account lives in that group.
     #[error("the account lives in group {0} now")]
     Moved(GroupId),
+    /// The cluster's feature level is below this one. The op was not proposed.
+    #[error(
+        "this feature needs feature level {0}: install this version of everpost on every node, then run \
+         `everpost cluster upgrade`"
+    )]
+    NeedsLevel(u32),
 }
 
 /// What changed, for those who watch. Not part of the state.

@@ -64,6 +64,7 @@ pub struct Directory {
     /// Who stands at another site than whom, and how it is reached from there.
     far: RwLock<BTreeMap<(NodeId, NodeId), PeerLocation>>,
     tokens: RwLock<BTreeSet<[u8; 32]>>,
+    levels: RwLock<BTreeMap<NodeId, std::ops::RangeInclusive<u32>>>,
     /// Who has other seal keys than the first alone.
     seal_keys: RwLock<BTreeMap<NodeId, Vec<u8>>>,
 }
@@ -91,6 +92,10 @@ impl Directory {
 
     pub fn set_seal_keys(&self, node: u64, versions: &[u8]) {
         self.seal_keys.write().unwrap().insert(NodeId(node), versions.to_vec());
+    }
+
+    pub fn set_levels(&self, node: u64, levels: std::ops::RangeInclusive<u32>) {
+        self.levels.write().unwrap().insert(NodeId(node), levels);
     }
 
     pub fn remove_member(&self, node: u64) {
@@ -148,6 +153,10 @@ impl Peers for SeenBy {
 
     fn is_pending_token(&self, key: &[u8; 32]) -> bool {
         self.1.is_pending_token(key)
+    }
+
+    fn levels(&self) -> std::ops::RangeInclusive<u32> {
+        self.1.levels.read().unwrap().get(&self.0).cloned().unwrap_or(1..=1)
     }
 }
 

@@ -4,6 +4,7 @@
 //! they are reached, is taken as the directory here has it: a site that is cut off has to find the others by what it knows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 
 use core_types::{NodeId, SiteId, UnixMillis};
@@ -27,6 +28,8 @@ struct Snapshot {
     places: Places,
     /// The same as it was told.
     told: files::Places,
+    /// The cluster's feature level; 0 until it is known.
+    level: u32,
 }
 
 /// Where nodes stand, and how they are reached from other sites.
@@ -122,6 +125,12 @@ impl Members {
             }),
             Keyring::default(),
         )
+    }
+
+    /// From now on peers that do not support this feature level are refused.
+    pub(crate) fn raise_level(&self, level: u32) {
+        let mut snapshot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        snapshot.level = snapshot.level.max(level);
     }
 
     /// The keys for what crosses sites.
@@ -270,6 +279,10 @@ impl Peers for Members {
             .nodes
             .get(&node)
             .map(|(_, key)| *key)
+    }
+
+    fn levels(&self) -> RangeInclusive<u32> {
+        self.read().level.max(1)..=state::FEATURE_LEVEL
     }
 
     fn is_pending_token(&self, key: &[u8; 32]) -> bool {

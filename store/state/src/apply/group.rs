@@ -11,8 +11,8 @@ use crate::keys;
 use crate::outcome::{Outcome, Refusal};
 use crate::rows::{GroupMetaRow, ReplicaRow};
 
-/// The highest level at which this program's `apply` works.
-pub const FEATURE_LEVEL: u32 = 1;
+/// The highest feature level that this version supports. It is also the newest format version that it reads.
+pub const FEATURE_LEVEL: u32 = 2;
 
 pub(crate) fn apply(tx: &mut Tx<'_>, op: &GroupOp) -> Result<Outcome, Halt> {
     match op {

@@ -75,7 +75,7 @@ pub(crate) fn remember(
     state: &mut Overlay<'_>,
     id: OpId,
     digest: [u8; 32],
-    outcome: &Outcome,
+    outcome: Outcome,
 ) -> Result<(), ApplyError> {
     let mut window: OpWindowRow = store::load(&*state, &keys::op_window(id))?.unwrap_or_default();
     window.remembered = window.remembered.saturating_add(1);
@@ -84,13 +84,7 @@ pub(crate) fn remember(
     if mutants::is_planted(Mutant::ForgetIdempotency) && id.seq % 100 == 37 {
         return Ok(());
     }
-    state.put(
-        keys::op(id),
-        tx::encoded(&OpRow {
-            digest,
-            outcome: outcome.clone(),
-        })?,
-    );
+    state.put(keys::op(id), tx::encoded(&OpRow { digest, outcome })?);
     Ok(())
 }
 

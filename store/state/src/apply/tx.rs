@@ -88,6 +88,8 @@ pub(crate) struct Tx<'a> {
     pub(crate) time: UnixMillis,
     /// The time that the op's maker gave; may be ahead of `time`.
     pub(crate) claimed_time: UnixMillis,
+    /// The group's feature level. An existing op may change its behaviour only from a new level on.
+    pub(crate) level: u32,
     accounts: BTreeMap<AccountId, AccountRow>,
     mailboxes: BTreeMap<MailboxGuid, Edited>,
     lists: BTreeSet<AccountId>,
@@ -103,6 +105,7 @@ impl<'a> Tx<'a> {
             shared: None,
             time,
             claimed_time,
+            level: 1,
             accounts: BTreeMap::new(),
             mailboxes: BTreeMap::new(),
             lists: BTreeSet::new(),

@@ -4,12 +4,15 @@
 
 use core_types::Flags;
 
-use super::{MailboxOp, Op, Receipts};
+use super::{DirectoryOp, GroupOp, MailboxOp, Op, Receipts};
 use crate::relocation::Step;
+use crate::rows::QueueEntry;
 
 /// See the module.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Properties<'a> {
+    /// The feature level that the cluster must have before the op is proposed.
+    pub level: u32,
     /// A survivor may accept it without a quorum.
     pub allowed_on_island: bool,
     /// It brings an account to the group. A survivor applies such ops from the uncommitted end of its log.
@@ -22,24 +25,95 @@ pub struct Properties<'a> {
     pub receipts: Option<&'a Receipts>,
 }
 
+/// An op of the first level that needs a quorum and nothing else.
+const PLAIN: Properties<'static> = Properties {
+    level: 1,
+    allowed_on_island: false,
+    brings_account: false,
+    allowed_on_full_disk: false,
+    may_take_long: false,
+    receipts: None,
+};
+
 impl Op {
+    /// The feature level that the cluster must have before this op is proposed.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.properties().level
+    }
+
     /// How this op is treated.
     #[must_use]
     pub fn properties(&self) -> Properties<'_> {
         match self {
             Self::Mailbox(op) => op.properties(),
-            Self::Directory(_) => Properties::default(),
-            Self::Group(_) => Properties {
-                allowed_on_full_disk: true,
-                ..Properties::default()
+            Self::Directory(op) => Properties {
+                level: op.level(),
+                ..PLAIN
             },
+            // `FeatureLevel` is what opens the gate. It is proposed only once every member supports the level.
+            Self::Group(
+                GroupOp::ReplicaLost { .. }
+                | GroupOp::CaughtUp { .. }
+                | GroupOp::FeatureLevel { .. }
+                | GroupOp::AssignSlot { .. }
+                | GroupOp::FreeSlot { .. },
+            ) => Properties {
+                allowed_on_full_disk: true,
+                ..PLAIN
+            },
+        }
+    }
+}
+
+impl DirectoryOp {
+    const fn level(&self) -> u32 {
+        match self {
+            Self::FoundCluster { .. }
+            | Self::AddJoinToken { .. }
+            | Self::JoinNode { .. }
+            | Self::AddFirstNode { .. }
+            | Self::SetNodeAddress { .. }
+            | Self::SetPlacement { .. }
+            | Self::AddDomain { .. }
+            | Self::RemoveDomain { .. }
+            | Self::AddAccount { .. }
+            | Self::ActivateAccount { .. }
+            | Self::SetCredential { .. }
+            | Self::RemoveAccount { .. }
+            | Self::SetAlias { .. }
+            | Self::RemoveAlias { .. }
+            | Self::SetSetting { .. }
+            | Self::SetNodeDuty { .. }
+            | Self::RemoveNode { .. }
+            | Self::ChangePlacement { .. }
+            | Self::MoveVoter { .. }
+            | Self::PinGroup { .. }
+            | Self::SetForwarding { .. }
+            | Self::AddList(_)
+            | Self::ChangeList { .. }
+            | Self::RemoveList { .. }
+            | Self::SetCatchAll { .. }
+            | Self::RecoverGroup { .. }
+            | Self::AddSite { .. }
+            | Self::RemoveSite { .. }
+            | Self::GroupFounded { .. }
+            | Self::SetUplinks { .. }
+            | Self::RelocateAccount { .. }
+            | Self::StopRelocation { .. }
+            | Self::AccountRelocated { .. }
+            | Self::RelocationEnded { .. }
+            | Self::RotateSealKey { .. }
+            | Self::SetExits { .. }
+            | Self::Site(_)
+            | Self::SetInlets { .. } => 1,
         }
     }
 }
 
 impl MailboxOp {
     fn properties(&self) -> Properties<'_> {
-        let quorum = Properties::default();
+        let quorum = PLAIN;
         let island = Properties {
             allowed_on_island: true,
             ..quorum
@@ -98,6 +172,7 @@ impl MailboxOp {
             },
             // All entries belong to one message.
             Self::EnqueueAll(entries) | Self::EnqueueShared(entries) => Properties {
+                level: entries.iter().map(QueueEntry::level).max().unwrap_or(1),
                 receipts: entries.first().map(|entry| &entry.receipts),
                 ..island
             },

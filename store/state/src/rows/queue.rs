@@ -57,6 +57,16 @@ pub struct QueueEntry {
     pub structure: Vec<u8>,
 }
 
+impl QueueEntry {
+    /// The feature level that every node needs to read this entry.
+    #[must_use]
+    pub const fn level(&self) -> u32 {
+        match self.destination {
+            Destination::Local | Destination::Remote(_) => 1,
+        }
+    }
+}
+
 /// Where the recipients of a queue entry are.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Destination {

@@ -63,6 +63,43 @@ fn slots_are_the_lowest_free_ones_and_levels_never_fall() {
 }
 
 #[test]
+fn from_level_2_a_refusal_is_stored_without_its_text_and_a_retry_still_gets_it() {
+    for (level, is_stored) in [(1, true), (2, false)] {
+        let mut group = Group::with_ann();
+        group.applied(Op::Group(GroupOp::FeatureLevel { level }));
+        let command = group.command(Op::Directory(DirectoryOp::RemoveSite {
+            site: core_types::SiteId(1),
+        }));
+        let text = "a directory op in a mailbox group";
+        let refused = Outcome::Refused(Refusal::Invalid(text.into()));
+        assert_eq!(group.run(&command).outcome, refused);
+        let has_text = |row: &Vec<u8>| row.windows(text.len()).any(|window| window == text.as_bytes());
+        assert_eq!(
+            group.engine.entries().values().any(has_text),
+            is_stored,
+            "level {level}"
+        );
+        let retry = group.run(&command);
+        assert_eq!((retry.outcome, retry.batch.is_empty()), (refused, true));
+    }
+}
+
+#[test]
+fn a_refusal_at_level_2_stays_one_when_the_op_would_succeed_now() {
+    let mut group = Group::new(MachineKind::Directory);
+    group.applied(Op::Group(GroupOp::FeatureLevel { level: 2 }));
+    let domain = core_types::Domain::parse("example.org").unwrap();
+    let remove = group.command(Op::Directory(DirectoryOp::RemoveDomain { domain: domain.clone() }));
+    assert!(matches!(group.run(&remove).outcome, Outcome::Refused(Refusal::NoSuchObject(text)) if !text.is_empty()));
+    let mut add = group.command(Op::Directory(DirectoryOp::AddDomain { domain }));
+    add.settled_below = 0;
+    assert_eq!(group.run(&add).outcome, Outcome::Done);
+    let retry = group.run(&remove);
+    assert_eq!(retry.outcome, Outcome::Refused(Refusal::NoSuchObject(String::new())));
+    assert!(retry.batch.is_empty());
+}
+
+#[test]
 fn an_op_for_another_kind_of_group_is_refused() {
     let mut mailboxes = Group::with_ann();
     let op = Op::Directory(DirectoryOp::SetSetting {

@@ -1,0 +1,118 @@
+//! Feature levels: which version each member runs, and raising the cluster's level.
+//!
+//! The directory's level is the cluster's. It is raised only while every member answers and supports the new level.
+//! Each node then marks its data directory and refuses older peers, and each leader raises its own group.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{Disk, GroupId, NodeId};
+use mailstore::StoreError;
+use serde::{Deserialize, Serialize};
+use state::{FEATURE_LEVEL, GroupOp};
+
+use crate::files::{self, FORMAT, IDENTITY};
+use crate::{Cluster, report};
+
+/// How often a node compares its data directory and the groups that it leads with the cluster's level.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a node runs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeVersion {
+    /// As `everpost --version` prints it.
+    pub version: String,
+    /// The highest feature level that it supports.
+    pub level: u32,
+}
+
+impl NodeVersion {
+    pub(crate) fn own() -> Self {
+        Self {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            level: FEATURE_LEVEL,
+        }
+    }
+
+    /// The only version that does not know the request for its version.
+    pub(crate) fn first_release() -> Self {
+        Self {
+            version: "0.1.0".to_owned(),
+            level: 1,
+        }
+    }
+}
+
+/// Asks these nodes for their versions. Nothing is cached: a node may have been rolled back since it last answered.
+pub async fn versions(cluster: &Cluster, nodes: &[NodeId]) -> BTreeMap<NodeId, Result<NodeVersion, String>> {
+    let asked = nodes
+        .iter()
+        .map(|node| async move { (*node, report::version(cluster, *node).await) });
+    futures_util::future::join_all(asked).await.into_iter().collect()
+}
+
+/// Raises a group's level. For the directory, the caller has checked that every member supports it.
+///
+/// # Errors
+/// [`StoreError`].
+pub async fn raise_group(cluster: &Cluster, group: GroupId, level: u32) -> Result<(), StoreError> {
+    let op = GroupOp::FeatureLevel { level };
+    cluster.store.propose_group_op(group, op).await.map(drop)
+}
+
+/// Follows the cluster's level.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let mut marked = 1;
+    loop {
+        if let Err(error) = follow(&cluster, &mut marked).await {
+            tracing::debug!(%error, "cannot apply the cluster's feature level; retrying");
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+async fn follow(cluster: &Cluster, marked: &mut u32) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let groups = cluster.store.groups();
+    let level = groups.level().await?;
+    cluster.members.raise_level(level);
+    if level > *marked {
+        mark_data_directory(cluster, level)?;
+        *marked = level;
+    }
+    for group in cluster.groups.list().iter().filter(|group| group.is_leader()) {
+        if groups.group_level(group.group()).await.is_ok_and(|own| own < level) {
+            raise_group(cluster, group.group(), level).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes older versions refuse the data directory.
+fn mark_data_directory(cluster: &Cluster, level: u32) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let disk = cluster.disk.as_ref();
+    if stored_level(disk).is_none_or(|stored| stored < level) {
+        files::write(disk, FORMAT, format!("{level}\n").as_bytes())?;
+        tracing::info!(level, "the cluster's feature level applies to this node");
+    }
+    let identity = cluster.identity.to_upgraded_bytes()?;
+    if files::read_sealed(disk, IDENTITY).ok().flatten().as_ref() != Some(&identity) {
+        files::write_sealed(disk, IDENTITY, &identity)?;
+    }
+    Ok(())
+}
+
+/// The level that the data directory is marked with.
+pub(crate) fn stored_level(disk: &dyn Disk) -> Option<u32> {
+    let bytes = files::read(disk, FORMAT).ok()??;
+    let level = std::str::from_utf8(&bytes).ok()?.trim().parse().ok()?;
+    (level <= FEATURE_LEVEL).then_some(level)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn this_version_reads_the_format_of_its_own_level() {
+        assert_eq!(platform::FORMAT_VERSION, state::FEATURE_LEVEL);
+    }
+}
