@@ -4,13 +4,14 @@
 //! structure, its header, its text. Texts are read in windows, so memory is bounded whatever the message's size, and
 //! between messages others run and a client that is gone ends the search.
 
+mod envelope;
 mod facts;
+mod header;
+mod matcher;
 mod text;
 
-use core_types::limits::HEADER_BLOCK_BYTES_MAX;
 use imap_proto::command::SearchKey;
 use mailstore::AccountMail;
-use mime::Structure;
 use state::rows::MessageRow;
 
 use crate::client::Client;
@@ -19,6 +20,7 @@ use crate::fetch::{PAGE, find_row, read_rows};
 use crate::selected::Mailbox;
 use crate::session::Session;
 use facts::{Facts, Query};
+use matcher::Scope;
 
 impl Session {
     pub(crate) async fn search(&mut self, uid: bool, key: SearchKey) -> Result<Answer, Failure> {
@@ -89,28 +91,22 @@ async fn look_closer(
         return Ok(Some(matches));
     }
     let structure = mail.structure(row).await?;
-    facts.set_envelope(structure.envelope());
+    facts.set_structure(query, &structure);
     if let Some(matches) = query.test(facts) {
         return Ok(Some(matches));
     }
     let bytes = mail.open(row).await?;
     client.pause().await?;
-    let header = header_range(&structure);
-    let header = bytes.read_all(header).await?;
-    let mut finder = query.find_in_header(&header);
-    while finder.step() {
-        client.pause().await?;
+    let mut matcher = facts.matcher(query, client);
+    if let Some(root) = structure.root().filter(|_| matcher.begin(|scope| scope != Scope::Body)) {
+        let header = bytes.read_all(text::header_range(root)).await?;
+        header::find_in_header(&mut matcher, &header, query.field_names(), structure.text_charset()).await?;
     }
-    facts.set_header(finder.into_found());
-    drop(header);
+    facts.set_not_found(query, |scope| matches!(scope, Scope::Field(_)));
     if let Some(matches) = query.test(facts) {
         return Ok(Some(matches));
     }
-    facts.set_texts(text::find_in_texts(client, &bytes, &structure, query.needles()).await?);
+    text::find_in_body(&mut facts.matcher(query, client), &bytes, &structure).await?;
+    facts.set_not_found(query, |_| true);
     Ok(query.test(facts))
-}
-
-fn header_range(structure: &Structure) -> std::ops::Range<u64> {
-    let range = structure.root().map_or(0..0, |root| root.header_start..root.body_start);
-    range.start..range.end.min(range.start.saturating_add(HEADER_BLOCK_BYTES_MAX as u64))
 }

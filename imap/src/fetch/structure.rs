@@ -94,9 +94,14 @@ fn addresses(addresses: &[mime::Address]) -> Vec<Address<'_>> {
 
 fn address(address: &mime::Address) -> Address<'_> {
     match address {
-        mime::Address::Mailbox { name, mailbox, host } => Address {
+        mime::Address::Mailbox {
+            name,
+            route,
+            mailbox,
+            host,
+        } => Address {
             name: name.as_deref(),
-            route: None,
+            route: route.as_deref(),
             mailbox: Some(mailbox),
             // Without a host it would be the start of a group.
             host: Some(host),

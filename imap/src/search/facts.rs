@@ -1,7 +1,5 @@
 //! What a search asks ([`Query`]) and what is known of a message ([`Facts`]): pure, three-valued. An answer of `None` means
 //! that more has to be looked up.
-//!
-//! Strings are compared as substrings in lower case, after encoded words and charsets were decoded (RFC 3501 6.4.4).
 
 use std::ops::Range;
 
@@ -11,8 +9,11 @@ use imap_proto::command::{EnvelopeField, SearchKey};
 use imap_proto::date::Date;
 use imap_proto::view::{NoSuchMessage, Shown};
 use imap_proto::{Code, SessionView};
+use mime::Structure;
 use state::rows::MessageRow;
 
+use super::envelope::{EnvelopeText, field_name};
+use super::matcher::{Key, Matcher, Pause, Scope};
 use crate::errors::Answer;
 
 /// A search, ready to be asked of many messages.
@@ -21,22 +22,14 @@ pub(super) struct Query {
     strings: Strings,
 }
 
-/// What is looked for in a message's bytes, all in lower case.
+/// The strings that a search looks for.
 #[derive(Default)]
 struct Strings {
-    /// In texts.
-    needles: Vec<String>,
-    /// In the header.
-    fields: Vec<FieldKey>,
-    /// How many there are, with those for the envelope.
-    count: usize,
-}
-
-/// What is looked for in a header's fields.
-struct FieldKey {
-    /// The field; `None` for any, with its name.
-    name: Option<String>,
-    needle: String,
+    keys: Vec<Key>,
+    /// The fields that keys name, each once.
+    field_names: Vec<String>,
+    /// The keys that an envelope may decide, by field.
+    envelope: Vec<(EnvelopeField, Vec<usize>)>,
 }
 
 /// Why a search cannot be asked.
@@ -47,7 +40,7 @@ pub(super) enum QueryError {
     TooManyStrings,
 }
 
-/// One key. Needles are numbers of `Strings::needles`, fields of `Strings::fields`.
+/// One search key.
 enum Test {
     All,
     And(Vec<Self>),
@@ -63,9 +56,8 @@ enum Test {
     Sent(Days),
     Larger(u64),
     Smaller(u64),
-    Envelope(EnvelopeField, String),
-    Field(usize),
-    Body(usize),
+    /// An index into `Strings::keys`.
+    String(usize),
 }
 
 /// Days since 1970, and on which side of them.
@@ -80,21 +72,10 @@ pub(super) struct Facts<'a> {
     message: Shown<'a>,
     /// Size and day of arrival.
     row: Option<(u64, i64)>,
-    envelope: Option<EnvelopeFacts>,
-    /// For each of the query's fields whether the header has it.
-    header: Option<Vec<bool>>,
-    /// For each needle whether a text has it.
-    texts: Option<Vec<bool>>,
-}
-
-#[derive(Default)]
-struct EnvelopeFacts {
+    /// The day that the message was sent.
     sent_day: Option<i64>,
-    subject: String,
-    from: String,
-    to: String,
-    cc: String,
-    bcc: String,
+    /// For each string whether the message has it. Empty until the structure is known.
+    found: Vec<Option<bool>>,
 }
 
 impl Query {
@@ -106,19 +87,9 @@ impl Query {
         Ok(Self { test, strings })
     }
 
-    pub(super) fn needles(&self) -> &[String] {
-        &self.strings.needles
-    }
-
-    /// Begins to look through a header.
-    pub(super) fn find_in_header<'a>(&'a self, header: &'a [u8]) -> HeaderFinder<'a> {
-        let keys = &self.strings.fields;
-        HeaderFinder {
-            keys,
-            found: vec![false; keys.len()],
-            fields: mime::fields(header),
-            current: None,
-        }
+    /// The names that [`Scope::Field`] refers to.
+    pub(super) fn field_names(&self) -> &[String] {
+        &self.strings.field_names
     }
 
     pub(super) fn test(&self, facts: &Facts<'_>) -> Option<bool> {
@@ -127,23 +98,31 @@ impl Query {
 }
 
 impl Strings {
-    fn count(&mut self) -> Result<(), QueryError> {
-        self.count += 1;
-        if self.count > IMAP_SEARCH_STRINGS_MAX {
+    fn add(&mut self, scope: Scope, text: &str) -> Result<Test, QueryError> {
+        if self.keys.len() >= IMAP_SEARCH_STRINGS_MAX {
             return Err(QueryError::TooManyStrings);
         }
-        Ok(())
+        self.keys.push(Key::new(scope, text));
+        Ok(Test::String(self.keys.len() - 1))
     }
 
-    fn needle(&mut self, text: &str) -> Test {
-        self.needles.push(text.to_lowercase());
-        Test::Body(self.needles.len() - 1)
+    fn add_field(&mut self, name: &str, text: &str) -> Result<Test, QueryError> {
+        let names = &mut self.field_names;
+        let known = names.iter().position(|known| known.eq_ignore_ascii_case(name));
+        let at = known.unwrap_or_else(|| {
+            names.push(name.to_owned());
+            names.len() - 1
+        });
+        self.add(Scope::Field(at), text)
     }
 
-    fn field(&mut self, name: Option<String>, text: &str) -> Test {
-        let needle = text.to_lowercase();
-        self.fields.push(FieldKey { name, needle });
-        Test::Field(self.fields.len() - 1)
+    fn add_envelope(&mut self, field: EnvelopeField, text: &str) -> Result<Test, QueryError> {
+        let at = self.keys.len();
+        match self.envelope.iter_mut().find(|(known, _)| *known == field) {
+            Some((_, keys)) => keys.push(at),
+            None => self.envelope.push((field, vec![at])),
+        }
+        self.add_field(field_name(field), text)
     }
 }
 
@@ -162,80 +141,8 @@ impl From<QueryError> for Answer {
     }
 }
 
-/// Looks for a query's fields in a header, some at a time: a header may be of one field that is large, or of millions.
-pub(super) struct HeaderFinder<'a> {
-    keys: &'a [FieldKey],
-    found: Vec<bool>,
-    fields: mime::Fields<'a>,
-    current: Option<CurrentField<'a>>,
-}
-
-/// A field that is looked at.
-struct CurrentField<'a> {
-    field: mime::Field<'a>,
-    /// The next key.
-    key: usize,
-    /// See [`whole_field`]: made once, and only if a key looks at it.
-    text: Option<(String, usize)>,
-}
-
-impl HeaderFinder<'_> {
-    /// Goes on for a while; whether there is more to be done.
-    pub(super) fn step(&mut self) -> bool {
-        let mut work = 0_usize;
-        while work < HEADER_STEP_WORK {
-            let Some(current) = &mut self.current else {
-                let next = self.fields.next().filter(|_| self.found.contains(&false));
-                let Some(field) = next else { return false };
-                work = work.saturating_add(field.raw.len()).saturating_add(HEADER_FIELD_WORK);
-                let (key, text) = (0, None);
-                self.current = Some(CurrentField { field, key, text });
-                continue;
-            };
-            let (Some(key), Some(found)) = (self.keys.get(current.key), self.found.get_mut(current.key)) else {
-                self.current = None;
-                continue;
-            };
-            current.key += 1;
-            let named = key.name.as_deref();
-            let name = current.field.name;
-            if *found || named.is_some_and(|named| !named.as_bytes().eq_ignore_ascii_case(name)) {
-                work = work.saturating_add(1);
-                continue;
-            }
-            let (line, value_at) = current.text.get_or_insert_with(|| whole_field(&current.field));
-            let looked_at = if named.is_some() {
-                line.get(*value_at..)
-            } else {
-                Some(line.as_str())
-            };
-            *found = looked_at.unwrap_or_default().contains(&key.needle);
-            work = work.saturating_add(line.len());
-        }
-        true
-    }
-
-    pub(super) fn into_found(self) -> Vec<bool> {
-        self.found
-    }
-}
-
-/// A field as it is searched, and where its value begins in that.
-fn whole_field(field: &mime::Field<'_>) -> (String, usize) {
-    let mut line = String::from_utf8_lossy(field.name).to_lowercase();
-    if !line.is_empty() {
-        line.push_str(": ");
-    }
-    let value_at = line.len();
-    line.push_str(&decoded(field.value));
-    (line, value_at)
-}
-
 /// The depth of a key is bounded by its parser.
 fn compile(key: SearchKey, view: &SessionView, strings: &mut Strings) -> Result<Test, QueryError> {
-    if let SearchKey::Envelope(..) | SearchKey::Header(..) | SearchKey::Body(_) | SearchKey::Text(_) = key {
-        strings.count()?;
-    }
     Ok(match key {
         SearchKey::All => Test::All,
         SearchKey::And(keys) => Test::And(
@@ -267,13 +174,10 @@ fn compile(key: SearchKey, view: &SessionView, strings: &mut Strings) -> Result<
         SearchKey::SentSince(date) => Test::Sent(Days::Since(date.days_since_epoch())),
         SearchKey::Larger(size) => Test::Larger(u64::from(size)),
         SearchKey::Smaller(size) => Test::Smaller(u64::from(size)),
-        SearchKey::Envelope(field, text) => Test::Envelope(field, text.to_lowercase()),
-        SearchKey::Header(name, text) => strings.field(Some(name), &text),
-        SearchKey::Body(text) => strings.needle(&text),
-        SearchKey::Text(text) => {
-            let in_header = strings.field(None, &text);
-            Test::Or(Box::new(in_header), Box::new(strings.needle(&text)))
-        }
+        SearchKey::Envelope(field, text) => strings.add_envelope(field, &text)?,
+        SearchKey::Header(name, text) => strings.add_field(&name, &text)?,
+        SearchKey::Body(text) => strings.add(Scope::Body, &text)?,
+        SearchKey::Text(text) => strings.add(Scope::Text, &text)?,
     })
 }
 
@@ -305,17 +209,8 @@ impl Test {
             Self::Received(days) => facts.row.map(|(_, day)| days.hold(day)),
             Self::Larger(size) => facts.row.map(|(octets, _)| octets > *size),
             Self::Smaller(size) => facts.row.map(|(octets, _)| octets < *size),
-            Self::Sent(days) => {
-                // Without a date that makes sense, the day of arrival is as good as it gets.
-                let day = match facts.envelope.as_ref()?.sent_day {
-                    Some(day) => day,
-                    None => facts.row?.1,
-                };
-                Some(days.hold(day))
-            }
-            Self::Envelope(field, needle) => Some(facts.envelope.as_ref()?.field(*field).contains(needle)),
-            Self::Field(field) => facts.header.as_ref()?.get(*field).copied(),
-            Self::Body(needle) => facts.texts.as_ref()?.get(*needle).copied(),
+            Self::Sent(days) => facts.sent_day.map(|day| days.hold(day)),
+            Self::String(at) => facts.found.get(*at).copied().flatten(),
         }
     }
 }
@@ -348,9 +243,8 @@ impl<'a> Facts<'a> {
         Self {
             message,
             row: None,
-            envelope: None,
-            header: None,
-            texts: None,
+            sent_day: None,
+            found: Vec::new(),
         }
     }
 
@@ -358,74 +252,40 @@ impl<'a> Facts<'a> {
         self.row = Some((row.size, day_of(row.internal_date)));
     }
 
-    pub(super) fn set_envelope(&mut self, envelope: Option<&mime::Envelope>) {
-        self.envelope = Some(envelope.map(EnvelopeFacts::of).unwrap_or_default());
-    }
-
-    pub(super) fn set_header(&mut self, found: Vec<bool>) {
-        self.header = Some(found);
-    }
-
-    pub(super) fn set_texts(&mut self, found: Vec<bool>) {
-        self.texts = Some(found);
-    }
-}
-
-impl EnvelopeFacts {
-    fn of(envelope: &mime::Envelope) -> Self {
-        let date = envelope.date.as_deref().unwrap_or_default();
-        let text = |addresses: &[mime::Address]| {
-            addresses
-                .iter()
-                .map(address_text)
-                .collect::<Vec<_>>()
-                .join(", ")
-                .to_lowercase()
-        };
-        Self {
-            // RFC 3501 6.4.4: the day as it was written, without regard to the zone.
-            sent_day: mime::parse_date_as_written(date).map(day_of),
-            subject: envelope.subject.as_deref().map(decoded).unwrap_or_default(),
-            from: text(&envelope.from),
-            to: text(&envelope.to),
-            cc: text(&envelope.cc),
-            bcc: text(&envelope.bcc),
-        }
-    }
-
-    fn field(&self, field: EnvelopeField) -> &str {
-        match field {
-            EnvelopeField::Bcc => &self.bcc,
-            EnvelopeField::Cc => &self.cc,
-            EnvelopeField::From => &self.from,
-            EnvelopeField::Subject => &self.subject,
-            EnvelopeField::To => &self.to,
-        }
-    }
-}
-
-fn decoded(value: &[u8]) -> String {
-    mime::decode_header_text(value).to_lowercase()
-}
-
-fn address_text(address: &mime::Address) -> String {
-    match address {
-        mime::Address::Mailbox { name, mailbox, host } => {
-            let (mailbox, host) = (String::from_utf8_lossy(mailbox), String::from_utf8_lossy(host));
-            match name {
-                Some(name) => format!("{} <{mailbox}@{host}>", mime::decode_header_text(name)),
-                None => format!("{mailbox}@{host}"),
+    /// Decides what the envelope can decide. The row comes first.
+    pub(super) fn set_structure(&mut self, query: &Query, structure: &Structure) {
+        // RFC 3501 6.4.4: the day as it was written, without regard to the zone. Without one, the day of arrival.
+        let date = structure.envelope().and_then(|envelope| envelope.date.as_deref());
+        let written = date.and_then(mime::parse_date_as_written).map(day_of);
+        self.sent_day = written.or_else(|| self.row.map(|(_, day)| day));
+        let Strings { keys, envelope, .. } = &query.strings;
+        // Every body has the empty string, but a field must be there to have it.
+        let always = |key: &Key| key.needle().is_empty() && !matches!(key.scope, Scope::Field(_));
+        self.found = keys.iter().map(|key| always(key).then_some(true)).collect();
+        for (field, indices) in envelope {
+            let text = EnvelopeText::of(structure, *field);
+            for &at in indices {
+                if let (Some(key), Some(found)) = (keys.get(at), self.found.get_mut(at)) {
+                    *found = text.has(key);
+                }
             }
         }
-        mime::Address::GroupStart(name) => mime::decode_header_text(name),
-        mime::Address::GroupEnd => String::new(),
+    }
+
+    /// Records here what is found in the message's octets. The structure comes first.
+    pub(super) fn matcher<'b, P: Pause>(&'b mut self, query: &'b Query, client: &'b mut P) -> Matcher<'b, P> {
+        Matcher::new(&query.strings.keys, &mut self.found, client)
+    }
+
+    /// The open strings whose scope was `searched` to its end are not in the message.
+    pub(super) fn set_not_found(&mut self, query: &Query, searched: fn(Scope) -> bool) {
+        for (key, found) in query.strings.keys.iter().zip(&mut self.found) {
+            if searched(key.scope) {
+                found.get_or_insert(false);
+            }
+        }
     }
 }
-
-/// What is looked at of a header before others run, in octets.
-const HEADER_STEP_WORK: usize = 256 * 1024;
-/// What a field costs besides its octets.
-const HEADER_FIELD_WORK: usize = 64;
 
 /// In days since 1970.
 fn day_of(time: UnixMillis) -> i64 {
@@ -439,6 +299,7 @@ mod tests {
     use imap_proto::view::Message;
 
     use super::*;
+    use crate::search::header::find_in_header;
 
     fn view() -> SessionView {
         let message = |uid: u8, system| Message {
@@ -450,58 +311,92 @@ mod tests {
         SessionView::new([message(3, Flags::SEEN), message(7, 0)], Uid(7)).unwrap()
     }
 
-    fn ask(key: SearchKey, number: u32, prepare: impl FnOnce(&mut Facts<'_>)) -> Option<bool> {
+    fn ask(key: SearchKey, number: u32) -> Option<bool> {
         let view = view();
         let query = Query::of(key, &view).ok().unwrap();
-        let mut facts = Facts::of(view.by_sequence_number(number).unwrap());
-        prepare(&mut facts);
+        let facts = Facts::of(view.by_sequence_number(number).unwrap());
         query.test(&facts)
     }
 
     #[test]
     fn what_the_view_knows_needs_no_row() {
-        assert_eq!(ask(SearchKey::Flag(Flags::SEEN), 1, |_| ()), Some(true));
-        assert_eq!(ask(SearchKey::New, 2, |_| ()), Some(true));
-        assert_eq!(ask(SearchKey::Old, 2, |_| ()), Some(false));
-        assert_eq!(ask(SearchKey::Larger(1), 1, |_| ()), None);
+        assert_eq!(ask(SearchKey::Flag(Flags::SEEN), 1), Some(true));
+        assert_eq!(ask(SearchKey::New, 2), Some(true));
+        assert_eq!(ask(SearchKey::Old, 2), Some(false));
+        assert_eq!(ask(SearchKey::Larger(1), 1), None);
         let decided = SearchKey::And(vec![SearchKey::Larger(1), SearchKey::NotFlag(Flags::SEEN)]);
-        assert_eq!(ask(decided, 1, |_| ()), Some(false));
+        assert_eq!(ask(decided, 1), Some(false));
         let decided = SearchKey::Or(Box::new(SearchKey::Larger(1)), Box::new(SearchKey::All));
-        assert_eq!(ask(decided, 1, |_| ()), Some(true));
+        assert_eq!(ask(decided, 1), Some(true));
     }
 
-    #[test]
-    fn header_fields_are_found_decoded_and_in_any_case() {
-        let header = b"Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r\nX-Empty:\r\n\r\n";
-        let ask = |name: &str, text: &str| ask_header(SearchKey::Header(name.to_owned(), text.to_owned()), header).0;
-        let text = |text: &str| ask_header(SearchKey::Text(text.to_owned()), header).0;
-        assert_eq!(text("subject: GRÜ"), Some(true));
-        assert_eq!(text("x-none"), None, "the texts may have it");
-        assert_eq!(ask("SUBJECT", "GRÜ"), Some(true));
-        assert_eq!(ask("X-Empty", ""), Some(true));
-        assert_eq!(ask("X-None", ""), Some(false));
+    fn scan(message: &[u8]) -> Structure {
+        let mut scanner = mime::Scanner::new();
+        scanner.feed(message);
+        scanner.finish()
     }
 
-    fn ask_header(key: SearchKey, header: &[u8]) -> (Option<bool>, usize) {
+    /// The answer once the structure of a message with this header is known.
+    fn ask_structure(key: SearchKey, header: &str) -> Option<bool> {
         let view = view();
         let query = Query::of(key, &view).ok().unwrap();
-        let mut finder = query.find_in_header(header);
-        let mut steps = 1;
-        while finder.step() {
-            steps += 1;
-        }
-        let found = finder.into_found();
         let mut facts = Facts::of(view.by_sequence_number(1).unwrap());
-        facts.set_header(found);
-        (query.test(&facts), steps)
+        facts.set_structure(&query, &scan(header.as_bytes()));
+        query.test(&facts)
+    }
+
+    /// The answer once the header was searched, and the number of pauses.
+    async fn ask_header(key: SearchKey, header: &[u8]) -> (Option<bool>, usize) {
+        let view = view();
+        let query = Query::of(key, &view).ok().unwrap();
+        let mut facts = Facts::of(view.by_sequence_number(1).unwrap());
+        facts.set_structure(&query, &scan(b""));
+        let mut pauses = 0_usize;
+        let mut matcher = facts.matcher(&query, &mut pauses);
+        assert!(
+            find_in_header(&mut matcher, header, query.field_names(), None)
+                .await
+                .is_ok()
+        );
+        facts.set_not_found(&query, |scope| matches!(scope, Scope::Field(_)));
+        (query.test(&facts), pauses)
     }
 
     #[test]
-    fn a_large_header_is_searched_in_steps() {
+    fn the_envelope_decides_ordinary_keys_without_the_header() {
+        let from = |text: &str| {
+            let key = SearchKey::Envelope(EnvelopeField::From, text.to_owned());
+            ask_structure(key, "From: \"Lee, Ann\" <ann@x.test>\r\n\r\n")
+        };
+        assert_eq!(from("ANN@x"), Some(true));
+        assert_eq!(from("bob"), Some(false));
+        assert_eq!(from("\"Lee, Bob\" <bob@x.test>"), Some(false));
+        assert_eq!(from("Ann\" <ann"), None);
+    }
+
+    #[tokio::test]
+    async fn header_fields_are_found_decoded_and_in_any_case() {
+        let header = b"Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r\nX-Empty:\r\n\r\n";
+        let field = |name: &str, text: &str| SearchKey::Header(name.to_owned(), text.to_owned());
+        let text = |text: &str| SearchKey::Text(text.to_owned());
+        for (key, answer) in [
+            (text("subject: GRÜ"), Some(true)),
+            // The body may have it.
+            (text("x-none"), None),
+            (field("SUBJECT", "GRÜ"), Some(true)),
+            (field("X-Empty", ""), Some(true)),
+            (field("X-None", ""), Some(false)),
+        ] {
+            assert_eq!(ask_header(key.clone(), header).await.0, answer, "{key:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_header_is_searched_in_steps() {
         let header = [b"a:\n".repeat(100_000).as_slice(), b"Last: needle\n\n"].concat();
-        let (found, steps) = ask_header(SearchKey::Header("last".to_owned(), "Needle".to_owned()), &header);
+        let (found, pauses) = ask_header(SearchKey::Header("last".to_owned(), "Needle".to_owned()), &header).await;
         assert_eq!(found, Some(true));
-        assert!(steps > 10, "{steps}");
+        assert!(pauses > 10, "{pauses}");
     }
 
     #[test]
@@ -517,13 +412,9 @@ mod tests {
 
     #[test]
     fn the_day_that_was_sent_is_the_writers() {
-        let envelope = mime::Envelope {
-            date: Some(b"Thu, 1 Jan 1970 23:30:00 -0100".to_vec()),
-            sent_at: Some(UnixMillis(24 * 3_600_000 + 1_800_000)),
-            ..mime::Envelope::default()
-        };
+        let header = "Date: Thu, 1 Jan 1970 23:30:00 -0100\r\n\r\n";
         let on = |day| SearchKey::SentOn(Date::new(1970, 1, day).unwrap());
-        assert_eq!(ask(on(1), 1, |facts| facts.set_envelope(Some(&envelope))), Some(true));
-        assert_eq!(ask(on(2), 1, |facts| facts.set_envelope(Some(&envelope))), Some(false));
+        assert_eq!(ask_structure(on(1), header), Some(true));
+        assert_eq!(ask_structure(on(2), header), Some(false));
     }
 }

@@ -1,148 +1,176 @@
-//! Looking for strings in a message's texts, window by window.
+//! Searching a message's body: texts, the headers of parts, attached messages and reports.
 //!
-//! A window ends at the end of a line where there is one, and the end of its text is looked at again together with the
-//! next one, so a string is found wherever it lies. (In a part of more than one window a character that is cut in two by a
-//! soft line break right at a window's end is missed.)
+//! The stored message is read once, in order. A message inside a leaf (message/global, a report, an encoded
+//! message/rfc822) is not in the part tree, so its start is decoded into memory and scanned here.
 
+use std::ops::Range;
+
+use core_types::limits::HEADER_BLOCK_BYTES_MAX;
 use mailstore::MessageBytes;
-use mime::{Encoding, Part, Structure};
+use mime::{BodyDecoder, Kind, Part, Scanner, Structure, TransferDecoder};
 
-use crate::client::Client;
+use super::header::{find_in_fields, find_in_labels};
+use super::matcher::{Matcher, Pause, Scope, WINDOW_BYTES};
 use crate::errors::Failure;
 
-/// For each needle (in lower case) whether a text of the message has it.
-pub(super) async fn find_in_texts(
-    client: &mut Client,
+/// Looks for the open keys, all of which are `Body` or `Text` keys, in everything behind the message's own header.
+pub(super) async fn find_in_body<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
     bytes: &MessageBytes,
     structure: &Structure,
-    needles: &[String],
-) -> Result<Vec<bool>, Failure> {
-    let mut finder = Finder::new(needles);
-    for part in structure.parts.iter().filter(|part| part.is_text()) {
-        finder.begin_part();
-        let mut start = part.body_start;
-        while start < part.end && !finder.is_done() {
-            let piece = bytes.read(start..part.end).await?;
-            if piece.is_empty() {
-                break;
+) -> Result<(), Failure> {
+    let mut stored = Source {
+        stored: Some(bytes),
+        ..Source::default()
+    };
+    let charset = structure.text_charset();
+    // The messages in here come from one part and do not overlap, so together they are no larger than its start.
+    let mut attached = Vec::new();
+    for part in &structure.parts {
+        attached.extend(find_in_part(matcher, &mut stored, part, charset).await?);
+        while let Some(mut source) = attached.pop() {
+            let mut scanner = Scanner::new();
+            for piece in source.buffer.chunks(WINDOW_BYTES) {
+                scanner.feed(piece);
+                matcher.spend(piece.len()).await?;
             }
-            start += piece.len() as u64;
-            finder.feed(&piece, part, start >= part.end).await;
-            client.pause().await?;
-        }
-        if finder.is_done() {
-            break;
+            let inner = scanner.finish();
+            let charset = inner.text_charset();
+            for part in &inner.parts {
+                attached.extend(find_in_part(matcher, &mut source, part, charset).await?);
+            }
         }
     }
-    Ok(finder.found)
+    Ok(())
 }
 
-struct Finder<'a> {
-    needles: &'a [String],
-    found: Vec<bool>,
-    /// Octets of the longest needle.
-    needle_bytes_max: usize,
-    /// Stored octets that wait for the end of their line.
-    rest: Vec<u8>,
-    /// The end of the text so far, in which a needle may begin.
-    tail: String,
+/// Searches one part without its children. Returns the message inside it, if that is still to be searched.
+async fn find_in_part<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    source: &mut Source<'_>,
+    part: &Part,
+    charset: Option<&[u8]>,
+) -> Result<Option<Source<'static>>, Failure> {
+    if !matcher.begin(|_| true) {
+        return Ok(None);
+    }
+    let header = source.read_all(header_range(part)).await?;
+    if part.envelope.is_none() {
+        find_in_fields(matcher, &header, charset, |scope| scope == Scope::Text).await?;
+        find_in_labels(matcher, &header, charset).await?;
+    } else if part.parent.is_some() || source.depth > 0 {
+        find_in_fields(matcher, &header, charset, |_| true).await?;
+    }
+    if part.kind != Kind::Leaf {
+        return Ok(None);
+    }
+    // The scanner makes an opaque leaf of a multipart or message that it cannot take apart; the header tells which.
+    let mut declared = Some(part.content_type.clone());
+    if part.content_type.is("application", "octet-stream") {
+        declared = mime::fields(&header).find_map(|field| field.content_type());
+    }
+    matcher.spend(header.len()).await?;
+    drop(header);
+    let (mut is_text, is_message) = match declared.as_ref().map(|kind| (kind.main.as_str(), kind.sub.as_str())) {
+        Some(("text", "rfc822-headers")) => (true, true),
+        Some(("text" | "multipart", _)) | None => (true, false),
+        Some(("message", _)) => (part.charset().is_some(), true),
+        Some(_) => (false, false),
+    };
+    let mut message = None;
+    if is_message && source.depth < ATTACHED_DEPTH_MAX {
+        message = Some(decode_message(matcher, source, part).await?);
+    }
+    // What is too deep or too large to be taken apart is searched as plain text.
+    is_text |= is_message && (message.is_none() || part.body_bytes() > ATTACHED_BYTES_MAX);
+    if is_text {
+        find_in_text(matcher, source, part).await?;
+    }
+    Ok(message)
 }
 
-impl<'a> Finder<'a> {
-    fn new(needles: &'a [String]) -> Self {
-        Self {
-            needles,
-            found: needles.iter().map(String::is_empty).collect(),
-            needle_bytes_max: needles.iter().map(String::len).max().unwrap_or(0),
-            rest: Vec::new(),
-            tail: String::new(),
+async fn find_in_text<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    source: &mut Source<'_>,
+    part: &Part,
+) -> Result<(), Failure> {
+    matcher.begin(|_| true);
+    let mut decoder = BodyDecoder::new(&part.encoding, part.charset());
+    let mut range = part.body_start..part.end;
+    while !range.is_empty() && matcher.is_looking() {
+        let piece = source.next(&mut range).await?;
+        matcher.push(&decoder.push(piece, range.is_empty())).await?;
+        matcher.spend(piece.len()).await?;
+    }
+    Ok(matcher.end().await?)
+}
+
+/// The start of the part's body, without its transfer encoding.
+async fn decode_message<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    source: &mut Source<'_>,
+    part: &Part,
+) -> Result<Source<'static>, Failure> {
+    let mut message = Source {
+        depth: source.depth + 1,
+        ..Source::default()
+    };
+    let mut decoder = TransferDecoder::new(&part.encoding);
+    let mut range = part.body_start..part.end.min(part.body_start.saturating_add(ATTACHED_BYTES_MAX));
+    while !range.is_empty() {
+        let piece = source.next(&mut range).await?;
+        message.buffer.extend_from_slice(&decoder.push(piece, range.is_empty()));
+        matcher.spend(piece.len()).await?;
+    }
+    Ok(message)
+}
+
+/// As much of a part's header as is searched.
+pub(super) fn header_range(part: &Part) -> Range<u64> {
+    let end = part.header_start.saturating_add(HEADER_BLOCK_BYTES_MAX as u64);
+    part.header_start..part.body_start.min(end)
+}
+
+/// The octets of a message: a stored one with the frame that was read last, or an attached one in memory.
+#[derive(Default)]
+struct Source<'a> {
+    stored: Option<&'a MessageBytes>,
+    buffer: Vec<u8>,
+    /// Where `buffer` begins in the message.
+    start: u64,
+    /// How many messages were decoded to get to this one.
+    depth: usize,
+}
+
+impl Source<'_> {
+    /// Takes up to a window from the start of the range. The range is empty afterwards if the message has no more.
+    async fn next(&mut self, range: &mut Range<u64>) -> Result<&[u8], Failure> {
+        let buffered = self.start..self.start + self.buffer.len() as u64;
+        if let Some(stored) = self.stored.filter(|_| !buffered.contains(&range.start)) {
+            self.buffer = stored.read(range.start..stored.size()).await?.into();
+            self.start = range.start;
         }
-    }
-
-    fn is_done(&self) -> bool {
-        self.found.iter().all(|&found| found)
-    }
-
-    fn begin_part(&mut self) {
-        self.rest.clear();
-        self.tail.clear();
-    }
-
-    async fn feed(&mut self, piece: &[u8], part: &Part, last: bool) {
-        self.rest.extend_from_slice(piece);
-        if part.encoding == Encoding::Base64 {
-            // Groups of four are decoded by themselves, wherever lines end.
-            self.rest
-                .retain(|octet| octet.is_ascii_alphanumeric() || matches!(octet, b'+' | b'/' | b'='));
-        }
-        let whole = self.rest.len();
-        let cut = match &part.encoding {
-            _ if last => whole,
-            Encoding::Base64 => whole - whole % 4,
-            _ => self
-                .rest
-                .iter()
-                .rposition(|&octet| octet == b'\n')
-                .map_or(whole, |at| at + 1),
+        let offset = usize::try_from(range.start - self.start).unwrap_or(usize::MAX);
+        let wanted = usize::try_from(range.end - range.start).unwrap_or(usize::MAX);
+        let rest = self.buffer.get(offset..).unwrap_or_default();
+        let piece = rest.get(..wanted.min(WINDOW_BYTES)).unwrap_or(rest);
+        range.start = match piece.len() {
+            0 => range.end,
+            length => range.start + length as u64,
         };
-        let rest = self.rest.split_off(cut);
-        let window = std::mem::replace(&mut self.rest, rest);
-        let decoded = mime::decode_body(&window, &part.encoding, part.charset());
-        let mut text = std::mem::take(&mut self.tail);
-        text.push_str(&decoded.to_lowercase());
-        for (at, (needle, found)) in self.needles.iter().zip(&mut self.found).enumerate() {
-            if *found {
-                continue;
-            }
-            *found = text.contains(needle.as_str());
-            if at % NEEDLES_AT_ONCE == NEEDLES_AT_ONCE - 1 {
-                tokio::task::yield_now().await;
-            }
+        Ok(piece)
+    }
+
+    async fn read_all(&mut self, mut range: Range<u64>) -> Result<Vec<u8>, Failure> {
+        let mut all = Vec::new();
+        while !range.is_empty() {
+            all.extend_from_slice(self.next(&mut range).await?);
         }
-        let mut keep = text.len().saturating_sub(self.needle_bytes_max);
-        while !text.is_char_boundary(keep) {
-            keep += 1;
-        }
-        self.tail = text.split_off(keep);
+        Ok(all)
     }
 }
 
-/// Needles that are looked for in a window before others run.
-const NEEDLES_AT_ONCE: usize = 4;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    async fn find(message: &[u8], step: usize, needles: &[&str]) -> Vec<bool> {
-        let mut scanner = mime::Scanner::new();
-        scanner.feed(message);
-        let structure = scanner.finish();
-        let needles: Vec<String> = needles.iter().map(|&needle| needle.to_owned()).collect();
-        let mut finder = Finder::new(&needles);
-        for part in structure.parts.iter().filter(|part| part.is_text()) {
-            finder.begin_part();
-            let body = &message[usize::try_from(part.body_start).unwrap()..usize::try_from(part.end).unwrap()];
-            let count = body.chunks(step).count();
-            for (at, piece) in body.chunks(step).enumerate() {
-                finder.feed(piece, part, at + 1 == count).await;
-            }
-        }
-        finder.found
-    }
-
-    #[tokio::test]
-    async fn a_string_is_found_wherever_the_windows_end() {
-        let plain = b"Subject: x\r\n\r\nline one\r\nline TWO needle here\r\nend\r\n";
-        let base64 = b"Content-Transfer-Encoding: base64\r\n\r\nbGluZSBvbmUNCmxpbmUg\r\nVFdPIG5lZWRsZSBoZXJl\r\n";
-        for step in [1, 2, 3, 5, 7, 1000] {
-            for message in [plain.as_slice(), base64.as_slice()] {
-                assert_eq!(
-                    find(message, step, &["two needle", "missing", "line one"]).await,
-                    [true, false, true],
-                    "{step}"
-                );
-            }
-        }
-    }
-}
+/// Stored octets of a message inside a leaf that are taken apart. Cost: twice this much memory.
+const ATTACHED_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// Levels of such messages in each other. Cost: one more pass over the octets for each.
+const ATTACHED_DEPTH_MAX: usize = 4;

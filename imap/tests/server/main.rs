@@ -15,4 +15,5 @@ mod mailboxes;
 mod messages;
 mod model;
 mod robustness;
+mod search;
 mod sharing;

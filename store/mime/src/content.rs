@@ -5,7 +5,7 @@
 
 use core_types::limits::MIME_PARAMETERS_MAX;
 
-use crate::decode::{decode_charset, percent_decode};
+use crate::decode::{decode_charset, decode_header_text, decode_header_text_in, percent_decode};
 use crate::lexer::{comment, is_blank, trim, trim_end, trim_start, without_comments};
 use crate::structure::{ContentType, Disposition, Encoding, Parameter, parameter};
 
@@ -63,14 +63,30 @@ pub(crate) fn parse_languages(value: &[u8]) -> Vec<Vec<u8>> {
 /// The readable value of a parameter: `name*` with charset and percent signs, or `name`.
 pub(crate) fn parameter_text(parameters: &[Parameter], name: &str) -> Option<String> {
     if let Some(extended) = parameter(parameters, &format!("{name}*")) {
-        let mut pieces = extended.splitn(3, |byte| *byte == b'\'');
-        return Some(match (pieces.next(), pieces.next(), pieces.next()) {
-            (Some(charset), Some(_), Some(text)) => decode_charset(&percent_decode(text), Some(charset)),
-            _ => decode_charset(&percent_decode(extended), None),
-        });
+        return Some(extended_text(extended));
     }
     // Many programs put encoded words here, which RFC 2047 5 forbids; readers expect them to be read.
-    parameter(parameters, name).map(crate::decode::decode_header_text)
+    parameter(parameters, name).map(decode_header_text)
+}
+
+/// The name and readable value of each parameter of a field.
+pub(crate) fn parameter_texts(value: &[u8], charset: Option<&[u8]>) -> Vec<(String, String)> {
+    let text = |Parameter { name, value }| match name.strip_suffix('*') {
+        Some(name) => (name.to_owned(), extended_text(&value)),
+        None => (name, decode_header_text_in(&value, charset)),
+    };
+    parse_parameters(split_head(value).1).into_iter().map(text).collect()
+}
+
+/// RFC 2231 4: `charset'language'text`.
+fn extended_text(value: &[u8]) -> String {
+    let mut pieces = value.splitn(3, |byte| *byte == b'\'');
+    match (pieces.next(), pieces.next(), pieces.next()) {
+        (Some(charset), Some(_), Some(text)) => {
+            decode_charset(&percent_decode(text), Some(charset).filter(|label| !label.is_empty()))
+        }
+        _ => decode_charset(&percent_decode(value), None),
+    }
 }
 
 /// The field up to the first `;`, without comments and outer blanks, and what follows.

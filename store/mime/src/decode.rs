@@ -1,11 +1,14 @@
 //! From stored octets to text that can be searched and shown: transfer encodings, charsets, encoded words (RFC 2045 6,
 //! RFC 2047). All of it is derived data; what cannot be decoded becomes U+FFFD or is left out, and nothing fails.
 //!
-//! Work and memory are linear in the input; callers hand in as much as they want to hold.
+//! Work and memory are linear in the input; a large body goes through a decoder in pieces.
+
+use std::borrow::Cow;
 
 use core_types::limits::MIME_ENCODED_WORD_BYTES_MAX;
-use encoding_rs::Encoding as Charset;
 
+use crate::charset::{Charset, CharsetDecoder, ESC};
+use crate::lexer::is_blank;
 use crate::structure::Encoding;
 
 /// What [`decode_transfer`] made of a body.
@@ -40,29 +43,72 @@ pub fn decode_body(bytes: &[u8], encoding: &Encoding, charset: Option<&[u8]>) ->
     decode_charset(&decode_transfer(bytes, encoding).bytes, charset)
 }
 
-/// Octets of a charset as text. Unknown charsets, and UTF-7 which can hide markup from filters, are read as UTF-8 with
-/// U+FFFD for what is not.
+/// Octets of a charset as text. An unknown charset is read as UTF-8 with U+FFFD for what is not. US-ASCII and a missing
+/// charset are read as UTF-8 with windows-1252 for what is not.
 #[must_use]
 pub fn decode_charset(bytes: &[u8], charset: Option<&[u8]>) -> String {
-    let known = charset.and_then(|label| Charset::for_label(crate::lexer::trim(label)));
-    match known {
-        // Mail marks a great deal of UTF-8 as US-ASCII, which the table of labels takes for windows-1252.
-        Some(known) if known != encoding_rs::UTF_8 && !(is_ascii_label(charset) && is_utf8(bytes)) => {
-            known.decode_without_bom_handling(bytes).0.into_owned()
+    Charset::of_text(charset).decode(bytes)
+}
+
+/// [`decode_transfer`] for a body that comes in pieces.
+#[derive(Debug)]
+pub struct TransferDecoder<'a> {
+    encoding: &'a Encoding,
+    base64: Base64,
+    pending: Vec<u8>,
+}
+
+impl<'a> TransferDecoder<'a> {
+    /// A decoder at the start of a body.
+    #[must_use]
+    pub fn new(encoding: &'a Encoding) -> Self {
+        Self {
+            encoding,
+            base64: Base64::default(),
+            pending: Vec::new(),
         }
-        _ => String::from_utf8_lossy(bytes).into_owned(),
+    }
+
+    /// Decodes the next piece. Its end may be held back unless it is the `last`.
+    pub fn push<'b>(&mut self, bytes: &'b [u8], last: bool) -> Cow<'b, [u8]> {
+        match self.encoding {
+            Encoding::SevenBit | Encoding::EightBit | Encoding::Binary => Cow::Borrowed(bytes),
+            Encoding::Base64 => Cow::Owned(decode_base64_piece(bytes, &mut self.base64, last).bytes),
+            Encoding::QuotedPrintable => {
+                let mut all = std::mem::take(&mut self.pending);
+                all.extend_from_slice(bytes);
+                if !last {
+                    self.pending = all.split_off(quoted_printable_cut(&all));
+                }
+                Cow::Owned(decode_quoted_printable(&all).bytes)
+            }
+            Encoding::Other(_) => Cow::Borrowed(&[]),
+        }
     }
 }
 
-fn is_ascii_label(charset: Option<&[u8]>) -> bool {
-    charset.is_some_and(|label| {
-        let label = crate::lexer::trim(label);
-        label.eq_ignore_ascii_case(b"us-ascii") || label.eq_ignore_ascii_case(b"ascii")
-    })
+/// [`decode_body`] for a body that comes in pieces.
+pub struct BodyDecoder<'a> {
+    transfer: TransferDecoder<'a>,
+    charset: CharsetDecoder,
 }
 
-fn is_utf8(bytes: &[u8]) -> bool {
-    std::str::from_utf8(bytes).is_ok()
+impl<'a> BodyDecoder<'a> {
+    /// A decoder at the start of a body.
+    #[must_use]
+    pub fn new(encoding: &'a Encoding, charset: Option<&[u8]>) -> Self {
+        Self {
+            transfer: TransferDecoder::new(encoding),
+            charset: CharsetDecoder::new(Charset::of_text(charset)),
+        }
+    }
+
+    /// The text of the next piece. Nothing may follow the `last`.
+    pub fn push(&mut self, bytes: &[u8], last: bool) -> String {
+        let mut text = String::new();
+        self.charset.push(&self.transfer.push(bytes, last), last, &mut text);
+        text
+    }
 }
 
 /// A header value as text: unfolded, encoded words decoded (RFC 2047), other octets as UTF-8 or U+FFFD.
@@ -76,7 +122,8 @@ pub fn decode_header_text(value: &[u8]) -> String {
     let mut run = Run::default();
     let mut rest: &[u8] = &value;
     while !rest.is_empty() {
-        let start = rest.windows(2).position(|pair| pair == b"=?").unwrap_or(rest.len());
+        let start = memchr::memchr_iter(b'=', rest).find(|at| rest.get(at + 1) == Some(&b'?'));
+        let start = start.unwrap_or(rest.len());
         let (plain, tail) = rest.split_at_checked(start).unwrap_or((rest, &[]));
         let Some((word, behind)) = encoded_word(tail) else {
             // No encoded word begins at this `=?`: it is text. The search goes on behind the two octets.
@@ -86,7 +133,7 @@ pub fn decode_header_text(value: &[u8]) -> String {
             rest = behind;
             continue;
         };
-        if !(run.is_open() && plain.iter().all(|byte| crate::lexer::is_blank(*byte))) {
+        if !(run.is_open() && plain.iter().all(|byte| is_blank(*byte))) {
             run.flush(&mut out);
             push_text(&mut out, plain, &[]);
         }
@@ -97,6 +144,25 @@ pub fn decode_header_text(value: &[u8]) -> String {
     out
 }
 
+/// As [`decode_header_text`], but a value that is not UTF-8 is read as mail clients show it: in `charset`, which is that
+/// of the message's text, or else in windows-1252.
+#[must_use]
+pub fn decode_header_text_in(value: &[u8], charset: Option<&[u8]>) -> String {
+    if is_plain_utf8(value) {
+        return decode_header_text(value);
+    }
+    let charset = match value.is_ascii() {
+        true => Charset::of_text(Some(b"iso-2022-jp")),
+        false => Charset::of_raw_header(charset),
+    };
+    decode_header_text(charset.decode(value).as_bytes())
+}
+
+/// Whether the value is UTF-8 without the escape sequences of ISO 2022.
+pub(crate) fn is_plain_utf8(value: &[u8]) -> bool {
+    std::str::from_utf8(value).is_ok_and(|text| !text.is_ascii() || !value.contains(&ESC))
+}
+
 fn push_text(out: &mut String, text: &[u8], more: &[u8]) {
     out.push_str(&String::from_utf8_lossy(text));
     out.push_str(&String::from_utf8_lossy(more));
@@ -104,30 +170,28 @@ fn push_text(out: &mut String, text: &[u8], more: &[u8]) {
 
 /// Encoded words of one charset that follow each other.
 #[derive(Default)]
-struct Run<'a> {
-    charset: Option<&'a [u8]>,
+struct Run {
+    charset: Option<Charset>,
     bytes: Vec<u8>,
 }
 
-impl<'a> Run<'a> {
+impl Run {
     fn is_open(&self) -> bool {
         self.charset.is_some()
     }
 
-    fn add(&mut self, word: EncodedWord<'a>, out: &mut String) {
-        if self
-            .charset
-            .is_some_and(|charset| !charset.eq_ignore_ascii_case(word.charset))
-        {
+    fn add(&mut self, word: EncodedWord<'_>, out: &mut String) {
+        let charset = Some(Charset::of_text(Some(word.charset)));
+        if self.charset != charset {
             self.flush(out);
         }
-        self.charset = Some(word.charset);
+        self.charset = charset;
         self.bytes.extend_from_slice(&word.bytes);
     }
 
     fn flush(&mut self, out: &mut String) {
         if let Some(charset) = self.charset.take() {
-            out.push_str(&decode_charset(&self.bytes, Some(charset)));
+            out.push_str(&charset.decode(&self.bytes));
             self.bytes.clear();
         }
     }
@@ -218,13 +282,27 @@ fn hex_pair(bytes: &[u8]) -> Option<(u8, &[u8])> {
 /// Base64 as RFC 2045 6.8 has it: octets outside the alphabet are skipped; `=` ends a group, also in the middle, because
 /// some programs encode in pieces.
 fn decode_base64(bytes: &[u8]) -> Transfer {
+    decode_base64_piece(bytes, &mut Base64::default(), true)
+}
+
+/// The group of digits that is not complete yet.
+#[derive(Clone, Copy, Debug, Default)]
+struct Base64 {
+    group: u32,
+    count: u32,
+    padding: bool,
+}
+
+fn decode_base64_piece(bytes: &[u8], state: &mut Base64, last: bool) -> Transfer {
     let mut out = Transfer {
         bytes: Vec::with_capacity(bytes.len() / 4 * 3),
         damaged: false,
     };
-    let mut group = 0_u32;
-    let mut count = 0_u32;
-    let mut padding = false;
+    let Base64 {
+        mut group,
+        mut count,
+        mut padding,
+    } = *state;
     for byte in bytes {
         let value = match byte {
             b'A'..=b'Z' => byte - b'A',
@@ -253,8 +331,11 @@ fn decode_base64(bytes: &[u8]) -> Transfer {
             (group, count) = (0, 0);
         }
     }
-    out.damaged |= count != 0;
-    flush_base64(&mut out.bytes, group, count);
+    *state = Base64 { group, count, padding };
+    if last {
+        out.damaged |= count != 0;
+        flush_base64(&mut out.bytes, group, count);
+    }
     out
 }
 
@@ -285,6 +366,20 @@ fn decode_quoted_printable(bytes: &[u8]) -> Transfer {
     }
     out
 }
+
+/// The last place at which quoted-printable can be cut: not in an escape, a soft line break or trailing blanks.
+fn quoted_printable_cut(bytes: &[u8]) -> usize {
+    let is_cut = |cut: &usize| match bytes.get(..*cut).unwrap_or_default() {
+        [] | [.., b'\n'] => true,
+        [.., b'='] | [.., b'=', _] => false,
+        [.., end] => !is_blank(*end),
+    };
+    let mut cuts = (0..=bytes.len()).rev().take(HELD_BACK_BYTES_MAX);
+    cuts.find(is_cut).unwrap_or(bytes.len())
+}
+
+/// Octets of quoted-printable that wait for the next piece; more than a line may have (RFC 5322 2.1.1).
+const HELD_BACK_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests;

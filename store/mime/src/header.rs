@@ -1,9 +1,14 @@
 //! Header blocks as they are stored: their fields, and the choice of fields that IMAP's HEADER.FIELDS makes.
 //!
-//! A name is known only if it is exactly a field name of RFC 5322 2.2 directly before the colon; other lines are kept in
-//! the octets and match nothing.
+//! A field name is that of RFC 5322 2.2. Blanks may follow it (RFC 5322 4.5), and a byte order mark may precede it. Other
+//! lines are kept in the octets and match nothing.
 
 use std::collections::BTreeSet;
+
+use core_types::limits::HEADER_FIELD_INDEXED_BYTES_MAX;
+
+use crate::content::{parameter_texts, parse_content_type};
+use crate::structure::ContentType;
 
 /// One field of a header block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +19,35 @@ pub struct Field<'a> {
     pub name: &'a [u8],
     /// What stands behind the colon, folded as it is.
     pub value: &'a [u8],
+}
+
+impl Field<'_> {
+    /// The media type, if this is a Content-Type field.
+    #[must_use]
+    pub fn content_type(&self) -> Option<ContentType> {
+        self.is("content-type")
+            .then(|| parse_content_type(&self.indexed_value()))
+    }
+
+    /// The names and readable values of the parameters of Content-Type or Content-Disposition (RFC 2231). `charset` is
+    /// as for [`decode_header_text_in`](crate::decode_header_text_in).
+    #[must_use]
+    pub fn parameter_texts(&self, charset: Option<&[u8]>) -> Vec<(String, String)> {
+        if self.is("content-type") || self.is("content-disposition") {
+            return parameter_texts(&self.indexed_value(), charset);
+        }
+        Vec::new()
+    }
+
+    /// Whether the field has this name, in any case.
+    #[must_use]
+    pub fn is(&self, name: &str) -> bool {
+        self.name.eq_ignore_ascii_case(name.as_bytes())
+    }
+
+    fn indexed_value(&self) -> Vec<u8> {
+        unfold(self.value.get(..HEADER_FIELD_INDEXED_BYTES_MAX).unwrap_or(self.value))
+    }
 }
 
 /// The fields of a header block, in order; ends at the blank line or the end of the bytes.
@@ -55,7 +89,7 @@ pub fn header_fields(header: &[u8], names: &[impl AsRef<[u8]>], not: bool) -> Ve
     let mut iterator = fields(header);
     for field in iterator.by_ref() {
         if names.contains(&field.name.to_ascii_lowercase()) != not {
-            out.extend_from_slice(field.raw);
+            out.extend_from_slice(without_bom(field.raw));
             if !field.raw.ends_with(b"\n") {
                 out.extend_from_slice(b"\r\n");
             }
@@ -82,14 +116,20 @@ pub fn unfold(value: &[u8]) -> Vec<u8> {
 
 /// The name and the value of a field; an empty name if it is none.
 pub(crate) fn split_field(raw: &[u8]) -> (&[u8], &[u8]) {
-    let colon = raw.iter().position(|byte| *byte == b':' || *byte == b'\n');
-    match colon.and_then(|colon| raw.split_at_checked(colon)) {
+    let line = without_bom(raw);
+    let colon = line.iter().position(|byte| *byte == b':' || *byte == b'\n');
+    let halves = colon.and_then(|colon| line.split_at_checked(colon));
+    match halves.map(|(name, value)| (crate::lexer::trim_end(name), value)) {
         // RFC 5322 2.2: printable US-ASCII without colon and space.
         Some((name, value)) if !name.is_empty() && name.iter().all(u8::is_ascii_graphic) && value.starts_with(b":") => {
             (name, value.get(1..).unwrap_or_default())
         }
         _ => (&[], raw),
     }
+}
+
+fn without_bom(line: &[u8]) -> &[u8] {
+    line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)
 }
 
 pub(crate) fn is_blank_line(line: &[u8]) -> bool {
@@ -120,8 +160,9 @@ mod tests {
     #[test]
     fn mime_header_8bit_names() {
         let names: Vec<&[u8]> = fields(HEADER).map(|field| field.name).collect();
-        assert_eq!(names, [&b"Subject"[..], b"", b"TO", b"", b""]);
-        assert_eq!(header_fields(HEADER, &["from"], false), b"\r\n");
+        assert_eq!(names, [&b"Subject"[..], b"From", b"TO", b"", b""]);
+        assert_eq!(header_fields(HEADER, &["from"], false), b"From : x\r\n\r\n");
+        assert_eq!(header_fields(b"\xef\xbb\xbfA: b", &["a"], false), b"A: b\r\n");
         let raw: Vec<u8> = fields(HEADER).flat_map(|field| field.raw.to_vec()).collect();
         assert!(HEADER.starts_with(&raw));
     }

@@ -7,25 +7,33 @@
 //! Every input is accepted. Whatever passes a limit of `core_types::limits` becomes one opaque leaf or is left out;
 //! time is linear in the message, memory does not depend on its bodies, and nothing recurses.
 //!
-//! Not here: IO, what a client is told, unpacking of archives (never done), decoding of whole large bodies.
+//! Not here: IO, what a client is told, unpacking of archives (never done).
 
 mod address_list;
+mod cache;
+mod charset;
 mod content;
 mod date;
 mod decode;
 pub mod fuzzing;
 mod header;
 mod lexer;
+mod normalize;
 mod preview;
 mod scan;
 mod section;
 mod structure;
 
+pub use address_list::is_address_delimiter;
+pub use cache::STRUCTURE_VERSION;
+pub use charset::Charset;
 pub use date::{format_date, parse_date, parse_date_as_written};
-pub use decode::{Transfer, decode_body, decode_charset, decode_header_text, decode_transfer};
+pub use decode::{
+    BodyDecoder, Transfer, TransferDecoder, decode_body, decode_charset, decode_header_text, decode_header_text_in,
+    decode_transfer,
+};
 pub use header::{Field, Fields, fields, header_fields, unfold};
+pub use normalize::{Normalizer, normalize};
 pub use scan::Scanner;
 pub use section::PartRef;
-pub use structure::{
-    Address, ContentType, Disposition, Encoding, Envelope, Kind, Parameter, Part, STRUCTURE_VERSION, Structure,
-};
+pub use structure::{Address, ContentType, Disposition, Encoding, Envelope, Kind, Parameter, Part, Structure};

@@ -6,8 +6,8 @@
 //!
 //! Rules that every reader of mail here shares, because they all ask this scanner: a delimiter is a whole line (RFC 2046
 //! 5.1.1), the longest boundary wins, then the innermost; of repeated fields the first counts, but To, Cc, Bcc and
-//! References add up; a header that does not begin with a field is no header. Whatever passes a limit is one
-//! application/octet-stream leaf.
+//! References add up; a line that is no field is passed over, but a header of nothing else is the start of the body.
+//! Whatever passes a limit is one application/octet-stream leaf.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ use core_types::limits::{
 
 use self::fields::PartHeader;
 use self::line::Line;
+use crate::header::split_field;
 use crate::preview::preview;
 use crate::structure::{ContentType, Encoding, Kind, Part, Structure};
 
@@ -41,6 +42,7 @@ pub struct Scanner {
     /// The header field that is being read, unfolded.
     field: Vec<u8>,
     header: PartHeader,
+    unsure: Option<Unsure>,
     budget: Budget,
     references: Vec<Vec<u8>>,
     preview: Preview,
@@ -51,6 +53,18 @@ pub struct Scanner {
 struct Budget {
     bytes: usize,
     addresses: usize,
+    /// See [`Structure::partial_envelope`].
+    partial_envelope: bool,
+}
+
+/// A header whose first line is no field. Unless a field follows, the part has no header and these lines are its body.
+#[derive(Debug)]
+struct Unsure {
+    start: u64,
+    /// Line ends before `start`.
+    line_ends: u64,
+    /// The first of its octets, for the preview.
+    text: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,9 +128,11 @@ impl Scanner {
             state: State::Body,
             field: Vec::new(),
             header: PartHeader::default(),
+            unsure: None,
             budget: Budget {
                 bytes: MIME_DERIVED_BYTES_MAX,
                 addresses: MIME_ADDRESSES_MAX,
+                partial_envelope: false,
             },
             references: Vec::new(),
             preview: Preview::default(),
@@ -148,6 +164,7 @@ impl Scanner {
             self.end_line(0);
         }
         self.end_field();
+        self.end_unsure_header();
         let end = self.line.start;
         let line_ends = self.line_ends;
         self.close(0, end, line_ends, ends_with_line_end);
@@ -159,6 +176,7 @@ impl Scanner {
             parts: self.parts,
             preview,
             references: self.references,
+            partial_envelope: self.budget.partial_envelope,
         }
     }
 
@@ -182,6 +200,7 @@ impl Scanner {
             self.field.clear();
             let kept = self.preview.line_start;
             self.preview.source.truncate(kept);
+            self.end_unsure_header();
             self.handle_delimiter(level, closing);
         } else {
             match self.state {
@@ -229,24 +248,34 @@ impl Scanner {
                 self.end_field();
             }
             self.field.clear();
-            let line_ends = self.line_ends.saturating_add(1);
-            self.end_header(after, line_ends);
-        } else if first && !self.line.has_colon {
-            // A header that begins with no field is none: the line is the first one of the body already. A message in a
-            // message/rfc822 part begins with the same line, so this may be true once more.
-            let line = std::mem::take(&mut self.field);
-            while let State::Header { .. } = self.state {
-                let (start, line_ends) = (self.line.start, self.line_ends);
-                self.end_header(start, line_ends);
+            if self.unsure.is_some() {
+                self.end_unsure_header();
+            } else {
+                self.end_header(after, self.line_ends.saturating_add(1));
             }
-            self.preview.extend(&line);
-            self.preview.extend(b"\n");
-        } else {
-            if self.field.last() == Some(&b'\r') {
-                self.field.pop();
-            }
-            self.state = State::Header { first: false };
+            return;
         }
+        if first && !self.line.has_colon {
+            self.unsure = Some(Unsure {
+                start: self.line.start,
+                line_ends: self.line_ends,
+                text: Vec::new(),
+            });
+        }
+        if self.field.last() == Some(&b'\r') {
+            self.field.pop();
+        }
+        self.state = State::Header { first: false };
+    }
+
+    /// If the header that ends here had no field, makes it the start of the body.
+    fn end_unsure_header(&mut self) {
+        let Some(unsure) = self.unsure.take() else { return };
+        // A message in a message/rfc822 part begins with the same lines, so it has no header either.
+        while let State::Header { .. } = self.state {
+            self.end_header(unsure.start, unsure.line_ends);
+        }
+        self.preview.extend(&unsure.text);
     }
 
     /// The header of the innermost part ends, its body begins: decides what the part is.
@@ -435,6 +464,16 @@ impl Scanner {
             return;
         }
         let is_message = self.open.last().is_some_and(|open| open.is_message);
+        if let Some(unsure) = &mut self.unsure {
+            // The header of a body part is there for its Content fields (RFC 2046 5.1.1); `Note: ...` is text.
+            let name = split_field(&self.field).0.to_ascii_lowercase();
+            if name.starts_with(b"content-") || (is_message && !name.is_empty()) {
+                self.unsure = None;
+            } else {
+                let room = MIME_PREVIEW_SOURCE_BYTES_MAX.saturating_sub(unsure.text.len());
+                unsure.text.extend(self.field.iter().chain(b"\n").take(room));
+            }
+        }
         self.header.take_field(&self.field, is_message, &mut self.budget);
         if self.open.len() == 1 {
             fields::take_references(&self.field, &mut self.references);

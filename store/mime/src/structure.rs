@@ -5,12 +5,7 @@
 //! no IMAP string can hold it; encoded words are not decoded here.
 
 use core_types::UnixMillis;
-use core_types::codec::{self, CodecError};
-use core_types::limits::STRUCTURE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
-
-/// The version of the format of [`Structure::to_bytes`], and of the rules that the scanner goes by.
-pub const STRUCTURE_VERSION: u8 = 1;
 
 /// All that is derived from one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,23 +16,13 @@ pub struct Structure {
     pub preview: String,
     /// The last ids of the message's References, without angle brackets, oldest first.
     pub references: Vec<Vec<u8>>,
+    /// Whether Subject or an address field has text that the envelope leaves out, such as a comment or a repeated
+    /// field. A search must then read the header.
+    #[serde(skip)]
+    pub partial_envelope: bool,
 }
 
 impl Structure {
-    /// The encoded form for the index; empty if it would be larger than `STRUCTURE_BYTES_MAX`.
-    #[must_use]
-    pub fn to_bytes(&self) -> Vec<u8> {
-        codec::encode(STRUCTURE_VERSION, self, STRUCTURE_BYTES_MAX.saturating_sub(1) as u64).unwrap_or_default()
-    }
-
-    /// Decodes what [`Structure::to_bytes`] made.
-    ///
-    /// # Errors
-    /// [`CodecError`] for other versions, empty and damaged bytes: the structure must then be made from the blob.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
-        codec::decode(STRUCTURE_VERSION, bytes, STRUCTURE_BYTES_MAX as u64)
-    }
-
     /// The message as a part.
     #[must_use]
     pub fn root(&self) -> Option<&Part> {
@@ -80,6 +65,12 @@ impl Structure {
             }
         }
         lists
+    }
+
+    /// The charset of the first text, which is the best guess for 8-bit octets in the header.
+    #[must_use]
+    pub fn text_charset(&self) -> Option<&[u8]> {
+        self.parts.iter().find(|part| part.is_text())?.charset()
     }
 }
 
@@ -318,6 +309,9 @@ pub enum Address {
     Mailbox {
         /// The display name without quotes, or the comment behind the address.
         name: Option<Vec<u8>>,
+        /// The obsolete source route, such as `@a,@b` (RFC 5322 4.4).
+        #[serde(skip)]
+        route: Option<Vec<u8>>,
         /// The local part without quotes.
         mailbox: Vec<u8>,
         /// The domain; empty if the header has none.
@@ -327,14 +321,4 @@ pub enum Address {
     GroupStart(Vec<u8>),
     /// The group ends; IMAP shows `(NIL NIL NIL NIL)`.
     GroupEnd,
-}
-
-#[cfg(test)]
-mod format_tests {
-    use super::*;
-
-    #[test]
-    fn a_structure_keeps_its_bytes() {
-        fixtures::v1!().check_with("structure", Structure::to_bytes, Structure::from_bytes);
-    }
 }

@@ -104,11 +104,7 @@ const CORPUS: &[(&str, &str, &[Difference])] = &[
         "Content-Type: text/html\r\nContent-Type: text/csv\r\n\r\nx",
         &[("tree", "the first of repeated fields counts, for every reader alike")],
     ),
-    (
-        "spaced_name",
-        "Subject : x\r\nFrom: a@b\r\n\r\nx",
-        &[("subject", "RFC 5322 2.2 has no blank before the colon")],
-    ),
+    ("spaced_name", "Subject : x\r\nFrom: a@b\r\n\r\nx", &[]),
 ];
 
 fn ours(message: &str) -> Vec<(&'static str, String)> {
@@ -145,7 +141,9 @@ fn ours(message: &str) -> Vec<(&'static str, String)> {
 fn addresses(list: &[Address]) -> String {
     let text = |bytes: &[u8]| decode_header_text(bytes);
     let items = list.iter().filter_map(|item| match item {
-        Address::Mailbox { name, mailbox, host } => Some(format!(
+        Address::Mailbox {
+            name, mailbox, host, ..
+        } => Some(format!(
             "{}<{}@{}>",
             name.as_deref().map(text).unwrap_or_default(),
             text(mailbox),

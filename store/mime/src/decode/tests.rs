@@ -46,7 +46,7 @@ fn mime_charset_unknown() {
     assert_eq!(plain(b"a\xffb", "x-none"), "a\u{fffd}b");
     assert_eq!(plain(b"+ADw-script+AD4-", "utf-7"), "+ADw-script+AD4-");
     assert_eq!(plain(b"\x1b$B%O%m!<\x1b(B", "iso-2022-jp"), "ハロー");
-    assert_eq!(plain(b"\x1b$)Cabcd", "iso-2022-kr"), "\u{fffd}");
+    assert_eq!(plain(b"\x1b$)Cabcd", "iso-2022-kr"), "abcd");
     assert_eq!(plain(b"caf\xe9", "ISO-8859-1"), "caf\u{e9}");
     assert_eq!(plain("caf\u{e9}".as_bytes(), "us-ascii"), "caf\u{e9}");
     assert_eq!(plain(b"", ""), "");
@@ -81,6 +81,48 @@ fn encoded_words_are_decoded() {
         "=?=?=?=",
     ] {
         assert_eq!(decode_header_text(text.as_bytes()), text);
+    }
+}
+
+#[test]
+fn encoded_words_may_split_a_word_or_a_character() {
+    for (value, text) in [
+        (
+            "=?ISO-2022-JP?B?GyRCMnEbKEI=?=\r\n =?iso-2022-jp?B?GyRCNUQbKEI=?=",
+            "会議",
+        ),
+        ("=?iso-2022-jp?q?=1B$B2?= =?iso-2022-jp?q?q5D=1B(B?=", "会議"),
+        ("=?cp932?q?=89?=\t=?Shift_JIS?b?74tj?=", "会議"),
+        ("=?UTF8?q?gr=C3?==?utf-8*de?q?=BCn?=", "grün"),
+    ] {
+        assert_eq!(decode_header_text(value.as_bytes()), text, "{value}");
+    }
+}
+
+#[test]
+fn raw_header_octets_are_read_in_the_charset_of_the_text() {
+    assert_eq!(decode_header_text_in(b"\xc4\xc1", Some(b"koi8-r")), "да");
+    assert_eq!(decode_header_text_in("да".as_bytes(), Some(b"koi8-r")), "да");
+    assert_eq!(
+        decode_header_text_in(b"gr\xfcn =?utf-8?q?=C3=B6?=", Some(b"utf-8")),
+        "grün ö"
+    );
+    assert_eq!(decode_header_text_in(b"\x1b$B2q5D\x1b(B", None), "会議");
+}
+
+#[test]
+fn a_body_decodes_the_same_wherever_it_is_cut() {
+    for (encoding, body) in [
+        (Encoding::EightBit, "grün = x\r\ny"),
+        (Encoding::QuotedPrintable, "gr=C3= \r\n=BCn =3D x \t\r\ny="),
+        (Encoding::Base64, "Z3LDvA==\r\nbiA9I\r\nHgNCnk"),
+    ] {
+        for step in 1..body.len() {
+            let mut decoder = BodyDecoder::new(&encoding, Some(b"utf-8"));
+            let pieces = body.as_bytes().chunks(step);
+            let text: String = pieces.map(|piece| decoder.push(piece, false)).collect();
+            assert_eq!(text + &decoder.push(&[], true), "grün = x\r\ny", "{body} by {step}");
+        }
     }
 }
 

@@ -3,10 +3,10 @@
 //! Of a repeated field the first counts; To, Cc and Bcc add up, as if they stood in one field. Fields beyond the budget
 //! of the message are left out.
 
-use core_types::limits::{MIME_REFERENCE_BYTES_MAX, MIME_REFERENCES_MAX};
+use core_types::limits::{HEADER_FIELD_INDEXED_BYTES_MAX, MIME_REFERENCE_BYTES_MAX, MIME_REFERENCES_MAX};
 
 use super::Budget;
-use crate::address_list::parse_address_list;
+use crate::address_list::{keeps_every_word, parse_address_list};
 use crate::content::{parse_content_type, parse_disposition, parse_encoding, parse_languages};
 use crate::date::parse_date;
 use crate::header::{split_field, unfold};
@@ -41,6 +41,9 @@ impl PartHeader {
         let (name, value) = split_field(field);
         let name = name.to_ascii_lowercase();
         let known = name.starts_with(b"content-") || is_message;
+        let searched = is_message && matches!(name.as_slice(), b"subject" | b"from" | b"to" | b"cc" | b"bcc");
+        budget.partial_envelope |=
+            searched && (budget.bytes < value.len() || field.len() >= HEADER_FIELD_INDEXED_BYTES_MAX - 1);
         if !known || budget.bytes < value.len() {
             return;
         }
@@ -60,6 +63,7 @@ impl PartHeader {
         };
         if !taken {
             budget.bytes = before;
+            budget.partial_envelope |= searched;
         }
     }
 
@@ -87,6 +91,7 @@ impl PartHeader {
             return false;
         }
         let mut items = parse_address_list(&value, budget.addresses);
+        budget.partial_envelope |= !keeps_every_word(&value, &items);
         budget.addresses = budget.addresses.saturating_sub(items.len());
         list.append(&mut items);
         true

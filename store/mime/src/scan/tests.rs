@@ -261,6 +261,7 @@ fn envelope(header: &str) -> Envelope {
 fn mailbox(mailbox: &str, host: &str) -> Address {
     Address::Mailbox {
         name: None,
+        route: None,
         mailbox: mailbox.into(),
         host: host.into(),
     }
@@ -351,13 +352,77 @@ fn mime_body_only() {
     for (message, body) in [
         ("\r\nx: y\r\n", 2),
         ("\nx: y\n", 1),
-        ("hello\r\nSubject: no\r\n\r\n", 0),
+        ("hello\r\nworld\r\n\r\nSubject: no\r\n\r\n", 0),
     ] {
         let structure = scan(message);
         assert_eq!(structure.parts[0].body_start, body, "{message:?}");
         assert_eq!(structure.envelope(), Some(&Envelope::default()), "{message:?}");
     }
     assert_eq!(scan("hello\r\nworld").preview, "hello world");
+}
+
+#[test]
+fn mime_header_first_line() {
+    let rest = format!("Subject: s\r\n{}", multipart("b", "--b\r\n\r\nx\r\n--b--\r\n"));
+    for front in [
+        "From a@x.test\r\n",
+        "From a@x.test Mon Jan  5 03:00:00 2026\n",
+        ">From a\r\njunk\r\n more\r\n",
+        " \r\n",
+        "\u{feff}",
+        "\u{feff}\r\n",
+        "\u{feff}From a@x.test\r\n",
+        "Received: x\r\n\u{feff}",
+    ] {
+        let message = format!("{front}{rest}");
+        fuzzing::run(message.as_bytes());
+        assert_eq!(show(&message), "multipart/mixed[text/plain \"x\"]", "{front:?}");
+        let attached = scan(format!("Content-Type: message/rfc822\r\n\r\n{message}"));
+        for found in [scan(&message).envelope(), attached.nested_envelope(0)] {
+            assert_eq!(found.unwrap().subject.as_deref(), Some(&b"s"[..]), "{front:?}");
+            assert_eq!(found.unwrap().from, []);
+        }
+    }
+    let parts = "--b\r\nHello\r\nNote: x\r\n--b\r\njunk\r\nContent-Type: text/html\r\n\r\ny\r\n--b--";
+    let message = multipart("b", parts);
+    assert_eq!(
+        show(&message),
+        "multipart/mixed[text/plain \"Hello\\r\\nNote: x\", text/html \"y\"]"
+    );
+    let structure = scan(&message);
+    assert_eq!(
+        (structure.parts[1].lines, structure.preview.as_str()),
+        (2, "Hello Note: x")
+    );
+}
+
+#[test]
+fn mime_header_space_before_colon() {
+    let structure = scan("Subject : s\r\nTo\t : a@x\r\nContent-Type  :text/html\r\n\r\nx");
+    let found = structure.envelope().unwrap();
+    assert_eq!(found.subject.as_deref(), Some(&b"s"[..]));
+    assert_eq!(found.to, [mailbox("a", "x")]);
+    assert!(structure.parts[0].content_type.is("text", "html"));
+}
+
+#[test]
+fn an_envelope_that_leaves_text_out_is_marked() {
+    for (header, partial) in [
+        (
+            "From: \"Lee, Ann\" <a@x>\r\nTo: b@x (Bob), =?utf-8?q?C?= <c@x>\r\nSubject: s",
+            false,
+        ),
+        ("From: Ann <a@x> (Sales)", true),
+        ("From: =?utf-8?q?Lee,_Ann?= <a@x>", true),
+        ("From: a@x\r\nFrom: b@x", true),
+        ("Subject: a\r\nSubject: b", true),
+        (
+            &format!("Subject: {}", "a".repeat(HEADER_FIELD_INDEXED_BYTES_MAX)),
+            true,
+        ),
+    ] {
+        assert_eq!(scan(header).partial_envelope, partial, "{header:.80}");
+    }
 }
 
 #[test]
@@ -376,7 +441,7 @@ fn mime_header_fold_1m() {
 
 #[test]
 fn mime_header_8bit_names_are_not_known_headers() {
-    let found = envelope("Subject : no\r\nS\u{fc}bject: no\r\n\u{fc}: x\r\nSubject: yes");
+    let found = envelope("Sub ject: no\r\nS\u{fc}bject: no\r\n\u{fc}: x\r\nSubject: yes");
     assert_eq!(found.subject.as_deref(), Some(&b"yes"[..]));
 }
 

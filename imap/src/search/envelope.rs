@@ -1,0 +1,80 @@
+//! Deciding SUBJECT, FROM, TO, CC and BCC from the envelope in the index, which spares reading the message.
+//!
+//! These keys match the envelope's field, and the field as it stands in the header. The envelope has the header's words
+//! but not its punctuation, so the header is needed only if the envelope has the words of a key and not the key.
+
+use imap_proto::command::EnvelopeField;
+use mime::{Address, Structure};
+
+use super::matcher::{Key, WINDOW_BYTES};
+
+/// One field of an envelope.
+pub(super) struct EnvelopeText {
+    /// Normalised. `None` for a long one, which is searched in the header, with pauses.
+    text: Option<Vec<u8>>,
+    is_partial: bool,
+}
+
+impl EnvelopeText {
+    pub(super) fn of(structure: &Structure, field: EnvelopeField) -> Self {
+        let stored = structure.envelope().map(|envelope| match field {
+            EnvelopeField::Subject => envelope.subject.clone().unwrap_or_default(),
+            EnvelopeField::From => address_list(&envelope.from),
+            EnvelopeField::To => address_list(&envelope.to),
+            EnvelopeField::Cc => address_list(&envelope.cc),
+            EnvelopeField::Bcc => address_list(&envelope.bcc),
+        });
+        let stored = stored.filter(|stored| stored.len() <= WINDOW_BYTES);
+        Self {
+            text: stored.map(|stored| mime::normalize(&mime::decode_header_text_in(&stored, structure.text_charset()))),
+            is_partial: structure.partial_envelope,
+        }
+    }
+
+    /// Whether the field has the key; `None` if the header must tell.
+    pub(super) fn has(&self, key: &Key) -> Option<bool> {
+        if key.needle().is_empty() {
+            return Some(true);
+        }
+        let text = self.text.as_deref()?;
+        if key.is_in(text) {
+            return Some(true);
+        }
+        let words = key.needle().split(|byte| mime::is_address_delimiter(*byte));
+        let mut words = words.filter(|word| !word.is_empty()).take(WORDS_CHECKED_MAX);
+        let lacks_a_word = words.any(|word| word == key.needle() || memchr::memmem::find(text, word).is_none());
+        (lacks_a_word && !self.is_partial).then_some(false)
+    }
+}
+
+/// The header field that an envelope's field comes from.
+pub(super) fn field_name(field: EnvelopeField) -> &'static str {
+    match field {
+        EnvelopeField::Subject => "subject",
+        EnvelopeField::From => "from",
+        EnvelopeField::To => "to",
+        EnvelopeField::Cc => "cc",
+        EnvelopeField::Bcc => "bcc",
+    }
+}
+
+/// The addresses as `name <mailbox@host>, ...`.
+fn address_list(addresses: &[Address]) -> Vec<u8> {
+    let texts = addresses.iter().filter_map(|address| match address {
+        Address::Mailbox {
+            name, mailbox, host, ..
+        } => {
+            let address = [mailbox.as_slice(), b"@", host].concat();
+            Some(match name {
+                Some(name) => [name.as_slice(), b" <", &address, b">"].concat(),
+                None => address,
+            })
+        }
+        Address::GroupStart(name) => Some(name.clone()),
+        Address::GroupEnd => None,
+    });
+    texts.collect::<Vec<_>>().join(&b", "[..])
+}
+
+/// Words of a key that are looked for one by one.
+const WORDS_CHECKED_MAX: usize = 8;

@@ -1,0 +1,95 @@
+//! Searching header blocks: the fields of a message, of its parts and of attached messages.
+//!
+//! `charset` is that of the message's text; see [`mime::decode_header_text_in`].
+
+use mime::Field;
+
+use super::matcher::{Matcher, Pause, Scope};
+use crate::errors::End;
+
+/// Looks for the `Field` keys, whose field names are `names`, and the `Text` keys in a message's own header.
+pub(super) async fn find_in_header<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    header: &[u8],
+    names: &[String],
+    charset: Option<&[u8]>,
+) -> Result<(), End> {
+    for field in mime::fields(header).take_while(|_| !names.is_empty()) {
+        matcher.spend(field.raw.len() + FIELD_WORK + names.len()).await?;
+        let Some(at) = names.iter().position(|name| field.is(name)) else {
+            continue;
+        };
+        if matcher.begin(|scope| scope == Scope::Field(at)) {
+            push_value(matcher, &field, charset).await?;
+            matcher.end().await?;
+        }
+    }
+    find_in_fields(matcher, header, charset, |scope| scope == Scope::Text).await
+}
+
+/// Looks for the keys whose scope `applies` in all fields, each read as `name: value`.
+pub(super) async fn find_in_fields<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    header: &[u8],
+    charset: Option<&[u8]>,
+    applies: fn(Scope) -> bool,
+) -> Result<(), End> {
+    matcher.begin(applies);
+    for field in mime::fields(header) {
+        if !matcher.is_looking() {
+            break;
+        }
+        if !field.name.is_empty() {
+            matcher.push(&String::from_utf8_lossy(field.name)).await?;
+            matcher.push(": ").await?;
+        }
+        push_value(matcher, &field, charset).await?;
+        matcher.spend(field.raw.len() + FIELD_WORK).await?;
+    }
+    matcher.end().await
+}
+
+/// Looks for the `Body` keys in what a client shows of a part's header: its file name and its description.
+pub(super) async fn find_in_labels<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    header: &[u8],
+    charset: Option<&[u8]>,
+) -> Result<(), End> {
+    matcher.begin(|scope| scope == Scope::Body);
+    for field in mime::fields(header) {
+        if !matcher.is_looking() {
+            break;
+        }
+        if field.is("content-description") {
+            push_value(matcher, &field, charset).await?;
+        }
+        for (name, text) in field.parameter_texts(charset) {
+            if name == "name" || name == "filename" {
+                matcher.push(&text).await?;
+                matcher.separate();
+            }
+        }
+        matcher.spend(field.raw.len() + FIELD_WORK).await?;
+    }
+    matcher.end().await
+}
+
+/// The value as it stands with its encoded words decoded, and then any parameters that are encoded or escaped.
+async fn push_value<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    field: &Field<'_>,
+    charset: Option<&[u8]>,
+) -> Result<(), End> {
+    matcher.push(&mime::decode_header_text_in(field.value, charset)).await?;
+    matcher.separate();
+    if memchr::memchr2(b'*', b'\\', field.value).is_some() {
+        for (name, text) in field.parameter_texts(charset) {
+            matcher.push(&format!("{name}={text}")).await?;
+            matcher.separate();
+        }
+    }
+    Ok(())
+}
+
+/// What a field costs besides its octets.
+const FIELD_WORK: usize = 128;
