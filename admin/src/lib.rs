@@ -15,6 +15,7 @@ mod queues;
 mod relocations;
 mod routes;
 mod server;
+mod settings;
 mod sites;
 
 pub use error::{AdminError, Kind};

@@ -1,4 +1,4 @@
-//! Requests about nodes that come and go, the groups' places, the proof that copies agree, and settings.
+//! Requests about nodes that come and go, the groups' places, and the proof that copies agree.
 
 use axum::Json;
 use axum::body::Bytes;
@@ -8,7 +8,6 @@ use state::DirectoryOp;
 use state::rows::NodeDuty;
 
 use crate::handlers::{Answer, change, parse};
-use crate::routes::shown_setting;
 use crate::server::Context;
 use crate::{AdminError, Kind};
 use admin_api as api;
@@ -100,21 +99,6 @@ pub(crate) async fn recover(State(context): State<Context>, Path(group): Path<St
 
 pub(crate) async fn check(State(context): State<Context>) -> Answer<api::Agreement> {
     context.node.agreement().await.map(Json)
-}
-
-pub(crate) async fn list_settings(State(context): State<Context>) -> Answer<Vec<api::Setting>> {
-    let settings = context.store.directory().query(|reader| reader.settings()).await?;
-    let setting = |(name, value): (String, String)| api::Setting {
-        value: Some(shown_setting(&name, value)),
-        name,
-    };
-    Ok(Json(settings.into_iter().map(setting).collect()))
-}
-
-pub(crate) async fn set_setting(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let api::Setting { name, value } = parse(&body)?;
-    context.node.check_setting(&name, value.as_deref())?;
-    change(&context, DirectoryOp::SetSetting { name, value }).await
 }
 
 fn number(text: &str, kind: &str) -> Result<u64, AdminError> {

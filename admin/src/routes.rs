@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::handlers::{Answer, change, parse, parse_address, parse_domain};
 use crate::server::Context;
+use crate::settings::HIDDEN;
 use crate::{AdminError, Kind};
 use admin_api as api;
 
@@ -65,21 +66,10 @@ pub(crate) async fn test(State(context): State<Context>, body: Bytes) -> Answer<
     }))
 }
 
-/// A setting as it may be seen: a route without its password.
-pub(crate) fn shown_setting(name: &str, value: String) -> String {
-    if !name.starts_with(ROUTE_PREFIX) {
-        return value;
-    }
-    parse_route(&value).map_or_else(|_| UNREADABLE.to_owned(), |route| format_route(&route))
-}
-
 fn shown(saved: &SavedRoute) -> api::Route {
     api::Route {
         domain: saved.domain.clone(),
-        route: saved
-            .route
-            .as_ref()
-            .map_or_else(|_| UNREADABLE.to_owned(), format_route),
+        route: saved.route.as_ref().map_or_else(|_| HIDDEN.to_owned(), format_route),
         problem: saved.route.as_ref().err().map(ToString::to_string),
     }
 }
@@ -92,7 +82,5 @@ fn setting_of(domain: &str) -> Result<String, AdminError> {
     Ok(format!("{ROUTE_PREFIX}{}", parse_domain(domain)?))
 }
 
-/// In place of a value that is no route: there may be a password in it.
-const UNREADABLE: &str = "***";
 /// How long a test may take: less than the command line waits.
 const TEST_TIME: Duration = Duration::from_secs(50);

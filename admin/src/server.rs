@@ -12,7 +12,7 @@ use core_types::{Domain, GroupId, SiteId};
 use mailstore::MailStore;
 use relay::Relay;
 
-use crate::{AdminError, addresses, handlers, mirrors, nodes, queues, relocations, routes, sites};
+use crate::{AdminError, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites};
 use admin_api::{self as api, Status};
 
 /// What only the node as a whole can answer.
@@ -109,12 +109,6 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn agreement(&self) -> Result<api::Agreement, AdminError>;
 
-    /// What is wrong with a value of a setting; nothing is wrong with `None`.
-    ///
-    /// # Errors
-    /// [`AdminError`]: `Usage`, or `NoSuchObject` when there is no such setting.
-    fn check_setting(&self, name: &str, value: Option<&str>) -> Result<(), AdminError>;
-
     /// Who hands messages over to other domains.
     fn relay(&self) -> Arc<dyn Relay>;
 }
@@ -191,7 +185,7 @@ pub(crate) fn router(context: Context) -> Router {
         .route("/v1/groups/{group}/recover", post(nodes::recover))
         .route("/v1/remains", get(nodes::remains))
         .route("/v1/check", get(nodes::check))
-        .route("/v1/settings", get(nodes::list_settings).put(nodes::set_setting))
+        .route("/v1/settings", get(settings::list).put(settings::set))
         .route("/v1/queue/search", post(queues::search))
         .route("/v1/queue/control", post(queues::control))
         .route("/v1/routes", get(routes::list).put(routes::set))

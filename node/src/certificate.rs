@@ -5,13 +5,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::{Check, Health};
+use admin_api::{Check, Health, HealthCode};
 use core_types::UnixMillis;
 use listener::ServerTls;
 use tokio::sync::Notify;
 
 use crate::tls::{CertificateError, read};
-use admin_api::check;
 use config::TlsFiles;
 
 /// What was found last.
@@ -45,35 +44,23 @@ impl Certificate {
         let found = self.lock();
         let mut checks = Vec::new();
         if let Some(trouble) = &found.trouble {
-            checks.push(check(
-                "CERTIFICATE_UNUSABLE",
-                Health::Warning,
-                format!(
-                    "the TLS certificate files cannot be loaded: {trouble}. The previous certificate is still in use."
-                ),
-                "Check the files named under `[tls]` in the node's configuration; they are reloaded every minute.",
-            ));
+            checks.push(HealthCode::CertificateUnusable.check(format!(
+                "the TLS certificate files cannot be loaded: {trouble}. The previous certificate is still in use."
+            )));
         }
         if let Some((_, ends)) = found.ends.filter(|(soon, _)| now >= *soon) {
             let days = ends.0.saturating_sub(now.0) / millis(Duration::from_secs(24 * 3600));
-            let (severity, message) = if now < ends {
-                (
-                    Health::Warning,
-                    format!("the TLS certificate for mail clients expires in {days} days."),
-                )
+            checks.push(if now < ends {
+                HealthCode::CertificateEnds
+                    .check(format!("the TLS certificate for mail clients expires in {days} days."))
             } else {
-                (
-                    Health::Error,
-                    "the TLS certificate for mail clients has expired: they will refuse to connect or show a warning."
-                        .to_owned(),
-                )
-            };
-            checks.push(check(
-                "CERTIFICATE_ENDS",
-                severity,
-                message,
-                "Renew it and copy the chain and key to this node; they are loaded within a minute.",
-            ));
+                let message =
+                    "the TLS certificate for mail clients has expired: they will refuse to connect or show a warning.";
+                Check {
+                    severity: Health::Error,
+                    ..HealthCode::CertificateEnds.check(message.to_owned())
+                }
+            });
         }
         checks
     }

@@ -1,14 +1,272 @@
-//! Builds health checks.
+//! The registry of health checks, from which `docs/reference/health-codes.md` is generated.
+//!
+//! A released code never changes its name or its meaning.
 
 use crate::{Check, Health};
 
-/// A failed health check: its code, what is wrong, and what to do.
-#[must_use]
-pub fn check(code: &str, severity: Health, message: String, advice: &str) -> Check {
-    Check {
-        code: code.to_owned(),
-        severity,
-        message,
-        advice: advice.to_owned(),
+/// The registry's entry for a [`HealthCode`].
+#[derive(Clone, Copy, Debug)]
+pub struct HealthEntry {
+    /// The code as it is reported, such as `NODE_UNREACHABLE`.
+    pub code: &'static str,
+    /// The usual severity.
+    pub severity: Health,
+    /// What the code means: Markdown for the reference page.
+    pub meaning: &'static str,
+    /// The usual advice, which `everpost status` prints after the message.
+    pub advice: &'static str,
+}
+
+impl HealthCode {
+    /// A failed check with this code's usual severity and advice. `message` says what is wrong, and where.
+    #[must_use]
+    pub fn check(self, message: String) -> Check {
+        let entry = self.entry();
+        Check {
+            code: entry.code.to_owned(),
+            severity: entry.severity,
+            message,
+            advice: entry.advice.to_owned(),
+        }
     }
+}
+
+macro_rules! health_codes {
+    ($($(#[doc = $meaning:literal])+ $variant:ident = $code:literal, $severity:ident, $advice:literal;)+) => {
+        /// A kind of problem that `everpost status` reports.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum HealthCode {
+            $($(#[doc = $meaning])+ $variant,)+
+        }
+
+        impl HealthCode {
+            /// Every code.
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            /// This code's entry.
+            #[must_use]
+            pub const fn entry(self) -> HealthEntry {
+                match self {
+                    $(Self::$variant => HealthEntry {
+                        code: $code,
+                        severity: Health::$severity,
+                        meaning: concat!($($meaning),+),
+                        advice: $advice,
+                    },)+
+                }
+            }
+        }
+    };
+}
+
+health_codes! {
+    /// An account move cannot proceed. The account stays usable.
+    AccountMoveWaits = "ACCOUNT_MOVE_WAITS", Warning,
+        "It stays usable; the move resumes automatically. To cancel: `everpost account move ADDRESS --stop`.";
+
+    /// Corrupt message files were found since startup, quarantined and fetched again. See
+    /// [Disk damaged](../operations/runbook-disk-damaged.md).
+    BlobsDamaged = "BLOBS_DAMAGED", Warning,
+        "They were quarantined and fetched again from other nodes; check this node's disk.";
+
+    /// No reachable node has the content of some messages. If the unreachable nodes are lost,
+    /// [restore](../operations/backup-and-restore.md#restore) the messages from backup.
+    BlobsMissing = "BLOBS_MISSING", Error,
+        "Bring all nodes back; do not remove any.";
+
+    /// Some messages are not known to be on three voters. A node that has just started counts an unreachable voter as
+    /// having none.
+    BlobsUnderReplicated = "BLOBS_UNDER_REPLICATED", Warning,
+        "They are replicated automatically as soon as enough nodes are up.";
+
+    /// The TLS certificate expires within two weeks, or is in the last quarter of a shorter lifetime. Once it has
+    /// expired, this is an error. See [Renewal](../start/dns-and-tls.md#renewal).
+    CertificateEnds = "CERTIFICATE_ENDS", Warning,
+        "Renew it and copy the chain and key to this node; they are loaded within a minute.";
+
+    /// The certificate or key cannot be read, or they do not match. The previous certificate stays in use.
+    CertificateUnusable = "CERTIFICATE_UNUSABLE", Warning,
+        "Check the files named under `[tls]` in the node's configuration; they are reloaded every minute.";
+
+    /// Less than 512 MiB is free. When the disk is full, mail is refused with a temporary error.
+    DiskLow = "DISK_LOW", Error,
+        "Free up disk space: mail is temporarily rejected when the disk is full.";
+
+    /// A site that stores mail has fewer than three nodes, and so fewer than three copies. See
+    /// [Add a node](../operations/nodes.md#add-a-node).
+    FewCopies = "FEW_COPIES", Warning,
+        "Run three nodes at that site: `everpost node add NAME --site SITE`. Until then, losing a node may lose mail \
+         or interrupt service.";
+
+    /// This node cannot hold the [floating address](../start/mail-clients.md#floating-address). The message names the
+    /// cause: address in use, no interface, or missing capabilities. The node retries.
+    FloatingUnusable = "FLOATING_UNUSABLE", Warning,
+        "`listen.floating` must be an unused address on this machine's LAN, and the process needs CAP_NET_ADMIN and \
+         CAP_NET_RAW.";
+
+    /// A group has no quorum and runs in survivor mode, here or on the named node. The code stays until the changes are
+    /// merged. See [Quorum lost](../operations/runbook-quorum-lost.md).
+    GroupAlone = "GROUP_ALONE", Warning,
+        "Bring the other nodes back. Do not remove the survivor until then.";
+
+    /// A group has no quorum. Its mailboxes return temporary errors. For group 0, the directory, accounts and settings
+    /// cannot be changed. Follow [Quorum lost](../operations/runbook-quorum-lost.md), or
+    /// [Site lost](../operations/runbook-site-lost.md) for the groups of another site.
+    GroupNoLeader = "GROUP_NO_LEADER", Error,
+        "Restore its quorum. If its voters are lost: `everpost group recover --all --dry-run` on a live node.";
+
+    /// Outbound mail is waiting and `hostname` is not set. Many servers refuse a client that calls itself `localhost`.
+    HostnameUnset = "HOSTNAME_UNSET", Warning,
+        "Set `hostname` in its everpost.toml to a name that resolves to its address, and restart it.";
+
+    /// Another site gets no SMTP greeting on port 25 of an uplink that has a host name. `everpost uplink test DOMAIN`
+    /// tests the uplinks. See [Inbound mail](../guides/sites.md#inbound-mail-through-uplinks).
+    InboundClosed = "INBOUND_CLOSED", Warning,
+        "Check that the link is up, that its router forwards port 25 to a running node, and that its ISP allows \
+         inbound port 25.";
+
+    /// The survivor-mode journal is unreadable, so its changes cannot be merged. Do not remove the node. See
+    /// [Manual repairs](../operations/runbook-disk-damaged.md#manual-repairs).
+    JournalUnreadable = "JOURNAL_UNREADABLE", Error,
+        "The node retries. Check its disk, and back up its data directory before removing anything.";
+
+    /// A list's owner address leads nowhere, so nobody receives its bounces.
+    ListOwnerMissing = "LIST_OWNER_MISSING", Warning,
+        "Set another owner: everpost list set LIST --owner ADDRESS. Until then nobody receives the list's bounces.";
+
+    /// Acknowledged entries of the Raft log are corrupt. See [Disk damaged](../operations/runbook-disk-damaged.md).
+    LogDamaged = "LOG_DAMAGED", Error,
+        "The affected groups are rebuilt from the other nodes automatically; check this node's disk.";
+
+    /// Closed replicas prevent log truncation, and the log exceeds 16 segments of 64 MiB. It grows until the disk is
+    /// full.
+    LogHeld = "LOG_HELD", Error,
+        "Bring the other voters of these groups back so that this node's replicas can be rebuilt; if they stay \
+         closed, replace this node before its disk fills up.";
+
+    /// This node holds accepted mail that no group can take now, or copies of such mail. The message says how much
+    /// exists only here.
+    MailSpooled = "MAIL_SPOOLED", Warning,
+        "Bring a majority of the groups' voters back; keep this node and its disk.";
+
+    /// Mail for 20 or more other domains has waited over 4 hours, which suggests a local problem.
+    /// `everpost route test ADDRESS` tests delivery.
+    MailWaits = "MAIL_WAITS", Warning,
+        "`everpost queue list --older-than 4h` shows why; check DNS and whether outbound port 25 is open.";
+
+    /// Mail for local mailboxes has waited over 15 minutes.
+    MailWaitsHere = "MAIL_WAITS_HERE", Warning,
+        "`everpost queue list --destination local` shows why; a group without a leader cannot accept mail.";
+
+    /// This node's manifest, which backups rely on, missed changes. Take backups from another node until the code
+    /// clears.
+    ManifestGap = "MANIFEST_GAP", Warning,
+        "They are rebuilt automatically; until then only `everpost recover mail` from this node is affected.";
+
+    /// A mirror of or at this site is not known to be current.
+    MirrorLag = "MIRROR_LAG", Warning,
+        "`everpost mirror list` shows the lag. The mirror catches up automatically while an unmetered link is up.";
+
+    /// This node cannot reach another node. See [Node down](../operations/runbook-node-down.md).
+    NodeUnreachable = "NODE_UNREACHABLE", Warning,
+        "Start it, or check the network between the nodes.";
+
+    /// A group was recovered elsewhere, and the changes that only this node has are not yet merged.
+    NotHandedIn = "NOT_HANDED_IN", Warning,
+        "The node retries automatically. Do not remove it until the data is merged.";
+
+    /// Nobody receives mail for `postmaster` or `abuse` in a domain. That mail is deferred.
+    PostmasterMissing = "POSTMASTER_MISSING", Warning,
+        "Set a recipient: everpost setting set postmaster SOMEBODY@DOMAIN. Until then such mail is deferred and its \
+         senders retry.";
+
+    /// Forward and reverse DNS of an uplink do not match, so it sends no mail.
+    PtrMismatch = "PTR_MISMATCH", Warning,
+        "Add an address record for its host name in DNS, and ask its ISP for a matching PTR record.";
+
+    /// Some queue entries are unreadable and are skipped. They are repaired if other nodes have intact copies.
+    QueueDamaged = "QUEUE_DAMAGED", Error,
+        "`everpost queue list --state damaged` lists them. They are repaired automatically if other nodes have intact \
+         copies; otherwise ask the senders to resend.";
+
+    /// A replica on this node has stopped. After a full disk or an I/O error, the node retries at least once a minute.
+    /// Free space if the disk is full. See [Disk damaged](../operations/runbook-disk-damaged.md).
+    ReplicaClosed = "REPLICA_CLOSED", Error,
+        "Restart the node; if it stays closed, replace the node.";
+
+    /// A replica could not be opened. Other nodes serve the group, and this one retries every ten seconds.
+    ReplicaNotOpened = "REPLICA_NOT_OPENED", Error,
+        "The other nodes serve the group, and this node retries every ten seconds. Free up disk space if the disk is \
+         full; replace this node if the error persists.";
+
+    /// A replica is corrupt, outdated or differs from the majority. It is rebuilt once a majority of the voters is up
+    /// without this node. In a group of two voters that is impossible, and it stays closed. See
+    /// [Disk damaged](../operations/runbook-disk-damaged.md).
+    ReplicaRepairing = "REPLICA_REPAIRING", Error,
+        "Other nodes serve the group. This replica is rebuilt once a quorum of the other voters is up.";
+
+    /// A route is malformed, and its mail waits. As a warning: a smart host failed three or more attempts.
+    /// `everpost route test ADDRESS` shows where delivery fails.
+    RouteUnusable = "ROUTE_UNUSABLE", Error,
+        "Set it again with `everpost route set`, or remove it.";
+
+    /// Uplinks have host names, but none is usable. Outbound mail waits, except through smart hosts.
+    SendNoGoodUplink = "SEND_NO_GOOD_UPLINK", Error,
+        "Fix an uplink (`everpost uplink test DOMAIN`), or set a smart host (`everpost route set`). Meanwhile mail \
+         stays queued.";
+
+    /// Groups are running at their mirror site. See [Site lost](../operations/runbook-site-lost.md).
+    SiteFailedOver = "SITE_FAILED_OVER", Warning,
+        "When it is back: `everpost site fail-back SITE`. If it is permanently lost: \
+         `everpost site remove SITE --force`.";
+
+    /// Neither this node nor its site's gateways reach any other site. Local service continues, and mail for other
+    /// sites waits.
+    SiteIsolated = "SITE_ISOLATED", Error,
+        "Check the uplinks: `everpost uplink list`. This site keeps working; mail for the other sites stays queued.";
+
+    /// Corrupt spool files were quarantined as `spool/*.damaged`. The messages are kept, and a node with a copy
+    /// delivers them. See [Disk damaged](../operations/runbook-disk-damaged.md).
+    SpoolDamaged = "SPOOL_DAMAGED", Error,
+        "Another node may have delivered them; the messages themselves are kept. Check this node's disk.";
+
+    /// Spooled mail is too old to be delivered without the risk of a duplicate. It has to be
+    /// [delivered manually](../operations/troubleshooting.md#spooled-mail-is-held).
+    SpoolHeld = "SPOOL_HELD", Error,
+        "This node's log lists their recipients; check whether they received the messages.";
+
+    /// An uplink could not connect to a mail server that another uplink reached. It is tried last for ten minutes.
+    UplinkBlocked = "UPLINK_BLOCKED", Warning,
+        "Run `everpost uplink test DOMAIN`, and ask its ISP whether port 25 is open. Meanwhile mail uses the other \
+         uplinks.";
+
+    /// An uplink reaches no other site, and traffic uses the others. A metered uplink is reported only when its node
+    /// has no other path.
+    UplinkDown = "UPLINK_DOWN", Warning,
+        "Check its router and its ISP. Meanwhile all traffic uses the other uplinks.";
+
+    /// An uplink works now, but has failed at least three times at intervals under 20 minutes. It is used only as a
+    /// last resort.
+    UplinkFlapping = "UPLINK_FLAPPING", Warning,
+        "Contact its ISP, or take it out of service temporarily: `everpost uplink drain`. It is used only if no other \
+         uplink works.";
+
+    /// Other sites see two differently named uplinks at the same address, so they may fail together.
+    UplinkNotSeparated = "UPLINK_NOT_SEPARATED", Warning,
+        "Set the network device of each (`device`), or give each a source address that the router routes separately. \
+         Use the same name for the same ISP link on all nodes.";
+
+    /// An administrator has drained an uplink.
+    UplinkRests = "UPLINK_RESTS", Warning,
+        "It returns to service automatically; `everpost uplink drain --undo` returns it now.";
+
+    /// A voter has not stored recent messages, and some have too few copies.
+    VoterTakesNoBlobs = "VOTER_TAKES_NO_BLOBS", Warning,
+        "Check its disk and the network to it; the messages get their third copy when it recovers.";
+
+    /// Automatic failover is configured but cannot work: there is no third site, or the directory would be lost with
+    /// the home site. See [Adding a site](../guides/sites.md#adding-a-site).
+    WitnessMissing = "WITNESS_MISSING", Warning,
+        "Add a site within 150 ms round-trip time; a single small node is enough. Until then, use \
+         `everpost site fail-over SITE`.";
 }

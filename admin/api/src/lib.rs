@@ -7,11 +7,12 @@ mod mirrors;
 mod queue;
 mod relocations;
 mod routes;
+pub mod settings;
 mod ways;
 
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting};
 pub use self::groups::{Alone, GroupStatus, Merged};
-pub use self::health::check;
+pub use self::health::{HealthCode, HealthEntry};
 pub use self::mirrors::{CloseSite, Closure, DomainHome, Mirror, MirrorChange, MirrorState};
 pub use self::queue::{
     QueueAction, QueueControl, QueueControlled, QueueCounts, QueueEntry, QueueFilter, QueuePage, QueueRecipient,
@@ -109,13 +110,10 @@ pub struct DiskStatus {
     pub index_bytes: u64,
 }
 
-/// The code of the check that tells of domains where nobody reads `postmaster` or `abuse`.
-pub const POSTMASTER_MISSING: &str = "POSTMASTER_MISSING";
-
 /// Something that is not as it should be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
-    /// The code, such as `NODE_UNREACHABLE`.
+    /// The code of a [`HealthCode`]. It is text because a newer node can report codes that the client does not know.
     pub code: String,
     /// How bad.
     pub severity: Health,

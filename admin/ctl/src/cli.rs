@@ -345,12 +345,11 @@ pub enum Setting {
     /// List the settings that differ from the defaults.
     List,
     /// Change a setting.
+    #[command(after_help = settings_help())]
     Set {
-        /// `replace_after`, `survivor_after`, `postmaster`, `submission.recipients_per_5min[.ADDRESS]`, `pace.DOMAIN`
-        /// or `pace.*`. For routes, use `everpost route`.
+        /// The setting's name.
         name: String,
-        /// Seconds or `never` for `replace_after` (at least 10) and `survivor_after` (at least 5); an address for
-        /// `postmaster`; otherwise a number, at least 1.
+        /// The new value.
         value: String,
     },
     /// Reset a setting to its default.
@@ -358,6 +357,18 @@ pub enum Setting {
         /// Its name.
         name: String,
     },
+}
+
+/// Describes every setting of the registry.
+fn settings_help() -> String {
+    let entries = admin_api::settings::ALL.iter().map(|setting| {
+        let (names, help) = (setting.names().join(", "), setting.help.replace(". ", ".\n      "));
+        format!(
+            "\n  {names}\n      {help}\n      Value: {}.\n      Default: {}.",
+            setting.value, setting.default
+        )
+    });
+    format!("Settings:{}", entries.collect::<String>())
 }
 
 /// `everpost domain VERB`
@@ -654,6 +665,16 @@ mod tests {
     #[test]
     fn the_grammar_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn the_help_of_setting_set_describes_the_settings() {
+        let help = Cli::try_parse_from(["everpost", "setting", "set", "--help"])
+            .unwrap_err()
+            .to_string();
+        for expected in ["pace.DOMAIN, pace.*", "at least 10, or `never`", "Default: 86400."] {
+            assert!(help.contains(expected), "{help}");
+        }
     }
 
     #[test]

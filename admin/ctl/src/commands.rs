@@ -308,9 +308,10 @@ impl Session {
                 let request = api::NewDomain { domain };
                 let done = format!("domain {} added", request.domain);
                 self.change(Method::POST, "/v1/domains", Some(&request), &done).await?;
+                let postmaster_missing = api::HealthCode::PostmasterMissing.entry().code;
                 // The domain is there: that the hint cannot be given is no failure.
                 if let Ok(status) = self.client.get::<api::Status>("/v1/status").await
-                    && let Some(check) = status.checks.iter().find(|check| check.code == api::POSTMASTER_MISSING)
+                    && let Some(check) = status.checks.iter().find(|check| check.code == postmaster_missing)
                 {
                     output::note(&format!("{} {}", check.message, check.advice));
                 }

@@ -13,7 +13,7 @@ use relay::Relay;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Node, nodes, routes};
+use crate::{Node, routes, settings};
 
 /// A node of which only the relay client is asked.
 struct OnlyRelay(Arc<FakeRelay>);
@@ -64,9 +64,6 @@ impl Node for OnlyRelay {
     }
     async fn agreement(&self) -> Result<api::Agreement, AdminError> {
         unreachable!()
-    }
-    fn check_setting(&self, _: &str, _: Option<&str>) -> Result<(), AdminError> {
-        Ok(())
     }
     fn relay(&self) -> Arc<dyn Relay> {
         Arc::clone(&self.0) as Arc<dyn Relay>
@@ -283,7 +280,7 @@ async fn the_password_of_a_route_is_never_shown() {
         (listed[0].domain.as_str(), listed[0].route.as_str()),
         ("b.example", "smtps://me:***@relay.example:465")
     );
-    let settings = nodes::list_settings(state()).await.unwrap().0;
+    let settings = settings::list(state()).await.unwrap().0;
     assert_eq!(settings[0].name, "route.b.example");
     assert_eq!(settings[0].value.as_deref(), Some("smtps://me:***@relay.example:465"));
     let wrong = json!({"domain": "b.example", "route": "smtp://me:secret@relay.example"});

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use admin_api::settings::{self, Unset};
 use core_types::{GroupId, Incarnation};
 use state::{DirectoryOp, FEATURE_LEVEL, MachineKind, Outcome, Refusal};
 use tokio::task::JoinSet;
 
 use crate::files::{self, FOUNDING, Founding};
-use crate::survival::{SURVIVOR_AFTER_AT_FIRST, SURVIVOR_AFTER_SETTING};
 use crate::{Cluster, StartError, upgrade};
 
 impl Cluster {
@@ -47,11 +47,12 @@ impl Cluster {
         for op in ops {
             self.bootstrap_op(op).await?;
         }
-        self.bootstrap_op(DirectoryOp::SetSetting {
-            name: SURVIVOR_AFTER_SETTING.to_owned(),
-            value: Some(SURVIVOR_AFTER_AT_FIRST.to_owned()),
-        })
-        .await?;
+        for setting in settings::ALL {
+            if let Unset::Initial(value) = setting.default {
+                let (name, value) = (setting.name.to_owned(), Some(value.to_string()));
+                self.bootstrap_op(DirectoryOp::SetSetting { name, value }).await?;
+            }
+        }
         for group in 0..=founding.mailbox_groups {
             let group = GroupId(group);
             if group != GroupId::DIRECTORY {

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_api::settings::REPLACE_AFTER;
 use core_types::limits::{DELIVERY_MEMORY, SLOTS_MAX};
 use core_types::{GroupId, NodeId, SiteId, UnixMillis};
 use mailstore::StoreError;
@@ -31,13 +32,6 @@ use crate::{Cluster, leads};
 
 /// Entries that a learner may be behind and still be made a voter.
 const LAG_MAX: u64 = 64;
-
-/// The setting that says after how many seconds a voter that is not reached is replaced; `never` for not at all.
-pub(crate) const REPLACE_AFTER_SETTING: &str = "replace_after";
-/// Where nothing is set: a machine may be repaired over night.
-pub(crate) const REPLACE_AFTER: Duration = Duration::from_secs(24 * 3600);
-/// The least that may be set: a restart is no death.
-pub(crate) const REPLACE_AFTER_MIN: Duration = Duration::from_secs(10);
 
 /// What the directory says of nodes and groups.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,7 +77,7 @@ impl Known {
                     .collect(),
                 removed: removed.iter().map(|row| row.node).collect(),
                 recovered: reader.recovered_groups()?,
-                replace_after: replace_after(reader.setting(REPLACE_AFTER_SETTING)?.as_deref()),
+                replace_after: REPLACE_AFTER.duration(reader.setting(REPLACE_AFTER.name)?.as_deref()),
             })
         });
         read.await.map_err(|error| error.to_string())
@@ -129,19 +123,6 @@ impl Known {
 fn is_forgotten(row: &RemovedNodeRow, now: UnixMillis) -> bool {
     let memory = u64::try_from(DELIVERY_MEMORY.as_millis()).unwrap_or(u64::MAX);
     row.removed.saturating_add(memory) < now
-}
-
-/// `None` for never.
-fn replace_after(setting: Option<&str>) -> Option<Duration> {
-    match setting {
-        None => Some(REPLACE_AFTER),
-        Some("never") => None,
-        Some(text) => Some(
-            text.parse()
-                .map_or(REPLACE_AFTER, Duration::from_secs)
-                .max(REPLACE_AFTER_MIN),
-        ),
-    }
 }
 
 /// Up to where in the log of a group a node that is to vote has to have everything, as its leader has asked for it.
@@ -525,15 +506,6 @@ const PAUSE: Duration = Duration::from_millis(300);
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_time_until_a_voter_is_replaced_is_a_day_unless_it_is_set() {
-        assert_eq!(replace_after(None), Some(Duration::from_secs(86_400)));
-        assert_eq!(replace_after(Some("never")), None);
-        assert_eq!(replace_after(Some("60")), Some(Duration::from_secs(60)));
-        assert_eq!(replace_after(Some("1")), Some(REPLACE_AFTER_MIN));
-        assert_eq!(replace_after(Some("what")), Some(REPLACE_AFTER));
-    }
 
     #[test]
     fn the_slots_of_a_removed_node_are_kept_for_as_long_as_deliveries_are_remembered() {

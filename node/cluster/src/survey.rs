@@ -5,18 +5,15 @@ use std::time::Duration;
 
 use admin::{AdminError, Kind};
 use admin_api as api;
-use core_types::{Address, Domain, GroupId, NodeId};
-use queue::{ALL_DOMAINS, PACE_PREFIX, ROUTE_PREFIX};
+use core_types::{GroupId, NodeId};
 use state::digest::MailboxDigest;
-use state::directory::{POSTMASTER_SETTING, SUBMISSION_LIMIT_SETTING, submission_limit_of};
 use tokio::time::Instant;
 
 use crate::Cluster;
 use crate::consistency::{self, Evidence};
 use crate::membership::decommission::{self, leader_of};
-use crate::placement::{Known, REPLACE_AFTER_MIN, REPLACE_AFTER_SETTING};
+use crate::placement::Known;
 use crate::report;
-use crate::survival::{SURVIVOR_AFTER_AT_FIRST, SURVIVOR_AFTER_MIN, SURVIVOR_AFTER_SETTING};
 
 /// The newest that the directory's majority has; what this node has, where there is no majority: that is when people ask.
 async fn known(cluster: &Cluster) -> Result<Known, AdminError> {
@@ -172,73 +169,6 @@ async fn different_mailboxes(cluster: &Cluster, group: GroupId, one: NodeId, oth
     names
 }
 
-/// Validates the name and value of a cluster setting.
-pub fn check_setting(name: &str, value: Option<&str>) -> Result<(), AdminError> {
-    let usage = |text: String| Err(AdminError::new(Kind::Usage, text));
-    match (name, value) {
-        // It would mean `never`, as in clusters that were founded before there was such a setting.
-        (SURVIVOR_AFTER_SETTING, None) => usage(format!(
-            "{name} has no default: set it to {SURVIVOR_AFTER_AT_FIRST}, as in a new cluster, or to `never`"
-        )),
-        (REPLACE_AFTER_SETTING | POSTMASTER_SETTING, None)
-        | (REPLACE_AFTER_SETTING | SURVIVOR_AFTER_SETTING, Some("never")) => Ok(()),
-        (SURVIVOR_AFTER_SETTING, Some(value)) => at_least(name, value, SURVIVOR_AFTER_MIN),
-        (REPLACE_AFTER_SETTING, Some(value)) => at_least(name, value, REPLACE_AFTER_MIN),
-        (POSTMASTER_SETTING, Some(value)) => match Address::parse(value) {
-            Ok(_) => Ok(()),
-            Err(error) => usage(format!("{name}: {error}")),
-        },
-        _ if is_submission_limit(name) => match value.map(str::parse::<u32>) {
-            None | Some(Ok(1..)) => Ok(()),
-            Some(_) => usage(format!("{name} must be a number of recipients, at least 1")),
-        },
-        _ if is_of_domain(name, PACE_PREFIX) => match value.map(queue::parse_rate_limit) {
-            None | Some(Some(_)) => Ok(()),
-            Some(None) => usage(format!("{name} must be a number of attempts per minute, at least 1")),
-        },
-        _ if is_of_domain(name, ROUTE_PREFIX) => match value.map(queue::parse_route) {
-            None | Some(Ok(_)) => Ok(()),
-            Some(Err(error)) => usage(format!("{name}: {error}")),
-        },
-        _ => Err(AdminError::new(
-            Kind::NoSuchObject,
-            format!(
-                "there is no setting {name}: {REPLACE_AFTER_SETTING}, {SURVIVOR_AFTER_SETTING}, {POSTMASTER_SETTING}, {SUBMISSION_LIMIT_SETTING}, \
-                 {SUBMISSION_LIMIT_SETTING}.ADDRESS, {ROUTE_PREFIX}DOMAIN (in lower case), {ROUTE_PREFIX}*, {PACE_PREFIX}DOMAIN, {PACE_PREFIX}*"
-            ),
-        )),
-    }
-}
-
-fn at_least(name: &str, value: &str, least: Duration) -> Result<(), AdminError> {
-    match value.parse::<u64>() {
-        Ok(seconds) if seconds >= least.as_secs() => Ok(()),
-        _ => {
-            let text = format!(
-                "{name} must be a number of seconds, at least {}, or `never`",
-                least.as_secs()
-            );
-            Err(AdminError::new(Kind::Usage, text))
-        }
-    }
-}
-
-/// The limit for all accounts, or for one, whose address stands in it as the directory looks for it.
-fn is_submission_limit(name: &str) -> bool {
-    name.strip_prefix(SUBMISSION_LIMIT_SETTING).is_some_and(|rest| {
-        let address = rest.strip_prefix('.').and_then(|text| Address::parse(text).ok());
-        rest.is_empty() || address.is_some_and(|address| submission_limit_of(&address) == name)
-    })
-}
-
-/// The route or pace of a domain, written as the queue looks for it, or of all.
-fn is_of_domain(name: &str, prefix: &str) -> bool {
-    name.strip_prefix(prefix).is_some_and(|domain| {
-        domain == ALL_DOMAINS
-            || Domain::parse(domain).is_ok_and(|parsed| !parsed.is_literal() && parsed.as_str() == domain)
-    })
-}
-
 /// How long the copies are looked at: less than the command line waits.
 const TIMEOUT: Duration = Duration::from_secs(40);
 /// The same while a node does not answer: the result will not be complete.
@@ -247,59 +177,3 @@ const TIMEOUT_WITH_NODES_DOWN: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(400);
 /// Mailboxes that are named for one group.
 const MAILBOXES_NAMED_MAX: usize = 1000;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn settings_are_known_and_make_sense() {
-        assert_eq!(check_setting("replace_after", Some("3600")), Ok(()));
-        assert_eq!(check_setting("replace_after", Some("never")), Ok(()));
-        assert_eq!(check_setting("replace_after", None), Ok(()));
-        for wrong in ["9", "-1", "1h", ""] {
-            assert_eq!(
-                check_setting("replace_after", Some(wrong)).unwrap_err().kind,
-                Kind::Usage
-            );
-        }
-        assert_eq!(check_setting("postmaster", Some("a@b.example")), Ok(()));
-        assert_eq!(check_setting("postmaster", Some("a")).unwrap_err().kind, Kind::Usage);
-        for name in [
-            "submission.recipients_per_5min",
-            "submission.recipients_per_5min.a@b.example",
-        ] {
-            assert_eq!(check_setting(name, Some("600")), Ok(()));
-            assert_eq!(check_setting(name, None), Ok(()));
-            assert_eq!(check_setting(name, Some("0")).unwrap_err().kind, Kind::Usage);
-        }
-        for name in [
-            "submission.recipients_per_5min.A@b.example",
-            "submission.recipients_per_5minutes",
-        ] {
-            assert_eq!(check_setting(name, Some("600")).unwrap_err().kind, Kind::NoSuchObject);
-        }
-        for name in ["route.b.example", "route.*"] {
-            assert_eq!(check_setting(name, Some("smtps://me:secret@h")), Ok(()));
-            assert_eq!(check_setting(name, None), Ok(()));
-            let refused = check_setting(name, Some("smtp://me:secret@h")).unwrap_err();
-            assert_eq!(refused.kind, Kind::Usage);
-            assert!(!refused.message.contains("secret"), "{refused}");
-        }
-        for name in ["pace.b.example", "pace.192.0.2.1", "pace.*"] {
-            assert_eq!(check_setting(name, Some("600")), Ok(()));
-            assert_eq!(check_setting(name, None), Ok(()));
-            for wrong in ["0", "-1", "1.5", "ten"] {
-                assert_eq!(check_setting(name, Some(wrong)).unwrap_err().kind, Kind::Usage);
-            }
-        }
-        assert_eq!(
-            check_setting("pace.B.example", None).unwrap_err().kind,
-            Kind::NoSuchObject
-        );
-        for name in ["route.", "route.B.example", "route.[192.0.2.1]"] {
-            assert_eq!(check_setting(name, Some("mx:")).unwrap_err().kind, Kind::NoSuchObject);
-        }
-        assert_eq!(check_setting("other", None).unwrap_err().kind, Kind::NoSuchObject);
-    }
-}

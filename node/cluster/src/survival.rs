@@ -5,17 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_api::settings::SURVIVOR_AFTER;
 use raft::survivor::Settings;
 use tokio::sync::watch;
 
 use crate::Cluster;
 
-/// The setting's name: seconds, or `never`.
-pub(crate) const SURVIVOR_AFTER_SETTING: &str = "survivor_after";
-/// What it is in a new cluster, in seconds. Reason: longer than a node takes to start again, shorter than a mail program waits.
-pub(crate) const SURVIVOR_AFTER_AT_FIRST: &str = "10";
-/// Below it an election could be taken for the end of a majority.
-pub(crate) const SURVIVOR_AFTER_MIN: Duration = Duration::from_secs(5);
 /// Between two looks at the setting, and at what the other nodes say.
 const PAUSE: Duration = Duration::from_secs(1);
 
@@ -34,11 +29,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let read = cluster
                 .store
                 .directory()
-                .query(|reader| reader.setting(SURVIVOR_AFTER_SETTING));
+                .query(|reader| reader.setting(SURVIVOR_AFTER.name));
             // What was known stays known while the directory cannot be read.
             if let Ok(setting) = read.await {
-                let after = setting.and_then(|text| text.parse().ok()).map(Duration::from_secs);
-                tell.send_modify(|settings| settings.after = after.map(|after| after.max(SURVIVOR_AFTER_MIN)));
+                tell.send_modify(|settings| settings.after = SURVIVOR_AFTER.duration(setting.as_deref()));
             }
             tokio::time::sleep(PAUSE).await;
         }

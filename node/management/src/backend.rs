@@ -186,10 +186,6 @@ impl admin::Node for Backend {
         survey::agreement(&self.cluster).await
     }
 
-    fn check_setting(&self, name: &str, value: Option<&str>) -> Result<(), AdminError> {
-        survey::check_setting(name, value)
-    }
-
     fn relay(&self) -> Arc<dyn Relay> {
         Arc::<Egress>::clone(&self.egress)
     }

@@ -12,14 +12,13 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use admin_api::{Check, Health};
+use admin_api::{Check, HealthCode};
 use listener::Shutdown;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 use self::claim::{Act, Claim, TICK};
 use self::device::Device;
-use admin_api::check;
 
 /// Why this node cannot hold the address, if it cannot.
 #[derive(Debug, Default)]
@@ -38,9 +37,7 @@ impl Trouble {
     /// The health check, if it fails.
     pub fn check(&self) -> Option<Check> {
         let message = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
-        let advice = "`listen.floating` must be an unused address on this machine's LAN, and the process needs \
-             CAP_NET_ADMIN and CAP_NET_RAW.";
-        Some(check("FLOATING_UNUSABLE", Health::Warning, message, advice))
+        Some(HealthCode::FloatingUnusable.check(message))
     }
 }
 

@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::{self as api, Health};
+use admin_api::{self as api, HealthCode};
 use core_types::limits::{INBOUND_TESTERS_MAX, INBOUND_TESTS_MAX, RELAY_CONNECT_TIMEOUT};
 use core_types::{GroupId, NodeId, SiteId};
 use directory::LookupError;
@@ -24,7 +24,6 @@ use transport::Rpc;
 use super::tunnel::Through;
 use super::{POLL_INTERVAL, outbound_by, public_address, published};
 use crate::Egress;
-use admin_api::check;
 use cluster::leads;
 
 /// The result of an inbound probe.
@@ -104,12 +103,11 @@ impl Known {
             .inlets
             .iter()
             .flat_map(|(node, inlets)| inlets.iter().map(move |inlet| (node, inlet)));
-        let closed = all.filter(|(_, inlet)| !inlet.is_open).map(|(node, Inlet { uplink, address, seen_by, .. })| {
-            let message = format!("inbound mail cannot arrive over uplink {uplink} of node {node}: node {seen_by} \
-                 gets no SMTP greeting at {address}.");
-            let advice = "Check that the link is up, that its router forwards port 25 to a running node, and that its \
-                 ISP allows inbound port 25.";
-            check("INBOUND_CLOSED", Health::Warning, message, advice)
+        let closed = all.filter(|(_, inlet)| !inlet.is_open).map(|(node, inlet)| {
+            HealthCode::InboundClosed.check(format!(
+                "inbound mail cannot arrive over uplink {} of node {node}: node {} gets no SMTP greeting at {}.",
+                inlet.uplink, inlet.seen_by, inlet.address
+            ))
         });
         closed.collect()
     }

@@ -17,7 +17,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::{self as api, Health};
+use admin_api::{self as api, HealthCode};
 use async_trait::async_trait;
 use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
 use core_types::{Domain, NodeId};
@@ -33,7 +33,6 @@ use transport::{Peers, Rpc, ServiceId};
 pub use self::client::relay_client;
 use self::selection::{Blocked, Candidate, Distance};
 use self::tunnel::{Through, Tunnels};
-use admin_api::check;
 use cluster::uplinks;
 use cluster::{Cluster, StartError};
 
@@ -364,18 +363,10 @@ pub async fn checks(egress: &Egress) -> Vec<api::Check> {
     {
         let name = format!("uplink {} of node {node}", exit.uplink);
         if let Some(trouble) = &exit.trouble {
-            let advice = "Add an address record for its host name in DNS, and ask its ISP for a matching PTR record.";
-            checks.push(check(
-                "PTR_MISMATCH",
-                Health::Warning,
-                format!("{name} is not used for outbound mail: {trouble}."),
-                advice,
-            ));
+            checks.push(HealthCode::PtrMismatch.check(format!("{name} is not used for outbound mail: {trouble}.")));
         } else if *is_blocked {
             let message = format!("{name} could not connect to a mail server that another uplink reached.");
-            let advice = "Run `everpost uplink test DOMAIN`, and ask its ISP whether port 25 is open. Meanwhile mail \
-                 uses the other uplinks.";
-            checks.push(check("UPLINK_BLOCKED", Health::Warning, message, advice));
+            checks.push(HealthCode::UplinkBlocked.check(message));
         }
     }
     if !all.is_empty()
@@ -383,14 +374,7 @@ pub async fn checks(egress: &Egress) -> Vec<api::Check> {
             .iter()
             .any(|candidate| candidate.is_there && candidate.exit.trouble.is_none())
     {
-        let advice = "Fix an uplink (`everpost uplink test DOMAIN`), or set a smart host (`everpost route set`). \
-             Meanwhile mail stays queued.";
-        checks.push(check(
-            "SEND_NO_GOOD_UPLINK",
-            Health::Error,
-            format!("{NO_EXIT}."),
-            advice,
-        ));
+        checks.push(HealthCode::SendNoGoodUplink.check(format!("{NO_EXIT}.")));
     }
     checks
 }

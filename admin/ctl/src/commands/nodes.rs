@@ -371,8 +371,9 @@ impl Session {
             Setting::Clear { name } => (name, None),
         };
         let done = match &value {
-            // There may be a password in it.
-            Some(_) if name.starts_with("route.") => format!("{name} is set"),
+            Some(_) if api::settings::find(&name).is_some_and(|(setting, _)| setting.secret) => {
+                format!("{name} is set")
+            }
             Some(value) => format!("{name} is {value}"),
             None => format!("{name} is reset to its default"),
         };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin::AdminError;
-use admin_api::{self as api, Check, Health, MirrorState};
+use admin_api::{self as api, Check, HealthCode, MirrorState};
 use core_types::{GroupId, Incarnation, NodeId, SiteId, UnixMillis};
 use serde::{Deserialize, Serialize};
 use state::rows::NodeDuty;
@@ -13,7 +13,6 @@ use state::rows::NodeDuty;
 use super::wire::{Request, ask_all};
 use crate::Cluster;
 use crate::placement::Known;
-use admin_api::check;
 
 /// What a node has of a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,37 +174,24 @@ pub(super) fn checks(mirrors: &[api::Mirror], has_witness: impl Fn(GroupId) -> b
     for ((site, at), mirrors) in pairs {
         let count = |is: fn(&api::Mirror) -> bool| mirrors.iter().filter(|mirror| is(mirror)).count();
         if let count @ 1.. = count(|mirror| mirror.state != MirrorState::Current) {
-            checks.push(check(
-                "MIRROR_LAG",
-                Health::Warning,
-                format!("the mirror at site {at} is not known to be current for {count} groups of site {site}."),
-                "`everpost mirror list` shows the lag. The mirror catches up automatically while an unmetered link is \
-                 up.",
-            ));
+            checks.push(HealthCode::MirrorLag.check(format!(
+                "the mirror at site {at} is not known to be current for {count} groups of site {site}."
+            )));
         }
         if let count @ 1.. = count(|mirror| mirror.failed_over) {
-            checks.push(check(
-                "SITE_FAILED_OVER",
-                Health::Warning,
-                format!("{count} groups of site {at} have failed over to site {site}."),
-                "When it is back: `everpost site fail-back SITE`. If it is permanently lost: `everpost site remove \
-                 SITE --force`.",
-            ));
+            checks.push(
+                HealthCode::SiteFailedOver
+                    .check(format!("{count} groups of site {at} have failed over to site {site}.")),
+            );
         }
         if mirrors
             .iter()
             .any(|one| one.fail_over_seconds.is_some() && !has_witness(GroupId(one.group)))
         {
-            checks.push(check(
-                "WITNESS_MISSING",
-                Health::Warning,
-                format!(
-                    "automatic failover to site {at} from site {site} is not possible: it needs a third site with \
+            checks.push(HealthCode::WitnessMissing.check(format!(
+                "automatic failover to site {at} from site {site} is not possible: it needs a third site with \
                      a directory voter."
-                ),
-                "Add a site within 150 ms round-trip time; a single small node is enough. Until then, use `everpost \
-                 site fail-over SITE`.",
-            ));
+            )));
         }
     }
     checks

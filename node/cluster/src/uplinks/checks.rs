@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use admin_api::{Check, Health};
+use admin_api::{Check, HealthCode};
 use core_types::NodeId;
 use futures_util::future::join_all;
 use state::rows::NodeUplink;
@@ -12,7 +12,6 @@ use transport::{PathStatus, Peers, Rpc};
 use super::{PathInfo, keeps_open, resting, state_of, uplinks_of, ways};
 use crate::Cluster;
 use crate::report;
-use admin_api::check;
 
 /// A node's uplinks, and what it says of them.
 struct Gateway {
@@ -45,34 +44,19 @@ pub async fn checks(cluster: &Cluster) -> Vec<Check> {
     // A node that leaves the other sites to others of its own may have had nothing to do with them.
     let is_known = keeps_open(cluster) || gateways.len() > 1;
     if has_others && is_known && !is_reached {
-        return vec![check(
-            "SITE_ISOLATED",
-            Health::Error,
-            "no other site is reachable from this node.".to_owned(),
-            "Check the uplinks: `everpost uplink list`. This site keeps working; mail for the other sites stays \
-             queued.",
-        )];
+        return vec![HealthCode::SiteIsolated.check("no other site is reachable from this node.".to_owned())];
     }
     let mut checks = Vec::new();
     for (name, left) in cluster.rests.all() {
-        checks.push(check(
-            "UPLINK_RESTS",
-            Health::Warning,
-            format!(
-                "uplink {name} was drained by an administrator and stays out of service for another {} s.",
-                left.as_secs() + 1
-            ),
-            "It returns to service automatically; `everpost uplink drain --undo` returns it now.",
-        ));
+        checks.push(HealthCode::UplinkRests.check(format!(
+            "uplink {name} was drained by an administrator and stays out of service for another {} s.",
+            left.as_secs() + 1
+        )));
     }
     for uplink in flapping(peers.iter().flat_map(|peer| &peer.paths)) {
-        checks.push(check(
-            "UPLINK_FLAPPING",
-            Health::Warning,
-            format!("uplink {uplink} is flapping: it fails and recovers repeatedly."),
-            "Contact its ISP, or take it out of service temporarily: `everpost uplink drain`. It is used only if no \
-             other uplink works.",
-        ));
+        checks.push(HealthCode::UplinkFlapping.check(format!(
+            "uplink {uplink} is flapping: it fails and recovers repeatedly."
+        )));
     }
     if has_others {
         checks.extend(of_gateways(&gateways));
@@ -108,22 +92,16 @@ fn of_gateways(gateways: &[Gateway]) -> Vec<Check> {
     let mut checks = Vec::new();
     for Gateway { node, uplinks, ways } in gateways {
         for uplink in uplinks.iter().filter(|uplink| state_of(uplink, ways, true) == "down") {
-            checks.push(check(
-                "UPLINK_DOWN",
-                Health::Warning,
-                format!("no other site is reachable over uplink {} of node {node}.", uplink.name),
-                "Check its router and its ISP. Meanwhile all traffic uses the other uplinks.",
-            ));
+            checks.push(HealthCode::UplinkDown.check(format!(
+                "no other site is reachable over uplink {} of node {node}.",
+                uplink.name
+            )));
         }
     }
     for (one, other) in not_separated(gateways.iter().flat_map(|gateway| &gateway.ways)) {
-        checks.push(check(
-            "UPLINK_NOT_SEPARATED",
-            Health::Warning,
-            format!("uplinks {one} and {other} have the same public address: one failure may take down both."),
-            "Set the network device of each (`device`), or give each a source address that the router routes \
-             separately. Use the same name for the same ISP link on all nodes.",
-        ));
+        checks.push(HealthCode::UplinkNotSeparated.check(format!(
+            "uplinks {one} and {other} have the same public address: one failure may take down both."
+        )));
     }
     checks
 }

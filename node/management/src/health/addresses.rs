@@ -1,12 +1,11 @@
 //! Checks of the addresses that have to lead to somebody: `postmaster` and `abuse` of each domain (RFC 5321 4.5.1, RFC
 //! 2142), and the owners of lists, who get the reports about members.
 
-use admin_api::{Check, Health, POSTMASTER_MISSING};
+use admin_api::{Check, HealthCode};
 use core_types::{Address, Domain};
 use state::ReadError;
 use state::directory::{Reader, Resolution};
 
-use admin_api::check;
 use cluster::Cluster;
 
 /// What does not pass; nothing, while the directory cannot be read: other checks tell of that.
@@ -20,21 +19,13 @@ pub(crate) async fn all(cluster: &Cluster) -> Vec<Check> {
         return checks;
     };
     if !unread.is_empty() {
-        checks.push(check(
-            POSTMASTER_MISSING,
-            Health::Warning,
-            format!("no account receives mail for {}.", some_of(&unread)),
-            "Set a recipient: everpost setting set postmaster SOMEBODY@DOMAIN. Until then such mail is deferred and \
-             its senders retry.",
-        ));
+        checks.push(HealthCode::PostmasterMissing.check(format!("no account receives mail for {}.", some_of(&unread))));
     }
     if !ownerless.is_empty() {
-        checks.push(check(
-            "LIST_OWNER_MISSING",
-            Health::Warning,
-            format!("no account receives mail for the owner of {}.", some_of(&ownerless)),
-            "Set another owner: everpost list set LIST --owner ADDRESS. Until then nobody receives the list's bounces.",
-        ));
+        checks.push(HealthCode::ListOwnerMissing.check(format!(
+            "no account receives mail for the owner of {}.",
+            some_of(&ownerless)
+        )));
     }
     checks
 }

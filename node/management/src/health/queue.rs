@@ -3,76 +3,52 @@
 //! One domain that does not answer is that domain's trouble, and there are always some. Mail for mailboxes here that waits is ours,
 //! and so is mail for many domains at once.
 
-use admin_api::{Check, Health};
+use admin_api::{Check, Health, HealthCode};
 use queue::{MANY_DOMAINS, QueueSummary, Routes};
-
-use admin_api::check;
 
 pub(crate) fn all(survey: &QueueSummary, routes: &Routes, hostname: &str) -> Vec<Check> {
     let mut checks = Vec::new();
     if survey.late_here > 0 {
-        checks.push(check(
-            "MAIL_WAITS_HERE",
-            Health::Warning,
-            format!(
-                "{} messages for local mailboxes have been queued for over 15 minutes.",
-                survey.late_here
-            ),
-            "`everpost queue list --destination local` shows why; a group without a leader cannot accept mail.",
-        ));
+        checks.push(HealthCode::MailWaitsHere.check(format!(
+            "{} messages for local mailboxes have been queued for over 15 minutes.",
+            survey.late_here
+        )));
     }
     if survey.late_domains.len() >= MANY_DOMAINS {
-        checks.push(check(
-            "MAIL_WAITS",
-            Health::Warning,
-            format!("mail for {MANY_DOMAINS} or more domains has been queued for over 4 hours."),
-            "`everpost queue list --older-than 4h` shows why; check DNS and whether outbound port 25 is open.",
-        ));
+        checks.push(HealthCode::MailWaits.check(format!(
+            "mail for {MANY_DOMAINS} or more domains has been queued for over 4 hours."
+        )));
     }
     if survey.deferred_elsewhere > 0 && hostname == UNNAMED {
-        checks.push(check(
-            "HOSTNAME_UNSET",
-            Health::Warning,
-            format!("outbound mail is queued and this node's host name is `{UNNAMED}`, which many servers reject."),
-            "Set `hostname` in its everpost.toml to a name that resolves to its address, and restart it.",
-        ));
+        checks.push(HealthCode::HostnameUnset.check(format!(
+            "outbound mail is queued and this node's host name is `{UNNAMED}`, which many servers reject."
+        )));
     }
     if survey.damaged > 0 {
-        checks.push(check(
-            "QUEUE_DAMAGED",
-            Health::Error,
-            format!(
-                "{} queue entries are corrupt and wait for repair: {}.",
-                survey.damaged,
-                damaged(survey)
-            ),
-            "`everpost queue list --state damaged` lists them. They are repaired automatically if other nodes have \
-             intact copies; otherwise ask the senders to resend.",
-        ));
+        checks.push(HealthCode::QueueDamaged.check(format!(
+            "{} queue entries are corrupt and wait for repair: {}.",
+            survey.damaged,
+            damaged(survey)
+        )));
     }
     for saved in &routes.0 {
         if let Err(error) = &saved.route {
-            checks.push(check(
-                "ROUTE_UNUSABLE",
-                Health::Error,
-                format!(
-                    "the route of {} is unusable and its mail stays queued: {error}.",
-                    saved.domain
-                ),
-                "Set it again with `everpost route set`, or remove it.",
-            ));
+            checks.push(HealthCode::RouteUnusable.check(format!(
+                "the route of {} is unusable and its mail stays queued: {error}.",
+                saved.domain
+            )));
         }
     }
     for (domain, stuck) in &survey.stuck_routes {
-        checks.push(check(
-            "ROUTE_UNUSABLE",
-            Health::Warning,
-            format!(
-                "the route of {domain} did not accept {} messages after several attempts; last error: {}.",
-                stuck.entries, stuck.reply
-            ),
-            "`everpost route test ADDRESS` shows where delivery fails.",
-        ));
+        let message = format!(
+            "the route of {domain} did not accept {} messages after several attempts; last error: {}.",
+            stuck.entries, stuck.reply
+        );
+        checks.push(Check {
+            severity: Health::Warning,
+            advice: "`everpost route test ADDRESS` shows where delivery fails.".to_owned(),
+            ..HealthCode::RouteUnusable.check(message)
+        });
     }
     checks
 }

@@ -1,0 +1,233 @@
+//! The registry of cluster settings. Validation, the help of `everpost setting set` and `docs/reference/settings.md`
+//! come from it.
+
+use std::fmt;
+use std::time::Duration;
+
+/// Every setting.
+pub const ALL: &[Definition] = &[PACE, POSTMASTER, REPLACE_AFTER, ROUTE, SUBMISSION_LIMIT, SURVIVOR_AFTER];
+
+/// The outbound rate limit.
+pub const PACE: Definition = Definition {
+    name: "pace",
+    scope: Scope::Domain,
+    value: ValueType::Count("attempts per minute"),
+    default: Unset::Means("no limit"),
+    secret: false,
+    help: "The rate at which each node may start deliveries to a domain or smart host.",
+    guide: "guides/outbound-mail.md#rate-limits",
+};
+
+/// The recipient of mail for role addresses.
+pub const POSTMASTER: Definition = Definition {
+    name: "postmaster",
+    scope: Scope::Cluster,
+    value: ValueType::Address,
+    default: Unset::Means("none, and such mail is deferred"),
+    secret: false,
+    help: "Who receives mail for `postmaster` and `abuse` in domains that do not define them.",
+    guide: "guides/domains-and-accounts.md#postmaster",
+};
+
+/// The delay before automatic replacement. The default allows a repair overnight, and the minimum a restart.
+pub const REPLACE_AFTER: Definition = Definition {
+    name: "replace_after",
+    scope: Scope::Cluster,
+    value: ValueType::Seconds { min: 10 },
+    default: Unset::Number(24 * 3600),
+    secret: false,
+    help: "The time until an unreachable voter, or a replica that stays closed, is replaced automatically.",
+    guide: "operations/nodes.md#automatic-replacement",
+};
+
+/// The outbound route.
+pub const ROUTE: Definition = Definition {
+    name: "route",
+    scope: Scope::Domain,
+    value: ValueType::Route,
+    default: Unset::Means("MX delivery"),
+    secret: true,
+    help: "The route of outbound mail. Manage it with `everpost route`. Listings omit the password.",
+    guide: "guides/outbound-mail.md#smart-hosts",
+};
+
+/// The sending limit.
+pub const SUBMISSION_LIMIT: Definition = Definition {
+    name: "submission.recipients_per_5min",
+    scope: Scope::Account,
+    value: ValueType::Count("recipients"),
+    default: Unset::Number(60),
+    secret: false,
+    help: "How many recipients an account may send to in five minutes. An account's own value is deleted with it.",
+    guide: "guides/domains-and-accounts.md#sending-limits",
+};
+
+/// The delay before survivor mode. The initial value is longer than a restart and shorter than a mail client's timeout.
+/// Below the minimum, an election could be mistaken for a lost quorum.
+pub const SURVIVOR_AFTER: Definition = Definition {
+    name: "survivor_after",
+    scope: Scope::Cluster,
+    value: ValueType::Seconds { min: 5 },
+    default: Unset::Initial(10),
+    secret: false,
+    help: "The time without quorum until a voter enters survivor mode. With `never`, clients get temporary errors and \
+           incoming mail is spooled until quorum returns.",
+    guide: "operations/runbook-quorum-lost.md",
+};
+
+/// The registry's entry for a setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Definition {
+    /// The name, without the suffix that `scope` allows.
+    pub name: &'static str,
+    /// What one value applies to.
+    pub scope: Scope,
+    /// Which values are valid.
+    pub value: ValueType,
+    /// What applies while it is not set.
+    pub default: Unset,
+    /// Whether the value can hold a secret, which listings and confirmations must not show.
+    pub secret: bool,
+    /// What it does.
+    pub help: &'static str,
+    /// The page under `docs/` that explains it.
+    pub guide: &'static str,
+}
+
+/// What one value of a setting applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// `NAME` applies to the cluster.
+    Cluster,
+    /// `NAME.ADDRESS` applies to one account, and `NAME` to all others.
+    Account,
+    /// `NAME.DOMAIN` applies to one destination, and `NAME.*` to all others.
+    Domain,
+}
+
+/// The type of a setting's value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValueType {
+    /// A number of seconds, or [`NEVER`].
+    Seconds {
+        /// The smallest valid number.
+        min: u64,
+    },
+    /// A positive 32-bit number of this unit.
+    Count(&'static str),
+    /// A mail address.
+    Address,
+    /// An outbound route.
+    Route,
+}
+
+/// The value that turns off a setting of type [`ValueType::Seconds`].
+pub const NEVER: &str = "never";
+
+/// What applies while a setting is not set.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unset {
+    /// This number.
+    Number(u64),
+    /// The behaviour that this text describes.
+    Means(&'static str),
+    /// A new cluster is created with this number, and the setting cannot be cleared. Without a value it is off.
+    Initial(u64),
+}
+
+/// The setting that `name` belongs to, and the address or domain in `name`, which is not validated.
+#[must_use]
+pub fn find(name: &str) -> Option<(&'static Definition, Option<&str>)> {
+    ALL.iter().find_map(|setting| {
+        let suffix = match (name.strip_prefix(setting.name)?, setting.scope) {
+            ("", Scope::Cluster | Scope::Account) => None,
+            (rest, Scope::Account | Scope::Domain) => Some(rest.strip_prefix('.')?),
+            (_, Scope::Cluster) => return None,
+        };
+        Some((setting, suffix))
+    })
+}
+
+impl Definition {
+    /// The forms of the name, such as `pace.DOMAIN` and `pace.*`.
+    #[must_use]
+    pub fn names(&self) -> Vec<String> {
+        let suffixes: &[&str] = match self.scope {
+            Scope::Cluster => &[""],
+            Scope::Account => &["", ".ADDRESS"],
+            Scope::Domain => &[".DOMAIN", ".*"],
+        };
+        suffixes.iter().map(|suffix| format!("{}{suffix}", self.name)).collect()
+    }
+
+    /// The time that a stored value of type [`ValueType::Seconds`] stands for; `None` is never. A malformed value
+    /// counts as unset, and one below the minimum as the minimum.
+    #[must_use]
+    pub fn duration(&self, stored: Option<&str>) -> Option<Duration> {
+        let ValueType::Seconds { min } = self.value else {
+            return None;
+        };
+        let seconds = match (stored.and_then(|text| text.parse().ok()), self.default) {
+            (Some(seconds), _) => seconds,
+            (None, Unset::Number(seconds)) if stored != Some(NEVER) => seconds,
+            (None, _) => return None,
+        };
+        Some(Duration::from_secs(min.max(seconds)))
+    }
+}
+
+impl fmt::Display for ValueType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Seconds { min } => write!(f, "a number of seconds, at least {min}, or `{NEVER}`"),
+            Self::Count(unit) => write!(f, "a number of {unit}, at least 1"),
+            Self::Address => f.write_str("a mail address"),
+            Self::Route => f.write_str("a route, as for `everpost route set`"),
+        }
+    }
+}
+
+impl fmt::Display for Unset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Number(number) => write!(f, "{number}"),
+            Self::Means(text) => f.write_str(text),
+            Self::Initial(number) => write!(f, "{number} in a new cluster; this setting cannot be cleared"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_setting_hides_another() {
+        for setting in ALL {
+            for name in setting.names() {
+                assert_eq!(find(&name).unwrap().0, setting, "{name}");
+            }
+        }
+        for name in ["pace", "paces.*", "postmaster.x", ""] {
+            assert_eq!(find(name), None, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_stored_time_falls_back_to_the_default_and_keeps_the_minimum() {
+        for (stored, replace, survivor) in [
+            (None, Some(86_400), None),
+            (Some("what"), Some(86_400), None),
+            (Some("never"), None, None),
+            (Some("60"), Some(60), Some(60)),
+            (Some("1"), Some(10), Some(5)),
+        ] {
+            let seconds = |setting: Definition| setting.duration(stored).map(|time| time.as_secs());
+            assert_eq!(
+                (seconds(REPLACE_AFTER), seconds(SURVIVOR_AFTER)),
+                (replace, survivor),
+                "{stored:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Requests about cluster settings, which are validated against the registry [`admin_api::settings`].
+
+use admin_api as api;
+use admin_api::settings::{self, Definition, NEVER, Scope, Unset, ValueType};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::State;
+use core_types::{Address, Domain};
+use queue::{ALL_DOMAINS, format_route, parse_route};
+use state::DirectoryOp;
+
+use crate::handlers::{Answer, change, parse};
+use crate::server::Context;
+use crate::{AdminError, Kind};
+
+/// Shown in place of a value that can hold a secret.
+pub(crate) const HIDDEN: &str = "***";
+
+pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Setting>> {
+    let settings = context.store.directory().query(|reader| reader.settings()).await?;
+    let setting = |(name, value): (String, String)| api::Setting {
+        value: Some(without_secret(&name, value)),
+        name,
+    };
+    Ok(Json(settings.into_iter().map(setting).collect()))
+}
+
+pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<()> {
+    let api::Setting { name, value } = parse(&body)?;
+    validate(&name, value.as_deref())?;
+    change(&context, DirectoryOp::SetSetting { name, value }).await
+}
+
+fn without_secret(name: &str, value: String) -> String {
+    match settings::find(name).filter(|(setting, _)| setting.secret) {
+        None => value,
+        Some((setting, _)) => match (setting.value, parse_route(&value)) {
+            (ValueType::Route, Ok(route)) => format_route(&route),
+            _ => HIDDEN.to_owned(),
+        },
+    }
+}
+
+/// Checks that the setting exists and takes this value; `None` clears it.
+fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
+    let found = settings::find(name);
+    let Some((setting, _)) =
+        found.filter(|(setting, suffix)| suffix.is_none_or(|text| is_canonical(setting.scope, text)))
+    else {
+        let names: Vec<String> = settings::ALL.iter().flat_map(Definition::names).collect();
+        let text = format!(
+            "there is no setting {name}: {} (domains and addresses in lower case)",
+            names.join(", ")
+        );
+        return Err(AdminError::new(Kind::NoSuchObject, text));
+    };
+    let must_be = |is_valid: bool| (!is_valid).then(|| format!("{name} must be {}", setting.value));
+    let problem = match (value, setting.value) {
+        (None, _) => match setting.default {
+            Unset::Initial(initial) => Some(format!(
+                "{name} has no default: set it to {initial}, as in a new cluster, or to {}",
+                setting.value
+            )),
+            Unset::Number(_) | Unset::Means(_) => None,
+        },
+        (Some(text), ValueType::Seconds { min }) => {
+            must_be(text == NEVER || text.parse::<u64>().is_ok_and(|seconds| seconds >= min))
+        }
+        (Some(text), ValueType::Count(_)) => must_be(matches!(text.parse::<u32>(), Ok(1..))),
+        (Some(text), ValueType::Address) => Address::parse(text).err().map(|error| format!("{name}: {error}")),
+        (Some(text), ValueType::Route) => parse_route(text).err().map(|error| format!("{name}: {error}")),
+    };
+    problem.map_or(Ok(()), |text| Err(AdminError::new(Kind::Usage, text)))
+}
+
+/// Whether the address or domain in a setting's name is spelled as its reader looks it up.
+fn is_canonical(scope: Scope, suffix: &str) -> bool {
+    match scope {
+        Scope::Cluster => false,
+        Scope::Account => Address::parse(suffix).is_ok_and(|address| address.folded().to_string() == suffix),
+        Scope::Domain => {
+            suffix == ALL_DOMAINS
+                || Domain::parse(suffix).is_ok_and(|domain| !domain.is_literal() && domain.as_str() == suffix)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use core_types::limits::SUBMISSION_RECIPIENTS;
+    use state::directory::{POSTMASTER_SETTING, SUBMISSION_LIMIT_SETTING};
+
+    #[test]
+    fn the_registry_agrees_with_the_crates_that_read_settings() {
+        assert_eq!(settings::POSTMASTER.name, POSTMASTER_SETTING);
+        assert_eq!(settings::SUBMISSION_LIMIT.name, SUBMISSION_LIMIT_SETTING);
+        assert_eq!(
+            settings::SUBMISSION_LIMIT.default,
+            Unset::Number(SUBMISSION_RECIPIENTS.into())
+        );
+        let address = Address::parse("A@b.example").unwrap();
+        assert_eq!(
+            validate(&state::directory::submission_limit_of(&address), Some("1")),
+            Ok(())
+        );
+        assert_eq!(format!("{}.", settings::ROUTE.name), queue::ROUTE_PREFIX);
+        assert_eq!(format!("{}.", settings::PACE.name), queue::PACE_PREFIX);
+        for value in ["0", "1", "4294967295", "4294967296"] {
+            assert_eq!(
+                validate("pace.*", Some(value)).is_ok(),
+                queue::parse_rate_limit(value).is_some(),
+                "{value}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_setting_with_an_initial_value_cannot_be_cleared() {
+        assert_eq!(validate("survivor_after", Some("5")), Ok(()));
+        assert_eq!(validate("survivor_after", Some("never")), Ok(()));
+        assert_eq!(validate("survivor_after", Some("4")).unwrap_err().kind, Kind::Usage);
+        assert_eq!(validate("survivor_after", None).unwrap_err().kind, Kind::Usage);
+    }
+
+    #[test]
+    fn settings_are_known_and_make_sense() {
+        assert_eq!(validate("replace_after", Some("3600")), Ok(()));
+        assert_eq!(validate("replace_after", Some("never")), Ok(()));
+        assert_eq!(validate("replace_after", None), Ok(()));
+        for wrong in ["9", "-1", "1h", ""] {
+            assert_eq!(validate("replace_after", Some(wrong)).unwrap_err().kind, Kind::Usage);
+        }
+        assert_eq!(validate("postmaster", Some("a@b.example")), Ok(()));
+        assert_eq!(validate("postmaster", Some("a")).unwrap_err().kind, Kind::Usage);
+        for name in [
+            "submission.recipients_per_5min",
+            "submission.recipients_per_5min.a@b.example",
+        ] {
+            assert_eq!(validate(name, Some("600")), Ok(()));
+            assert_eq!(validate(name, None), Ok(()));
+            assert_eq!(validate(name, Some("0")).unwrap_err().kind, Kind::Usage);
+        }
+        for name in [
+            "submission.recipients_per_5min.A@b.example",
+            "submission.recipients_per_5minutes",
+        ] {
+            assert_eq!(validate(name, Some("600")).unwrap_err().kind, Kind::NoSuchObject);
+        }
+        for name in ["route.b.example", "route.*"] {
+            assert_eq!(validate(name, Some("smtps://me:secret@h")), Ok(()));
+            assert_eq!(validate(name, None), Ok(()));
+            let refused = validate(name, Some("smtp://me:secret@h")).unwrap_err();
+            assert_eq!(refused.kind, Kind::Usage);
+            assert!(!refused.message.contains("secret"), "{refused}");
+        }
+        for name in ["pace.b.example", "pace.192.0.2.1", "pace.*"] {
+            assert_eq!(validate(name, Some("600")), Ok(()));
+            assert_eq!(validate(name, None), Ok(()));
+            for wrong in ["0", "-1", "1.5", "ten"] {
+                assert_eq!(validate(name, Some(wrong)).unwrap_err().kind, Kind::Usage);
+            }
+        }
+        assert_eq!(validate("pace.B.example", None).unwrap_err().kind, Kind::NoSuchObject);
+        for name in ["route.", "route.B.example", "route.[192.0.2.1]"] {
+            assert_eq!(validate(name, Some("mx:")).unwrap_err().kind, Kind::NoSuchObject);
+        }
+        assert_eq!(validate("other", None).unwrap_err().kind, Kind::NoSuchObject);
+    }
+}
