@@ -4,7 +4,6 @@
 //! (`handlers`).
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Path, State};
 use core_types::Address;
 use directory::Recipient;
@@ -12,7 +11,8 @@ use state::DirectoryOp;
 use state::command::ListChange;
 use state::rows::{Forwarding, ListRow, Posting};
 
-use crate::handlers::{Answer, change, find_account, parse, parse_address, parse_domain};
+use crate::handlers::{Answer, change, find_account, parse_address, parse_domain};
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
 use admin_api as api;
@@ -20,9 +20,8 @@ use admin_api as api;
 pub(crate) async fn set_forwarding(
     State(context): State<Context>,
     Path(address): Path<String>,
-    body: Bytes,
+    Body(request): Body<api::Forwarding>,
 ) -> Answer<()> {
-    let request: api::Forwarding = parse(&body)?;
     context.store.directory().confirm().await?;
     let account = find_account(&context, &parse_address(&address)?).await?.account;
     let targets = reachable(&context, &request.to).await?;
@@ -36,9 +35,8 @@ pub(crate) async fn set_forwarding(
 pub(crate) async fn set_catch_all(
     State(context): State<Context>,
     Path(domain): Path<String>,
-    body: Bytes,
+    Body(request): Body<api::CatchAll>,
 ) -> Answer<()> {
-    let request: api::CatchAll = parse(&body)?;
     let domain = parse_domain(&domain)?;
     let target = reachable(&context, request.address.as_slice()).await?.pop();
     change(&context, DirectoryOp::SetCatchAll { domain, target }).await
@@ -59,8 +57,7 @@ pub(crate) async fn list_lists(State(context): State<Context>) -> Answer<Vec<api
     Ok(Json(rows.into_iter().map(list).collect()))
 }
 
-pub(crate) async fn add_list(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let request: api::List = parse(&body)?;
+pub(crate) async fn add_list(State(context): State<Context>, Body(request): Body<api::List>) -> Answer<()> {
     let list = ListRow {
         address: parse_address(&request.address)?,
         owner: owner(&context, &request.owner).await?,
@@ -73,9 +70,8 @@ pub(crate) async fn add_list(State(context): State<Context>, body: Bytes) -> Ans
 pub(crate) async fn change_list(
     State(context): State<Context>,
     Path(address): Path<String>,
-    body: Bytes,
+    Body(request): Body<api::ListChange>,
 ) -> Answer<()> {
-    let request: api::ListChange = parse(&body)?;
     let remove = request.remove.iter().map(|member| parse_address(member));
     let list_change = ListChange {
         owner: match &request.owner {

@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Path, State};
 use core_types::limits::ACCOUNT_LOCAL_PART_BYTES_MAX;
 use core_types::{AccountId, Address, Domain, GroupId};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
-use serde::de::DeserializeOwned;
 use state::rows::{Credential, DirectoryAccountRow};
 use state::{DirectoryOp, MailboxOp, Outcome, ReadError};
 
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind, sites};
 use admin_api as api;
@@ -44,8 +43,7 @@ pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<a
     Ok(Json(read.await?))
 }
 
-pub(crate) async fn add_domain(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let request: api::NewDomain = parse(&body)?;
+pub(crate) async fn add_domain(State(context): State<Context>, Body(request): Body<api::NewDomain>) -> Answer<()> {
     let domain = parse_domain(&request.domain)?;
     change(&context, DirectoryOp::AddDomain { domain }).await
 }
@@ -109,8 +107,7 @@ pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<
 
 /// Three steps, each of which can be repeated: the entry, the mailboxes, the entry's activation. A command that failed
 /// half-way is finished by the same command.
-pub(crate) async fn add_account(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let request: api::NewAccount = parse(&body)?;
+pub(crate) async fn add_account(State(context): State<Context>, Body(request): Body<api::NewAccount>) -> Answer<()> {
     let address = parse_address(&request.address)?;
     if address.local_part.as_str().len() > ACCOUNT_LOCAL_PART_BYTES_MAX {
         let text = format!("{address}: the local part must not exceed {ACCOUNT_LOCAL_PART_BYTES_MAX} bytes");
@@ -172,9 +169,8 @@ pub(crate) async fn add_account(State(context): State<Context>, body: Bytes) -> 
 pub(crate) async fn set_password(
     State(context): State<Context>,
     Path(address): Path<String>,
-    body: Bytes,
+    Body(request): Body<api::NewPassword>,
 ) -> Answer<()> {
-    let request: api::NewPassword = parse(&body)?;
     let directory = context.store.directory();
     let phc = directory.hash_password(request.password.as_bytes()).await?;
     directory.confirm().await?;
@@ -186,8 +182,11 @@ pub(crate) async fn set_password(
     change(&context, op).await
 }
 
-pub(crate) async fn set_quota(State(context): State<Context>, Path(address): Path<String>, body: Bytes) -> Answer<()> {
-    let request: api::NewQuota = parse(&body)?;
+pub(crate) async fn set_quota(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<api::NewQuota>,
+) -> Answer<()> {
     context.store.directory().confirm().await?;
     let row = find_account(&context, &parse_address(&address)?).await?;
     let account = context.store.account(&login_of(&row));
@@ -275,8 +274,7 @@ pub(crate) async fn list_aliases(State(context): State<Context>) -> Answer<Vec<a
     ))
 }
 
-pub(crate) async fn set_alias(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let request: api::Alias = parse(&body)?;
+pub(crate) async fn set_alias(State(context): State<Context>, Body(request): Body<api::Alias>) -> Answer<()> {
     let targets = request
         .targets
         .iter()
@@ -305,8 +303,10 @@ pub(crate) async fn remove_alias(State(context): State<Context>, Path(address): 
     .await
 }
 
-pub(crate) async fn add_node(State(context): State<Context>, body: Bytes) -> Answer<api::JoinToken> {
-    let request: api::NewNode = parse(&body)?;
+pub(crate) async fn add_node(
+    State(context): State<Context>,
+    Body(request): Body<api::NewNode>,
+) -> Answer<api::JoinToken> {
     let directory = context.store.directory();
     directory.confirm().await?;
     let site = sites::find(&context, request.site.as_deref()).await?;
@@ -367,10 +367,6 @@ pub(crate) fn login_of(row: &DirectoryAccountRow) -> directory::Account {
         address: row.address.clone(),
         group: row.group,
     }
-}
-
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, AdminError> {
-    serde_json::from_slice(body).map_err(|error| AdminError::new(Kind::Usage, format!("invalid request: {error}")))
 }
 
 pub(crate) fn parse_address(text: &str) -> Result<Address, AdminError> {

@@ -13,10 +13,13 @@ mod mirrors;
 mod nodes;
 mod queues;
 mod relocations;
+mod router;
 mod routes;
 mod server;
 mod settings;
 mod sites;
+#[cfg(test)]
+mod testing;
 
 pub use error::{AdminError, Kind};
 pub use server::{Node, serve};

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Path, State};
 use core_types::GroupId;
 use state::{DirectoryOp, SiteOp};
 
-use crate::handlers::{Answer, change, find_account, parse, parse_address, parse_domain};
+use crate::handlers::{Answer, change, find_account, parse_address, parse_domain};
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind, nodes, sites};
 use admin_api as api;
@@ -17,8 +17,7 @@ pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Mirr
     context.node.mirrors().await.map(Json)
 }
 
-pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<Vec<u32>> {
-    let request: api::MirrorChange = parse(&body)?;
+pub(crate) async fn set(State(context): State<Context>, Body(request): Body<api::MirrorChange>) -> Answer<Vec<u32>> {
     let fail_over_seconds = request.fail_over_seconds;
     if fail_over_seconds.is_some_and(|seconds| seconds < FAIL_OVER_SECONDS_MIN) {
         let text =

@@ -1,13 +1,13 @@
 //! Requests about nodes that come and go, the groups' places, and the proof that copies agree.
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Path, State};
 use core_types::{GroupId, NodeId};
 use state::DirectoryOp;
 use state::rows::NodeDuty;
 
-use crate::handlers::{Answer, change, parse};
+use crate::handlers::{Answer, change};
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
 use admin_api as api;
@@ -16,9 +16,12 @@ pub(crate) async fn departure(State(context): State<Context>, Path(node): Path<S
     context.node.departure(number(&node, "node")?).await.map(Json)
 }
 
-pub(crate) async fn drain(State(context): State<Context>, Path(node): Path<String>, body: Bytes) -> Answer<()> {
+pub(crate) async fn drain(
+    State(context): State<Context>,
+    Path(node): Path<String>,
+    Body(request): Body<api::Drain>,
+) -> Answer<()> {
     let node = NodeId(number(&node, "node")?);
-    let request: api::Drain = parse(&body)?;
     let duty = if request.undo {
         NodeDuty::Active
     } else {
@@ -32,9 +35,12 @@ pub(crate) async fn drain(State(context): State<Context>, Path(node): Path<Strin
 
 /// Refused while anything depends on the node, unless forced, and while a group would lose its majority: the directory looks
 /// at the plan, this at how things are.
-pub(crate) async fn remove(State(context): State<Context>, Path(node): Path<String>, body: Bytes) -> Answer<()> {
+pub(crate) async fn remove(
+    State(context): State<Context>,
+    Path(node): Path<String>,
+    Body(request): Body<api::RemoveNode>,
+) -> Answer<()> {
     let node = number(&node, "node")?;
-    let request: api::RemoveNode = parse(&body)?;
     context.store.directory().confirm().await?;
     let departure = context.node.departure(node).await?;
     if departure.state == "removed" {
@@ -75,16 +81,22 @@ pub(crate) async fn list_groups(State(context): State<Context>) -> Answer<Vec<ap
     context.node.groups().await.map(Json)
 }
 
-pub(crate) async fn move_voter(State(context): State<Context>, Path(group): Path<String>, body: Bytes) -> Answer<()> {
+pub(crate) async fn move_voter(
+    State(context): State<Context>,
+    Path(group): Path<String>,
+    Body(request): Body<api::MoveVoter>,
+) -> Answer<()> {
     let group = group_id(&group)?;
-    let request: api::MoveVoter = parse(&body)?;
     let (from, to) = (NodeId(request.from), NodeId(request.to));
     change(&context, DirectoryOp::MoveVoter { group, from, to }).await
 }
 
-pub(crate) async fn pin(State(context): State<Context>, Path(group): Path<String>, body: Bytes) -> Answer<()> {
+pub(crate) async fn pin(
+    State(context): State<Context>,
+    Path(group): Path<String>,
+    Body(request): Body<api::Pin>,
+) -> Answer<()> {
     let group = group_id(&group)?;
-    let request: api::Pin = parse(&body)?;
     let pinned = request.pinned;
     change(&context, DirectoryOp::PinGroup { group, pinned }).await
 }

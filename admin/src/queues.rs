@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::State;
 use consensus::QueryError;
 use core_types::{GroupId, QueueId, UnixMillis};
@@ -23,7 +22,8 @@ use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 use state::{MailboxOp, ReadError, Refusal};
 
-use crate::handlers::{Answer, parse};
+use crate::handlers::Answer;
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
 use admin_api as api;
@@ -33,8 +33,10 @@ use filter::Filter;
 /// Where an entry comes in the list: the oldest first.
 type Place = (UnixMillis, QueueId);
 
-pub(crate) async fn search(State(context): State<Context>, body: Bytes) -> Answer<api::QueuePage> {
-    let request: api::QueueSearch = parse(&body)?;
+pub(crate) async fn search(
+    State(context): State<Context>,
+    Body(request): Body<api::QueueSearch>,
+) -> Answer<api::QueuePage> {
     let now = context.store.clock().now();
     let filter = Filter::parse(&request.filter, now)?;
     let after = request.after.as_deref().map(parse_place).transpose()?;
@@ -139,8 +141,10 @@ impl Page {
     }
 }
 
-pub(crate) async fn control(State(context): State<Context>, body: Bytes) -> Answer<api::QueueControlled> {
-    let request: api::QueueControl = parse(&body)?;
+pub(crate) async fn control(
+    State(context): State<Context>,
+    Body(request): Body<api::QueueControl>,
+) -> Answer<api::QueueControlled> {
     if request.entries.len() > PAGE_MAX {
         let message = format!("at most {PAGE_MAX} entries at a time");
         return Err(AdminError::new(Kind::Usage, message));

@@ -1,18 +1,21 @@
 //! Requests about accounts that are to live in another mailbox group.
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Path, State};
 use core_types::GroupId;
 use state::DirectoryOp;
 
-use crate::handlers::{Answer, change, find_account, parse, parse_address};
+use crate::handlers::{Answer, change, find_account, parse_address};
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind, sites};
 use admin_api as api;
 
-pub(crate) async fn begin(State(context): State<Context>, Path(address): Path<String>, body: Bytes) -> Answer<()> {
-    let request: api::NewRelocation = parse(&body)?;
+pub(crate) async fn begin(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<api::NewRelocation>,
+) -> Answer<()> {
     context.store.directory().confirm().await?;
     let row = find_account(&context, &parse_address(&address)?).await?;
     let there = |what: &str| AdminError::new(Kind::Exists, format!("account {address} is already {what}"));

@@ -6,13 +6,13 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Path, State};
 use queue::{ALL_DOMAINS, Probe, ROUTE_PREFIX, Routes, SavedRoute, format_route, parse_route};
 use state::DirectoryOp;
 use tokio::time::Instant;
 
-use crate::handlers::{Answer, change, parse, parse_address, parse_domain};
+use crate::handlers::{Answer, change, parse_address, parse_domain};
+use crate::router::Body;
 use crate::server::Context;
 use crate::settings::HIDDEN;
 use crate::{AdminError, Kind};
@@ -23,8 +23,7 @@ pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Rout
     Ok(Json(routes.0.iter().map(shown).collect()))
 }
 
-pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let request: api::Route = parse(&body)?;
+pub(crate) async fn set(State(context): State<Context>, Body(request): Body<api::Route>) -> Answer<()> {
     let name = setting_of(&request.domain)?;
     parse_route(&request.route).map_err(|error| AdminError::new(Kind::Usage, error.to_string()))?;
     let value = Some(request.route);
@@ -43,8 +42,10 @@ pub(crate) async fn remove(State(context): State<Context>, Path(domain): Path<St
 }
 
 /// Goes the way of a message to an address, and sends none.
-pub(crate) async fn test(State(context): State<Context>, body: Bytes) -> Answer<api::RouteTested> {
-    let request: api::RouteTest = parse(&body)?;
+pub(crate) async fn test(
+    State(context): State<Context>,
+    Body(request): Body<api::RouteTest>,
+) -> Answer<api::RouteTested> {
     let to = parse_address(&request.to)?;
     let from = request.from.as_deref().map(parse_address).transpose()?;
     let directory = context.store.directory();

@@ -1,18 +1,17 @@
-//! The router and its socket.
+//! The server, and what it needs from the node.
 
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use axum::Router;
-use axum::routing::{delete, get, post, put};
 use axum::serve::Listener;
 use core_types::{Domain, GroupId, SiteId};
 use mailstore::MailStore;
 use relay::Relay;
 
-use crate::{AdminError, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites};
+use crate::AdminError;
+use crate::router::router;
 use admin_api::{self as api, Status};
 
 /// What only the node as a whole can answer.
@@ -136,62 +135,4 @@ where
     axum::serve(listener, router(Context { store, node }))
         .with_graceful_shutdown(until)
         .await
-}
-
-pub(crate) fn router(context: Context) -> Router {
-    Router::new()
-        .route("/v1/status", get(handlers::status))
-        .route("/v1/domains", get(handlers::list_domains).post(handlers::add_domain))
-        .route("/v1/domains/{domain}", delete(handlers::remove_domain))
-        .route("/v1/domains/{domain}/catch-all", put(addresses::set_catch_all))
-        .route("/v1/domains/{domain}/site", put(sites::set_domain_home))
-        .route("/v1/accounts", get(handlers::list_accounts).post(handlers::add_account))
-        .route("/v1/accounts/{address}", delete(handlers::remove_account))
-        .route("/v1/accounts/{address}/abandon", post(handlers::abandon_account))
-        .route("/v1/accounts/{address}/password", put(handlers::set_password))
-        .route("/v1/accounts/{address}/quota", put(handlers::set_quota))
-        .route("/v1/accounts/{address}/forwarding", put(addresses::set_forwarding))
-        .route(
-            "/v1/accounts/{address}/move",
-            get(relocations::show)
-                .post(relocations::begin)
-                .delete(relocations::stop),
-        )
-        .route("/v1/aliases", get(handlers::list_aliases).put(handlers::set_alias))
-        .route("/v1/aliases/{address}", delete(handlers::remove_alias))
-        .route("/v1/lists", get(addresses::list_lists).post(addresses::add_list))
-        .route(
-            "/v1/lists/{address}",
-            put(addresses::change_list).delete(addresses::remove_list),
-        )
-        .route("/v1/sites", get(sites::list).post(sites::add))
-        .route("/v1/sites/{site}", delete(sites::remove))
-        .route("/v1/sites/{site}/close", post(sites::close))
-        .route("/v1/sites/{site}/fail-back", post(mirrors::fail_back))
-        .route("/v1/mirrors", get(mirrors::list).post(mirrors::set))
-        .route("/v1/mirrors/{group}/fail-over", post(mirrors::fail_over))
-        .route("/v1/sites/{site}/ping", get(sites::ping))
-        .route("/v1/uplinks", get(sites::uplinks))
-        .route("/v1/uplinks/rest", post(sites::rest_uplink))
-        .route("/v1/uplinks/test/{domain}", get(sites::test_uplinks))
-        .route("/v1/seal-keys", post(sites::rotate_key))
-        .route("/v1/nodes", post(handlers::add_node))
-        .route("/v1/nodes/{node}/departure", get(nodes::departure))
-        .route("/v1/nodes/{node}/drain", post(nodes::drain))
-        .route("/v1/nodes/{node}/remove", post(nodes::remove))
-        .route("/v1/groups", get(nodes::list_groups))
-        .route("/v1/groups/{group}/move", post(nodes::move_voter))
-        .route("/v1/groups/{group}/pin", put(nodes::pin))
-        .route("/v1/groups/{group}/recover", post(nodes::recover))
-        .route("/v1/remains", get(nodes::remains))
-        .route("/v1/check", get(nodes::check))
-        .route("/v1/settings", get(settings::list).put(settings::set))
-        .route("/v1/queue/search", post(queues::search))
-        .route("/v1/queue/control", post(queues::control))
-        .route("/v1/routes", get(routes::list).put(routes::set))
-        .route("/v1/routes/test", post(routes::test))
-        .route("/v1/routes/{domain}", delete(routes::remove))
-        .fallback(handlers::not_found)
-        .method_not_allowed_fallback(handlers::wrong_method)
-        .with_state(context)
 }

@@ -3,13 +3,13 @@
 use admin_api as api;
 use admin_api::settings::{self, Definition, NEVER, Scope, Unset, ValueType};
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::State;
 use core_types::{Address, Domain};
 use queue::{ALL_DOMAINS, format_route, parse_route};
 use state::DirectoryOp;
 
-use crate::handlers::{Answer, change, parse};
+use crate::handlers::{Answer, change};
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
 
@@ -25,8 +25,10 @@ pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Sett
     Ok(Json(settings.into_iter().map(setting).collect()))
 }
 
-pub(crate) async fn set(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let api::Setting { name, value } = parse(&body)?;
+pub(crate) async fn set(
+    State(context): State<Context>,
+    Body(api::Setting { name, value }): Body<api::Setting>,
+) -> Answer<()> {
     validate(&name, value.as_deref())?;
     change(&context, DirectoryOp::SetSetting { name, value }).await
 }

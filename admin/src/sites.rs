@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use axum::Json;
-use axum::body::Bytes;
 use axum::extract::{Path, State};
 use core_types::limits::UPLINK_REST_MAX;
 use core_types::{Domain, GroupId, SiteId};
 use state::rows::{Secret, SiteRow};
 use state::{DirectoryOp, SiteOp};
 
-use crate::handlers::{Answer, change, parse, parse_domain};
+use crate::handlers::{Answer, change, parse_domain};
+use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
 use admin_api as api;
@@ -72,8 +72,10 @@ pub(crate) async fn rotate_key(State(context): State<Context>) -> Answer<()> {
     change(&context, DirectoryOp::RotateSealKey { secret }).await
 }
 
-pub(crate) async fn rest_uplink(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let api::Rest { node, uplink, seconds } = parse(&body)?;
+pub(crate) async fn rest_uplink(
+    State(context): State<Context>,
+    Body(api::Rest { node, uplink, seconds }): Body<api::Rest>,
+) -> Answer<()> {
     let time = Duration::from_secs(seconds);
     if time > UPLINK_REST_MAX {
         let text = format!(
@@ -85,8 +87,7 @@ pub(crate) async fn rest_uplink(State(context): State<Context>, body: Bytes) -> 
     context.node.rest_uplink(node, uplink, time).await.map(Json)
 }
 
-pub(crate) async fn add(State(context): State<Context>, body: Bytes) -> Answer<()> {
-    let request: api::NewSite = parse(&body)?;
+pub(crate) async fn add(State(context): State<Context>, Body(request): Body<api::NewSite>) -> Answer<()> {
     let op = DirectoryOp::AddSite {
         name: request.name,
         mailbox_groups: request.mailbox_groups,
@@ -104,9 +105,8 @@ pub(crate) async fn remove(State(context): State<Context>, Path(name): Path<Stri
 pub(crate) async fn close(
     State(context): State<Context>,
     Path(name): Path<String>,
-    body: Bytes,
+    Body(api::CloseSite { force }): Body<api::CloseSite>,
 ) -> Answer<api::Closure> {
-    let api::CloseSite { force } = parse(&body)?;
     let directory = context.store.directory();
     directory.confirm().await?;
     let site = find(&context, Some(&name)).await?;
@@ -152,9 +152,9 @@ async fn abandon_moves_to(context: &Context, site: SiteId) -> Result<(), AdminEr
 pub(crate) async fn set_domain_home(
     State(context): State<Context>,
     Path(domain): Path<String>,
-    body: Bytes,
+    Body(request): Body<api::DomainHome>,
 ) -> Answer<()> {
-    let (request, domain): (api::DomainHome, _) = (parse(&body)?, parse_domain(&domain)?);
+    let domain = parse_domain(&domain)?;
     let site = match &request.site {
         Some(name) => Some(find(&context, Some(name)).await?),
         None => None,

@@ -12,12 +12,11 @@ mod ready;
 use std::path::Path;
 use std::time::Duration;
 
-use admin_api as api;
+use admin_api::{self as api, endpoints};
 use core_types::Entropy;
 use ctl::cli::{Quickstart, QuickstartCommand};
 use ctl::client::Client;
 use ctl::{Exit, Failure, output};
-use hyper::Method;
 use platform::SystemEntropy;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -142,13 +141,13 @@ async fn make_nodes(layout: &Layout, plan: &Plan, children: &mut process::Childr
                     name: site.clone(),
                     mailbox_groups: MAILBOX_GROUPS,
                 };
-                let () = client.request(Method::POST, "/v1/sites", Some(&new)).await?;
+                client.send(endpoints::ADD_SITE, &new).await?;
             }
             let new = api::NewNode {
                 name: format!("node-{node}"),
                 site: Some(site),
             };
-            let token: api::JoinToken = client.request(Method::POST, "/v1/nodes", Some(&new)).await?;
+            let token = client.send(endpoints::ADD_NODE, &new).await?;
             commands::node_join(&config, &token.token).await?;
         }
         children.start(layout.dir(), node)?;
@@ -181,7 +180,7 @@ async fn add_users(client: &Client, plan: &Plan) -> Result<(), Failure> {
     let domain = api::NewDomain {
         domain: plan.domain.clone(),
     };
-    let () = client.request(Method::POST, "/v1/domains", Some(&domain)).await?;
+    client.send(endpoints::ADD_DOMAIN, &domain).await?;
     for number in 1..=plan.users {
         let address = format!("user{number}@{}", plan.domain);
         let account = api::NewAccount {
@@ -190,7 +189,7 @@ async fn add_users(client: &Client, plan: &Plan) -> Result<(), Failure> {
             quota_bytes: None,
             site: Some(plan.site_of_user(number)),
         };
-        let () = client.request(Method::POST, "/v1/accounts", Some(&account)).await?;
+        client.send(endpoints::ADD_ACCOUNT, &account).await?;
         if number % USERS_SHOWN == 0 {
             output::note(&format!("{number} of {} users", plan.users));
         }
@@ -200,7 +199,7 @@ async fn add_users(client: &Client, plan: &Plan) -> Result<(), Failure> {
             address: format!("postmaster@{}", plan.domain),
             targets: vec![format!("user1@{}", plan.domain)],
         };
-        let () = client.request(Method::PUT, "/v1/aliases", Some(&postmaster)).await?;
+        client.send(endpoints::SET_ALIAS, &postmaster).await?;
     }
     Ok(())
 }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Of an account in `GET /v1/accounts`, and the body of `PUT /v1/accounts/{address}/forwarding`.
+/// Of an account in [`crate::endpoints::ACCOUNTS`], and the body of [`crate::endpoints::SET_FORWARDING`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Forwarding {
@@ -13,7 +13,7 @@ pub struct Forwarding {
     pub keep_copy: bool,
 }
 
-/// The body of `PUT /v1/domains/{domain}/catch-all`.
+/// The body of [`crate::endpoints::SET_CATCH_ALL`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CatchAll {
@@ -34,7 +34,7 @@ pub enum Posting {
     Domains,
 }
 
-/// `GET /v1/lists`, `POST /v1/lists`
+/// For [`crate::endpoints::LISTS`], [`crate::endpoints::ADD_LIST`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct List {
@@ -50,7 +50,7 @@ pub struct List {
     pub members: Vec<String>,
 }
 
-/// `PUT /v1/lists/{address}`: what changes of a list.
+/// For [`crate::endpoints::CHANGE_LIST`]: what changes of a list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ListChange {

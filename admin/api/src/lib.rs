@@ -1,6 +1,9 @@
-//! The shapes of the admin API, version 1. `everpost --json` prints them as they are.
+//! The admin API, version 1: its requests and responses, which `everpost --json` prints as they are, and the registries
+//! of [`endpoints`], [`settings`] and [health codes](HealthCode).
 
 mod addresses;
+mod endpoint;
+pub mod endpoints;
 mod groups;
 mod health;
 mod mirrors;
@@ -11,6 +14,7 @@ pub mod settings;
 mod ways;
 
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting};
+pub use self::endpoint::{Description, Endpoint, Method};
 pub use self::groups::{Alone, GroupStatus, Merged};
 pub use self::health::{HealthCode, HealthEntry};
 pub use self::mirrors::{CloseSite, Closure, DomainHome, Mirror, MirrorChange, MirrorState};
@@ -24,7 +28,7 @@ pub use self::ways::Way;
 
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/status`
+/// For [`crate::endpoints::STATUS`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Status {
     /// `ok`, `warning` or `error`: the worst of the checks.
@@ -123,7 +127,7 @@ pub struct Check {
     pub advice: String,
 }
 
-/// `GET /v1/domains`
+/// For [`crate::endpoints::DOMAINS`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Domain {
     /// The domain.
@@ -138,7 +142,7 @@ pub struct Domain {
     pub site: Option<String>,
 }
 
-/// `GET /v1/accounts`
+/// For [`crate::endpoints::ACCOUNTS`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
     /// The address, which is also the login name.
@@ -163,7 +167,7 @@ pub struct Account {
     pub forwarding: Option<Forwarding>,
 }
 
-/// `POST /v1/accounts`
+/// For [`crate::endpoints::ADD_ACCOUNT`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewAccount {
@@ -179,7 +183,7 @@ pub struct NewAccount {
     pub site: Option<String>,
 }
 
-/// `PUT /v1/accounts/{address}/password`
+/// For [`crate::endpoints::SET_PASSWORD`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewPassword {
@@ -187,7 +191,7 @@ pub struct NewPassword {
     pub password: String,
 }
 
-/// `PUT /v1/accounts/{address}/quota`
+/// For [`crate::endpoints::SET_QUOTA`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewQuota {
@@ -195,7 +199,7 @@ pub struct NewQuota {
     pub quota_bytes: Option<u64>,
 }
 
-/// `POST /v1/domains`
+/// For [`crate::endpoints::ADD_DOMAIN`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewDomain {
@@ -203,7 +207,7 @@ pub struct NewDomain {
     pub domain: String,
 }
 
-/// `GET /v1/aliases`, `PUT /v1/aliases`
+/// For [`crate::endpoints::ALIASES`], [`crate::endpoints::SET_ALIAS`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Alias {
@@ -213,7 +217,7 @@ pub struct Alias {
     pub targets: Vec<String>,
 }
 
-/// `GET /v1/sites`
+/// For [`crate::endpoints::SITES`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Site {
     /// Its name.
@@ -228,7 +232,7 @@ pub struct Site {
     pub state: String,
 }
 
-/// `POST /v1/sites`
+/// For [`crate::endpoints::ADD_SITE`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewSite {
@@ -238,7 +242,7 @@ pub struct NewSite {
     pub mailbox_groups: u32,
 }
 
-/// `GET /v1/sites/{site}/ping`: how one of its nodes answered the node that was asked.
+/// For [`crate::endpoints::PING_SITE`]: how one of its nodes answered the node that was asked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pong {
     /// The node.
@@ -257,7 +261,7 @@ pub struct Pong {
     pub through: Option<u64>,
 }
 
-/// `GET /v1/uplinks`: a node's ways to other sites.
+/// For [`crate::endpoints::UPLINKS`]: a node's ways to other sites.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeUplinks {
     /// The node.
@@ -291,7 +295,7 @@ pub struct Uplink {
     pub inbound: Option<Inbound>,
 }
 
-/// `POST /v1/uplinks/rest`
+/// For [`crate::endpoints::DRAIN_UPLINK`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rest {
@@ -303,7 +307,7 @@ pub struct Rest {
     pub seconds: u64,
 }
 
-/// `POST /v1/nodes`
+/// For [`crate::endpoints::ADD_NODE`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewNode {
@@ -314,7 +318,7 @@ pub struct NewNode {
     pub site: Option<String>,
 }
 
-/// The answer to `POST /v1/nodes`
+/// The answer to [`crate::endpoints::ADD_NODE`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
     /// What `everpost node join --token` takes.
@@ -341,7 +345,7 @@ pub struct FailureDetail {
     pub message: String,
 }
 
-/// `GET /v1/nodes/{node}/departure`: how far a node is on its way out, and what its removal would cost now.
+/// For [`crate::endpoints::DEPARTURE`]: how far a node is on its way out, and what its removal would cost now.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Departure {
     /// Its id.
@@ -372,7 +376,7 @@ pub struct Departure {
     pub would_stop: Vec<u32>,
 }
 
-/// `POST /v1/nodes/{node}/drain`
+/// For [`crate::endpoints::DRAIN_NODE`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Drain {
@@ -387,7 +391,7 @@ pub struct Drain {
     pub heir: Option<u64>,
 }
 
-/// `POST /v1/nodes/{node}/remove`
+/// For [`crate::endpoints::REMOVE_NODE`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveNode {
@@ -396,7 +400,7 @@ pub struct RemoveNode {
     pub force: bool,
 }
 
-/// `GET /v1/groups`
+/// For [`crate::endpoints::GROUPS`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     /// Its id; 0 is the directory.
@@ -446,7 +450,8 @@ pub struct Recovery {
     pub time: u64,
 }
 
-/// `GET /v1/remains`: what the node that is asked has of a group, for the case that the group's majority is lost for good.
+/// For [`crate::endpoints::REMAINS`]: what the node that is asked has of a group, for the case that the group's
+/// majority is lost for good.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remains {
     /// Its id; 0 is the directory.
@@ -477,7 +482,7 @@ pub struct Remains {
     pub missing: u64,
 }
 
-/// `POST /v1/groups/{group}/recover`: the group goes on with what the node had.
+/// For [`crate::endpoints::RECOVER_GROUP`]: the group goes on with what the node had.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Recovered {
     /// Its id.
@@ -490,7 +495,7 @@ pub struct Recovered {
     pub applied: u64,
 }
 
-/// `POST /v1/groups/{group}/move`
+/// For [`crate::endpoints::MOVE_VOTER`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MoveVoter {
@@ -500,7 +505,7 @@ pub struct MoveVoter {
     pub to: u64,
 }
 
-/// `PUT /v1/groups/{group}/pin`
+/// For [`crate::endpoints::PIN_GROUP`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pin {
@@ -508,7 +513,7 @@ pub struct Pin {
     pub pinned: bool,
 }
 
-/// `GET /v1/check`: the proof that copies agree.
+/// For [`crate::endpoints::CHECK`]: the proof that copies agree.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Agreement {
     /// No copy differs, is damaged or lacks anything, as far as could be seen.
@@ -555,7 +560,8 @@ pub struct ReplicaAgreement {
     pub lacking_blobs: Option<u64>,
 }
 
-/// `GET /v1/settings`, and the body of `PUT /v1/settings`; a setting without a value is cleared.
+/// For [`crate::endpoints::SETTINGS`], and the body of [`crate::endpoints::SET_SETTING`]; a setting without a value is
+/// cleared.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Setting {

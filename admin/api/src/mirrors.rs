@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/mirrors`: one for each mailbox group that has one.
+/// For [`crate::endpoints::MIRRORS`]: one for each mailbox group that has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mirror {
     /// The group.
@@ -51,7 +51,8 @@ impl std::fmt::Display for MirrorState {
     }
 }
 
-/// `POST /v1/mirrors`, which answers with the groups that were meant. One of `site`, `domain` and `account` says whose mail.
+/// For [`crate::endpoints::CHANGE_MIRRORS`], which answers with the groups that were meant. One of `site`, `domain` and
+/// `account` says whose mail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct MirrorChange {
@@ -73,7 +74,7 @@ pub struct MirrorChange {
     pub dry_run: bool,
 }
 
-/// `PUT /v1/domains/{domain}/site`
+/// For [`crate::endpoints::SET_DOMAIN_SITE`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct DomainHome {
@@ -81,7 +82,7 @@ pub struct DomainHome {
     pub site: Option<String>,
 }
 
-/// `POST /v1/sites/{site}/close`, asked again until the site is removed.
+/// For [`crate::endpoints::CLOSE_SITE`], asked again until the site is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct CloseSite {

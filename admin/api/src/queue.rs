@@ -73,7 +73,7 @@ pub struct QueueFilter {
     pub group: Option<u32>,
 }
 
-/// `POST /v1/queue/search`
+/// For [`crate::endpoints::SEARCH_QUEUE`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueSearch {
@@ -85,7 +85,7 @@ pub struct QueueSearch {
     pub after: Option<String>,
 }
 
-/// The answer to `POST /v1/queue/search`, the oldest entries first.
+/// The answer to [`crate::endpoints::SEARCH_QUEUE`], the oldest entries first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueuePage {
     /// How many entries fit, on all pages.
@@ -167,7 +167,7 @@ pub enum QueueAction {
     Drop,
 }
 
-/// `POST /v1/queue/control`
+/// For [`crate::endpoints::CONTROL_QUEUE`]
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct QueueControl {
@@ -177,7 +177,7 @@ pub struct QueueControl {
     pub entries: Vec<(u32, String)>,
 }
 
-/// The answer to `POST /v1/queue/control`: an entry is in one of the lists, or it was done.
+/// The answer to [`crate::endpoints::CONTROL_QUEUE`]: an entry is in one of the lists, or it was done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueControlled {
     /// With how many it was done.

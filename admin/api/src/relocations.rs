@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/accounts/{address}/move`: one of both.
+/// For [`crate::endpoints::START_ACCOUNT_MOVE`]: one of both.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewRelocation {
@@ -14,7 +14,7 @@ pub struct NewRelocation {
     pub group: Option<u32>,
 }
 
-/// `GET /v1/accounts/{address}/move`; `null` when the account is not on its way.
+/// For [`crate::endpoints::ACCOUNT_MOVE`]; `null` when the account is not on its way.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Relocation {
     /// The site where its mailboxes are to be.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// `GET /v1/routes`, and the body of `PUT /v1/routes`.
+/// For [`crate::endpoints::ROUTES`], and the body of [`crate::endpoints::SET_ROUTE`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Route {
@@ -15,7 +15,7 @@ pub struct Route {
     pub problem: Option<String>,
 }
 
-/// `POST /v1/routes/test`
+/// For [`crate::endpoints::TEST_ROUTE`]
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RouteTest {
@@ -26,7 +26,7 @@ pub struct RouteTest {
     pub from: Option<String>,
 }
 
-/// The answer to `POST /v1/routes/test`.
+/// The answer to [`crate::endpoints::TEST_ROUTE`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteTested {
     /// The domain whose route counts; `*`, or nothing where no route is set.
@@ -41,7 +41,7 @@ pub struct RouteTested {
     pub remote: Option<String>,
 }
 
-/// `GET /v1/uplinks/test/{domain}`: one for each uplink that has a host name.
+/// For [`crate::endpoints::TEST_UPLINKS`]: one for each uplink that has a host name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UplinkTested {
     /// Whose it is.

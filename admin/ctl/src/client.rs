@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use admin_api::Failure as ApiFailure;
+use admin_api::{Endpoint, Failure as ApiFailure};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::{Method, Request};
+use hyper::Request;
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -66,35 +66,37 @@ impl Client {
         ))
     }
 
-    /// `GET`
+    /// Calls an endpoint that takes no request body.
     ///
     /// # Errors
     /// What the node answered, or [`Exit::Unreachable`].
-    pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Failure> {
-        self.request(Method::GET, path, None::<&()>).await
+    pub async fn call<R: DeserializeOwned>(&self, endpoint: Endpoint<(), (), R>) -> Result<R, Failure> {
+        self.send(endpoint, &()).await
     }
 
-    /// Any other method, with a JSON body.
+    /// Calls an endpoint with its request body.
     ///
     /// # Errors
     /// What the node answered, or [`Exit::Unreachable`].
-    pub async fn request<T: DeserializeOwned>(
+    pub async fn send<Q: Serialize, R: DeserializeOwned>(
         &self,
-        method: Method,
-        path: &str,
-        body: Option<&(impl Serialize + ?Sized)>,
-    ) -> Result<T, Failure> {
-        tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(method, path, body))
-            .await
-            .unwrap_or_else(|_| Err(Failure::new(Exit::TryAgain, "the node did not answer in time")))
+        endpoint: Endpoint<(), Q, R>,
+        request: &Q,
+    ) -> Result<R, Failure> {
+        let mut body = serde_json::to_vec(request).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+        // `()` stands for no body.
+        if body == b"null" {
+            body.clear();
+        }
+        tokio::time::timeout(
+            REQUEST_TIMEOUT,
+            self.exchange(endpoint.method.as_str(), &endpoint.path, body),
+        )
+        .await
+        .unwrap_or_else(|_| Err(Failure::new(Exit::TryAgain, "the node did not answer in time")))
     }
 
-    async fn exchange<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        body: Option<&(impl Serialize + ?Sized)>,
-    ) -> Result<T, Failure> {
+    async fn exchange<T: DeserializeOwned>(&self, method: &str, path: &str, body: Vec<u8>) -> Result<T, Failure> {
         let lost = |error: String| Failure::new(Exit::Unreachable, format!("{}: {error}", self.socket.display()));
         let stream = UnixStream::connect(&self.socket)
             .await
@@ -102,10 +104,6 @@ impl Client {
         let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|error| lost(error.to_string()))?;
-        let body = match body {
-            Some(body) => serde_json::to_vec(body).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?,
-            None => Vec::new(),
-        };
         let request = Request::builder()
             .method(method)
             .uri(path)

@@ -15,8 +15,7 @@ mod sites;
 use std::io::{BufRead, IsTerminal, Write};
 use std::time::Duration;
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, Endpoint, endpoints};
 
 use crate::cli::{Account, Alias, Cli, Cluster, Command, Domain, Local, Node, Password, Recover, Uplink};
 use crate::client::Client;
@@ -57,8 +56,10 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
 trait Removable: serde::de::DeserializeOwned + serde::Serialize {
     /// What people call it.
     const KIND: &'static str;
-    /// Where all of them are listed; each is below it, under its name.
-    const PATH: &'static str;
+    /// Lists all of them.
+    const LIST: Endpoint<(), (), Vec<Self>>;
+    /// Removes one by its name.
+    const REMOVE: Endpoint<str, (), ()>;
 
     /// Without regard to case, this is what it is found by; to confirm, it has to be typed as it is.
     fn name(&self) -> &str;
@@ -69,7 +70,8 @@ trait Removable: serde::de::DeserializeOwned + serde::Serialize {
 
 impl Removable for api::Domain {
     const KIND: &'static str = "domain";
-    const PATH: &'static str = "/v1/domains";
+    const LIST: Endpoint<(), (), Vec<Self>> = endpoints::DOMAINS;
+    const REMOVE: Endpoint<str, (), ()> = endpoints::REMOVE_DOMAIN;
 
     fn name(&self) -> &str {
         &self.domain
@@ -88,7 +90,8 @@ impl Removable for api::Domain {
 
 impl Removable for api::Account {
     const KIND: &'static str = "account";
-    const PATH: &'static str = "/v1/accounts";
+    const LIST: Endpoint<(), (), Vec<Self>> = endpoints::ACCOUNTS;
+    const REMOVE: Endpoint<str, (), ()> = endpoints::REMOVE_ACCOUNT;
 
     fn name(&self) -> &str {
         &self.address
@@ -106,7 +109,8 @@ impl Removable for api::Account {
 
 impl Removable for api::Alias {
     const KIND: &'static str = "alias";
-    const PATH: &'static str = "/v1/aliases";
+    const LIST: Endpoint<(), (), Vec<Self>> = endpoints::ALIASES;
+    const REMOVE: Endpoint<str, (), ()> = endpoints::REMOVE_ALIAS;
 
     fn name(&self) -> &str {
         &self.address
@@ -179,7 +183,7 @@ impl Session {
     }
 
     async fn status(&self) -> Result<(), Failure> {
-        let status: api::Status = self.client.get("/v1/status").await?;
+        let status = self.client.call(endpoints::STATUS).await?;
         if self.json {
             return output::json(&status);
         }
@@ -256,7 +260,7 @@ impl Session {
     }
 
     async fn nodes(&self) -> Result<(), Failure> {
-        let status: api::Status = self.client.get("/v1/status").await?;
+        let status = self.client.call(endpoints::STATUS).await?;
         if self.json {
             return output::json(&status.nodes);
         }
@@ -287,9 +291,9 @@ impl Session {
     }
 
     async fn add_node(&self, name: String, site: Option<String>) -> Result<(), Failure> {
-        let token: api::JoinToken = self
+        let token = self
             .client
-            .request(Method::POST, "/v1/nodes", Some(&api::NewNode { name, site }))
+            .send(endpoints::ADD_NODE, &api::NewNode { name, site })
             .await?;
         if self.json {
             return output::json(&token);
@@ -307,10 +311,10 @@ impl Session {
             Domain::Add { domain } => {
                 let request = api::NewDomain { domain };
                 let done = format!("domain {} added", request.domain);
-                self.change(Method::POST, "/v1/domains", Some(&request), &done).await?;
+                self.change(endpoints::ADD_DOMAIN, &request, &done).await?;
                 let postmaster_missing = api::HealthCode::PostmasterMissing.entry().code;
                 // The domain is there: that the hint cannot be given is no failure.
-                if let Ok(status) = self.client.get::<api::Status>("/v1/status").await
+                if let Ok(status) = self.client.call(endpoints::STATUS).await
                     && let Some(check) = status.checks.iter().find(|check| check.code == postmaster_missing)
                 {
                     output::note(&format!("{} {}", check.message, check.advice));
@@ -325,15 +329,14 @@ impl Session {
                     |site| format!("at site {site}"),
                 );
                 let done = format!("new accounts of {domain} are stored {place}");
-                let path = format!("/v1/domains/{}/site", escape(&domain));
-                self.change(Method::PUT, &path, Some(&api::DomainHome { site }), &done)
+                self.change(endpoints::SET_DOMAIN_SITE.at(&domain), &api::DomainHome { site }, &done)
                     .await
             }
             // The grammar asks for one of them.
             Domain::Set { domain, catch_all, .. } => self.set_catch_all(&domain, catch_all).await,
             Domain::Remove { domain, dry_run, yes } => self.remove::<api::Domain>(&domain, dry_run, yes).await,
             Domain::List => {
-                let domains: Vec<api::Domain> = self.client.get("/v1/domains").await?;
+                let domains = self.client.call(endpoints::DOMAINS).await?;
                 if self.json {
                     return output::json(&domains);
                 }
@@ -371,30 +374,27 @@ impl Session {
                     quota_bytes,
                     site,
                 };
-                self.change(Method::POST, "/v1/accounts", Some(&request), &done).await
+                self.change(endpoints::ADD_ACCOUNT, &request, &done).await
             }
             Account::Passwd { address, password } => {
                 let request = api::NewPassword {
                     password: read_password(password)?,
                 };
-                let path = format!("/v1/accounts/{}/password", escape(&address));
                 self.change(
-                    Method::PUT,
-                    &path,
-                    Some(&request),
+                    endpoints::SET_PASSWORD.at(&address),
+                    &request,
                     &format!("password of {address} set"),
                 )
                 .await
             }
             // The grammar asks for a number, or for none.
             Account::Quota { address, bytes, .. } => {
-                let path = format!("/v1/accounts/{}/quota", escape(&address));
                 let done = match bytes {
                     Some(bytes) => format!("quota of {address} set to {}", octets(bytes)),
                     None => format!("{address} has no quota"),
                 };
                 let request = api::NewQuota { quota_bytes: bytes };
-                self.change(Method::PUT, &path, Some(&request), &done).await
+                self.change(endpoints::SET_QUOTA.at(&address), &request, &done).await
             }
             Account::Forward {
                 address,
@@ -427,7 +427,7 @@ impl Session {
                 }
             },
             Account::List => {
-                let accounts: Vec<api::Account> = self.client.get("/v1/accounts").await?;
+                let accounts = self.client.call(endpoints::ACCOUNTS).await?;
                 if self.json {
                     return output::json(&accounts);
                 }
@@ -456,7 +456,7 @@ impl Session {
 
     /// Shows what will go, asks, and removes it.
     async fn remove<T: Removable>(&self, name: &str, dry_run: bool, yes: bool) -> Result<(), Failure> {
-        let rows: Vec<T> = self.client.get(T::PATH).await?;
+        let rows = self.client.call(T::LIST).await?;
         let row = rows
             .iter()
             .find(|row| row.name().eq_ignore_ascii_case(name))
@@ -472,26 +472,20 @@ impl Session {
         if !yes && !confirmed(&format!("Type {name} to continue: "), name)? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
         }
-        let path = format!("{}/{}", T::PATH, escape(name));
         let done = format!("{} {name} removed", T::KIND);
-        self.change(Method::DELETE, &path, None::<&()>, &done).await
+        self.change(T::REMOVE.at(name), &(), &done).await
     }
 
     async fn alias(&self, command: Alias) -> Result<(), Failure> {
         match command {
             Alias::Set { address, targets } => {
                 let done = format!("alias {address} set");
-                self.change(
-                    Method::PUT,
-                    "/v1/aliases",
-                    Some(&api::Alias { address, targets }),
-                    &done,
-                )
-                .await
+                self.change(endpoints::SET_ALIAS, &api::Alias { address, targets }, &done)
+                    .await
             }
             Alias::Remove { address, dry_run, yes } => self.remove::<api::Alias>(&address, dry_run, yes).await,
             Alias::List => {
-                let aliases: Vec<api::Alias> = self.client.get("/v1/aliases").await?;
+                let aliases = self.client.call(endpoints::ALIASES).await?;
                 if self.json {
                     return output::json(&aliases);
                 }
@@ -505,14 +499,13 @@ impl Session {
         }
     }
 
-    async fn change(
+    async fn change<Q: serde::Serialize>(
         &self,
-        method: Method,
-        path: &str,
-        body: Option<&impl serde::Serialize>,
+        endpoint: Endpoint<(), Q, ()>,
+        request: &Q,
         done: &str,
     ) -> Result<(), Failure> {
-        let () = self.client.request(method, path, body).await?;
+        self.client.send(endpoint, request).await?;
         if self.json {
             output::json(&serde_json::json!({ "done": true }))
         } else {
@@ -583,28 +576,4 @@ fn prompt(text: &str) {
     let mut stderr = std::io::stderr().lock();
     let _ = stderr.write_all(text.as_bytes());
     let _ = stderr.flush();
-}
-
-/// Percent-encodes what a path may not hold (RFC 3986 3.3).
-fn escape(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~' | b'@' | b'+') {
-            escaped.push(char::from(byte));
-        } else {
-            escaped.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    escaped
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_path_holds_no_foreign_octet() {
-        assert_eq!(escape("a+b@x.example"), "a+b@x.example");
-        assert_eq!(escape("../é %"), "..%2F%C3%A9%20%25");
-    }
 }

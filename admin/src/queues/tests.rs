@@ -1,87 +1,17 @@
 //! Requests about the queue and routes, on a mail store without other nodes.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::extract::{Path, State};
-use core_types::{Address, Batch, Domain, SiteId};
+use core_types::{Address, Batch};
 use mailstore::testing::TestStore;
 use mailstore::{DeliverTo, EnvelopeFrom};
-use queue::testing::{FakeRelay, refused, sent};
-use relay::Relay;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Node, routes, settings};
-
-/// A node of which only the relay client is asked.
-struct OnlyRelay(Arc<FakeRelay>);
-
-#[async_trait]
-impl Node for OnlyRelay {
-    async fn status(&self) -> Result<api::Status, AdminError> {
-        unreachable!()
-    }
-    async fn new_join_token(&self, _: SiteId) -> Result<([u8; 32], String), AdminError> {
-        unreachable!()
-    }
-    async fn test_uplinks(&self, _: Domain) -> Result<Vec<api::UplinkTested>, AdminError> {
-        unreachable!()
-    }
-    async fn groups(&self) -> Result<Vec<api::Group>, AdminError> {
-        unreachable!()
-    }
-    async fn departure(&self, _: u64) -> Result<api::Departure, AdminError> {
-        unreachable!()
-    }
-    async fn mirrors(&self) -> Result<Vec<api::Mirror>, AdminError> {
-        unreachable!()
-    }
-    async fn fail_over(&self, _: GroupId) -> Result<(), AdminError> {
-        unreachable!()
-    }
-    async fn mirror_waits(&self, _: &[GroupId]) -> Result<api::Closure, AdminError> {
-        unreachable!()
-    }
-    async fn closure(&self, _: SiteId) -> Result<api::Closure, AdminError> {
-        unreachable!()
-    }
-    async fn remains(&self) -> Result<Vec<api::Remains>, AdminError> {
-        unreachable!()
-    }
-    async fn recover(&self, _: GroupId) -> Result<api::Recovered, AdminError> {
-        unreachable!()
-    }
-    async fn rest_uplink(&self, _: u64, _: String, _: Duration) -> Result<(), AdminError> {
-        unreachable!()
-    }
-    async fn ping(&self, _: SiteId) -> Result<Vec<api::Pong>, AdminError> {
-        unreachable!()
-    }
-    async fn uplinks(&self) -> Result<Vec<api::NodeUplinks>, AdminError> {
-        unreachable!()
-    }
-    async fn agreement(&self) -> Result<api::Agreement, AdminError> {
-        unreachable!()
-    }
-    fn relay(&self) -> Arc<dyn Relay> {
-        Arc::clone(&self.0) as Arc<dyn Relay>
-    }
-}
-
-async fn site() -> (TestStore, Context, Arc<FakeRelay>) {
-    let test = TestStore::new(1).await;
-    let relay = Arc::new(FakeRelay::new(|domain: &Domain, _| match domain.as_str() {
-        "no.example" => refused(domain),
-        _ => sent(domain, false),
-    }));
-    let context = Context {
-        store: test.store.clone(),
-        node: Arc::new(OnlyRelay(Arc::clone(&relay))),
-    };
-    (test, context, relay)
-}
+use crate::testing::site;
+use crate::{routes, settings};
 
 /// Queues a message for addresses elsewhere, a second after the one before.
 async fn queued(test: &TestStore, from: &str, to: &[&str]) {
@@ -106,8 +36,8 @@ async fn queued(test: &TestStore, from: &str, to: &[&str]) {
     test.clock.advance(1000);
 }
 
-fn body(value: &Value) -> Bytes {
-    Bytes::from(value.to_string())
+fn body<T: DeserializeOwned>(value: &Value) -> Body<T> {
+    Body(T::deserialize(value).unwrap())
 }
 
 async fn found(context: &Context, search_for: Value) -> api::QueuePage {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin_api::Status;
+use admin_api::{Status, endpoints};
 use ctl::{Exit, Failure, output};
 use tokio::time::Instant;
 
@@ -13,7 +13,7 @@ use super::process::Children;
 pub(crate) async fn answers(layout: &Layout, node: u64, children: &mut Children) -> Result<(), Failure> {
     let deadline = Instant::now() + ANSWER_TIMEOUT;
     loop {
-        if layout.client(node).get::<Status>("/v1/status").await.is_ok() {
+        if layout.client(node).call(endpoints::STATUS).await.is_ok() {
             return Ok(());
         }
         let log = layout.log_path(node);
@@ -42,7 +42,7 @@ pub(crate) async fn all_serve(layout: &Layout, (all, of_site): (u64, u64), mailb
     loop {
         let mut waiting = None;
         for node in 1..=all {
-            match layout.client(node).get::<Status>("/v1/status").await {
+            match layout.client(node).call(endpoints::STATUS).await {
                 Ok(status) => waiting = waiting.or_else(|| lacks(&status, (all, of_site), mailbox_groups)),
                 Err(error) => waiting = waiting.or_else(|| Some(format!("node {node}: {error}"))),
             }

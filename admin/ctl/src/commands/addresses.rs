@@ -1,16 +1,16 @@
 //! Who gets mail: forwarding, distribution lists, catch-all addresses.
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, Endpoint, endpoints};
 
-use super::{Removable, Session, escape};
+use super::{Removable, Session};
 use crate::cli::{List, Posting};
 use crate::output;
 use crate::{Exit, Failure};
 
 impl Removable for api::List {
     const KIND: &'static str = "list";
-    const PATH: &'static str = "/v1/lists";
+    const LIST: Endpoint<(), (), Vec<Self>> = endpoints::LISTS;
+    const REMOVE: Endpoint<str, (), ()> = endpoints::REMOVE_LIST;
 
     fn name(&self) -> &str {
         &self.address
@@ -42,13 +42,13 @@ impl Session {
         } else {
             format!("mail for {address} is forwarded to {}", to.join(", "))
         };
-        let path = format!("/v1/accounts/{}/forwarding", escape(address));
         let request = api::Forwarding { to, keep_copy };
-        self.change(Method::PUT, &path, Some(&request), &done).await
+        self.change(endpoints::SET_FORWARDING.at(address), &request, &done)
+            .await
     }
 
     async fn print_forwarding(&self, address: &str) -> Result<(), Failure> {
-        let accounts: Vec<api::Account> = self.client.get("/v1/accounts").await?;
+        let accounts = self.client.call(endpoints::ACCOUNTS).await?;
         let account = named(accounts, address)?;
         let forwarding = account.forwarding.unwrap_or_default();
         if self.json {
@@ -67,8 +67,7 @@ impl Session {
             Some(address) => format!("mail for unknown addresses in {domain} goes to {address}"),
             None => format!("mail for unknown addresses in {domain} is rejected"),
         };
-        let path = format!("/v1/domains/{}/catch-all", escape(domain));
-        self.change(Method::PUT, &path, Some(&api::CatchAll { address }), &done)
+        self.change(endpoints::SET_CATCH_ALL.at(domain), &api::CatchAll { address }, &done)
             .await
     }
 
@@ -87,7 +86,7 @@ impl Session {
                     posting: posting(post),
                     members,
                 };
-                self.change(Method::POST, "/v1/lists", Some(&request), &done).await
+                self.change(endpoints::ADD_LIST, &request, &done).await
             }
             List::Set { address, owner, post } => {
                 let request = api::ListChange {
@@ -114,13 +113,12 @@ impl Session {
     }
 
     async fn change_list(&self, address: &str, request: &api::ListChange) -> Result<(), Failure> {
-        let path = format!("/v1/lists/{}", escape(address));
         let done = format!("list {address} changed");
-        self.change(Method::PUT, &path, Some(request), &done).await
+        self.change(endpoints::CHANGE_LIST.at(address), request, &done).await
     }
 
     async fn print_members(&self, address: &str) -> Result<(), Failure> {
-        let lists: Vec<api::List> = self.client.get("/v1/lists").await?;
+        let lists = self.client.call(endpoints::LISTS).await?;
         let list = named(lists, address)?;
         if self.json {
             return output::json(&list.members);
@@ -130,7 +128,7 @@ impl Session {
     }
 
     async fn print_lists(&self) -> Result<(), Failure> {
-        let lists: Vec<api::List> = self.client.get("/v1/lists").await?;
+        let lists = self.client.call(endpoints::LISTS).await?;
         if self.json {
             return output::json(&lists);
         }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, endpoints};
 
 use super::Session;
 use crate::{Exit, Failure, output};
@@ -22,7 +21,7 @@ impl Session {
             self.rest(node, uplink, time).await?;
             return self.tell(&format!("uplink {uplink} of node {node} is used again"));
         }
-        let nodes: Vec<api::NodeUplinks> = self.client.get("/v1/uplinks").await?;
+        let nodes = self.client.call(endpoints::UPLINKS).await?;
         let site = nodes
             .iter()
             .find(|known| known.node == node)
@@ -38,10 +37,10 @@ impl Session {
 
     /// Has an uplink rest at all nodes of this site that have it, tells how the other sites are reached meanwhile, and waits until it is back.
     pub(super) async fn drill(&self, uplink: &str, time: Duration, force: bool) -> Result<(), Failure> {
-        let status: api::Status = self.client.get("/v1/status").await?;
+        let status = self.client.call(endpoints::STATUS).await?;
         let own = status.nodes.iter().find(|row| row.node == status.node);
         let site = own.map(|row| row.site.clone()).unwrap_or_default();
-        let nodes: Vec<api::NodeUplinks> = self.client.get("/v1/uplinks").await?;
+        let nodes = self.client.call(endpoints::UPLINKS).await?;
         let has_it =
             |node: &&api::NodeUplinks| node.site == site && node.uplinks.iter().any(|known| known.name == uplink);
         for node in nodes.iter().filter(has_it).filter(|node| node.unanswered.is_some()) {
@@ -69,7 +68,7 @@ impl Session {
         let mut told = BTreeMap::new();
         while begun.elapsed() < time + BACK_WITHIN {
             tokio::time::sleep(LOOK).await;
-            let nodes: Vec<api::NodeUplinks> = self.client.get("/v1/uplinks").await?;
+            let nodes = self.client.call(endpoints::UPLINKS).await?;
             let reached = reached(&nodes, &site);
             if reached != told {
                 for (other, how) in &reached {
@@ -98,9 +97,7 @@ impl Session {
             uplink: uplink.to_owned(),
             seconds: time.as_secs(),
         };
-        self.client
-            .request(Method::POST, "/v1/uplinks/rest", Some(&request))
-            .await
+        self.client.send(endpoints::DRAIN_UPLINK, &request).await
     }
 }
 

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use admin_api::{self as api, MirrorState};
-use hyper::Method;
+use admin_api::{self as api, MirrorState, endpoints};
 use serde_json::json;
 
 use super::queue::duration;
-use super::{Session, confirmed, escape, numbers};
+use super::{Session, confirmed, numbers};
 use crate::cli::{Consent, Mirror, Whose};
 use crate::{Exit, Failure, output};
 
@@ -60,12 +59,12 @@ impl Session {
     }
 
     async fn mirrors(&self) -> Result<Vec<api::Mirror>, Failure> {
-        self.client.get("/v1/mirrors").await
+        self.client.call(endpoints::MIRRORS).await
     }
 
     /// The mirrors that the groups which are meant have afterwards.
     async fn change_mirrors(&self, request: &api::MirrorChange) -> Result<Vec<api::Mirror>, Failure> {
-        let groups: Vec<u32> = self.client.request(Method::POST, "/v1/mirrors", Some(request)).await?;
+        let groups = self.client.send(endpoints::CHANGE_MIRRORS, request).await?;
         let mut mirrors = self.mirrors().await?;
         mirrors.retain(|mirror| groups.contains(&mirror.group));
         Ok(mirrors)
@@ -98,7 +97,7 @@ impl Session {
                 format!("site {site} is not gone: its mirror can still reach it"),
             ));
         }
-        let remains: Vec<api::Remains> = self.client.get("/v1/remains").await?;
+        let remains = self.client.call(endpoints::REMAINS).await?;
         let is_directory_lost = remains.iter().any(|group| group.group == 0 && !group.has_majority);
         let mut plan = output::table_lines(&HEADINGS, &rows(&mirrors));
         plan.push(format!(
@@ -116,15 +115,11 @@ impl Session {
             return Ok(());
         }
         if is_directory_lost {
-            let _: api::Recovered = self
-                .client
-                .request(Method::POST, "/v1/groups/0/recover", None::<&()>)
-                .await?;
+            self.client.call(endpoints::RECOVER_GROUP.at(&0)).await?;
         }
         let mut failed = None;
         for api::Mirror { group, at, .. } in &mirrors {
-            let path = format!("/v1/mirrors/{group}/fail-over");
-            match self.client.request(Method::POST, &path, None::<&()>).await {
+            match self.client.call(endpoints::FAIL_OVER.at(group)).await {
                 Ok(()) => output::note(&format!("group {group} is now served at site {at}")),
                 Err(failure) => failed = failed.or(Some(failure)),
             }
@@ -133,11 +128,10 @@ impl Session {
     }
 
     pub(super) async fn fail_back(&self, site: &str) -> Result<(), Failure> {
-        let path = format!("/v1/sites/{}/fail-back", escape(site));
-        let () = self.client.request(Method::POST, &path, None::<&()>).await?;
+        self.client.call(endpoints::FAIL_BACK.at(site)).await?;
         let home = self.site_named(site).await?.nodes;
         loop {
-            let groups: Vec<api::Group> = self.client.get("/v1/groups").await?;
+            let groups = self.client.call(endpoints::GROUPS).await?;
             let is_home =
                 |group: &&api::Group| group.leader.is_some() && group.voters.iter().all(|node| home.contains(node));
             let mut away = self.mirrors().await?;
@@ -176,18 +170,14 @@ impl Session {
         if !self.may_go_on(&plan, consent, name)? {
             return Ok(());
         }
-        let (path, done) = (format!("/v1/sites/{}", escape(name)), format!("site {name} removed"));
+        let done = format!("site {name} removed");
         if site.nodes.is_empty() {
-            return self.change(Method::DELETE, &path, None::<&()>, &done).await;
+            return self.change(endpoints::REMOVE_SITE.at(name), &(), &done).await;
         }
-        let (path, request) = (format!("{path}/close"), api::CloseSite { force });
+        let request = api::CloseSite { force };
         let mut told = None;
         loop {
-            match self
-                .client
-                .request::<api::Closure>(Method::POST, &path, Some(&request))
-                .await
-            {
+            match self.client.send(endpoints::CLOSE_SITE.at(name), &request).await {
                 Ok(closure) if closure.removed => return self.tell(&done),
                 Ok(closure) if told.as_ref() == Some(&closure) => {}
                 Ok(closure) => {
@@ -204,7 +194,7 @@ impl Session {
 
     /// Removes an account whose site may be lost.
     pub(super) async fn abandon_account(&self, address: &str, consent: Consent) -> Result<(), Failure> {
-        let accounts: Vec<api::Account> = self.client.get("/v1/accounts").await?;
+        let accounts = self.client.call(endpoints::ACCOUNTS).await?;
         let account = accounts.iter().find(|row| row.address.eq_ignore_ascii_case(address));
         let api::Account { address, site, .. } =
             account.ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no account {address}")))?;
@@ -215,13 +205,16 @@ impl Session {
         if !self.may_go_on(&plan, consent, address)? {
             return Ok(());
         }
-        let path = format!("/v1/accounts/{}/abandon", escape(address));
-        self.change(Method::POST, &path, None::<&()>, &format!("account {address} removed"))
-            .await
+        self.change(
+            endpoints::ABANDON_ACCOUNT.at(address),
+            &(),
+            &format!("account {address} removed"),
+        )
+        .await
     }
 
     async fn site_named(&self, name: &str) -> Result<api::Site, Failure> {
-        let sites: Vec<api::Site> = self.client.get("/v1/sites").await?;
+        let sites = self.client.call(endpoints::SITES).await?;
         let site = sites.into_iter().find(|site| site.name == name);
         site.ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no site {name}")))
     }

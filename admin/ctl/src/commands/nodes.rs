@@ -4,8 +4,7 @@
 
 use std::time::Duration;
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, endpoints};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -34,8 +33,7 @@ impl Session {
                 ..api::Drain::default()
             };
             let done = format!("node {node} is back in service");
-            let path = format!("/v1/nodes/{node}/drain");
-            return self.change(Method::POST, &path, Some(&request), &done).await;
+            return self.change(endpoints::DRAIN_NODE.at(&node), &request, &done).await;
         }
         let plan = match &departure.refusal {
             Some(refusal) if !force => return Err(not_drained(node, refusal)),
@@ -121,7 +119,7 @@ impl Session {
                 "Once the new node is running: everpost node replace {node} --with ITS_NUMBER (see `everpost node \
                  list`)."
             ));
-            let status: api::Status = self.client.get("/v1/status").await?;
+            let status = self.client.call(endpoints::STATUS).await?;
             // One that was removed has no site any more that is told: that of the node that is asked.
             let site = status
                 .nodes
@@ -154,7 +152,7 @@ impl Session {
     }
 
     async fn departure(&self, node: u64) -> Result<api::Departure, Failure> {
-        self.client.get(&format!("/v1/nodes/{node}/departure")).await
+        self.client.call(endpoints::DEPARTURE.at(&node)).await
     }
 
     async fn start_drain(&self, node: u64, force: bool, heir: Option<u64>) -> Result<(), Failure> {
@@ -163,8 +161,7 @@ impl Session {
             force,
             heir,
         };
-        let path = format!("/v1/nodes/{node}/drain");
-        self.client.request(Method::POST, &path, Some(&request)).await
+        self.client.send(endpoints::DRAIN_NODE.at(&node), &request).await
     }
 
     /// Shows the plan and asks. `false` when it was only to be shown.
@@ -186,10 +183,8 @@ impl Session {
 
     async fn finish_removal(&self, node: u64, force: bool) -> Result<(), Failure> {
         self.until_drained(node, force.then_some(FORCED_TIMEOUT)).await?;
-        let path = format!("/v1/nodes/{node}/remove");
-        let () = self
-            .client
-            .request(Method::POST, &path, Some(&api::RemoveNode { force }))
+        self.client
+            .send(endpoints::REMOVE_NODE.at(&node), &api::RemoveNode { force })
             .await?;
         self.tell_removed(node)
     }
@@ -256,12 +251,12 @@ impl Session {
     }
 
     async fn pin(&self, group: u32, pinned: bool, done: &str) -> Result<(), Failure> {
-        let path = format!("/v1/groups/{group}/pin");
-        self.change(Method::PUT, &path, Some(&api::Pin { pinned }), done).await
+        self.change(endpoints::PIN_GROUP.at(&group), &api::Pin { pinned }, done)
+            .await
     }
 
     async fn groups(&self) -> Result<(), Failure> {
-        let groups: Vec<api::Group> = self.client.get("/v1/groups").await?;
+        let groups = self.client.call(endpoints::GROUPS).await?;
         if self.json {
             return output::json(&groups);
         }
@@ -315,15 +310,13 @@ impl Session {
     }
 
     async fn move_voter(&self, group: u32, from: u64, to: u64, no_wait: bool) -> Result<(), Failure> {
-        let path = format!("/v1/groups/{group}/move");
-        let () = self
-            .client
-            .request(Method::POST, &path, Some(&api::MoveVoter { from, to }))
+        self.client
+            .send(endpoints::MOVE_VOTER.at(&group), &api::MoveVoter { from, to })
             .await?;
         let begun = Instant::now();
         let mut told = Instant::now();
         loop {
-            let groups: Vec<api::Group> = self.client.get("/v1/groups").await?;
+            let groups = self.client.call(endpoints::GROUPS).await?;
             let now = groups
                 .into_iter()
                 .find(|row| row.group == group)
@@ -358,7 +351,7 @@ impl Session {
     pub(super) async fn setting(&self, command: Setting) -> Result<(), Failure> {
         let (name, value) = match command {
             Setting::List => {
-                let settings: Vec<api::Setting> = self.client.get("/v1/settings").await?;
+                let settings = self.client.call(endpoints::SETTINGS).await?;
                 if self.json {
                     return output::json(&settings);
                 }
@@ -378,11 +371,11 @@ impl Session {
             None => format!("{name} is reset to its default"),
         };
         let request = api::Setting { name, value };
-        self.change(Method::PUT, "/v1/settings", Some(&request), &done).await
+        self.change(endpoints::SET_SETTING, &request, &done).await
     }
 
     pub(super) async fn check(&self) -> Result<(), Failure> {
-        let asked = self.client.get("/v1/check");
+        let asked = self.client.call(endpoints::CHECK);
         tokio::pin!(asked);
         let agreement: api::Agreement = tokio::select! {
             biased;

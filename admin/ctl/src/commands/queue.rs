@@ -5,8 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, endpoints};
 use tokio::time::Instant;
 
 use super::nodes::PROGRESS_EVERY;
@@ -34,9 +33,7 @@ impl Session {
     }
 
     async fn search(&self, search: &api::QueueSearch) -> Result<api::QueuePage, Failure> {
-        self.client
-            .request(Method::POST, "/v1/queue/search", Some(search))
-            .await
+        self.client.send(endpoints::SEARCH_QUEUE, search).await
     }
 
     async fn list_queue(&self, filter: QueueFilter, limit: u16, after: Option<String>) -> Result<(), Failure> {
@@ -162,10 +159,7 @@ impl Session {
                     action,
                     entries: planned.map(|entry| (entry.group, entry.id.clone())).collect(),
                 };
-                let done: api::QueueControlled = self
-                    .client
-                    .request(Method::POST, "/v1/queue/control", Some(&request))
-                    .await?;
+                let done = self.client.send(endpoints::CONTROL_QUEUE, &request).await?;
                 sum.done += done.done;
                 sum.gone += done.gone;
                 sum.failed.extend(done.failed);

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, endpoints};
 use serde_json::json;
 
 use super::queue::duration;
@@ -16,7 +15,7 @@ use crate::{Exit, Failure};
 impl Session {
     /// One group, or all that have lost their majority; the directory first.
     pub(super) async fn recover(&self, group: Option<u32>, consent: Consent) -> Result<(), Failure> {
-        let remains: Vec<api::Remains> = self.client.get("/v1/remains").await?;
+        let remains = self.client.call(endpoints::REMAINS).await?;
         let lost = chosen(remains, group)?;
         if lost.is_empty() {
             if self.json {
@@ -44,10 +43,9 @@ impl Session {
         }
         let (mut recovered, mut failed) = (Vec::new(), Vec::new());
         for group in &lost {
-            let path = format!("/v1/groups/{}/recover", group.group);
             let done: Result<api::Recovered, Failure> = match &group.unusable {
                 Some(reason) => Err(Failure::new(Exit::NotAllowed, reason.clone())),
-                None => self.client.request(Method::POST, &path, None::<&()>).await,
+                None => self.client.call(endpoints::RECOVER_GROUP.at(&group.group)).await,
             };
             match done {
                 Ok(done) => {

@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, endpoints};
 
+use super::Session;
 use super::addresses::named;
-use super::{Session, escape};
 use crate::{Exit, Failure, output};
 
 impl Session {
@@ -16,7 +15,7 @@ impl Session {
             (Some(site), _) => format!("at site {site}"),
             (None, group) => format!("in group {}", group.unwrap_or_default()),
         };
-        let begun: Result<(), Failure> = self.client.request(Method::POST, &path(address), Some(&to)).await;
+        let begun = self.client.send(endpoints::START_ACCOUNT_MOVE.at(address), &to).await;
         match begun {
             // Whoever asks again wants to know that it is done.
             Err(failure) if failure.exit == Exit::Exists => {}
@@ -42,7 +41,7 @@ impl Session {
     /// Has an account stay where it is.
     pub(super) async fn stay(&self, address: &str, no_wait: bool) -> Result<(), Failure> {
         let before = self.home(address).await?;
-        let () = self.client.request(Method::DELETE, &path(address), None::<&()>).await?;
+        self.client.call(endpoints::STOP_ACCOUNT_MOVE.at(address)).await?;
         if !no_wait {
             self.until(address, |moving| moving.state == "there").await?;
         }
@@ -59,11 +58,11 @@ impl Session {
 
     /// Where it lives.
     async fn home(&self, address: &str) -> Result<api::Account, Failure> {
-        named(self.client.get("/v1/accounts").await?, address)
+        named(self.client.call(endpoints::ACCOUNTS).await?, address)
     }
 
     async fn relocation(&self, address: &str) -> Result<Option<api::Relocation>, Failure> {
-        self.client.get(&path(address)).await
+        self.client.call(endpoints::ACCOUNT_MOVE.at(address)).await
     }
 
     /// Waits until the move is over, or so far, and shows how far it is.
@@ -102,10 +101,6 @@ impl Session {
         output::line(done);
         Ok(())
     }
-}
-
-fn path(address: &str) -> String {
-    format!("/v1/accounts/{}/move", escape(address))
 }
 
 /// Between two looks.

@@ -1,7 +1,6 @@
 //! `everpost route`: how mail for other domains leaves.
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, Endpoint, endpoints};
 
 use super::{Removable, Session, read_password};
 use crate::cli::{Password, Route};
@@ -10,7 +9,8 @@ use crate::{Exit, Failure};
 
 impl Removable for api::Route {
     const KIND: &'static str = "route";
-    const PATH: &'static str = "/v1/routes";
+    const LIST: Endpoint<(), (), Vec<Self>> = endpoints::ROUTES;
+    const REMOVE: Endpoint<str, (), ()> = endpoints::REMOVE_ROUTE;
 
     fn name(&self) -> &str {
         &self.domain
@@ -52,12 +52,12 @@ impl Session {
                     route,
                     problem: None,
                 };
-                self.change(Method::PUT, "/v1/routes", Some(&request), &done).await
+                self.change(endpoints::SET_ROUTE, &request, &done).await
             }
             Route::Remove { domain, consent } => self.remove::<api::Route>(&domain, consent.dry_run, consent.yes).await,
             Route::Test { address, from } => self.test_route(address, from).await,
             Route::List => {
-                let routes: Vec<api::Route> = self.client.get("/v1/routes").await?;
+                let routes = self.client.call(endpoints::ROUTES).await?;
                 if self.json {
                     return output::json(&routes);
                 }
@@ -75,10 +75,7 @@ impl Session {
 
     async fn test_route(&self, to: String, from: Option<String>) -> Result<(), Failure> {
         let request = api::RouteTest { to, from };
-        let tested: api::RouteTested = self
-            .client
-            .request(Method::POST, "/v1/routes/test", Some(&request))
-            .await?;
+        let tested = self.client.send(endpoints::TEST_ROUTE, &request).await?;
         let way = match &tested.route_of {
             Some(domain) => format!("{} (the route of {domain})", tested.route),
             None => "the MX records (no route is set)".to_owned(),

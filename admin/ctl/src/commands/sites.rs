@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use admin_api as api;
-use hyper::Method;
+use admin_api::{self as api, endpoints};
 
-use super::{Session, escape, matrix, numbers};
+use super::{Session, matrix, numbers};
 use crate::cli::Site;
 use crate::output::{self, octets};
 use crate::{Exit, Failure};
@@ -16,7 +15,7 @@ impl Session {
             Site::Add { name, mailbox_groups } => {
                 let done = format!("site {name} added; to add its first node: everpost site token {name} NODE");
                 let request = api::NewSite { name, mailbox_groups };
-                self.change(Method::POST, "/v1/sites", Some(&request), &done).await
+                self.change(endpoints::ADD_SITE, &request, &done).await
             }
             Site::Token { site, node } => self.add_node(node, Some(site)).await,
             Site::Ping { site, count } => self.ping(&site, count).await,
@@ -26,10 +25,10 @@ impl Session {
             Site::Remove { name, force, consent } => self.remove_site(&name, force, consent).await,
             Site::RotateKey => {
                 let done = "traffic between sites is now encrypted with a new key";
-                self.change(Method::POST, "/v1/seal-keys", None::<&()>, done).await
+                self.change(endpoints::ROTATE_SEAL_KEY, &(), done).await
             }
             Site::List => {
-                let sites: Vec<api::Site> = self.client.get("/v1/sites").await?;
+                let sites = self.client.call(endpoints::SITES).await?;
                 if self.json {
                     return output::json(&sites);
                 }
@@ -50,13 +49,12 @@ impl Session {
     }
 
     async fn ping(&self, site: &str, count: u32) -> Result<(), Failure> {
-        let path = format!("/v1/sites/{}/ping", escape(site));
         let (mut all, mut lost) = (Vec::new(), 0);
         for round in 0..count {
             if round > 0 {
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
-            let pongs: Vec<api::Pong> = match self.client.get(&path).await {
+            let pongs = match self.client.call(endpoints::PING_SITE.at(site)).await {
                 Ok(pongs) => pongs,
                 Err(error) => {
                     if self.json && !all.is_empty() {
@@ -90,7 +88,7 @@ impl Session {
     }
 
     pub(super) async fn uplinks(&self) -> Result<(), Failure> {
-        let nodes: Vec<api::NodeUplinks> = self.client.get("/v1/uplinks").await?;
+        let nodes = self.client.call(endpoints::UPLINKS).await?;
         if self.json {
             return output::json(&nodes);
         }
@@ -122,8 +120,7 @@ impl Session {
         output::note(&format!(
             "connecting to {domain} over each uplink; a blocked uplink takes up to 40 s"
         ));
-        let path = format!("/v1/uplinks/test/{}", escape(domain));
-        let tested: Vec<api::UplinkTested> = self.client.get(&path).await?;
+        let tested = self.client.call(endpoints::TEST_UPLINKS.at(domain)).await?;
         let row = |one: &api::UplinkTested| {
             let verdict = match (&one.reached, one.troubles.as_slice()) {
                 (Some(server), []) => format!("good: reaches {server}"),
@@ -159,7 +156,7 @@ impl Session {
     }
 
     pub(super) async fn ways(&self) -> Result<(), Failure> {
-        let nodes: Vec<api::NodeUplinks> = self.client.get("/v1/uplinks").await?;
+        let nodes = self.client.call(endpoints::UPLINKS).await?;
         if self.json {
             return output::json(&nodes);
         }

@@ -1,0 +1,159 @@
+//! The type of an entry in [`crate::endpoints`].
+
+use std::borrow::Cow;
+use std::fmt::Display;
+use std::marker::PhantomData;
+
+use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
+
+/// An endpoint with path parameter `P`, request body `Q` and response body `R`; `()` stands for none.
+#[derive(Debug)]
+pub struct Endpoint<P: ?Sized, Q, R> {
+    /// The HTTP method.
+    pub method: Method,
+    /// The path, with `{name}` in place of the parameter.
+    pub path: Cow<'static, str>,
+    types: PhantomData<fn(&P, Q) -> R>,
+}
+
+impl<P: ?Sized, Q, R> Endpoint<P, Q, R> {
+    pub(crate) const fn new(method: Method, path: &'static str) -> Self {
+        Self {
+            method,
+            path: Cow::Borrowed(path),
+            types: PhantomData,
+        }
+    }
+}
+
+impl<P: ?Sized + Display, Q, R> Endpoint<P, Q, R> {
+    /// Fills in the path parameter. Only an endpoint without an open parameter can be called.
+    #[must_use]
+    pub fn at(&self, parameter: &P) -> Endpoint<(), Q, R> {
+        let parameter = escape(&parameter.to_string());
+        let segments = self.path.split('/');
+        let segments = segments.map(|segment| {
+            if segment.starts_with('{') {
+                parameter.as_str()
+            } else {
+                segment
+            }
+        });
+        Endpoint {
+            method: self.method,
+            path: segments.collect::<Vec<_>>().join("/").into(),
+            types: PhantomData,
+        }
+    }
+}
+
+/// An HTTP method.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// `GET`
+    Get,
+    /// `POST`
+    Post,
+    /// `PUT`
+    Put,
+    /// `DELETE`
+    Delete,
+}
+
+impl Method {
+    /// The method as HTTP spells it.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Get => "GET",
+            Self::Post => "POST",
+            Self::Put => "PUT",
+            Self::Delete => "DELETE",
+        }
+    }
+}
+
+/// An endpoint as the reference page lists it.
+#[derive(Clone, Copy, Debug)]
+pub struct Description {
+    /// The HTTP method.
+    pub method: Method,
+    /// The path.
+    pub path: &'static str,
+    /// What it does.
+    pub summary: &'static str,
+    /// Returns the JSON keys of the request body.
+    pub request_fields: fn() -> &'static [&'static str],
+    /// The name of the response type.
+    pub response: &'static str,
+}
+
+/// The JSON keys of a struct, which serde passes to a deserializer; empty for any other type.
+pub(crate) fn fields<T: DeserializeOwned>() -> &'static [&'static str] {
+    let mut probe = FieldProbe(&[]);
+    let _ = T::deserialize(&mut probe);
+    probe.0
+}
+
+struct FieldProbe(&'static [&'static str]);
+
+impl<'de> Deserializer<'de> for &mut FieldProbe {
+    type Error = de::value::Error;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Self::Error> {
+        visitor.visit_unit()
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        fields: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Self::Error> {
+        self.0 = fields;
+        visitor.visit_unit()
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf option unit unit_struct
+        newtype_struct seq tuple tuple_struct map enum identifier ignored_any
+    }
+}
+
+/// Percent-encodes what a path may not hold (RFC 3986 3.3).
+fn escape(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~' | b'@' | b'+') {
+            escaped.push(char::from(byte));
+        } else {
+            escaped.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::endpoints;
+
+    #[test]
+    fn a_path_holds_no_foreign_octet() {
+        assert_eq!(escape("a+b@x.example"), "a+b@x.example");
+        assert_eq!(escape("../é %"), "..%2F%C3%A9%20%25");
+    }
+
+    #[test]
+    fn the_parameter_is_escaped_and_put_into_the_path() {
+        assert_eq!(endpoints::SET_QUOTA.at("a/b@c").path, "/v1/accounts/a%2Fb@c/quota");
+        assert_eq!(endpoints::DEPARTURE.at(&7).path, "/v1/nodes/7/departure");
+    }
+
+    #[test]
+    fn an_endpoint_has_at_most_one_parameter() {
+        for endpoint in endpoints::ALL {
+            assert!(endpoint.path.matches('{').count() <= 1, "{}", endpoint.path);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The registry of admin endpoints. The server's router, the client and `docs/reference/admin-api.md` come from it.
+//!
+//! An entry reads `NAME = Method "path", path parameter, request => response`, with `()` for none. Its doc comment is
+//! the summary on the reference page.
+
+use crate::*;
+
+macro_rules! endpoints {
+    ($(#[doc = $summary:literal] $name:ident = $method:ident $path:literal, $p:ty, $q:ty => $r:ty;)+) => {
+        $(#[doc = $summary] pub const $name: Endpoint<$p, $q, $r> = Endpoint::new(Method::$method, $path);)+
+
+        /// Every endpoint.
+        pub const ALL: &[Description] = &[$(Description {
+            method: Method::$method,
+            path: $path,
+            summary: $summary.trim_ascii(),
+            request_fields: endpoint::fields::<$q>,
+            response: stringify!($r),
+        }),+];
+    };
+}
+
+endpoints! {
+    /// Show nodes, groups, disk usage and health (`status`, `node list`).
+    STATUS = Get "/v1/status", (), () => Status;
+    /// Compare all replicas (`check`).
+    CHECK = Get "/v1/check", (), () => Agreement;
+
+    /// List the domains (`domain list`).
+    DOMAINS = Get "/v1/domains", (), () => Vec<Domain>;
+    /// Add a domain (`domain add`).
+    ADD_DOMAIN = Post "/v1/domains", (), NewDomain => ();
+    /// Remove a domain (`domain remove`).
+    REMOVE_DOMAIN = Delete "/v1/domains/{domain}", str, () => ();
+    /// Set or clear the catch-all address (`domain set --catch-all`).
+    SET_CATCH_ALL = Put "/v1/domains/{domain}/catch-all", str, CatchAll => ();
+    /// Set or clear the home site of new accounts (`domain set --site`).
+    SET_DOMAIN_SITE = Put "/v1/domains/{domain}/site", str, DomainHome => ();
+
+    /// List the accounts (`account list`).
+    ACCOUNTS = Get "/v1/accounts", (), () => Vec<Account>;
+    /// Add an account (`account add`).
+    ADD_ACCOUNT = Post "/v1/accounts", (), NewAccount => ();
+    /// Remove an account and its mail (`account remove`).
+    REMOVE_ACCOUNT = Delete "/v1/accounts/{address}", str, () => ();
+    /// Remove an account even if its group is unreachable (`account remove --force`).
+    ABANDON_ACCOUNT = Post "/v1/accounts/{address}/abandon", str, () => ();
+    /// Set the password (`account passwd`).
+    SET_PASSWORD = Put "/v1/accounts/{address}/password", str, NewPassword => ();
+    /// Set or clear the quota (`account quota`).
+    SET_QUOTA = Put "/v1/accounts/{address}/quota", str, NewQuota => ();
+    /// Set or stop forwarding (`account forward`).
+    SET_FORWARDING = Put "/v1/accounts/{address}/forwarding", str, Forwarding => ();
+    /// Show the progress of a move, or `null` without one (`account move`).
+    ACCOUNT_MOVE = Get "/v1/accounts/{address}/move", str, () => Option<Relocation>;
+    /// Start a move to either a site or a group (`account move`).
+    START_ACCOUNT_MOVE = Post "/v1/accounts/{address}/move", str, NewRelocation => ();
+    /// Cancel a move (`account move --stop`).
+    STOP_ACCOUNT_MOVE = Delete "/v1/accounts/{address}/move", str, () => ();
+
+    /// List the aliases (`alias list`).
+    ALIASES = Get "/v1/aliases", (), () => Vec<Alias>;
+    /// Create or replace an alias (`alias set`).
+    SET_ALIAS = Put "/v1/aliases", (), Alias => ();
+    /// Remove an alias (`alias remove`).
+    REMOVE_ALIAS = Delete "/v1/aliases/{address}", str, () => ();
+
+    /// List the distribution lists (`list list`).
+    LISTS = Get "/v1/lists", (), () => Vec<List>;
+    /// Add a list (`list add`).
+    ADD_LIST = Post "/v1/lists", (), List => ();
+    /// Change a list or its members (`list set`, `list members`).
+    CHANGE_LIST = Put "/v1/lists/{address}", str, ListChange => ();
+    /// Remove a list (`list remove`).
+    REMOVE_LIST = Delete "/v1/lists/{address}", str, () => ();
+
+    /// List the sites (`site list`).
+    SITES = Get "/v1/sites", (), () => Vec<Site>;
+    /// Add a site (`site add`).
+    ADD_SITE = Post "/v1/sites", (), NewSite => ();
+    /// Remove a site without nodes (`site remove`).
+    REMOVE_SITE = Delete "/v1/sites/{site}", str, () => ();
+    /// Take one step in removing a site with nodes; repeat it until `removed` (`site remove`).
+    CLOSE_SITE = Post "/v1/sites/{site}/close", str, CloseSite => Closure;
+    /// Move groups back to their home site (`site fail-back`).
+    FAIL_BACK = Post "/v1/sites/{site}/fail-back", str, () => ();
+    /// Ping each node of a site once (`site ping`).
+    PING_SITE = Get "/v1/sites/{site}/ping", str, () => Vec<Pong>;
+    /// Rotate the key that encrypts traffic between sites (`site rotate-key`).
+    ROTATE_SEAL_KEY = Post "/v1/seal-keys", (), () => ();
+
+    /// List the mirrors (`mirror list`).
+    MIRRORS = Get "/v1/mirrors", (), () => Vec<Mirror>;
+    /// Set or remove the mirror of one site, domain or account; returns its groups (`mirror set`, `mirror remove`).
+    CHANGE_MIRRORS = Post "/v1/mirrors", (), MirrorChange => Vec<u32>;
+    /// Fail one group over to its mirror (`site fail-over`).
+    FAIL_OVER = Post "/v1/mirrors/{group}/fail-over", u32, () => ();
+
+    /// List the uplinks and connections of all nodes (`uplink list`, `status --wan`).
+    UPLINKS = Get "/v1/uplinks", (), () => Vec<NodeUplinks>;
+    /// Take an uplink out of service; 0 seconds returns it (`uplink drain`, `site drill`).
+    DRAIN_UPLINK = Post "/v1/uplinks/rest", (), Rest => ();
+    /// Test each uplink that has a host name (`uplink test`).
+    TEST_UPLINKS = Get "/v1/uplinks/test/{domain}", str, () => Vec<UplinkTested>;
+
+    /// Create a join token (`node add`, `site token`).
+    ADD_NODE = Post "/v1/nodes", (), NewNode => JoinToken;
+    /// Show the progress of a drain, and what a removal would lose (`node drain`).
+    DEPARTURE = Get "/v1/nodes/{node}/departure", u64, () => Departure;
+    /// Start or cancel a drain; `heir` is the replacement node (`node drain`).
+    DRAIN_NODE = Post "/v1/nodes/{node}/drain", u64, Drain => ();
+    /// Remove a node (`node remove`).
+    REMOVE_NODE = Post "/v1/nodes/{node}/remove", u64, RemoveNode => ();
+
+    /// List the groups (`group list`).
+    GROUPS = Get "/v1/groups", (), () => Vec<Group>;
+    /// Move a voter to another node (`group move`).
+    MOVE_VOTER = Post "/v1/groups/{group}/move", u32, MoveVoter => ();
+    /// Pin or unpin a group (`group pin`, `group unpin`).
+    PIN_GROUP = Put "/v1/groups/{group}/pin", u32, Pin => ();
+    /// Recover a group from this node's replica (`group recover`).
+    RECOVER_GROUP = Post "/v1/groups/{group}/recover", u32, () => Recovered;
+    /// Show what this node could recover of each group (`cluster recover --dry-run`).
+    REMAINS = Get "/v1/remains", (), () => Vec<Remains>;
+
+    /// List the settings that are set (`setting list`).
+    SETTINGS = Get "/v1/settings", (), () => Vec<Setting>;
+    /// Change a setting; a `null` value clears it (`setting set`, `setting clear`).
+    SET_SETTING = Put "/v1/settings", (), Setting => ();
+
+    /// Return one page of matching queue entries (`queue list`, `queue show`).
+    SEARCH_QUEUE = Post "/v1/queue/search", (), QueueSearch => QueuePage;
+    /// Retry, hold, release or drop queue entries (`queue retry`, `hold`, `release`, `drop`).
+    CONTROL_QUEUE = Post "/v1/queue/control", (), QueueControl => QueueControlled;
+
+    /// List the outbound routes, without passwords (`route list`).
+    ROUTES = Get "/v1/routes", (), () => Vec<Route>;
+    /// Set a route; `problem` is ignored (`route set`).
+    SET_ROUTE = Put "/v1/routes", (), Route => ();
+    /// Test delivery to an address without sending a message (`route test`).
+    TEST_ROUTE = Post "/v1/routes/test", (), RouteTest => RouteTested;
+    /// Remove a route (`route remove`).
+    REMOVE_ROUTE = Delete "/v1/routes/{domain}", str, () => ();
+}

@@ -1,0 +1,190 @@
+//! Connects each endpoint of the registry to its handler, whose types must be those of the declaration.
+
+use std::fmt::Display;
+
+use admin_api::{Endpoint, Method, endpoints};
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, Path, Request, State};
+use axum::handler::Handler;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, on};
+use serde::de::DeserializeOwned;
+
+use crate::handlers::Answer;
+use crate::server::Context;
+use crate::{AdminError, Kind, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites};
+
+pub(crate) fn router(context: Context) -> Router {
+    Routes(Router::new())
+        .serve(endpoints::STATUS, handlers::status)
+        .serve(endpoints::CHECK, nodes::check)
+        .serve(endpoints::DOMAINS, handlers::list_domains)
+        .serve(endpoints::ADD_DOMAIN, handlers::add_domain)
+        .serve(endpoints::REMOVE_DOMAIN, handlers::remove_domain)
+        .serve(endpoints::SET_CATCH_ALL, addresses::set_catch_all)
+        .serve(endpoints::SET_DOMAIN_SITE, sites::set_domain_home)
+        .serve(endpoints::ACCOUNTS, handlers::list_accounts)
+        .serve(endpoints::ADD_ACCOUNT, handlers::add_account)
+        .serve(endpoints::REMOVE_ACCOUNT, handlers::remove_account)
+        .serve(endpoints::ABANDON_ACCOUNT, handlers::abandon_account)
+        .serve(endpoints::SET_PASSWORD, handlers::set_password)
+        .serve(endpoints::SET_QUOTA, handlers::set_quota)
+        .serve(endpoints::SET_FORWARDING, addresses::set_forwarding)
+        .serve(endpoints::ACCOUNT_MOVE, relocations::show)
+        .serve(endpoints::START_ACCOUNT_MOVE, relocations::begin)
+        .serve(endpoints::STOP_ACCOUNT_MOVE, relocations::stop)
+        .serve(endpoints::ALIASES, handlers::list_aliases)
+        .serve(endpoints::SET_ALIAS, handlers::set_alias)
+        .serve(endpoints::REMOVE_ALIAS, handlers::remove_alias)
+        .serve(endpoints::LISTS, addresses::list_lists)
+        .serve(endpoints::ADD_LIST, addresses::add_list)
+        .serve(endpoints::CHANGE_LIST, addresses::change_list)
+        .serve(endpoints::REMOVE_LIST, addresses::remove_list)
+        .serve(endpoints::SITES, sites::list)
+        .serve(endpoints::ADD_SITE, sites::add)
+        .serve(endpoints::REMOVE_SITE, sites::remove)
+        .serve(endpoints::CLOSE_SITE, sites::close)
+        .serve(endpoints::FAIL_BACK, mirrors::fail_back)
+        .serve(endpoints::PING_SITE, sites::ping)
+        .serve(endpoints::ROTATE_SEAL_KEY, sites::rotate_key)
+        .serve(endpoints::MIRRORS, mirrors::list)
+        .serve(endpoints::CHANGE_MIRRORS, mirrors::set)
+        .serve(endpoints::FAIL_OVER, mirrors::fail_over)
+        .serve(endpoints::UPLINKS, sites::uplinks)
+        .serve(endpoints::DRAIN_UPLINK, sites::rest_uplink)
+        .serve(endpoints::TEST_UPLINKS, sites::test_uplinks)
+        .serve(endpoints::ADD_NODE, handlers::add_node)
+        .serve(endpoints::DEPARTURE, nodes::departure)
+        .serve(endpoints::DRAIN_NODE, nodes::drain)
+        .serve(endpoints::REMOVE_NODE, nodes::remove)
+        .serve(endpoints::GROUPS, nodes::list_groups)
+        .serve(endpoints::MOVE_VOTER, nodes::move_voter)
+        .serve(endpoints::PIN_GROUP, nodes::pin)
+        .serve(endpoints::RECOVER_GROUP, nodes::recover)
+        .serve(endpoints::REMAINS, nodes::remains)
+        .serve(endpoints::SETTINGS, settings::list)
+        .serve(endpoints::SET_SETTING, settings::set)
+        .serve(endpoints::SEARCH_QUEUE, queues::search)
+        .serve(endpoints::CONTROL_QUEUE, queues::control)
+        .serve(endpoints::ROUTES, routes::list)
+        .serve(endpoints::SET_ROUTE, routes::set)
+        .serve(endpoints::TEST_ROUTE, routes::test)
+        .serve(endpoints::REMOVE_ROUTE, routes::remove)
+        .0
+        .fallback(handlers::not_found)
+        .method_not_allowed_fallback(handlers::wrong_method)
+        .with_state(context)
+}
+
+struct Routes(Router<Context>);
+
+impl Routes {
+    fn serve<P: ?Sized, Q, R, Arguments, T: 'static>(
+        self,
+        endpoint: Endpoint<P, Q, R>,
+        handler: impl Handler<T, Context> + Serves<P, Q, R, Arguments>,
+    ) -> Self {
+        let method = match endpoint.method {
+            Method::Get => MethodFilter::GET,
+            Method::Post => MethodFilter::POST,
+            Method::Put => MethodFilter::PUT,
+            Method::Delete => MethodFilter::DELETE,
+        };
+        Self(self.0.route(&endpoint.path, on(method, handler)))
+    }
+}
+
+/// A handler for an `Endpoint<P, Q, R>`. `Arguments` only keeps the four implementations apart.
+#[diagnostic::on_unimplemented(
+    message = "this handler does not fit `Endpoint<{P}, {Q}, {R}>`",
+    note = "it takes `State`, then `Path<String>` and `Body` if the endpoint has them, and returns `Answer<{R}>`"
+)]
+trait Serves<P: ?Sized, Q, R, Arguments> {}
+
+impl<H, F, R> Serves<(), (), R, ()> for H
+where
+    H: Fn(State<Context>) -> F,
+    F: Future<Output = Answer<R>>,
+{
+}
+
+impl<H, F, P: ?Sized + Display, R> Serves<P, (), R, Path<()>> for H
+where
+    H: Fn(State<Context>, Path<String>) -> F,
+    F: Future<Output = Answer<R>>,
+{
+}
+
+impl<H, F, Q, R> Serves<(), Q, R, Body<()>> for H
+where
+    H: Fn(State<Context>, Body<Q>) -> F,
+    F: Future<Output = Answer<R>>,
+{
+}
+
+impl<H, F, P: ?Sized + Display, Q, R> Serves<P, Q, R, (Path<()>, Body<()>)> for H
+where
+    H: Fn(State<Context>, Path<String>, Body<Q>) -> F,
+    F: Future<Output = Answer<R>>,
+{
+}
+
+/// A JSON request body. Unlike axum's `Json`, it ignores the content type and fails with an [`AdminError`].
+pub(crate) struct Body<T>(pub(crate) T);
+
+impl<T: DeserializeOwned> FromRequest<Context> for Body<T> {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, context: &Context) -> Result<Self, Response> {
+        let bytes = Bytes::from_request(request, context)
+            .await
+            .map_err(IntoResponse::into_response)?;
+        let invalid = |error| AdminError::new(Kind::Usage, format!("invalid request: {error}"));
+        serde_json::from_slice(&bytes)
+            .map(Self)
+            .map_err(|error| invalid(error).into_response())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{UnixListener, UnixStream};
+
+    use super::*;
+    use crate::testing::site;
+
+    #[tokio::test]
+    async fn every_declared_endpoint_is_routed() {
+        let (_test, Context { store, node }, _) = site().await;
+        let directory = tempfile::tempdir().unwrap();
+        let socket = directory.path().join("admin.sock");
+        let listener = UnixListener::bind(&socket).unwrap();
+        tokio::spawn(crate::serve(listener, store, node, std::future::pending()));
+        let request = async |method: &str, path: &str| {
+            let mut stream = UnixStream::connect(&socket).await.unwrap();
+            let path = path.replace(['{', '}'], "");
+            let head = format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n");
+            stream.write_all(head.as_bytes()).await.unwrap();
+            let mut response = String::new();
+            stream.read_to_string(&mut response).await.unwrap();
+            response
+        };
+        let (unknown, wrong) = (
+            handlers::not_found().await.message,
+            handlers::wrong_method().await.message,
+        );
+        assert!(request("GET", "/v1/nothing").await.contains(&unknown));
+        assert!(request("PUT", "/v1/status").await.contains(&wrong));
+        for endpoint in endpoints::ALL {
+            let response = request(endpoint.method.as_str(), endpoint.path).await;
+            let is_routed = response.starts_with("HTTP/") && !response.contains(&unknown) && !response.contains(&wrong);
+            assert!(is_routed, "{endpoint:?}: {response}");
+            if !(endpoint.request_fields)().is_empty() {
+                let is_refused = response.starts_with("HTTP/1.1 400") && response.contains("invalid request");
+                assert!(is_refused, "{endpoint:?} without a body: {response}");
+            }
+        }
+    }
+}

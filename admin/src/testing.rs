@@ -1,0 +1,86 @@
+//! Test support: the handlers' context on a mail store without other nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin_api as api;
+use async_trait::async_trait;
+use core_types::{Domain, GroupId, SiteId};
+use mailstore::testing::TestStore;
+use queue::testing::{FakeRelay, refused, sent};
+use relay::Relay;
+
+use crate::server::Context;
+use crate::{AdminError, Kind, Node};
+
+/// A node that has only a relay client.
+struct OnlyRelay(Arc<FakeRelay>);
+
+#[async_trait]
+impl Node for OnlyRelay {
+    async fn status(&self) -> Result<api::Status, AdminError> {
+        unsupported()
+    }
+    async fn new_join_token(&self, _: SiteId) -> Result<([u8; 32], String), AdminError> {
+        unsupported()
+    }
+    async fn test_uplinks(&self, _: Domain) -> Result<Vec<api::UplinkTested>, AdminError> {
+        unsupported()
+    }
+    async fn groups(&self) -> Result<Vec<api::Group>, AdminError> {
+        unsupported()
+    }
+    async fn departure(&self, _: u64) -> Result<api::Departure, AdminError> {
+        unsupported()
+    }
+    async fn mirrors(&self) -> Result<Vec<api::Mirror>, AdminError> {
+        unsupported()
+    }
+    async fn fail_over(&self, _: GroupId) -> Result<(), AdminError> {
+        unsupported()
+    }
+    async fn mirror_waits(&self, _: &[GroupId]) -> Result<api::Closure, AdminError> {
+        unsupported()
+    }
+    async fn closure(&self, _: SiteId) -> Result<api::Closure, AdminError> {
+        unsupported()
+    }
+    async fn remains(&self) -> Result<Vec<api::Remains>, AdminError> {
+        unsupported()
+    }
+    async fn recover(&self, _: GroupId) -> Result<api::Recovered, AdminError> {
+        unsupported()
+    }
+    async fn rest_uplink(&self, _: u64, _: String, _: Duration) -> Result<(), AdminError> {
+        unsupported()
+    }
+    async fn ping(&self, _: SiteId) -> Result<Vec<api::Pong>, AdminError> {
+        unsupported()
+    }
+    async fn uplinks(&self) -> Result<Vec<api::NodeUplinks>, AdminError> {
+        unsupported()
+    }
+    async fn agreement(&self) -> Result<api::Agreement, AdminError> {
+        unsupported()
+    }
+    fn relay(&self) -> Arc<dyn Relay> {
+        Arc::clone(&self.0) as Arc<dyn Relay>
+    }
+}
+
+pub(crate) async fn site() -> (TestStore, Context, Arc<FakeRelay>) {
+    let test = TestStore::new(1).await;
+    let relay = Arc::new(FakeRelay::new(|domain: &Domain, _| match domain.as_str() {
+        "no.example" => refused(domain),
+        _ => sent(domain, false),
+    }));
+    let context = Context {
+        store: test.store.clone(),
+        node: Arc::new(OnlyRelay(Arc::clone(&relay))),
+    };
+    (test, context, relay)
+}
+
+fn unsupported<T>() -> Result<T, AdminError> {
+    Err(AdminError::new(Kind::Failed, "the test node has no cluster"))
+}
