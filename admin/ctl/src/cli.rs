@@ -15,7 +15,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 #[derive(Debug, Parser)]
 #[command(name = "everpost", version, propagate_version = true, after_help = EXIT_CODES)]
 pub struct Cli {
-    /// Print JSON instead of text, in the documented format.
+    /// Print JSON instead of text, in the format of the admin API.
     #[arg(long, global = true)]
     pub json: bool,
     /// The data directory of the node to contact, or a quickstart directory.
@@ -35,7 +35,7 @@ const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 67 no
 pub enum Command {
     /// Start a complete site on this machine, ready for mail clients.
     Quickstart(Quickstart),
-    /// Run one node until it receives SIGTERM or SIGINT.
+    /// Run one node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
     Run {
         /// The node's configuration file.
         #[arg(long)]

@@ -450,6 +450,8 @@ fn default_cache_mib() -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn parse(text: &str, environment: &[(&str, &str)]) -> Result<Config, ConfigError> {
@@ -460,6 +462,42 @@ mod tests {
     }
 
     const SMALL: &str = "data_dir = \"/srv/mail\"\n[listen]\nimap = \"127.0.0.1:143\"\n";
+
+    /// The keys that the parser offers in place of the unknown key in `text`.
+    fn expected_keys(text: &str) -> Vec<String> {
+        let error = toml::from_str::<Config>(text).unwrap_err();
+        let expected = error
+            .message()
+            .strip_prefix("unknown field `unknown`")
+            .unwrap_or_default();
+        expected.split('`').skip(1).step_by(2).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn the_reference_page_names_exactly_the_accepted_keys() {
+        let mut accepted = BTreeSet::new();
+        for name in expected_keys("unknown = 1") {
+            let mut keys = expected_keys(&format!("[{name}]\nunknown = 1"));
+            if keys.is_empty() {
+                keys = expected_keys(&format!("[[{name}]]\nunknown = 1"));
+            }
+            if keys.is_empty() {
+                accepted.insert(format!("Top level: {name}"));
+            }
+            accepted.extend(keys.iter().map(|key| format!("{name}: {key}")));
+        }
+        let (mut section, mut documented) = ("", BTreeSet::new());
+        for line in include_str!("../../../docs/reference/configuration.md").lines() {
+            section = line.strip_prefix("## ").unwrap_or(section);
+            let keys = line.split('|').nth(1).unwrap_or_default().split('`').skip(1).step_by(2);
+            documented.extend(keys.map(|key| format!("{section}: {key}")));
+        }
+        let differences: Vec<_> = accepted.symmetric_difference(&documented).collect();
+        assert!(
+            differences.is_empty(),
+            "only in the parser or only in configuration.md: {differences:?}"
+        );
+    }
 
     #[test]
     fn a_small_file_is_enough() {

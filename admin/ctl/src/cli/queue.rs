@@ -62,7 +62,7 @@ pub struct QueueFilter {
     /// With this recipient: an address, or @DOMAIN.
     #[arg(long)]
     pub recipient: Option<String>,
-    /// From this sender: an address, @DOMAIN, or <> for delivery status notifications.
+    /// From this sender: an address, @DOMAIN, or `<>` for delivery status notifications.
     #[arg(long)]
     pub sender: Option<String>,
     /// To this domain; `local` for local mailboxes.
