@@ -87,6 +87,25 @@ pub const MESSAGES_PER_OP_MAX: usize = 8000;
 // 16 octets each fit an entry.
 const _: () = assert!(MESSAGES_PER_OP_MAX as u64 * 16 < ENTRY_BYTES_MAX / 2);
 
+// Records.
+
+/// Bytes of a record's kind. Reason: it is part of an index key.
+pub const RECORD_KIND_BYTES_MAX: usize = 64;
+/// Bytes of a record's name. Reason: it is part of an index key, and a mailbox name with a user name fits.
+pub const RECORD_NAME_BYTES_MAX: usize = 2048;
+/// Bytes of a value that is stored in the index. A larger one of an account is a blob.
+pub const RECORD_INLINE_BYTES_MAX: usize = 64 * 1024;
+/// Changes in one op, which must also fit [`ENTRY_BYTES_MAX`]. Reason: an op blocks its group.
+pub const RECORDS_PER_OP_MAX: usize = 1000;
+/// Records of one account, and directory records of the cluster scope.
+pub const RECORDS_MAX: u64 = 1_000_000;
+/// Directory records of one domain or account. Reason: one op removes them all.
+pub const DIRECTORY_SCOPE_RECORDS_MAX: u64 = 100_000;
+/// Records in one page of a listing or of changes.
+pub const RECORDS_PER_PAGE_MAX: usize = 1000;
+/// Bytes of names and inline values after which a page ends. Reason: it is one response between nodes.
+pub const RECORD_PAGE_BYTES: usize = 1024 * 1024;
+
 // The cluster.
 
 /// Octets of one log entry.

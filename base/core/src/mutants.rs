@@ -29,11 +29,15 @@ pub enum Mutant {
     DirectoryNotSynced,
     /// Damage in the log is taken for a torn tail.
     DamageAsTornTail,
+    /// A merge keeps the trunk's flags of a message that stays in its mailbox.
+    MergeKeepsTrunkFlags,
+    /// A merge drops a record that the island wrote.
+    MergeDropsRecord,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::AckBeforeSync,
         Self::ReceiptsNotChecked,
         Self::SkipReadIndex,
@@ -44,6 +48,8 @@ impl Mutant {
         Self::AppliedApart,
         Self::DirectoryNotSynced,
         Self::DamageAsTornTail,
+        Self::MergeKeepsTrunkFlags,
+        Self::MergeDropsRecord,
     ];
 
     /// What it is called on a command line.
@@ -60,6 +66,8 @@ impl Mutant {
             Self::AppliedApart => "applied-apart",
             Self::DirectoryNotSynced => "directory-not-synced",
             Self::DamageAsTornTail => "damage-as-torn-tail",
+            Self::MergeKeepsTrunkFlags => "merge-keeps-trunk-flags",
+            Self::MergeDropsRecord => "merge-drops-record",
         }
     }
 

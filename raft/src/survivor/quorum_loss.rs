@@ -664,7 +664,7 @@ fn replay(fork: &dyn KvRead, slot: Slot, tail: &[Logged], records: &mut Vec<Reco
     records.iter().for_each(|record| record.add_to(&mut changes));
     for Logged { command, .. } in tail {
         let properties = command.op.properties();
-        if properties.allowed_on_island || properties.brings_account {
+        if properties.allowed_on_island || properties.brings_account || properties.replayed_on_island {
             let view = Changed {
                 base: fork,
                 batch: &changes,

@@ -114,6 +114,7 @@ impl GroupRouter {
                     mailboxes: Vec::new(),
                     messages: Vec::new(),
                     subscriptions: Vec::new(),
+                    records: None,
                 };
                 self.merge_account(id, &nothing_more, &|| {}).await?;
             }

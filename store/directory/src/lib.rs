@@ -5,16 +5,20 @@
 //!
 //! Not here: mailboxes, protocols, the group's state machine (crate `state`).
 
+mod json;
 mod login;
 mod op_ids;
 mod password;
 mod recipients;
+mod records;
 mod throttle;
 
+pub use json::{JsonError, RecordType, Typed};
 pub use login::{Account, LoginError};
 pub use op_ids::{OpIds, OpTicket};
 pub use password::{PasswordCost, PasswordError, hash_password};
 pub use recipients::{List, LookupError, Recipient};
+pub use records::RecordError;
 
 use std::sync::Arc;
 use std::time::Duration;

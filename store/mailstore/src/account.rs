@@ -455,7 +455,7 @@ impl AccountMail {
         Ok(expunged)
     }
 
-    async fn propose(&self, op: MailboxOp) -> Result<Outcome, StoreError> {
+    pub(crate) async fn propose(&self, op: MailboxOp) -> Result<Outcome, StoreError> {
         self.check_writable()?;
         let mut following = Redirects::default();
         loop {

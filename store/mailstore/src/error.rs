@@ -76,6 +76,12 @@ impl From<ProposeError> for StoreError {
     }
 }
 
+impl From<directory::JsonError> for StoreError {
+    fn from(error: directory::JsonError) -> Self {
+        Self::Internal(error.to_string())
+    }
+}
+
 impl From<DiskError> for StoreError {
     fn from(error: DiskError) -> Self {
         match error.kind {

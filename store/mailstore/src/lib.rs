@@ -13,6 +13,7 @@ mod error;
 mod ingest;
 mod intake;
 mod message;
+mod records;
 mod redeliver;
 mod references;
 mod relocate;

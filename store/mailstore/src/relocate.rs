@@ -513,10 +513,10 @@ impl Mover<'_> {
         let mut messages = BTreeMap::new();
         let mut order = Vec::new();
         for (key, value) in &rows {
-            if let Some(message) = relocation::message_of(key, value)?
-                && messages.insert(message.blob, message.size).is_none()
+            if let Some((blob, size)) = relocation::blob_of(key, value)?
+                && messages.insert(blob, size).is_none()
             {
-                order.push((message.blob, message.size));
+                order.push((blob, size));
             }
         }
         let missing = self.store.look_at(self.to, |view| {
@@ -540,8 +540,8 @@ impl Mover<'_> {
 
         let (mut part, mut news, mut span) = (Vec::new(), News::default(), piece);
         for (key, value) in rows {
-            if let Some(message) = relocation::message_of(&key, &value)?
-                && missing.remove(&message.blob)
+            if let Some((blob, _)) = relocation::blob_of(&key, &value)?
+                && missing.remove(&blob)
             {
                 let Some(new) = coming.next().await else { break };
                 news.add(new?)?;

@@ -30,7 +30,7 @@ use bytes::Bytes;
 use core_types::{AccountId, GroupId, NodeId, SiteId};
 use directory::{Account, LookupError};
 use serde::de::DeserializeOwned;
-use state::command::DeliveryTarget;
+use state::command::{DeliveryTarget, Receipts};
 use state::outcome::Placed;
 use state::{Command, Outcome, Refusal};
 use tokio::time::Instant;
@@ -182,6 +182,19 @@ impl MailStore {
         self.call_group(group, ask, terms.timeout).await
     }
 
+    /// Stores a blob on the voters of a group that has no replica here. The caller has checked the feature level.
+    pub(crate) async fn forward_blob(
+        &self,
+        group: GroupId,
+        bytes: &Ingested,
+        timeout: Duration,
+    ) -> Result<Receipts, StoreError> {
+        self.inner.blobs.put(&bytes.sealed).await?;
+        let (blob, size) = (bytes.blob(), bytes.size());
+        self.call_group(group, Operation::StoreBlob { blob, size }, timeout)
+            .await
+    }
+
     /// Asks a group, here or elsewhere, of an account that moves.
     pub(crate) async fn call_relocation<T: DeserializeOwned>(
         &self,
@@ -247,12 +260,14 @@ impl MailStore {
     ) -> Result<T, StoreError> {
         // Bytes take their time once a node is reached.
         let on_its_way = match ask {
-            Operation::Deliver { size, .. } => Duration::from_secs(size / BYTES_PER_SECOND_LEAST),
+            Operation::Deliver { size, .. } | Operation::StoreBlob { size, .. } => {
+                Duration::from_secs(size / BYTES_PER_SECOND_LEAST)
+            }
             _ => Duration::ZERO,
         };
         let deadline = deadline + on_its_way;
         let (is_delivery, is_wait) = (
-            matches!(ask, Operation::Deliver { .. }),
+            matches!(ask, Operation::Deliver { .. } | Operation::StoreBlob { .. }),
             matches!(ask, Operation::Changed { .. }),
         );
         let mut request = Request {

@@ -17,7 +17,7 @@ use crate::remote::SubscriptionSlot;
 pub(crate) enum Topic {
     /// Messages of a mailbox, its name, its end.
     Mailbox(MailboxGuid),
-    /// Mailboxes and subscriptions of an account.
+    /// Mailboxes, subscriptions and records of an account.
     Account(AccountId),
     /// The queue of the groups here.
     Queue,

@@ -10,12 +10,14 @@ use blobstore::BlobService;
 use bytes::Bytes;
 use consensus::Consensus as _;
 use consensus::local::LocalGroups;
+use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use core_types::{AccountId, Address, Flags, GroupId, MailboxName, NodeId, SiteId, Uid, UnixMillis};
 use directory::Account;
 use mailstore::testing::{DOMAIN, TestStore};
 use mailstore::{AccountMail, DeliverTo, Delivered, EnvelopeFrom, Ingested, RemoteService, StoreError};
 use state::DirectoryOp;
 use state::mailbox::Reader;
+use state::records::{Expected, MergePolicy, RecordKey};
 use state::rows::{Credential, MessageRow};
 use transport::{Refused, Service, ServiceId};
 
@@ -449,5 +451,53 @@ async fn an_account_comes_from_another_site_while_it_is_used() {
     assert_eq!(rows.len(), usize::try_from(expected + 1).unwrap());
     for row in &rows {
         assert_eq!(mail.open(row).await.unwrap().read_all(0..100).await.unwrap(), MESSAGE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_are_written_read_and_watched_from_a_node_without_a_replica() {
+    let sites = Sites::new().await;
+    let mail = sites.here.store.account(&sites.eva);
+    let (key, large) = (RecordKey::new("card", "a"), vec![7; RECORD_INLINE_BYTES_MAX + 1]);
+    let put = mail.put_record(key.clone(), Expected::Absent, &large, MergePolicy::KeepBoth);
+    let version = put.await.unwrap();
+    let record = mail.record(&key).await.unwrap().unwrap();
+    let blob = record.value.blob().unwrap();
+    assert!(sites.second.store.blobs().open_blob(blob).await.is_ok());
+    assert_eq!(mail.records("card", "", None, 9).await.unwrap().records, [record]);
+
+    let mut watch = mail.watch_records();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    watch.take_changed();
+    let (at_home, other) = (sites.second.store.account(&sites.eva), vec![8; large.len()]);
+    let put = at_home.put_record(key, Expected::Version(version), &other, MergePolicy::KeepBoth);
+    put.await.unwrap();
+    let changed = tokio::time::timeout(Duration::from_secs(1), watch.changed());
+    changed.await.unwrap();
+    let found = mail.record_changes("card", "", version, 9).await.unwrap().unwrap();
+    let value = found.changes[0].value.as_ref().unwrap();
+    assert_eq!(mail.read_value(value).await.unwrap(), other);
+}
+
+#[tokio::test(start_paused = true)]
+async fn below_level_2_nothing_about_records_is_sent_to_another_node() {
+    let sites = Sites::new().await;
+    sites.here.groups.set_level(1);
+    for node in [FIRST, SECOND] {
+        sites.here.answer(node, ServiceId::STORE, Arc::new(Still));
+    }
+    let (mail, key) = (sites.here.store.account(&sites.eva), RecordKey::new("card", "a"));
+    assert_eq!(mail.record(&key).await.unwrap(), None);
+    let page = mail.records("card", "", None, 9).await.unwrap();
+    assert_eq!(page.records, []);
+    let found = mail.record_changes("card", "", page.version, 9).await.unwrap();
+    assert_eq!(found.unwrap().changes, []);
+    for size in [1, RECORD_INLINE_BYTES_MAX + 1] {
+        let bytes = vec![7; size];
+        let put = mail.put_record(key.clone(), Expected::Any, &bytes, MergePolicy::KeepBoth);
+        assert!(matches!(
+            put.await,
+            Err(StoreError::Refused(state::Refusal::NeedsLevel(2)))
+        ));
     }
 }

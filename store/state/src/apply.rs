@@ -16,9 +16,11 @@ mod idempotency;
 mod mailboxes;
 mod merge;
 mod merge_queue;
+mod merge_records;
 mod messages;
 mod prune;
 mod queue;
+mod records;
 pub(crate) mod recovery;
 mod refusal_codes;
 mod relocation;
@@ -207,6 +209,7 @@ fn begin<'a>(view: &'a dyn KvRead, side: Side, level: u32, time: UnixMillis, com
     };
     let mut tx = Tx::new(view, slot, time, command.time);
     tx.level = level;
+    tx.op_id = command.op_id;
     if let Side::Island { is_sole, .. } = side {
         (tx.is_sole, tx.shared) = (is_sole, (!is_sole).then_some(command.op_id));
     }
@@ -222,7 +225,9 @@ fn op_time(previous: Option<UnixMillis>, claimed: UnixMillis) -> UnixMillis {
 }
 
 fn run(tx: &mut Tx<'_>, kind: MachineKind, may_decide: bool, op: &Op) -> Result<Outcome, Halt> {
-    if !may_decide && !op.properties().allowed_on_island {
+    let properties = op.properties();
+    let is_replayed = properties.replayed_on_island && tx.shared.is_some();
+    if !may_decide && !properties.allowed_on_island && !is_replayed {
         return refuse(Refusal::NeedsMajority);
     }
     match (kind, op) {
@@ -351,6 +356,7 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         MailboxOp::MergeQueue { island, part } => merge_queue::apply(tx, *island, part),
         MailboxOp::Relocate(step) => relocation::apply(tx, step),
         MailboxOp::TakeOver { island, revision } => take_over::apply(tx, island, *revision),
+        MailboxOp::ChangeRecords(batch) => records::apply(tx, batch),
     }
 }
 

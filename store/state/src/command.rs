@@ -13,6 +13,7 @@ use core_types::{
 use serde::{Deserialize, Serialize};
 
 use crate::island::{IslandId, QueuePart};
+use crate::records::{DirectoryChange, RecordBatch};
 use crate::relocation::Step;
 use crate::rows::{
     Credential, Exit, Forwarding, ListRow, NodeDuty, NodeUplink, Posting, QueueEntry, QueueEntryV1, RecipientState,
@@ -336,6 +337,8 @@ pub enum MailboxOp {
         /// The last of its ops that changed or showed something of an account, as far as this node has them.
         revision: u64,
     },
+    /// Writes and deletes records of an account, all or none.
+    ChangeRecords(RecordBatch),
 }
 
 /// What to do with flags.
@@ -715,6 +718,8 @@ pub enum DirectoryOp {
         /// Those of which it is known.
         inlets: Vec<crate::rows::Inlet>,
     },
+    /// Writes and deletes records of the directory in order, all or none.
+    ChangeRecords(Vec<DirectoryChange>),
 }
 
 /// What changes of a distribution list.

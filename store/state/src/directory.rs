@@ -8,6 +8,7 @@ mod lists;
 pub(crate) mod mirrors;
 mod nodes;
 mod reader;
+mod records;
 mod relocations;
 mod resolve;
 mod settings;

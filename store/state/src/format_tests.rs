@@ -118,6 +118,25 @@ fn an_island_account_keeps_its_bytes() {
     );
 }
 
+#[test]
+fn records_keep_their_bytes() {
+    let fixtures = fixtures::v2!();
+    fixtures.check::<rows::RecordHeadRow>("rows/30-record-head", store::VERSION);
+    fixtures.check::<rows::RecordRow>("rows/31-record", store::VERSION);
+    fixtures.check::<crate::records::RecordKey>("rows/32-record-change", store::VERSION);
+    fixtures.check::<rows::RecordScopeRow>("rows/60-record-scope", store::VERSION);
+    fixtures.check::<rows::DirectoryRecordRow>("rows/61-directory-record", store::VERSION);
+    fixtures.check_with(
+        "island-account-with-records",
+        |(account, records): &(IslandAccount, island::IslandRecords)| {
+            let (mut account, records) = (account.clone(), records.clone());
+            account.records = Some(records);
+            account.encode().unwrap()
+        },
+        |bytes| IslandAccount::decode(bytes).map(|account| (account.clone(), account.records.unwrap())),
+    );
+}
+
 /// Applies one line of a log and returns the outcome and the manifest lines as JSON.
 fn apply_line(engine: &MemoryEngine, kind: MachineKind, mode: &str, bytes: &[u8]) -> String {
     let (mode, number) = mode.split_once(':').unwrap_or((mode, "0"));
@@ -185,4 +204,25 @@ fn logs_replay_to_their_digests_and_fill_every_key_space() {
         Space::Cluster as u8..=Space::DomainHome as u8,
     ];
     assert_eq!(spaces, expected.into_iter().flatten().collect());
+}
+
+#[test]
+fn logs_of_records_replay_to_their_digests() {
+    let mut spaces = BTreeSet::new();
+    for (log, kind) in [
+        ("mailbox/records-trunk", MachineKind::Mailbox),
+        ("mailbox/records-island", MachineKind::Mailbox),
+        ("directory/records", MachineKind::Directory),
+    ] {
+        let path = format!("{}/logs/{log}.txt", fixtures::v2!().0);
+        replay(Path::new(&path), kind, &mut spaces);
+    }
+    let expected = [
+        Space::RecordHead,
+        Space::Record,
+        Space::RecordChange,
+        Space::RecordScope,
+        Space::DirectoryRecord,
+    ];
+    assert!(expected.iter().all(|space| spaces.contains(&(*space as u8))));
 }

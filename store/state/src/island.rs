@@ -7,6 +7,7 @@
 //! Not here: merging ([`crate::MailboxOp::MergeIsland`]), journals, who is alone.
 
 mod queue;
+mod records;
 mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,8 @@ use crate::rows::{ChangeRow, DeletedMailboxRow, GuidRow, MailboxRow, MessageRow,
 use crate::store::{self, ReadError};
 
 pub use queue::{IslandEntry, QueuePart, hand_in_queue, has_sole};
+pub use records::IslandRecords;
+pub(crate) use records::written as written_records;
 pub(crate) use shared::noted as noted_flags;
 pub use shared::{Shared, SharedFlagsRow, SharedNameRow, SharedSubscriptionRow};
 
@@ -79,6 +82,9 @@ pub struct IslandAccount {
     pub messages: Vec<IslandMessage>,
     /// Names to which it subscribed (`true`) or ended that.
     pub subscriptions: Vec<(MailboxName, bool)>,
+    /// The records that it wrote. They are encoded behind the rest, in version 2.
+    #[serde(skip)]
+    pub records: Option<IslandRecords>,
 }
 
 impl IslandAccount {
@@ -87,7 +93,10 @@ impl IslandAccount {
     /// # Errors
     /// [`CodecError`] when it is larger than [`ISLAND_ACCOUNT_BYTES_MAX`].
     pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
-        let mut bytes = codec::encode(VERSION, self, ISLAND_ACCOUNT_BYTES_MAX)?;
+        let mut bytes = match &self.records {
+            None => codec::encode(VERSION, self, ISLAND_ACCOUNT_BYTES_MAX)?,
+            Some(records) => codec::encode(VERSION_WITH_RECORDS, &(self, records), ISLAND_ACCOUNT_BYTES_MAX)?,
+        };
         let sum = blake3::hash(&bytes);
         bytes.extend_from_slice(sum.as_bytes());
         Ok(bytes)
@@ -97,6 +106,7 @@ impl IslandAccount {
     /// with the fork point it would undo what people did with that on the trunk since, and what the island itself took back would stay.
     ///
     /// Numbers still go by the fork point: whoever looked at the island has not seen what came to the trunk since then.
+    /// Records need no rebase, because the trunk's history names the writes that it has merged.
     pub fn rebase(&mut self, merged: &Self) {
         let messages: BTreeMap<_, _> = merged.messages.iter().map(|then| (then.guid, then)).collect();
         for message in &mut self.messages {
@@ -134,12 +144,19 @@ impl IslandAccount {
             let old = codec::decode(VERSION, bytes, ISLAND_ACCOUNT_BYTES_MAX);
             return old.map_err(|_| CodecError::Malformed("pieces of different times".to_owned()));
         }
+        if codec::version_of(encoded) == Some(VERSION_WITH_RECORDS) {
+            let (part, records): (Self, _) = codec::decode(VERSION_WITH_RECORDS, encoded, ISLAND_ACCOUNT_BYTES_MAX)?;
+            let records = Some(records);
+            return Ok(Self { records, ..part });
+        }
         codec::decode(VERSION, encoded, ISLAND_ACCOUNT_BYTES_MAX)
     }
 }
 
 /// The version of what is handed in.
 const VERSION: u8 = 1;
+/// The version if the island wrote records, which needs feature level 2.
+const VERSION_WITH_RECORDS: u8 = 2;
 
 /// What an island made of a mailbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,7 +281,7 @@ pub fn effect_of(key: &[u8], after: Option<&[u8]>) -> Option<Effect> {
     } else if is_in(Space::DeletedMailbox) {
         let tombstone: DeletedMailboxRow = store::decode(key, after?).ok()?;
         Some(of(tombstone.mailbox))
-    } else if is_in(Space::MailboxName) || is_in(Space::Subscription) {
+    } else if is_in(Space::MailboxName) || is_in(Space::Subscription) || is_in(Space::RecordHead) {
         let account = AccountId(store::part(key, 1).ok()?);
         Some(Effect::MailboxList { account })
     } else {
@@ -367,6 +384,7 @@ pub fn hand_in(
         mailboxes,
         messages,
         subscriptions: subscriptions(fork, island, account)?,
+        records: written_records(fork, island, account)?,
     })
 }
 

@@ -22,7 +22,7 @@
 //! | 16 | account (16) message (16) | [`crate::rows::GuidRow`]: where a message is, or that it was here |
 //! | 17 | account (16) message (16) | [`crate::rows::RetainedRow`] |
 //! | 18 | mailbox (16) | [`crate::rows::DeletedMailboxRow`]; its messages still stand in 14, 15 and 16 |
-//! | 19 | blob (32) | how many rows of 14, 17 and 1B refer to the blob |
+//! | 19 | blob (32) | how many rows of 14, 17, 1B and 31 refer to the blob |
 //! | 1A | blob (32) | the message's structure, for as long as the blob is referred to |
 //! | 1B | queue id (16) | [`crate::rows::QueueEntry`] |
 //! | 1C | due (8) queue id (16) | an entry that is not held, by when it is due |
@@ -42,6 +42,9 @@
 //! | 2A | account (16) message (16) | on an island only: [`crate::island::SharedFlagsRow`] |
 //! | 2B | account (16) mailbox (16) | on an island only: [`crate::island::SharedNameRow`] |
 //! | 2C | account (16) name | on an island only: [`crate::island::SharedSubscriptionRow`] |
+//! | 30 | account (16) | [`crate::rows::RecordHeadRow`] |
+//! | 31 | account (16) kind 00 name | [`crate::rows::RecordRow`] |
+//! | 32 | account (16) counter (8) | the [`RecordKey`] of the record whose version has that counter |
 //! | 40 | | [`crate::rows::ClusterRow`] |
 //! | 41 | site (2) | [`crate::rows::SiteRow`] |
 //! | 42 | node (8) | [`crate::rows::NodeRow`] |
@@ -68,6 +71,8 @@
 //! | 57 | node (8) | [`crate::rows::InletsRow`] |
 //! | 58 | group (4) | [`crate::rows::MirrorRow`] |
 //! | 59 | domain | the site at which its new accounts live |
+//! | 60 | scope | [`crate::rows::RecordScopeRow`]; a scope is 00, or 01 domain 00, or 02 account (16) |
+//! | 61 | scope, kind 00 name | [`crate::rows::DirectoryRecordRow`] |
 //!
 //! Not here: what is in the rows ([`crate::rows`]).
 
@@ -81,6 +86,7 @@ use core_types::{
 
 pub(crate) use self::class::OnMove;
 use crate::island::IslandId;
+use crate::records::{RecordKey, Scope};
 
 /// Declares [`Space`] together with the list of its variants.
 macro_rules! spaces {
@@ -136,6 +142,9 @@ spaces! {
     IslandFlags = 0x2A,
     IslandName = 0x2B,
     IslandSubscription = 0x2C,
+    RecordHead = 0x30,
+    Record = 0x31,
+    RecordChange = 0x32,
     Cluster = 0x40,
     Site = 0x41,
     Node = 0x42,
@@ -162,6 +171,8 @@ spaces! {
     Inlets = 0x57,
     Mirror = 0x58,
     DomainHome = 0x59,
+    RecordScope = 0x60,
+    DirectoryRecord = 0x61,
 }
 
 impl Space {
@@ -327,6 +338,20 @@ pub(crate) fn arriving_mailbox(account: AccountId, mailbox: MailboxGuid) -> Vec<
     Space::ArrivingMailbox.key(&[&account.0, &mailbox.0])
 }
 
+pub(crate) fn record(account: AccountId, key: &RecordKey) -> Vec<u8> {
+    Space::Record.key(&[&account.0, key.kind.as_bytes(), &[0], key.name.as_bytes()])
+}
+
+pub(crate) fn record_change(account: AccountId, counter: u64) -> Vec<u8> {
+    Space::RecordChange.key(&[&account.0, &counter.to_be_bytes()])
+}
+
+/// The range of an account's record changes above a counter.
+pub(crate) fn record_changes_after(account: AccountId, counter: u64) -> (Vec<u8>, Vec<u8>) {
+    let (_, to) = Space::RecordChange.range(&[&account.0]);
+    (record_change(account, counter.saturating_add(1)), to)
+}
+
 /// What an island made of an account.
 pub(crate) fn of_island(island: &IslandId, account: AccountId) -> Vec<u8> {
     [&named(island)[..], &account.0].concat()
@@ -440,6 +465,19 @@ pub(crate) fn catch_all(domain: &Domain) -> Vec<u8> {
 
 pub(crate) fn recovered_group(group: GroupId, life: Incarnation) -> Vec<u8> {
     Space::RecoveredGroup.key(&[&group.0.to_be_bytes(), &life.0.to_be_bytes()])
+}
+
+/// The key part of a scope. None is a prefix of another.
+pub(crate) fn scope(scope: &Scope) -> Vec<u8> {
+    match scope {
+        Scope::Cluster => vec![0],
+        Scope::Domain(domain) => [&[1], domain.as_str().as_bytes(), &[0]].concat(),
+        Scope::Account(account) => [&[2], account.0.as_slice()].concat(),
+    }
+}
+
+pub(crate) fn directory_record(owner: &Scope, key: &RecordKey) -> Vec<u8> {
+    Space::DirectoryRecord.key(&[&scope(owner), key.kind.as_bytes(), &[0], key.name.as_bytes()])
 }
 
 #[cfg(test)]

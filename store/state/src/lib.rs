@@ -24,6 +24,7 @@ pub mod manifest;
 pub mod memory_engine;
 pub mod outcome;
 pub mod overlay;
+pub mod records;
 pub mod recovery;
 pub mod relocation;
 pub mod rows;

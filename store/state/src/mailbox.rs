@@ -38,7 +38,7 @@ pub struct Changes {
 /// How much an account keeps and may keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quota {
-    /// Octets of its messages.
+    /// Octets of its messages and records.
     pub used_bytes: u64,
     /// Number of its messages.
     pub message_count: u64,
@@ -89,6 +89,12 @@ impl<'a> Reader<'a> {
             })?;
         }
         Ok(accounts)
+    }
+
+    /// The account's generic records.
+    #[must_use]
+    pub fn records(&self, account: AccountId) -> crate::records::Reader<'a> {
+        crate::records::Reader::new(self.view, account)
     }
 
     /// How much the account keeps and may keep.
@@ -262,7 +268,7 @@ impl<'a> Reader<'a> {
         found.iter().map(|key| store::part(key, 1).map(BlobId)).collect()
     }
 
-    /// Whether a row refers to the blob: a message, a retained one, or an entry of the queue.
+    /// Whether a row refers to the blob: a message, a retained one, a record, or an entry of the queue.
     pub fn references_blob(&self, blob: BlobId) -> Result<bool, ReadError> {
         Ok(self.view.get(&keys::blob(blob))?.is_some())
     }
@@ -378,14 +384,15 @@ impl<'a> Reader<'a> {
         crate::digest::stored(self.view)
     }
 
-    /// How much the group holds. Costs one row for each account and one key for each queue entry.
+    /// How much the group holds. Costs two rows for each account and one key for each queue entry.
     pub fn counts(&self) -> Result<Counts, ReadError> {
         let mut counts = Counts::default();
-        store::scan(self.view, &Space::Account.range(&[]), &mut |_, row: AccountRow| {
+        store::scan(self.view, &Space::Account.range(&[]), &mut |key, row: AccountRow| {
+            let records = self.records(AccountId(store::part(key, 1)?)).used_bytes()?;
             counts.accounts += 1;
             counts.mailboxes += u64::from(row.mailbox_count);
             counts.messages += row.message_count;
-            counts.message_bytes += row.used_bytes;
+            counts.message_bytes += row.used_bytes.saturating_sub(records);
             Ok(true)
         })?;
         counts.queue_entries = store::keys(self.view, &Space::Queue.range(&[]), usize::MAX)?.len() as u64;

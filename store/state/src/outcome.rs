@@ -3,6 +3,7 @@
 use core_types::{AccountId, BlobId, GroupId, MailboxGuid, MessageGuid, ModSeq, NodeId, Uid, UidValidity};
 use serde::{Deserialize, Serialize};
 
+use crate::records::Version;
 use crate::rows::AccountRow;
 
 /// What came of a command. Kept with the [`core_types::OpId`] until it is settled.
@@ -79,6 +80,8 @@ pub enum Outcome {
         /// It lives in the other group already.
         has_left: bool,
     },
+    /// Of `ChangeRecords`: the new version for each change, or `None` for a deletion.
+    RecordsChanged(Vec<Option<Version>>),
 }
 
 /// What a merge made of an account: how often each rule of `docs/design/survivor-mode.md` decided.
@@ -225,6 +228,9 @@ pub enum Refusal {
          `everpost cluster upgrade`"
     )]
     NeedsLevel(u32),
+    /// The condition of the change at this index of a `ChangeRecords` does not hold.
+    #[error("the record was changed meanwhile; read it again and retry")]
+    RecordConflict(u32),
 }
 
 /// What changed, for those who watch. Not part of the state.
@@ -239,7 +245,7 @@ pub enum Effect {
         /// Its HIGHESTMODSEQ now.
         highest_modseq: ModSeq,
     },
-    /// The account's list of mailboxes or subscriptions changed.
+    /// The account's list of mailboxes, its subscriptions or its records changed.
     MailboxList {
         /// Whose.
         account: AccountId,

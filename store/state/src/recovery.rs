@@ -15,7 +15,7 @@ use core_types::{AccountId, Batch, Flags, Incarnation, KvEngine, KvRead, Mailbox
 use serde::Serialize;
 
 use crate::group;
-use crate::island::{self, ForkMailbox, IslandAccount, IslandId, NoteRow};
+use crate::island::{self, ForkMailbox, IslandAccount, IslandId, IslandRecords, NoteRow};
 use crate::keys::{self, Space};
 use crate::mailbox::Reader;
 use crate::memory_engine::MemoryEngine;
@@ -52,8 +52,10 @@ impl Held<'_> {
         for key in store::keys(self.held, &Space::Account.range(&[]), usize::MAX)? {
             let account = AccountId(store::part(&key, 1)?);
             let notes = self.notes(account, deleted.remove(&account).unwrap_or_default(), is_shown)?;
-            if !notes.is_empty() || !self.subscribed(account)?.is_empty() {
-                parts.push(self.hand_in_account(id, account, &notes)?);
+            let records = self.records(account)?;
+            if !notes.is_empty() || !self.subscribed(account)?.is_empty() || records.is_some() {
+                let part = self.hand_in_account(id, account, &notes)?;
+                parts.push(IslandAccount { records, ..part });
             }
         }
         Ok(parts)
@@ -71,6 +73,20 @@ impl Held<'_> {
             batch: &noted,
         };
         island::hand_in(id, 1, &fork, &now, account)
+    }
+
+    /// The records that were written here since the fork.
+    fn records(&self, account: AccountId) -> Result<Option<IslandRecords>, ReadError> {
+        let Some(mut records) = island::written_records(self.trunk, self.held, account)? else {
+            return Ok(None);
+        };
+        // The new life applied the tail of its log under other versions than this side.
+        for op in crate::records::head(self.trunk, account)?.history.shared_ops() {
+            if group::Reader::new(self.held).has_decided(op)? {
+                records.history.share(op);
+            }
+        }
+        Ok(Some(records))
     }
 
     /// Whether somebody may have been shown this side after the new life began. Only whether messages get other UIDs rests on the
@@ -141,6 +157,11 @@ impl Held<'_> {
                     put(&mut fork, keys::message(mailbox, uid), &row)?;
                 }
             }
+        }
+        // Records are compared with the new life itself, so none is to differ from this state.
+        let head = Space::RecordHead.key(&[&account.0]);
+        if let Some(row) = self.held.get(&head)? {
+            fork.put(head, row);
         }
         let only_here = self.subscribed(account)?;
         for name in Reader::new(self.held).subscriptions(account)? {

@@ -18,7 +18,7 @@ use crate::apply::millis;
 use crate::command::Receipts;
 use crate::keys::{self, OnMove, Space};
 use crate::outcome::Refusal;
-use crate::rows::{AccountRow, ArrivingRow, DeletedMailboxRow, Doomed, LeavingRow, MessageRow, RetainedRow};
+use crate::rows::{AccountRow, ArrivingRow, DeletedMailboxRow, Doomed, LeavingRow, MessageRow, RecordRow, RetainedRow};
 use crate::store::{self, ReadError};
 
 /// A step on the way. The first three are for the group that an account leaves, the next three for the one to which it goes.
@@ -339,10 +339,14 @@ const SOON: Duration = Duration::from_secs(24 * 3600);
 
 fn of_account(doomed: &Doomed, account: AccountId, mailboxes: &BTreeSet<MailboxGuid>) -> bool {
     match doomed {
-        Doomed::Retained(owner, _) | Doomed::Guid(owner, _) => *owner == account,
+        Doomed::Retained(owner, _) | Doomed::Guid(owner, _) | Doomed::RecordTombstone(owner, _) => *owner == account,
         Doomed::Vanished(mailbox, ..) | Doomed::Mailbox(mailbox) => mailboxes.contains(mailbox),
         // The group's own.
-        Doomed::QueueGone(_) | Doomed::Merged(..) | Doomed::Staged(..) | Doomed::MergedQueue(_) => false,
+        Doomed::QueueGone(_)
+        | Doomed::Merged(..)
+        | Doomed::Staged(..)
+        | Doomed::MergedQueue(_)
+        | Doomed::Records(_) => false,
     }
 }
 
@@ -360,6 +364,18 @@ pub fn message_of(key: &[u8], value: &[u8]) -> Result<Option<MessageRow>, ReadEr
     } else {
         Ok(None)
     }
+}
+
+/// The blob that a message's or record's row refers to, with its size.
+///
+/// # Errors
+/// [`ReadError`] when the row does not decode.
+pub fn blob_of(key: &[u8], value: &[u8]) -> Result<Option<(BlobId, u64)>, ReadError> {
+    if Space::of(key) == Some(Space::Record) {
+        let row: RecordRow = store::decode(key, value)?;
+        return Ok(row.value.and_then(|value| Some((value.blob()?, value.size()))));
+    }
+    Ok(message_of(key, value)?.map(|message| (message.blob, message.size)))
 }
 
 /// Hashes of the mailboxes' own rows, of those that are there. A message or a change of a mailbox never changes without it.

@@ -4,6 +4,7 @@ mod mirror;
 mod queue;
 mod queue_v1;
 mod recipients;
+mod records;
 mod recovery;
 mod relocation;
 mod wan;
@@ -12,6 +13,7 @@ pub use mirror::MirrorRow;
 pub use queue::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 pub use queue_v1::QueueEntryV1;
 pub use recipients::{Forwarding, ListRow, Posting, SentRow, SubmissionRow};
+pub use records::{DirectoryRecordRow, RecordHeadRow, RecordRow, RecordScopeRow};
 pub use recovery::{RecoveredGroupRow, RecoveredRow, RecoveryRow};
 pub use relocation::{ArrivingRow, LeavingRow, RelocationRow};
 pub use wan::{Exit, ExitsRow, Inlet, InletsRow, SealKeyRow, Secret};
@@ -49,7 +51,7 @@ pub struct AccountRow {
     pub uid_validity_last: UidValidity,
     /// Octets it may keep; `None` for no limit.
     pub quota_bytes: Option<u64>,
-    /// Octets of its messages, retained ones not counted.
+    /// Octets of its messages and records, retained ones not counted.
     pub used_bytes: u64,
     /// Number of its messages, retained ones not counted.
     pub message_count: u64,
@@ -434,4 +436,8 @@ pub enum Doomed {
     Staged(IslandId, AccountId, u32),
     /// The memory that what an island made of its queue is merged.
     MergedQueue(IslandId),
+    /// The tombstone of a record, by the counter of its version.
+    RecordTombstone(AccountId, u64),
+    /// The records of a removed account.
+    Records(AccountId),
 }

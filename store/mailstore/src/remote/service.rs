@@ -80,6 +80,13 @@ impl MailStore {
                 };
                 wire::encode(&self.deliver_to_group(group, &message, targets, terms).await?)
             }
+            Operation::StoreBlob { blob, size } => {
+                self.check_room(size).await?;
+                self.fetch_once(&self.inner.fetcher.urgently(), blob, size, vec![from])
+                    .await?;
+                let bytes = self.take_from(blob, vec![from]).await?;
+                wire::encode(&self.store_blob(group, &bytes).await?)
+            }
             Operation::OfAccount(question) => {
                 self.inner.groups.read_barrier(group, timeout).await?;
                 self.serve_relocation(group, question).await
@@ -198,6 +205,19 @@ async fn serve_query(mail: &AccountMail, look: Query) -> Result<Vec<u8>, StoreEr
         }
         Query::Quota => wire::encode(&mail.quota().await?),
         Query::Structures(guid) => wire::encode(&mail.structures_from(guid).await?),
+        Query::Record(key) => wire::encode(&mail.record(&key).await?),
+        Query::Records {
+            kind,
+            prefix,
+            after,
+            limit,
+        } => wire::encode(&mail.records(&kind, &prefix, after.as_deref(), count(limit)).await?),
+        Query::RecordChanges {
+            kind,
+            prefix,
+            since,
+            limit,
+        } => wire::encode(&mail.record_changes(&kind, &prefix, since, count(limit)).await?),
     }
 }
 

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::command::DeliveryTarget;
+use state::records::{RecordKey, Version};
 use state::relocation::{Known, Span};
 use state::rows::MessageRow;
 use state::{Command, Refusal};
@@ -54,6 +55,8 @@ pub(crate) enum Operation {
     },
     /// What whoever moves an account has to know.
     OfAccount(RelocationRequest),
+    /// Stores a blob that the sender has on the group's voters; their receipts. Needs feature level 2.
+    StoreBlob { blob: BlobId, size: u64 },
 }
 
 /// What is asked of a group that an account leaves, or to which it goes. Answered as the function of [`state::relocation`] with that name
@@ -96,6 +99,20 @@ pub(crate) enum Query {
     Quota,
     /// The structures of a message and of those behind it in its mailbox, since whoever asks for one asks for the next.
     Structures(MessageGuid),
+    /// This and the following need feature level 2.
+    Record(RecordKey),
+    Records {
+        kind: String,
+        prefix: String,
+        after: Option<String>,
+        limit: u32,
+    },
+    RecordChanges {
+        kind: String,
+        prefix: String,
+        since: Version,
+        limit: u32,
+    },
 }
 
 /// Messages of one moment.
@@ -119,7 +136,7 @@ pub(crate) struct ChangeBatch {
     pub(crate) place: FeedPosition,
     /// It is not known any more: everything is to be looked at anew.
     pub(crate) is_all: bool,
-    /// Accounts, with the mailbox that changed; with none, their list of mailboxes.
+    /// Accounts, with the mailbox that changed; with none, their list of mailboxes or their records.
     pub(crate) changes: Vec<(AccountId, Option<MailboxGuid>)>,
 }
 
@@ -217,5 +234,14 @@ mod format_tests {
         FIXTURES.check::<Vec<(BlobId, ByteBuf)>>("results/structures", VERSION);
         FIXTURES.check::<(Vec<Row>, Span)>("results/rows", VERSION);
         FIXTURES.check::<Option<ArrivingRow>>("results/arriving", VERSION);
+    }
+
+    #[test]
+    fn results_of_records_keep_their_bytes() {
+        let fixtures = fixtures::v2!();
+        fixtures.check::<Option<state::records::Record>>("results/record", VERSION);
+        fixtures.check::<state::records::RecordPage>("results/records", VERSION);
+        fixtures.check::<Option<state::records::RecordChanges>>("results/record-changes", VERSION);
+        fixtures.check::<state::command::Receipts>("results/store-blob", VERSION);
     }
 }

@@ -3,8 +3,8 @@
 use core_types::limits::MAILBOXES_PER_ACCOUNT_MAX;
 use core_types::{AccountId, MailboxGuid, MailboxName, UidValidity};
 
-use crate::apply::mailboxes;
 use crate::apply::tx::{Halt, Tx, refuse};
+use crate::apply::{mailboxes, records};
 use crate::island::SharedSubscriptionRow;
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
@@ -21,13 +21,15 @@ pub(crate) fn create(
     if tx.exists(&keys::account(account))? {
         return refuse(Refusal::AlreadyExists);
     }
+    // Records that are retained since a removal belong to the account again.
+    let used_bytes = crate::records::head(tx.view(), account)?.bytes;
     tx.add_account(
         account,
         AccountRow {
             inbox,
             uid_validity_last: UidValidity(0),
             quota_bytes,
-            used_bytes: 0,
+            used_bytes,
             message_count: 0,
             mailbox_count: 0,
             subscription_count: 0,
@@ -52,6 +54,7 @@ pub(crate) fn remove(tx: &mut Tx<'_>, account: AccountId) -> Result<Outcome, Hal
             tx.delete(key);
         }
     }
+    records::retain(tx, account)?;
     tx.remove_account(account);
     tx.announce_list(account);
     tx.manifest(manifest::account_gone(account));

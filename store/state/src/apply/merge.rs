@@ -6,13 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::limits::{DELIVERY_MEMORY, ISLAND_ACCOUNT_BYTES_MAX, ISLAND_PIECE_BYTES, RETENTION};
+use core_types::mutants::{self, Mutant};
 use serde_bytes::{ByteBuf, Bytes};
 
 use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity};
 
 use crate::apply::messages::Entering;
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{account, blobs, expunge, mailboxes, messages, millis, recovery, relocation};
+use crate::apply::{account, blobs, expunge, mailboxes, merge_records, messages, millis, recovery, relocation};
 use crate::group;
 use crate::island::{IslandAccount, IslandId, IslandMailbox, IslandMessage, Place, place};
 use crate::keys::{self, Space};
@@ -158,6 +159,7 @@ fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<Outcome, Halt> {
             Err(failed) => return Err(failed),
         }
     }
+    merge_records::apply(tx, part)?;
     Ok(Outcome::Merged(counts))
 }
 
@@ -460,7 +462,10 @@ impl Merge<'_> {
         let Some(row) = tx.message(account, mailbox, theirs.guid)? else {
             return Ok(());
         };
-        let flags = merged(&theirs.fork_flags, &row.flags, &theirs.row.flags);
+        let flags = match mutants::is_planted(Mutant::MergeKeepsTrunkFlags) {
+            true => row.flags.clone(),
+            false => merged(&theirs.fork_flags, &row.flags, &theirs.row.flags),
+        };
         let flags = known_flags(tx, account, mailbox, &flags)?;
         // Also where they come out as they were: somebody may have been told otherwise.
         messages::set_flags(tx, account, mailbox, &row, flags)

@@ -3,7 +3,7 @@
 use core_types::{MailboxGuid, UnixMillis};
 
 use crate::apply::tx::{Halt, Tx};
-use crate::apply::{blobs, idempotency};
+use crate::apply::{blobs, idempotency, records};
 use crate::keys::{self, Space};
 use crate::outcome::Outcome;
 use crate::rows::{Doomed, GuidRow, MessageRow, RetainedRow};
@@ -67,6 +67,8 @@ fn let_go(tx: &mut Tx<'_>, doomed: Doomed, limit: usize, rows: &mut usize) -> Re
         Doomed::Merged(island, account) => tx.delete(keys::merged(&island, account)),
         Doomed::MergedQueue(island) => tx.delete(keys::merged_queue(&island)),
         Doomed::Staged(island, account, piece) => tx.delete(keys::staged(&island, account, piece)),
+        Doomed::RecordTombstone(account, counter) => records::prune_tombstone(tx, account, counter)?,
+        Doomed::Records(account) => return records::prune_all(tx, account, limit, rows),
     }
     Ok(true)
 }

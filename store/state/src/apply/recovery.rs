@@ -14,7 +14,7 @@ use core_types::{AccountId, Batch, GroupId, Incarnation, KvRead, MailboxGuid, Mo
 
 use crate::apply::messages::{self, Entering};
 use crate::apply::tx::{Halt, Tx};
-use crate::apply::{ApplyError, MachineKind, millis, relocation};
+use crate::apply::{ApplyError, MachineKind, millis, records, relocation};
 use crate::island::{ForkMailbox, NoteRow};
 use crate::keys::{self, Space};
 use crate::rows::{
@@ -127,6 +127,7 @@ fn mailboxes(tx: &mut Tx<'_>, times: u32, recovery: &RecoveryRow) -> Result<(), 
     let accounts = store::keys(tx.view(), &Space::Account.range(&[]), usize::MAX)?;
     for key in accounts {
         let account = AccountId(store::part(&key, 1)?);
+        records::end_epoch(tx, account)?;
         let row: &mut AccountRow = tx.account(account)?;
         let last = row
             .uid_validity_last

@@ -17,7 +17,7 @@ use crate::command::Receipts;
 use crate::island::{IslandAccount, Place};
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
-use crate::relocation::{self, Brought, Step, message_of};
+use crate::relocation::{self, Brought, Step, blob_of, message_of};
 use crate::rows::{
     AccountRow, ArrivingRow, Destination, Doomed, LeavingRow, MailboxRow, QueueEntry, QueuedRecipient, RecipientState,
 };
@@ -148,17 +148,18 @@ fn bring(tx: &mut Tx<'_>, brought: &Brought) -> Result<Outcome, Halt> {
         if before.as_deref() == Some(value) {
             continue;
         }
-        let message = message_of(key, value).map_err(|error| invalid(&error))?;
-        if let Some(message) = message {
-            let structure = news.get(&message.blob);
-            if structure.is_none() && !tx.exists(&keys::blob(message.blob))? {
+        if let Some((blob, _)) = blob_of(key, value).map_err(|error| invalid(&error))? {
+            let structure = news.get(&blob);
+            if structure.is_none() && !tx.exists(&keys::blob(blob))? {
                 return refuse(Refusal::Invalid(
                     "the bytes of a message did not come with it".to_owned(),
                 ));
             }
             let structure = structure.map_or(&[][..], |structure| structure);
-            blobs::refer(tx, message.blob, &brought.receipts.nodes, structure)?;
-            if let Some(mailbox) = &place.mailbox {
+            blobs::refer(tx, blob, &brought.receipts.nodes, structure)?;
+            if let Some(mailbox) = &place.mailbox
+                && let Some(message) = message_of(key, value)?
+            {
                 arriving.messages += u64::from(before.is_none());
                 tx.manifest(manifest::add(account, mailbox.guid, &mailbox.name, &message));
             }
@@ -375,8 +376,8 @@ fn forget_arriving(tx: &mut Tx<'_>, account: AccountId) -> Result<(), Halt> {
 
 /// A row goes, or another one takes its place.
 fn let_go(tx: &mut Tx<'_>, key: &[u8], value: &[u8]) -> Result<(), Halt> {
-    if let Some(message) = message_of(key, value)? {
-        blobs::release(tx, message.blob)?;
+    if let Some((blob, _)) = blob_of(key, value)? {
+        blobs::release(tx, blob)?;
     }
     Ok(())
 }

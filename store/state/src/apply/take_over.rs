@@ -6,8 +6,8 @@
 
 use core_types::MailboxGuid;
 
-use crate::apply::merge_queue;
 use crate::apply::tx::{Halt, Tx, refuse};
+use crate::apply::{merge_queue, records};
 use crate::island::{self, IslandId, NoteRow};
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
@@ -30,6 +30,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, other: &IslandId, revision: u64) -> Result<
     }
     for account in island::accounts(tx.view())? {
         tx.put(keys::merged(other, account), &revision)?;
+        records::end_epoch(tx, account)?;
     }
     merge_queue::share(tx)
 }

@@ -9,6 +9,8 @@ mod model;
 mod queue;
 mod queue_islands;
 mod recipients;
+mod records;
+mod records_merge;
 mod recovery;
 mod relocation;
 mod repetitions;

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::codec::CodecError;
-use core_types::{AccountId, KvError, KvRead, MailboxGuid, MessageGuid, ModSeq, OpId, QueueId, Slot, UnixMillis};
+use core_types::{
+    AccountId, KvError, KvRead, MailboxGuid, MessageGuid, ModSeq, NodeId, OpId, QueueId, Slot, UnixMillis,
+};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -78,6 +80,8 @@ struct Edited {
 /// One command's changes. See the module.
 pub(crate) struct Tx<'a> {
     rows: Overlay<'a>,
+    /// The op; all zero in a recovery.
+    pub(crate) op_id: OpId,
     /// Who makes the change: the trunk, or an island.
     pub(crate) slot: Slot,
     /// On an island: nobody else was asked for it.
@@ -100,6 +104,11 @@ impl<'a> Tx<'a> {
     pub(crate) fn new(base: &'a dyn KvRead, slot: Slot, time: UnixMillis, claimed_time: UnixMillis) -> Self {
         Self {
             rows: Overlay::new(base),
+            op_id: OpId {
+                node: NodeId(0),
+                boot: 0,
+                seq: 0,
+            },
             slot,
             is_sole: false,
             shared: None,
@@ -312,7 +321,7 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Tells those who watch that the account's list of mailboxes or subscriptions changed.
+    /// Tells those who watch that the account's list of mailboxes, its subscriptions or its records changed.
     pub(crate) fn announce_list(&mut self, account: AccountId) {
         self.lists.insert(account);
     }
@@ -384,6 +393,8 @@ impl Doomed {
             Self::Merged(island, account) => (5, keys::merged(island, *account)),
             Self::Staged(island, account, piece) => (6, keys::staged(island, *account, *piece)),
             Self::MergedQueue(island) => (7, keys::merged_queue(island)),
+            Self::RecordTombstone(account, counter) => (8, keys::record_change(*account, *counter)),
+            Self::Records(account) => (9, account.0.to_vec()),
         }
     }
 }

@@ -5,6 +5,7 @@
 use core_types::Flags;
 
 use super::{DirectoryOp, GroupOp, MailboxOp, Op, Receipts};
+use crate::records::{self, MergePolicy};
 use crate::relocation::Step;
 use crate::rows::QueueEntry;
 
@@ -17,6 +18,8 @@ pub struct Properties<'a> {
     pub allowed_on_island: bool,
     /// It brings an account to the group. A survivor applies such ops from the uncommitted end of its log.
     pub brings_account: bool,
+    /// Even if it needs a quorum, a survivor applies it from the uncommitted end of its log, and the merge handles it.
+    pub replayed_on_island: bool,
     /// It is accepted on a nearly full disk, because it frees space or leads to that.
     pub allowed_on_full_disk: bool,
     /// It may change so many rows that it is applied on a blocking thread.
@@ -30,6 +33,7 @@ const PLAIN: Properties<'static> = Properties {
     level: 1,
     allowed_on_island: false,
     brings_account: false,
+    replayed_on_island: false,
     allowed_on_full_disk: false,
     may_take_long: false,
     receipts: None,
@@ -107,6 +111,7 @@ impl DirectoryOp {
             | Self::SetExits { .. }
             | Self::Site(_)
             | Self::SetInlets { .. } => 1,
+            Self::ChangeRecords(_) => records::LEVEL,
         }
     }
 }
@@ -175,6 +180,17 @@ impl MailboxOp {
                 level: entries.iter().map(QueueEntry::level).max().unwrap_or(1),
                 receipts: entries.first().map(|entry| &entry.receipts),
                 ..island
+            },
+            Self::ChangeRecords(batch) => Properties {
+                level: records::LEVEL,
+                allowed_on_island: batch
+                    .changes
+                    .iter()
+                    .all(|change| change.policy != MergePolicy::NeedsQuorum),
+                replayed_on_island: true,
+                allowed_on_full_disk: batch.changes.iter().all(|change| change.value.is_none()),
+                receipts: batch.blob.as_ref().map(|(_, receipts)| receipts),
+                ..quorum
             },
             Self::Relocate(step) => match &**step {
                 Step::Hold { .. } | Step::Send { .. } | Step::Clear { .. } => quorum,

@@ -5,10 +5,12 @@ use core_types::{AccountId, Address, GroupId};
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::directory::apply::{domain_of, no_such, reader};
+use crate::directory::records;
 use crate::directory::settings;
 use crate::keys::{self, Space};
 use crate::manifest;
 use crate::outcome::{Outcome, Refusal};
+use crate::records::Scope;
 use crate::rows::{AliasRow, Credential, DirectoryAccountRow, DomainRow, Forwarding, GroupRow};
 
 pub(crate) fn add(
@@ -78,6 +80,7 @@ pub(crate) fn remove(tx: &mut Tx<'_>, account: AccountId) -> Result<Outcome, Hal
     tx.delete(keys::directory_account(account));
     tx.delete(keys::by_address(Space::Address, &row.address));
     tx.delete(keys::forwarding(account));
+    records::remove_scope(tx, &Scope::Account(account))?;
     tx.delete(keys::setting(&settings::submission_limit_of(&row.address)));
     count_address(tx, domain, false)?;
     if let Some(group) = reader(tx).group(row.group)? {

@@ -5,9 +5,10 @@ use core_types::{Address, Domain, GroupId, Incarnation, NodeId, SiteId, UnixMill
 use crate::apply::recovery;
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::command::DirectoryOp;
-use crate::directory::{Reader, accounts, lists, mirrors, nodes, relocations, sites, uplinks};
+use crate::directory::{Reader, accounts, lists, mirrors, nodes, records, relocations, sites, uplinks};
 use crate::keys;
 use crate::outcome::{Effect, Outcome, Refusal};
+use crate::records::Scope;
 use crate::rows::{ClusterRow, DomainRow, GroupRow, JoinTokenRow, NodeRow, SiteRow};
 
 /// Mailbox groups of one site. Reason: each node of a site answers for each of them twice a second at most.
@@ -99,6 +100,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &DirectoryOp) -> Result<Outcome, Halt> 
         DirectoryOp::RelocationEnded { account, number } => relocations::ended(tx, *account, *number),
         DirectoryOp::RotateSealKey { secret } => sites::rotate_seal_key(tx, *secret),
         DirectoryOp::SetExits { node, exits } => uplinks::set_exits(tx, *node, exits),
+        DirectoryOp::ChangeRecords(changes) => records::change(tx, changes),
     }?;
     tx.effect(Effect::Directory);
     Ok(outcome)
@@ -345,6 +347,7 @@ fn remove_domain(tx: &mut Tx<'_>, domain: &Domain) -> Result<Outcome, Halt> {
         return refuse(Refusal::InUse(format!("{} addresses", row.address_count)));
     }
     tx.delete(keys::domain(domain));
+    records::remove_scope(tx, &Scope::Domain(domain.clone()))?;
     tx.delete(keys::catch_all(domain));
     tx.delete(keys::domain_home(domain));
     Ok(Outcome::Done)

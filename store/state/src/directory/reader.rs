@@ -3,9 +3,11 @@
 use core_types::limits::SUBMISSION_RECIPIENTS;
 use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId, SiteId, UnixMillis};
 
+use crate::directory::records;
 use crate::directory::resolve::{self, Resolution};
 use crate::directory::settings::{SUBMISSION_LIMIT_SETTING, submission_limit_of};
 use crate::keys::{self, Space};
+use crate::records::{Record, RecordKey, RecordPage, Scope};
 use crate::rows::{
     AliasRow, ClusterRow, DirectoryAccountRow, DomainRow, ExitsRow, Forwarding, FoundingRow, GroupRow, JoinTokenRow,
     ListRow, MirrorRow, NodeDuty, NodeRow, RecoveredGroupRow, RelocationRow, RemovedNodeRow, RemovedSiteRow,
@@ -30,6 +32,23 @@ impl<'a> Reader<'a> {
     /// The cluster; `None` before it was founded.
     pub fn cluster(&self) -> Result<Option<ClusterRow>, ReadError> {
         store::load(self.view, &keys::cluster())
+    }
+
+    /// A generic record.
+    pub fn record(&self, scope: &Scope, key: &RecordKey) -> Result<Option<Record>, ReadError> {
+        records::get(self.view, scope, key)
+    }
+
+    /// At most `limit` records of a kind whose names start with `prefix` and follow `after`.
+    pub fn records(
+        &self,
+        scope: &Scope,
+        kind: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<RecordPage, ReadError> {
+        records::list(self.view, scope, kind, prefix, after, limit)
     }
 
     /// All sites, by id.

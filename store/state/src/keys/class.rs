@@ -12,8 +12,8 @@ pub(crate) struct Class {
     pub(crate) part: Part,
     /// Whether the rows go along when their account moves to another group.
     pub(crate) on_move: OnMove,
-    /// The keys begin with an account id, and the rows are deleted as they are when that account is removed. Mailboxes
-    /// and messages are not: they are expunged and retained.
+    /// The keys begin with an account id, and the rows are deleted as they are when that account is removed. Mailboxes,
+    /// messages and records are not: they are retained.
     pub(crate) deleted_with_account: bool,
 }
 
@@ -38,7 +38,7 @@ impl Space {
     pub(crate) const fn class(self) -> Class {
         let (part, on_move, deleted_with_account) = match self {
             Self::Mailbox => (Part::Accounts, OnMove::WithMailbox(0), false),
-            Self::MailboxName => (Part::Accounts, OnMove::WithAccount(4), false),
+            Self::MailboxName => (Part::Accounts, OnMove::WithAccount(7), false),
             Self::Subscription => (Part::Accounts, OnMove::WithAccount(2), true),
             Self::Message => (Part::Accounts, OnMove::WithMailbox(1), false),
             Self::Change => (Part::Accounts, OnMove::WithMailbox(2), false),
@@ -47,6 +47,9 @@ impl Space {
             Self::DeletedMailbox => (Part::Accounts, OnMove::WithMailbox(4), false),
             Self::Submission => (Part::None, OnMove::WithAccount(3), true),
             Self::Recovered => (Part::None, OnMove::WithMailbox(3), false),
+            Self::Record => (Part::Accounts, OnMove::WithAccount(4), false),
+            Self::RecordChange => (Part::Accounts, OnMove::WithAccount(5), false),
+            Self::RecordHead => (Part::Accounts, OnMove::WithAccount(6), false),
             Self::Account
             | Self::IslandMailbox
             | Self::IslandAccount
@@ -99,6 +102,8 @@ impl Space {
             | Self::Exits
             | Self::Inlets
             | Self::Mirror
+            | Self::RecordScope
+            | Self::DirectoryRecord
             | Self::DomainHome => (Part::None, OnMove::NotCopied, false),
         };
         Class {

@@ -12,7 +12,7 @@ pub(super) fn ask(group: &mut Group, op: DirectoryOp) -> Outcome {
     group.applied(Op::Directory(op)).outcome
 }
 
-fn founded() -> Group {
+pub(super) fn founded() -> Group {
     let mut group = Group::new(MachineKind::Directory);
     let (ca_certificate, ca_key) = (vec![1], vec![2]);
     let op = DirectoryOp::FoundCluster {

@@ -16,7 +16,7 @@ const ENDED: Incarnation = Incarnation(1);
 const ARCHIVE: MailboxGuid = MailboxGuid([2; 16]);
 
 /// What a replica has: node 3 is the one that is left, node 1 one of the others.
-fn group() -> Group {
+pub(super) fn group() -> Group {
     let mut group = Group::with_ann();
     for replica in [1, 2, 3].map(NodeId) {
         let assigned = group.applied(Op::Group(GroupOp::AssignSlot { replica })).outcome;
@@ -53,7 +53,7 @@ fn row(by: u64, island: Option<IslandId>) -> RecoveryRow {
     }
 }
 
-fn recovered(group: &Group, by: u64, island: Option<IslandId>) -> Group {
+pub(super) fn recovered(group: &Group, by: u64, island: Option<IslandId>) -> Group {
     let new = copy_of(group);
     let life = ENDED.next(NodeId(by)).unwrap();
     let batch = recover(&new.engine, MachineKind::Mailbox, life, &row(by, island)).unwrap();
@@ -83,7 +83,7 @@ pub(super) fn merge(trunk: &mut Group, part: &IslandAccount) {
 }
 
 /// Node 1 hands in what it has beyond the fork.
-fn hand_in(trunk: &mut Group, other: &Group) {
+pub(super) fn hand_in(trunk: &mut Group, other: &Group) {
     let id = IslandId {
         replica: NodeId(1),
         fork: 70,

@@ -44,16 +44,12 @@ impl Mover {
     }
 
     fn bring(&self, from: &Group, to: &mut Group, span: Span, rows: Vec<Row>) -> Outcome {
-        let messages = rows
+        let blobs = rows
             .iter()
-            .filter_map(|(key, value)| relocation::message_of(key, value).unwrap());
-        let bytes = messages.map(|message| NewBytes {
-            blob: message.blob,
-            structure: from
-                .reader()
-                .structure_of_blob(message.blob)
-                .unwrap()
-                .unwrap_or_default(),
+            .filter_map(|(key, value)| relocation::blob_of(key, value).unwrap());
+        let bytes = blobs.map(|(blob, _)| NewBytes {
+            blob,
+            structure: from.reader().structure_of_blob(blob).unwrap().unwrap_or_default(),
         });
         let bytes = bytes.collect();
         to.ask(step(Step::Bring(Brought {
@@ -110,6 +106,12 @@ impl Mover {
         from.done(step(Step::Send { account, turn }));
         to.done(step(Step::Receive { account, turn, row }));
     }
+}
+
+/// Moves Ann and clears what she leaves behind.
+pub(super) fn move_ann(from: &mut Group, to: &mut Group) {
+    Mover::begin(1, to).end(from, to);
+    clear(from, 1);
 }
 
 fn clear_some(group: &mut Group, turn: u64, limit: u32) -> Outcome {

@@ -1,0 +1,79 @@
+//! The directory's generic records: small values of the cluster, a domain or an account that every node has.
+//!
+//! Reads come from the local replica and never wait. Call [`Directory::confirm`] first where a stale answer would be
+//! wrong, as before retrying after a conflict.
+
+use consensus::ProposeError;
+use state::records::{DirectoryChange, Record, RecordKey, RecordPage, Scope, Value, Version};
+use state::{DirectoryOp, Outcome, Refusal};
+
+use crate::{Directory, JsonError, LookupError, RecordType, Typed};
+
+/// Why a directory record was not read or written.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum RecordError {
+    /// The write does not fit the state or the feature level. Nothing was changed.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The write was not committed, or its outcome is unknown.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+    /// The local replica cannot be read.
+    #[error(transparent)]
+    Lookup(#[from] LookupError),
+    /// The value does not fit its type.
+    #[error(transparent)]
+    Json(#[from] JsonError),
+}
+
+#[allow(clippy::missing_errors_doc, reason = "said at the error types")]
+impl Directory {
+    /// A record.
+    pub async fn record(&self, scope: &Scope, key: &RecordKey) -> Result<Option<Record>, LookupError> {
+        self.query(|reader| reader.record(scope, key)).await
+    }
+
+    /// At most `limit` records of a kind whose names start with `prefix` and follow `after`. The page's version changes
+    /// with every write in the scope, so a cache can compare it.
+    pub async fn records(
+        &self,
+        scope: &Scope,
+        kind: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<RecordPage, LookupError> {
+        self.query(|reader| reader.records(scope, kind, prefix, after, limit))
+            .await
+    }
+
+    /// Applies changes in order, all or none. Returns each one's new version, or `None` for a deletion.
+    pub async fn change_records(&self, changes: Vec<DirectoryChange>) -> Result<Vec<Option<Version>>, RecordError> {
+        match self.propose(DirectoryOp::ChangeRecords(changes)).await? {
+            Outcome::RecordsChanged(versions) => Ok(versions),
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            _ => Err(ProposeError::Unknown.into()),
+        }
+    }
+
+    /// A typed record, with the default value if it does not exist.
+    pub async fn load<T: RecordType>(&self, scope: &Scope, name: &str) -> Result<Typed<T>, RecordError> {
+        let record = self.record(scope, &RecordKey::new(T::KIND, name)).await?;
+        let stored = record.as_ref().and_then(|record| match &record.value {
+            Value::Bytes(bytes) => Some((record.version, bytes.as_slice())),
+            Value::Blob { .. } => None,
+        });
+        Ok(Typed::decode(name, stored)?)
+    }
+
+    /// Stores a typed record, unless it was written since it was loaded ([`Refusal::RecordConflict`]).
+    pub async fn save<T: RecordType>(&self, scope: &Scope, record: Typed<T>) -> Result<(), RecordError> {
+        let change = DirectoryChange {
+            scope: scope.clone(),
+            key: record.key().clone(),
+            expected: record.expected(),
+            value: Some(record.encode()?),
+        };
+        self.change_records(vec![change]).await.map(drop)
+    }
+}

@@ -1,0 +1,214 @@
+//! An account's generic records, wherever the account lives. See `docs/design/records.md`.
+//!
+//! Reads are as fresh as those of mail: call [`AccountMail::sync`] first. Below feature level 2 there are no records,
+//! and a write is refused with [`state::Refusal::NeedsLevel`].
+
+use core_types::limits::RECORD_INLINE_BYTES_MAX;
+use core_types::{BlobId, GroupId};
+use directory::{RecordType, Typed};
+use serde::de::DeserializeOwned;
+use state::command::Receipts;
+use state::records::{
+    Expected, LEVEL, MergePolicy, Reader, Record, RecordBatch, RecordChange, RecordChanges, RecordKey, RecordPage,
+    Value, Version,
+};
+use state::{MailboxOp, MemoryEngine, Outcome, ReadError};
+
+use crate::remote::{Query, Redirects};
+use crate::{AccountMail, GROUP_TIMEOUT, Ingested, MessageBytes, StoreError, Watch};
+
+#[allow(clippy::missing_errors_doc, reason = "every method fails with StoreError")]
+impl AccountMail {
+    /// A record.
+    pub async fn record(&self, key: &RecordKey) -> Result<Option<Record>, StoreError> {
+        self.read_records(Query::Record(key.clone()), |records| records.get(key))
+            .await
+    }
+
+    /// At most `limit` records of a kind whose names start with `prefix` and follow `after`.
+    pub async fn records(
+        &self,
+        kind: &str,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<RecordPage, StoreError> {
+        let query = Query::Records {
+            kind: kind.to_owned(),
+            prefix: prefix.to_owned(),
+            after: after.map(str::to_owned),
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+        };
+        self.read_records(query, |records| records.list(kind, prefix, after, limit))
+            .await
+    }
+
+    /// At most `limit` changes after `since` to records of a kind whose names start with `prefix`. `None` if `since` is
+    /// too old or unknown: list the records again.
+    pub async fn record_changes(
+        &self,
+        kind: &str,
+        prefix: &str,
+        since: Version,
+        limit: usize,
+    ) -> Result<Option<RecordChanges>, StoreError> {
+        let query = Query::RecordChanges {
+            kind: kind.to_owned(),
+            prefix: prefix.to_owned(),
+            since,
+            limit: u32::try_from(limit).unwrap_or(u32::MAX),
+        };
+        self.read_records(query, |records| records.changes(kind, prefix, since, limit))
+            .await
+    }
+
+    /// Watches the records. It also fires when the list of mailboxes changes.
+    #[must_use]
+    pub fn watch_records(&self) -> Watch {
+        self.watch_list()
+    }
+
+    /// Opens the blob of a value.
+    pub async fn open_value_blob(&self, blob: BlobId) -> Result<MessageBytes, StoreError> {
+        let store = self.store();
+        if self.is_local() {
+            return store.open_blob(blob).await;
+        }
+        let nodes = store.holders(self.group()).await?;
+        store.open_blob_of(blob, nodes, store.inner.fetcher.over_wan()).await
+    }
+
+    /// The whole content of a value.
+    pub async fn read_value(&self, value: &Value) -> Result<Vec<u8>, StoreError> {
+        match value {
+            Value::Bytes(bytes) => Ok(bytes.clone()),
+            Value::Blob { blob, size } => self.open_value_blob(*blob).await?.read_all(0..*size).await,
+        }
+    }
+
+    /// Applies changes in order, all or none. Returns each one's new version, or `None` for a deletion. A blob value
+    /// must be one that a record already has.
+    pub async fn change_records(&self, changes: Vec<RecordChange>) -> Result<Vec<Option<Version>>, StoreError> {
+        versions(self.propose(self.records_op(changes, None)).await?)
+    }
+
+    /// [`Self::change_records`] where values may also refer to `blob`, which is replicated first.
+    pub async fn change_records_with_blob(
+        &self,
+        changes: Vec<RecordChange>,
+        blob: &Ingested,
+    ) -> Result<Vec<Option<Version>>, StoreError> {
+        self.check_writable()?;
+        let mut redirects = Redirects::default();
+        loop {
+            match self.propose_with_blob(self.group(), &changes, blob).await {
+                Err(error) => self.follow(error, &mut redirects).await?,
+                Ok(outcome) => return versions(outcome),
+            }
+        }
+    }
+
+    /// Creates or replaces one record. Content above [`RECORD_INLINE_BYTES_MAX`] becomes a blob.
+    pub async fn put_record(
+        &self,
+        key: RecordKey,
+        expected: Expected,
+        bytes: &[u8],
+        policy: MergePolicy,
+    ) -> Result<Version, StoreError> {
+        self.put_bytes(bytes, |value| RecordChange::put(key, expected, value, policy))
+            .await
+    }
+
+    /// A typed record, with the default value if it does not exist.
+    pub async fn load<T: RecordType>(&self, name: &str) -> Result<Typed<T>, StoreError> {
+        let Some(record) = self.record(&RecordKey::new(T::KIND, name)).await? else {
+            return Ok(Typed::decode(name, None)?);
+        };
+        let bytes = self.read_value(&record.value).await?;
+        Ok(Typed::decode(name, Some((record.version, &bytes)))?)
+    }
+
+    /// Stores a typed record, unless it was written since it was loaded ([`state::Refusal::RecordConflict`]).
+    pub async fn save<T: RecordType>(&self, record: Typed<T>) -> Result<Version, StoreError> {
+        let (key, expected, bytes) = (record.key().clone(), record.expected(), record.encode()?);
+        let change = |value| RecordChange {
+            enforce_quota: T::ENFORCE_QUOTA,
+            ..RecordChange::put(key, expected, value, T::POLICY)
+        };
+        self.put_bytes(&bytes, change).await
+    }
+
+    async fn put_bytes(&self, bytes: &[u8], change: impl FnOnce(Value) -> RecordChange) -> Result<Version, StoreError> {
+        let versions = if bytes.len() <= RECORD_INLINE_BYTES_MAX {
+            self.change_records(vec![change(Value::Bytes(bytes.to_vec()))]).await?
+        } else {
+            self.store().check_room(bytes.len() as u64).await?;
+            let mut ingest = self.store().ingest();
+            ingest.write(bytes).await?;
+            let ingested = self.store().finish_ingest(ingest).await?;
+            let (blob, size) = (ingested.blob(), ingested.size());
+            self.change_records_with_blob(vec![change(Value::Blob { blob, size })], &ingested)
+                .await?
+        };
+        match versions[..] {
+            [Some(version)] => Ok(version),
+            _ => Err(StoreError::unexpected(&Outcome::RecordsChanged(versions))),
+        }
+    }
+
+    async fn propose_with_blob(
+        &self,
+        group: GroupId,
+        changes: &[RecordChange],
+        blob: &Ingested,
+    ) -> Result<Outcome, StoreError> {
+        let store = self.store();
+        if let Some(refusal) = store.inner.groups.check_level(group, LEVEL).await? {
+            return Err(refusal.into());
+        }
+        let op = |receipts| self.records_op(changes.to_vec(), Some((blob.blob(), receipts)));
+        if store.is_local(group) {
+            let proposed = store.propose_with_blob(group, blob, GROUP_TIMEOUT, |receipts, _| op(receipts));
+            return proposed.await;
+        }
+        let receipts = store.forward_blob(group, blob, GROUP_TIMEOUT).await?;
+        store.propose(group, op(receipts)).await
+    }
+
+    fn records_op(&self, changes: Vec<RecordChange>, blob: Option<(BlobId, Receipts)>) -> MailboxOp {
+        let account = self.account().id;
+        MailboxOp::ChangeRecords(RecordBatch { account, changes, blob })
+    }
+
+    /// Reads the local replica, or sends `query` to another node.
+    async fn read_records<T: DeserializeOwned + Send>(
+        &self,
+        query: Query,
+        read: impl Fn(&Reader<'_>) -> Result<T, ReadError> + Send + Sync,
+    ) -> Result<T, StoreError> {
+        let account = self.account().id;
+        let mut redirects = Redirects::default();
+        loop {
+            let found = if self.is_local() {
+                self.read(|reader| read(&reader.records(account))).await
+            } else if self.store().inner.groups.level().await? >= LEVEL {
+                self.query_remote(query.clone()).await
+            } else {
+                // The other node may be too old to decode the query, and it has no records.
+                return Ok(read(&Reader::new(&MemoryEngine::default(), account))?);
+            };
+            match found {
+                Err(error) => self.follow(error, &mut redirects).await?,
+                found => return found,
+            }
+        }
+    }
+}
+
+fn versions(outcome: Outcome) -> Result<Vec<Option<Version>>, StoreError> {
+    match outcome {
+        Outcome::RecordsChanged(versions) => Ok(versions),
+        outcome => Err(StoreError::unexpected(&outcome)),
+    }
+}

@@ -1,0 +1,87 @@
+//! Merges the records that an island wrote. The rules are in `docs/design/survivor-mode.md`.
+//!
+//! Nothing is refused for quota or count.
+
+use core_types::limits::RECORD_NAME_BYTES_MAX;
+use core_types::mutants::{self, Mutant};
+use core_types::{NodeId, OpId};
+
+use crate::apply::blobs;
+use crate::apply::records::Writer;
+use crate::apply::tx::{Halt, Tx};
+use crate::island::IslandAccount;
+use crate::outcome::Outcome;
+use crate::records::{History, MergePolicy, RecordKey, Value};
+use crate::rows::{OpRow, RecordRow};
+use crate::{group, keys};
+
+pub(super) fn apply(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<(), Halt> {
+    let Some(island) = &part.records else { return Ok(()) };
+    let mut writer = Writer::open(tx, part.account)?;
+    let trunk = writer.head.history.clone();
+    let dropped = usize::from(mutants::is_planted(Mutant::MergeDropsRecord));
+    for (key, theirs) in island.written.iter().take(island.written.len().saturating_sub(dropped)) {
+        if !trunk.includes(theirs) {
+            merge_one(tx, &mut writer, &island.history, part.island.replica, key, theirs)?;
+        }
+    }
+    // After a recovery, another node may submit the same ops from the tail of its log.
+    for (_, theirs) in &island.written {
+        writer.head.history.share(theirs.op);
+    }
+    writer.head.history.absorb(&island.history, island.since);
+    writer.commit(tx)
+}
+
+fn merge_one(
+    tx: &mut Tx<'_>,
+    writer: &mut Writer,
+    island: &History,
+    holder: NodeId,
+    key: &RecordKey,
+    theirs: &RecordRow,
+) -> Result<(), Halt> {
+    if let Some(ours) = writer.row(tx, key)? {
+        if ours.op == theirs.op {
+            return Ok(());
+        }
+        let is_concurrent = !island.includes(&ours);
+        if is_concurrent && island.shares(theirs.op) && was_applied(tx, theirs.op)? {
+            // The trunk applied the island's last write too, and then went on.
+            return Ok(());
+        }
+        if is_concurrent && ours.value != theirs.value {
+            match (theirs.policy, &ours.value, &theirs.value) {
+                (MergePolicy::IslandWins, ..) | (MergePolicy::KeepBoth, None, _) => {}
+                (MergePolicy::NeedsQuorum, ..) | (MergePolicy::KeepBoth, _, None) => return Ok(()),
+                (MergePolicy::KeepBoth, Some(_), Some(_)) => {
+                    refer(tx, &ours, &[])?;
+                    writer.write(tx, &conflict_key(key, &ours), ours.value, ours.policy, None)?;
+                }
+            }
+        }
+    }
+    refer(tx, theirs, &[holder])?;
+    let source = Some((theirs.origin, theirs.op));
+    writer.write(tx, key, theirs.value.clone(), theirs.policy, source)?;
+    Ok(())
+}
+
+fn refer(tx: &mut Tx<'_>, row: &RecordRow, holders: &[NodeId]) -> Result<(), Halt> {
+    let blob = row.value.as_ref().and_then(Value::blob);
+    blob.map_or(Ok(()), |blob| blobs::refer(tx, blob, holders, &[]))
+}
+
+/// Whether the trunk applied an op. One whose outcome is settled and forgotten counts as applied.
+fn was_applied(tx: &Tx<'_>, op: OpId) -> Result<bool, Halt> {
+    match tx.load::<OpRow>(&keys::op(op))? {
+        Some(row) => Ok(!matches!(row.outcome, Outcome::Refused(_))),
+        None => Ok(group::Reader::new(tx.view()).has_decided(op)?),
+    }
+}
+
+/// The key under which the trunk's side of a conflict is kept.
+fn conflict_key(key: &RecordKey, ours: &RecordRow) -> RecordKey {
+    let (name, _) = key.name.split_at(key.name.floor_char_boundary(RECORD_NAME_BYTES_MAX));
+    RecordKey::new(&key.kind, &format!("{name}~conflict-{}", ours.version))
+}

@@ -1,0 +1,332 @@
+//! Records through merges, recoveries and account moves.
+
+use core_types::Slot;
+
+use super::records::{KIND, blob_op, op, set};
+use super::recovery::{copy_of, group, hand_in, merge, recovered};
+use super::*;
+use crate::island::{self, IslandAccount, IslandId};
+use crate::records::MergePolicy::{self, IslandWins, KeepBoth, NeedsQuorum};
+use crate::records::{Expected, RecordChange};
+use crate::{apply_on_island_too, apply_tail};
+
+/// A survivor.
+struct Island {
+    slot: u8,
+    fork: Group,
+    now: Group,
+    /// What its journal has: the rows that it changed.
+    changes: Batch,
+    ops: u64,
+}
+
+impl Island {
+    fn of(trunk: &Group, slot: u8) -> Self {
+        Self {
+            slot,
+            fork: copy_of(trunk),
+            now: copy_of(trunk),
+            changes: Batch::default(),
+            ops: 0,
+        }
+    }
+
+    fn keep(&mut self, applied: Applied) -> Outcome {
+        self.now.engine.write(&applied.batch).unwrap();
+        self.changes.append(applied.batch);
+        self.ops += 1;
+        applied.outcome
+    }
+
+    fn ask(&mut self, op: MailboxOp) -> Outcome {
+        let command = command_of(self.slot, &mut self.now, op);
+        self.keep(apply_on_island(&self.now.engine, Slot(self.slot), &command).unwrap())
+    }
+
+    fn set(&mut self, text: Option<&str>, policy: MergePolicy) {
+        let outcome = self.ask(op(vec![set("a", text, policy)]));
+        assert!(matches!(outcome, Outcome::RecordsChanged(_)), "{outcome:?}");
+    }
+
+    /// Applies an op from the tail of the log.
+    fn replay(&mut self, command: &Command) {
+        let outcome = self.keep(apply_on_island_too(&self.now.engine, Slot(self.slot), command).unwrap());
+        assert!(matches!(outcome, Outcome::RecordsChanged(_)), "{outcome:?}");
+    }
+
+    fn id(&self) -> IslandId {
+        IslandId {
+            replica: NodeId(self.slot.into()),
+            fork: 50,
+            number: 0,
+        }
+    }
+
+    fn part(&self) -> IslandAccount {
+        let part = island::hand_in(self.id(), self.ops, &self.fork.engine, &self.now.engine, ANN).unwrap();
+        // A journal alone gives the same.
+        let (before, mut rows) = (MemoryEngine::default(), Batch::default());
+        for (key, _) in self.changes.iter() {
+            if let Some(row) = self.fork.engine.get(key).unwrap() {
+                rows.put(key, row);
+            }
+        }
+        before.write(&rows).unwrap();
+        let mut after = Overlay::new(&before);
+        after.add(&self.changes);
+        assert_eq!(island::accounts(&after).unwrap(), [ANN]);
+        assert_eq!(
+            island::hand_in(self.id(), self.ops, &before, &after, ANN).unwrap(),
+            part
+        );
+        part
+    }
+}
+
+/// A command that another node makes.
+fn command_of(node: u8, group: &mut Group, op: MailboxOp) -> Command {
+    let mut command = group.command(Op::Mailbox(op));
+    command.op_id.node = NodeId(10 + u64::from(node));
+    command
+}
+
+fn write(trunk: &mut Group, text: Option<&str>, policy: MergePolicy) {
+    trunk.write(op(vec![set("a", text, policy)]));
+}
+
+#[test]
+fn each_policy_decides_what_both_sides_wrote() {
+    // What the trunk did, if anything; what the island did; the results of IslandWins and KeepBoth.
+    let cases = [
+        (None, Some("island"), "a=island", "a=island"),
+        (None, None, "", ""),
+        (
+            Some(Some("trunk")),
+            Some("island"),
+            "a=island",
+            "a=island a~conflict=trunk",
+        ),
+        (Some(Some("same")), Some("same"), "a=same", "a=same"),
+        (Some(Some("trunk")), None, "", "a=trunk"),
+        (Some(None), Some("island"), "a=island", "a=island"),
+        (Some(None), None, "", ""),
+    ];
+    for (ours, theirs, island_wins, keep_both) in cases {
+        for (policy, expected) in [(IslandWins, island_wins), (KeepBoth, keep_both)] {
+            let mut trunk = group();
+            write(&mut trunk, Some("fork"), policy);
+            let mut island = Island::of(&trunk, 3);
+            if let Some(ours) = ours {
+                write(&mut trunk, ours, policy);
+            }
+            island.set(theirs, policy);
+            for _ in 0..2 {
+                merge(&mut trunk, &island.part());
+                assert_eq!(trunk.records().join(" "), expected, "{policy:?} {ours:?} {theirs:?}");
+                // The island went on with something else, and is merged again.
+                island.ops += 1;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_record_that_needs_a_quorum_is_refused_on_an_island() {
+    let mut island = Island::of(&group(), 3);
+    let both = vec![set("a", Some("1"), IslandWins), set("b", Some("1"), NeedsQuorum)];
+    assert_eq!(island.ask(op(both)), Outcome::Refused(Refusal::NeedsMajority));
+    assert_eq!(island.now.records(), [""; 0]);
+}
+
+#[test]
+fn an_island_that_wrote_no_record_submits_the_first_format() {
+    let mut trunk = group();
+    write(&mut trunk, Some("fork"), IslandWins);
+    let mut island = Island::of(&trunk, 3);
+    island.ask(delivery(1, INBOX));
+    assert_eq!(island.part().encode().unwrap()[0], 1);
+    island.set(Some("island"), IslandWins);
+    assert_eq!(island.part().encode().unwrap()[0], 2);
+}
+
+#[test]
+fn the_versions_of_an_island_mean_nothing_on_the_trunk() {
+    let mut trunk = group();
+    write(&mut trunk, Some("fork"), IslandWins);
+    let (mut island, at_fork) = (Island::of(&trunk, 3), trunk.records_version());
+    island.set(Some("island"), IslandWins);
+    trunk.write(op(vec![set("b", Some("trunk"), IslandWins)]));
+    let (ours, theirs) = (trunk.records_version(), island.now.records_version());
+    assert_eq!(island.now.changed_since(at_fork).unwrap(), ["a"]);
+    assert_eq!(island.now.changed_since(ours), None);
+    let head = keys::Space::RecordHead.key(&[&ANN.0]);
+    assert_eq!(
+        island::effect_of(&head, None),
+        Some(Effect::MailboxList { account: ANN })
+    );
+
+    merge(&mut trunk, &island.part());
+    assert_eq!(trunk.changed_since(theirs), None);
+    assert_eq!(trunk.changed_since(at_fork).unwrap(), ["b", "a"]);
+    assert_eq!(trunk.changed_since(ours).unwrap(), ["a"]);
+    let stale = RecordChange {
+        expected: Expected::Version(theirs),
+        ..set("b", None, IslandWins)
+    };
+    assert_eq!(trunk.ask(op(vec![stale])), Outcome::Refused(Refusal::RecordConflict(0)));
+}
+
+#[test]
+fn an_island_that_goes_on_after_a_merge_brings_only_what_is_new() {
+    let mut trunk = group();
+    let mut island = Island::of(&trunk, 3);
+    island.ask(op(["a", "b", "c"].map(|name| set(name, Some("1"), KeepBoth)).to_vec()));
+    merge(&mut trunk, &island.part());
+    trunk.write(op(vec![set("b", Some("trunk"), KeepBoth), set("c", None, KeepBoth)]));
+    island.set(Some("2"), KeepBoth);
+    merge(&mut trunk, &island.part());
+    assert_eq!(trunk.records(), ["a=2", "b=trunk"]);
+}
+
+#[test]
+fn a_successor_does_not_undo_what_the_first_survivor_wrote_later() {
+    let mut trunk = group();
+    let mut first = Island::of(&trunk, 3);
+    first.set(Some("1"), IslandWins);
+    let mut successor = Island {
+        now: copy_of(&first.now),
+        changes: first.changes.clone(),
+        ..Island::of(&trunk, 2)
+    };
+    successor.ask(MailboxOp::TakeOver {
+        island: first.id(),
+        revision: first.ops,
+    });
+    successor.ask(op(vec![set("b", Some("1"), IslandWins)]));
+    first.set(Some("2"), IslandWins);
+    merge(&mut trunk, &first.part());
+    merge(&mut trunk, &successor.part());
+    assert_eq!(trunk.records(), ["a=2", "b=1"]);
+}
+
+#[test]
+fn an_op_that_both_sides_applied_is_no_conflict() {
+    for policy in [IslandWins, KeepBoth, NeedsQuorum] {
+        // Whether the trunk committed the op; what it wrote afterwards; what the island wrote afterwards.
+        for (is_committed, ours, theirs, expected) in [
+            (true, None, None, "a=tail"),
+            (false, None, None, "a=tail"),
+            (true, Some(Some("later")), None, "a=later"),
+            (true, Some(None), None, ""),
+            (true, None, Some(Some("later")), "a=later"),
+            (true, None, Some(None), ""),
+        ] {
+            if policy == NeedsQuorum && theirs.is_some() {
+                continue;
+            }
+            let mut trunk = group();
+            let mut island = Island::of(&trunk, 3);
+            let tail = trunk.command(Op::Mailbox(op(vec![set("a", Some("tail"), policy)])));
+            island.replay(&tail);
+            if is_committed {
+                trunk.run(&tail);
+            }
+            if let Some(ours) = ours {
+                write(&mut trunk, ours, policy);
+            }
+            if let Some(theirs) = theirs {
+                island.set(theirs, policy);
+            }
+            merge(&mut trunk, &island.part());
+            assert_eq!(trunk.records().join(" "), expected, "{policy:?} {ours:?} {theirs:?}");
+        }
+    }
+}
+
+#[test]
+fn nodes_that_return_after_a_recovery_bring_their_records_once() {
+    for (policy, expected) in [
+        (IslandWins, "a=lost b=lost"),
+        (KeepBoth, "a=lost a~conflict=new b=lost"),
+        (NeedsQuorum, "a=new b=lost"),
+    ] {
+        let mut lost = group();
+        lost.write(op(["a", "b", "c"].map(|name| set(name, Some("fork"), policy)).to_vec()));
+        let (mut new, common) = (recovered(&lost, 3, None), lost.records_version());
+        write(&mut lost, Some("lost"), policy);
+        let (behind, unknown) = (copy_of(&lost), lost.records_version());
+        lost.write(op(vec![set("b", Some("lost"), policy), set("c", None, policy)]));
+        let command = command_of(3, &mut new, op(vec![set("a", Some("new"), policy)]));
+        new.run(&command);
+        assert_eq!(new.changed_since(unknown), None);
+        assert_eq!(new.changed_since(common).unwrap(), ["a"]);
+
+        hand_in(&mut new, &lost);
+        assert_eq!(new.records().join(" "), expected);
+        write(&mut new, Some("last"), policy);
+        let before = new.records();
+        let id = IslandId {
+            replica: NodeId(2),
+            fork: 60,
+            number: 0,
+        };
+        let held = crate::recovery::Held {
+            trunk: &new.engine,
+            held: &behind.engine,
+            ended: core_types::Incarnation(1),
+        };
+        let parts = held.hand_in(id).unwrap();
+        merge(&mut new, &parts[0]);
+        assert_eq!(new.records(), before);
+    }
+}
+
+#[test]
+fn the_tail_of_a_recovered_log_is_not_merged_again() {
+    let mut lost = group();
+    let left = copy_of(&lost);
+    let both = ["a", "b"].map(|name| set(name, Some("tail"), KeepBoth));
+    let tail = command_of(1, &mut lost, op(both.to_vec()));
+    lost.run(&tail);
+    let applied = apply_tail(&left.engine, MachineKind::Mailbox, Slot(3), &tail).unwrap();
+    left.engine.write(&applied.batch).unwrap();
+    let mut new = recovered(&left, 3, None);
+    write(&mut new, Some("new"), KeepBoth);
+    lost.write(op(vec![set("b", Some("lost"), KeepBoth)]));
+    hand_in(&mut new, &lost);
+    assert_eq!(new.records(), ["a=new", "b=lost"]);
+}
+
+#[test]
+fn records_survive_a_move_a_merge_and_a_recovery() {
+    let mut first = Group::with_ann();
+    first.write(blob_op("a", 1, KeepBoth));
+    let start = first.records_version();
+    first.write(op(vec![set("b", Some("1"), KeepBoth), set("b", None, KeepBoth)]));
+    let moved = first.reader().records(ANN).list(KIND, "", None, 9).unwrap();
+
+    let mut second = Group::new(MachineKind::Mailbox);
+    relocation::move_ann(&mut first, &mut second);
+    assert_eq!(second.reader().records(ANN).list(KIND, "", None, 9).unwrap(), moved);
+    assert_eq!(second.records(), ["a=blob 1"]);
+    assert_eq!(second.changed_since(start).unwrap(), ["-b"]);
+    assert_eq!(first.reader().all_blobs(None, 9).unwrap(), []);
+    assert_eq!(first.reader().records(ANN).all().unwrap(), []);
+
+    let mut island = Island::of(&second, 3);
+    island.ask(blob_op("a", 2, KeepBoth));
+    assert_eq!(island.now.records(), ["a=blob 2"]);
+    second.write(blob_op("a", 3, KeepBoth));
+    merge(&mut second, &island.part());
+    assert_eq!(second.records(), ["a=blob 2", "a~conflict=blob 3"]);
+
+    let mut new = recovered(&second, 3, None);
+    let late = command_of(1, &mut second, blob_op("c", 4, KeepBoth));
+    second.run(&late);
+    hand_in(&mut new, &second);
+    assert_eq!(new.records(), ["a=blob 2", "a~conflict=blob 3", "c=blob 4"]);
+    assert_eq!(new.changed_since(start).unwrap().len(), 4);
+    // The expiry of the tombstone moved too.
+    new.prune_after(DELIVERY_MEMORY);
+    assert_eq!(new.changed_since(start), None);
+}
