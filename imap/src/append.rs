@@ -1,7 +1,7 @@
 //! APPEND (RFC 3501 6.3.11), with APPENDUID (RFC 4315 3). The message goes to the blob store as it comes in.
 //!
 //! What can be refused is refused before the client sends its message. A message that does not come to its end leaves
-//! nothing behind.
+//! nothing behind. A bare LF is stored as CRLF; every other octet is stored as it is.
 
 use std::time::Duration;
 
@@ -27,6 +27,8 @@ pub(crate) struct Appending {
     flags: Flags,
     date: Option<UnixMillis>,
     ingest: Ingest,
+    /// Whether the last octet so far is CR.
+    after_cr: bool,
     pub(crate) pace: Pace,
 }
 
@@ -106,6 +108,7 @@ impl Session {
             flags,
             date: date.map(unix_millis),
             ingest,
+            after_cr: false,
             pace: Pace::default(),
         })
     }
@@ -114,7 +117,8 @@ impl Session {
         let UnderWay::Append(appending) = &mut self.under_way else {
             return Ok(());
         };
-        let Err(error) = appending.ingest.write(octets).await else {
+        let octets = with_crlf(octets, &mut appending.after_cr);
+        let Err(error) = appending.ingest.write(&octets).await else {
             return Ok(());
         };
         let tag = appending.tag.clone();
@@ -177,6 +181,24 @@ impl Session {
     }
 }
 
+/// The next piece of a message with a CR before each bare LF (RFC 3501 6.3.11, RFC 5322 2.3).
+fn with_crlf(octets: &[u8], after_cr: &mut bool) -> Vec<u8> {
+    let mut stored = Vec::with_capacity(octets.len());
+    for line in octets.split_inclusive(|&octet| octet == b'\n') {
+        match line {
+            [.., b'\r', b'\n'] => stored.extend_from_slice(line),
+            [b'\n'] if *after_cr => stored.push(b'\n'),
+            [text @ .., b'\n'] => {
+                stored.extend_from_slice(text);
+                stored.extend_from_slice(b"\r\n");
+            }
+            _ => stored.extend_from_slice(line),
+        }
+        *after_cr = line.ends_with(b"\r");
+    }
+    stored
+}
+
 /// Times before 1970 cannot be stored.
 fn unix_millis(date: DateTime) -> UnixMillis {
     UnixMillis(u64::try_from(date.unix_seconds()).unwrap_or(0).saturating_mul(1000))
@@ -184,3 +206,18 @@ fn unix_millis(date: DateTime) -> UnixMillis {
 
 /// Octets of a message that are read at once.
 const APPEND_READ_BYTES: usize = 64 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_ends_become_crlf_wherever_a_piece_ends() {
+        for size in 1..12 {
+            let mut after_cr = false;
+            let pieces = b"\na\r\n\nb\rc\n\r\r\nd\r".chunks(size);
+            let stored: Vec<u8> = pieces.flat_map(|piece| with_crlf(piece, &mut after_cr)).collect();
+            assert_eq!(stored, b"\r\na\r\n\r\nb\rc\r\n\r\r\nd\r", "{size}");
+        }
+    }
+}

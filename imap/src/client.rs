@@ -60,12 +60,18 @@ impl Client {
         }
     }
 
-    /// Lets others run, and finds out whether the client is still there, for commands that take long.
-    pub(crate) async fn pause(&mut self) -> Result<(), End> {
+    /// Lets others run; fails at shutdown.
+    pub(crate) async fn yield_now(&mut self) -> Result<(), End> {
         tokio::task::yield_now().await;
         if self.shutdown.is_stopped() {
             return Err(End::Bye("The server is going down"));
         }
+        Ok(())
+    }
+
+    /// Lets others run, and finds out whether the client is still there, for commands that take long.
+    pub(crate) async fn pause(&mut self) -> Result<(), End> {
+        self.yield_now().await?;
         if self.pending.len() >= IMAP_READ_AHEAD_BYTES_MAX {
             return Ok(());
         }

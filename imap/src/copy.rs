@@ -1,13 +1,29 @@
 //! COPY and MOVE (RFC 3501 6.4.7, RFC 6851), with COPYUID (RFC 4315 3).
+//!
+//! Up to [`MESSAGES_PER_OP_MAX`] messages are one atomic op; more go in steps. A COPY whose step fails expunges the copies
+//! of the earlier steps. A MOVE stops, with each message in exactly one of the mailboxes (RFC 6851 3.3).
 
-use core_types::limits::MESSAGES_PER_OP_MAX;
-use core_types::{MailboxName, MessageGuid};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use core_types::limits::{IMAP_STEP_MESSAGES_MAX, MESSAGES_PER_OP_MAX};
+use core_types::{MailboxGuid, MailboxName, MessageGuid, Uid, UidValidity};
 use imap_proto::{Code, SequenceSet, Status};
+use mailstore::{AccountMail, StoreError};
+use state::Refusal;
 use state::rows::MailboxRow;
 
 use crate::errors::{Answer, Failure};
 use crate::selected::Expected;
 use crate::session::Session;
+use crate::steps::Steps;
+
+/// What one step did.
+struct Copied {
+    uid_validity: UidValidity,
+    /// Source UID and target UID of each message.
+    uids: Vec<(Uid, Uid)>,
+}
 
 impl Session {
     pub(crate) async fn copy(
@@ -21,43 +37,88 @@ impl Session {
         if move_them {
             mailbox.check_writable()?;
         }
-        let mut messages: Vec<MessageGuid> = Vec::new();
+        let mut numbers: Vec<u32> = Vec::new();
         for number in mailbox.numbers(set, uid)?.into_iter().flatten() {
             match mailbox.view.by_sequence_number(number) {
-                Some(message) if !message.gone => messages.push(message.guid),
+                Some(message) if !message.gone => numbers.push(number),
                 // RFC 2180 4.4.1: a copy is of all of them or none.
                 _ if !uid => return Err(Answer::no(Code::ExpungeIssued, "Some of the messages are gone").into()),
                 _ => {}
             }
-            if messages.len() > MESSAGES_PER_OP_MAX {
-                return Err(Answer::no(Code::Limit, "Too many messages at once").into());
-            }
         }
-        let target = self.target(name).await?;
-        if messages.is_empty() {
+        let target = self.target(name).await?.guid;
+        if numbers.is_empty() {
             return Ok(Answer::ok("No messages"));
         }
+        let mut done = Vec::new();
+        let outcome = self.transfer(&numbers, target, move_them, &mut done).await;
         let (client, mail, mailbox) = self.selected()?;
-        let copied = if move_them {
-            mail.move_messages(mailbox.guid, target.guid, messages).await?
-        } else {
-            mail.copy(mailbox.guid, target.guid, messages).await?
-        };
+        if !move_them && let Err(mut failure) = outcome {
+            if let Err(error) = undo_copy(mail, target, &done).await {
+                let user = mail.account().address.to_string();
+                tracing::warn!(user, mailbox = name.as_str(), %error, "cannot undo a failed COPY; some copies remain");
+                if let Failure::Answer(answer) = &mut failure {
+                    answer.text = "COPY failed, and some copies remain in the target mailbox";
+                }
+            }
+            return Err(failure);
+        }
+        if done.is_empty() {
+            return outcome.map(|()| Answer::ok("No messages"));
+        }
         // It is done, whatever cannot be looked at now, or is gone meanwhile: who hears no copies again.
         let _ = mailbox.pull(mail, &Expected::new()).await;
-        if copied.uids.is_empty() {
-            return Ok(Answer::ok("The messages are gone"));
-        }
-        let (from, to) = copied.uids.into_iter().unzip();
-        let code = Code::CopyUid(copied.uid_validity, from, to);
+        let code = copy_uid(done);
         if !move_them {
-            return Ok(Answer::ok_with(code, "COPY completed"));
+            return Ok(Answer {
+                code,
+                ..Answer::ok("COPY completed")
+            });
         }
         // RFC 6851 4.3: before the EXPUNGEs, so not in the tagged response.
-        client
-            .say(|encoder| encoder.untagged(Status::Ok, Some(&code), "Moved"))
-            .await?;
-        Ok(Answer::ok("MOVE completed"))
+        if let Some(code) = code {
+            client
+                .say(|encoder| encoder.untagged(Status::Ok, Some(&code), "Moved"))
+                .await?;
+        }
+        outcome.map(|()| Answer::ok("MOVE completed"))
+    }
+
+    /// Copies or moves step by step. `done` gets the result of each step that took a message.
+    async fn transfer(
+        &mut self,
+        numbers: &[u32],
+        target: MailboxGuid,
+        move_them: bool,
+        done: &mut Vec<Copied>,
+    ) -> Result<(), Failure> {
+        let (client, mail, mailbox) = self.selected()?;
+        let step_size = if numbers.len() > MESSAGES_PER_OP_MAX {
+            IMAP_STEP_MESSAGES_MAX
+        } else {
+            MESSAGES_PER_OP_MAX
+        };
+        let mut steps = Steps::default();
+        for step in numbers.chunks(step_size) {
+            steps.next(client).await?;
+            let messages = mailbox.guids(step);
+            let copied = if move_them {
+                mail.move_messages(mailbox.guid, target, messages).await?
+            } else {
+                if !done.is_empty() {
+                    // A client that gave up will copy again.
+                    client.pause().await?;
+                }
+                mail.copy(mailbox.guid, target, messages).await?
+            };
+            if !copied.uids.is_empty() {
+                done.push(Copied {
+                    uid_validity: copied.uid_validity,
+                    uids: copied.uids,
+                });
+            }
+        }
+        Ok(())
     }
 
     /// The mailbox that messages are to go to.
@@ -74,3 +135,52 @@ impl Session {
         Ok(mail.mailbox_by_name(name).await?)
     }
 }
+
+/// COPYUID for all steps; `None` if the target's UIDVALIDITY changed between them.
+fn copy_uid(steps: Vec<Copied>) -> Option<Code> {
+    let validity = steps.first()?.uid_validity;
+    if steps.iter().any(|step| step.uid_validity != validity) {
+        return None;
+    }
+    let (from, to) = steps.into_iter().flat_map(|step| step.uids).unzip();
+    Some(Code::CopyUid(validity, from, to))
+}
+
+/// RFC 3501 6.4.7: a failed COPY restores the target mailbox.
+async fn undo_copy(mail: &AccountMail, target: MailboxGuid, steps: &[Copied]) -> Result<(), StoreError> {
+    for step in steps {
+        let mut attempts = 1;
+        while let Err(error) = expunge_copies(mail, target, step).await {
+            if attempts >= UNDO_ATTEMPTS || matches!(error, StoreError::Refused(_)) {
+                return Err(error);
+            }
+            attempts += 1;
+            tokio::time::sleep(UNDO_PAUSE).await;
+        }
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
+
+async fn expunge_copies(mail: &AccountMail, target: MailboxGuid, step: &Copied) -> Result<(), StoreError> {
+    let uids: BTreeSet<Uid> = step.uids.iter().map(|&(_, copy)| copy).collect();
+    let Some(&first) = uids.first() else { return Ok(()) };
+    mail.sync().await?;
+    // The copies of one op follow each other in the mailbox.
+    let rows = mail.messages(target, first, uids.len()).await?;
+    match mail.mailbox(target).await? {
+        None => return Ok(()),
+        // The UIDs may denote other messages now.
+        Some(row) if row.uid_validity != step.uid_validity => {
+            return Err(Refusal::Invalid("the mailbox has a new UIDVALIDITY".to_owned()).into());
+        }
+        Some(_) => {}
+    }
+    let copies = rows.iter().filter(|row| uids.contains(&row.uid));
+    let copies: Vec<MessageGuid> = copies.map(|row| row.guid).collect();
+    mail.expunge(target, &copies, false).await.map(drop)
+}
+
+/// What failed the COPY may fail the undo too; these attempts outlast a change of leader.
+const UNDO_ATTEMPTS: u32 = 5;
+const UNDO_PAUSE: Duration = Duration::from_secs(2);

@@ -65,6 +65,14 @@ impl Answer {
         Self::new(Status::Ok, Some(code), text)
     }
 
+    /// The same with `EXPUNGEISSUED` (RFC 5530 3) if messages are gone of which the client does not know yet.
+    pub(crate) fn noting_expunged(mut self, some_gone: bool) -> Self {
+        if some_gone {
+            self.code = Some(Code::ExpungeIssued);
+        }
+        self
+    }
+
     pub(crate) fn no(code: Code, text: &'static str) -> Self {
         Self::new(Status::No, Some(code), text)
     }

@@ -3,12 +3,18 @@
 //! Flags and UIDs come from the session's view, sizes and dates from the rows, envelopes and structures from the index;
 //! only body sections open a message's bytes. A body is written in pieces of a frame behind its announced length. If its
 //! bytes cannot be had the command fails; once a part of a literal was sent only the connection's end can say so.
+//!
+//! `\Seen` is shown in the response that carries the body, and stored after the bodies are sent and before the tagged
+//! response. If it cannot be stored, the real flags follow.
 
 mod structure;
 
-use core_types::limits::{HEADER_BLOCK_BYTES_MAX, IMAP_FETCH_FAILURES_MAX, OUTPUT_BUFFER_BYTES};
+use core_types::limits::{
+    HEADER_BLOCK_BYTES_MAX, IMAP_FETCH_FAILURES_MAX, IMAP_STEP_MESSAGES_MAX, OUTPUT_BUFFER_BYTES,
+};
 use core_types::{Flags, MessageGuid, Uid};
-use imap_proto::command::{FetchItem, Section, SectionText};
+use imap_proto::command::{FetchItem, Section, SectionText, StoreOp};
+use imap_proto::encode::without_nul;
 use imap_proto::{Code, FetchEncoder, SequenceSet};
 use mailstore::{AccountMail, MessageBytes, StoreError};
 use mime::Structure;
@@ -17,8 +23,10 @@ use state::rows::MessageRow;
 
 use crate::client::Client;
 use crate::errors::{Answer, End, Failure, store_answer};
-use crate::selected::{Expected, Mailbox};
+use crate::selected::Mailbox;
 use crate::session::Session;
+use crate::steps::Steps;
+use crate::store::expected;
 
 /// What the items need beyond the view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,48 +49,69 @@ impl Session {
     pub(crate) async fn fetch(&mut self, uid: bool, set: &SequenceSet, items: &[FetchItem]) -> Result<Answer, Failure> {
         let (client, mail, mailbox) = self.selected()?;
         let ranges = mailbox.numbers(set, uid)?;
-        let needs = Needs::of(items);
-        let mut progress = Progress::default();
-        'ranges: for range in ranges {
-            let mut start = range.start;
-            while start < range.end {
-                let end = range.end.min(start.saturating_add(PAGE));
-                fetch_page(client, mail, mailbox, start..end, items, needs, &mut progress).await?;
-                if progress.failure_count >= IMAP_FETCH_FAILURES_MAX {
-                    break 'ranges;
-                }
-                if needs.bytes {
-                    mailbox.read_last = end.saturating_sub(1);
-                }
-                start = end;
-                client.pause().await?;
-            }
+        let mut progress = Progress {
+            by_uid: uid,
+            ..Progress::default()
+        };
+        let fetched = match fetch_ranges(client, mail, mailbox, ranges, items, &mut progress).await {
+            Err(Failure::End(end)) => return Err(end.into()),
+            fetched => fetched,
+        };
+        // What was asked for is at the client: that a flag cannot be set now is no reason to say it is not.
+        let text = match set_seen(client, mail, mailbox, &progress.seen).await {
+            Ok(()) => "FETCH completed",
+            Err(Failure::Answer(_) | Failure::Done) => "FETCH completed, but \\Seen could not be set now",
+            Err(Failure::End(end)) => return Err(end.into()),
+        };
+        let unseen = mailbox
+            .present(&progress.seen)
+            .filter(|message| !message.has(Flags::SEEN));
+        for uid in unseen.map(|message| message.uid).collect::<Vec<_>>() {
+            mailbox.view.resend_flags(uid);
         }
-        let mut text = "FETCH completed";
-        if !mailbox.read_only && items.iter().any(FetchItem::sets_seen) && !progress.seen.is_empty() {
-            // What was asked for is at the client: that a flag cannot be set now is no reason to say it is not.
-            match set_seen(mail, mailbox, &progress.seen).await {
-                Ok(()) => {}
-                Err(Failure::Answer(_) | Failure::Done) => text = "FETCH completed, but \\Seen could not be set now",
-                Err(Failure::End(end)) => return Err(end.into()),
-            }
-        }
+        fetched?;
         if let Some(failure) = progress.failure {
             return Err(failure.into());
         }
-        // RFC 2180 4.1.2: whoever counts in sequence numbers does not know yet that some are gone.
-        if progress.some_gone && !uid {
-            return Err(Answer::no(Code::ExpungeIssued, "Some of the messages are gone").into());
-        }
-        Ok(Answer::ok(text))
+        // RFC 2180 4.1: whoever counts in sequence numbers does not know yet that some are gone.
+        Ok(Answer::ok(text).noting_expunged(progress.some_gone && !uid))
     }
+}
+
+async fn fetch_ranges(
+    client: &mut Client,
+    mail: &AccountMail,
+    mailbox: &mut Mailbox,
+    ranges: Vec<std::ops::Range<u32>>,
+    items: &[FetchItem],
+    progress: &mut Progress,
+) -> Result<(), Failure> {
+    let needs = Needs::of(items);
+    for range in ranges {
+        let mut start = range.start;
+        while start < range.end {
+            let end = range.end.min(start.saturating_add(PAGE));
+            fetch_page(client, mail, mailbox, start..end, items, needs, progress).await?;
+            if progress.failure_count >= IMAP_FETCH_FAILURES_MAX {
+                return Ok(());
+            }
+            if needs.bytes {
+                mailbox.read_last = end.saturating_sub(1);
+            }
+            start = end;
+            client.pause().await?;
+        }
+    }
+    Ok(())
 }
 
 /// What a FETCH came to so far.
 #[derive(Default)]
 struct Progress {
-    /// Messages whose bodies were sent and that have no `\Seen`.
-    seen: Vec<MessageGuid>,
+    /// A UID FETCH, at whose end the client may be told of expunges.
+    by_uid: bool,
+    /// Sequence numbers of the messages that were shown with a `\Seen` that is still to be stored.
+    seen: Vec<u32>,
     some_gone: bool,
     /// Messages whose bytes cannot be had; the others are sent all the same.
     failure: Option<Answer>,
@@ -106,11 +135,12 @@ async fn fetch_page(
     } else {
         Vec::new()
     };
+    let with_flags = with_flags(items).filter(|_| !mailbox.read_only);
     for number in numbers {
         let Some(message) = mailbox.view.by_sequence_number(number) else {
             continue;
         };
-        let shown = Shown {
+        let mut shown = Shown {
             number,
             uid: message.uid,
             guid: message.guid,
@@ -118,18 +148,32 @@ async fn fetch_page(
             recent: message.recent,
         };
         let row = find_row(&rows, shown.uid, shown.guid);
+        let is_gone = message.gone || (needs.row && row.is_none());
+        progress.some_gone |= is_gone;
+        // A message that was moved can still be read.
+        let moved = match row {
+            None if needs.row && !progress.by_uid => mail.message_by_guid(shown.guid).await?,
+            _ => None,
+        };
+        let row = row.or_else(|| moved.as_ref().map(|(_, row)| row));
         if needs.row && row.is_none() {
-            progress.some_gone = true;
             continue;
         }
+        let marking = with_flags
+            .as_deref()
+            .filter(|_| !is_gone && !shown.flags.has(Flags::SEEN));
+        if marking.is_some() {
+            shown.flags.system |= Flags::SEEN;
+        }
+        let items = marking.unwrap_or(items);
         if needs.bytes {
             let behind = rows.partition_point(|row| row.uid <= shown.uid);
             mail.prefetch(rows.get(behind..).unwrap_or_default());
         }
         let fetched = Box::pin(fetch_message(client, mail, &shown, row, items, needs)).await;
         match fetched {
-            Ok(()) if shown.flags.has(Flags::SEEN) => {}
-            Ok(()) => progress.seen.push(shown.guid),
+            Ok(()) if marking.is_some() => progress.seen.push(number),
+            Ok(()) => {}
             Err(Failure::Answer(answer)) if answer.code == Some(Code::Unavailable) => {
                 progress.failure_count += 1;
                 progress.failure = Some(answer);
@@ -168,10 +212,32 @@ pub(crate) fn find_row(rows: &[MessageRow], uid: Uid, guid: MessageGuid) -> Opti
     rows.get(at).filter(|row| row.guid == guid)
 }
 
-async fn set_seen(mail: &AccountMail, mailbox: &mut Mailbox, messages: &[MessageGuid]) -> Result<(), Failure> {
+/// If the items set `\Seen`: the items with FLAGS among them (RFC 3501 6.4.5).
+fn with_flags(items: &[FetchItem]) -> Option<Vec<FetchItem>> {
+    let at = items.iter().position(FetchItem::sets_seen)?;
+    let mut items = items.to_vec();
+    if !items.contains(&FetchItem::Flags) {
+        items.insert(at, FetchItem::Flags);
+    }
+    Some(items)
+}
+
+async fn set_seen(
+    client: &mut Client,
+    mail: &AccountMail,
+    mailbox: &mut Mailbox,
+    numbers: &[u32],
+) -> Result<(), Failure> {
     let seen = Flags::system(Flags::SEEN);
-    mail.store_flags(mailbox.guid, messages, FlagChange::Add, &seen).await?;
-    mailbox.pull(mail, &Expected::new()).await
+    let mut steps = Steps::default();
+    for step in numbers.chunks(IMAP_STEP_MESSAGES_MAX) {
+        steps.next(client).await?;
+        let (messages, expected) = (mailbox.guids(step), expected(mailbox, step, StoreOp::Add, &seen));
+        mail.store_flags(mailbox.guid, &messages, FlagChange::Add, &seen)
+            .await?;
+        mailbox.pull(mail, &expected).await?;
+    }
+    Ok(())
 }
 
 /// Writes one FETCH response.
@@ -314,7 +380,7 @@ impl Response<'_> {
         self.stream(item, range, bytes).await
     }
 
-    /// Octets as they are stored, a frame at a time.
+    /// Octets as they are stored, NUL apart, a frame at a time.
     async fn stream(
         &mut self,
         item: &FetchItem,
@@ -339,7 +405,7 @@ impl Response<'_> {
             self.client.send(&self.out).await?;
             self.out = Vec::new();
             self.sent = true;
-            self.client.send(&octets).await?;
+            self.client.send(&without_nul(&octets)).await?;
             start += octets.len() as u64;
             if start < range.end {
                 piece = Some(bytes.read(start..range.end).await?);
@@ -360,7 +426,12 @@ impl Needs {
                     needs.row = true;
                     needs.structure = true;
                 }
-                FetchItem::Rfc822 | FetchItem::Rfc822Header | FetchItem::Rfc822Text | FetchItem::BodySection { .. } => {
+                FetchItem::Rfc822
+                | FetchItem::Rfc822Header
+                | FetchItem::Rfc822Text
+                | FetchItem::Rfc822Peek
+                | FetchItem::Rfc822TextPeek
+                | FetchItem::BodySection { .. } => {
                     needs.row = true;
                     needs.bytes = true;
                     needs.structure |= section_of(item).0 != Section::default();
@@ -380,7 +451,7 @@ fn section_of(item: &FetchItem) -> (Section, Option<(u64, u64)>) {
             (section.clone(), partial)
         }
         FetchItem::Rfc822Header => (whole(SectionText::Header), None),
-        FetchItem::Rfc822Text => (whole(SectionText::Text), None),
+        FetchItem::Rfc822Text | FetchItem::Rfc822TextPeek => (whole(SectionText::Text), None),
         _ => (Section::default(), None),
     }
 }

@@ -23,6 +23,7 @@ mod errors;
 mod fetch;
 mod idle;
 mod list;
+mod log;
 mod login;
 mod mailboxes;
 mod search;
@@ -30,6 +31,7 @@ mod select;
 mod selected;
 mod session;
 mod shared;
+mod steps;
 mod store;
 
 use std::sync::Arc;

@@ -25,6 +25,10 @@ struct Known {
     has_children: bool,
     /// A name that is subscribed to lies below it.
     child_subscribed: bool,
+    /// A pattern of the LIST matches it.
+    matches: bool,
+    /// A name that is subscribed to, and that no pattern matches, lies below it.
+    child_unlisted: bool,
 }
 
 impl Session {
@@ -36,17 +40,26 @@ impl Session {
         }
         mail.sync().await?;
         let shared = std::sync::Arc::clone(&self.context.shared);
-        for (name, known) in known_names(&mail).await? {
+        let mut names = known_names(&mail).await?;
+        let mut unlisted = Vec::new();
+        for (name, known) in &mut names {
             // Many patterns take their time with many names.
             self.client.pause().await?;
-            let Some(attributes) = known.attributes(list) else {
+            known.matches = list.patterns.iter().any(|pattern| pattern.matches(name));
+            if list.selection.recursive_match && known.subscribed && !known.matches {
+                unlisted.push(name.clone());
+            }
+        }
+        for name in &unlisted {
+            note_above(&mut names, name, |known| known.child_unlisted = true);
+        }
+        for (name, known) in names {
+            let Some(attributes) = known.attributes(list).filter(|_| known.matches) else {
                 continue;
             };
-            if !list.patterns.iter().any(|pattern| pattern.matches(&name)) {
-                continue;
-            }
             self.client.say(|encoder| encoder.list(&name, &attributes)).await?;
             if let Some(row) = known.mailbox.filter(|_| !list.returns.status.is_empty()) {
+                self.client.pause().await?;
                 let values = status_values(&mail, &shared, &row, &list.returns.status).await?;
                 self.client.say(|encoder| encoder.status(&name, &values)).await?;
             }
@@ -94,7 +107,8 @@ impl Known {
         }
         let child_info = selection.subscribed && selection.recursive_match && self.child_subscribed;
         let selected = if selection.subscribed {
-            self.subscribed || child_info
+            // RFC 5258 3.5: a parent is not listed for the sake of children that are listed themselves.
+            self.subscribed || (child_info && self.child_unlisted)
         } else {
             exists || self.has_children
         };

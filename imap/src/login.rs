@@ -4,11 +4,21 @@
 //! STARTTLS are never run (CVE-2021-33515).
 
 use core_types::limits::IMAP_AUTH_FAILURES_MAX;
+use directory::LoginError;
 use imap_proto::command::Secret;
 use imap_proto::{Code, CommandReader, Tag};
 
 use crate::errors::{Answer, End, Failure, login_failure};
+use crate::log;
 use crate::session::{Login, Session, UnderWay};
+
+/// The message that a SASL exchange waits for.
+pub(crate) enum Sasl {
+    Plain,
+    LoginName,
+    /// With the name.
+    LoginPassword(Vec<u8>),
+}
 
 impl Session {
     /// What can be done now. It changes with TLS and with the login.
@@ -18,11 +28,11 @@ impl Session {
             if self.tls.is_some() {
                 capabilities.push("STARTTLS");
             }
-            capabilities.push(if self.may_log_in() {
-                "AUTH=PLAIN"
+            if self.may_log_in() {
+                capabilities.extend(["AUTH=PLAIN", "AUTH=LOGIN"]);
             } else {
-                "LOGINDISABLED"
-            });
+                capabilities.push("LOGINDISABLED");
+            }
         } else {
             capabilities.extend(AFTER_LOGIN);
         }
@@ -66,21 +76,42 @@ impl Session {
         initial: Option<Secret>,
     ) -> Result<Answer, Failure> {
         self.check_may_log_in()?;
-        if mechanism != "PLAIN" {
-            return Err(Answer::no(Code::Cannot, "Unknown mechanism").into());
-        }
-        if let Some(message) = initial {
-            return self.authenticate_plain(&message).await;
-        }
-        self.client.say(|encoder| encoder.continuation("")).await?;
+        let sasl = match mechanism {
+            "PLAIN" => Sasl::Plain,
+            "LOGIN" => Sasl::LoginName,
+            _ => return Err(Answer::no(Code::Cannot, "Unknown mechanism").into()),
+        };
+        self.sasl_step(tag, sasl, initial).await
+    }
+
+    /// Takes the client's message if there is one, and asks for the next or logs in.
+    pub(crate) async fn sasl_step(
+        &mut self,
+        tag: &Tag,
+        sasl: Sasl,
+        message: Option<Secret>,
+    ) -> Result<Answer, Failure> {
+        let next = match (sasl, message) {
+            (Sasl::Plain, Some(message)) => return self.authenticate_plain(&message).await,
+            (Sasl::LoginName, Some(name)) => Sasl::LoginPassword(name.0),
+            (Sasl::LoginPassword(name), Some(password)) => return self.log_in(&name, &password).await,
+            (sasl, None) => sasl,
+        };
+        // "Username:" and "Password:" in base64.
+        let challenge = match next {
+            Sasl::Plain => "",
+            Sasl::LoginName => "VXNlcm5hbWU6",
+            Sasl::LoginPassword(_) => "UGFzc3dvcmQ6",
+        };
+        self.client.say(|encoder| encoder.continuation(challenge)).await?;
         self.client.flush().await?;
         self.reader.begin_authenticate(tag.clone());
-        self.under_way = UnderWay::Authenticate(tag.clone());
+        self.under_way = UnderWay::Authenticate(tag.clone(), next);
         Err(Failure::Done)
     }
 
     /// RFC 4616: `[authzid] NUL authcid NUL passwd`.
-    pub(crate) async fn authenticate_plain(&mut self, message: &Secret) -> Result<Answer, Failure> {
+    async fn authenticate_plain(&mut self, message: &Secret) -> Result<Answer, Failure> {
         let mut fields = message.0.split(|&octet| octet == 0);
         let (Some(authorize), Some(name), Some(password), None) =
             (fields.next(), fields.next(), fields.next(), fields.next())
@@ -88,6 +119,7 @@ impl Session {
             return Err(Answer::bad("Not a message of PLAIN").into());
         };
         if !authorize.is_empty() && authorize != name {
+            self.count_failed_login(&String::from_utf8_lossy(name), "not_authorized")?;
             return Err(Answer::no(Code::AuthorizationFailed, "Nobody acts for somebody else here").into());
         }
         let password = Secret(password.to_vec());
@@ -102,16 +134,20 @@ impl Session {
         let account = match Box::pin(directory.authenticate(&name, &password.0, self.peer)).await {
             Ok(account) => account,
             Err(error) => {
-                self.failed_logins += 1;
-                if self.failed_logins >= IMAP_AUTH_FAILURES_MAX {
-                    return Err(End::Bye("Too many failed logins").into());
-                }
+                let outcome = match error {
+                    LoginError::Wrong => "bad_credentials",
+                    LoginError::TooMany => "throttled",
+                    LoginError::Unavailable(_) => "unavailable",
+                };
+                self.count_failed_login(&name, outcome)?;
                 return Err(login_failure(&error));
             }
         };
         let Some(permit) = self.context.shared.admit(account.id) else {
+            log::login_failed(self.peer, &name, "too_many_sessions");
             return Err(Answer::no(Code::Limit, "The account has too many sessions here").into());
         };
+        log::login(self.peer, &account);
         self.reader.set_logged_in();
         self.login = Some(Login {
             mail: self.context.mail.account(&account),
@@ -119,6 +155,15 @@ impl Session {
             _permit: permit,
         });
         Ok(Answer::ok_with(Code::Capability(self.capabilities()), "Logged in"))
+    }
+
+    fn count_failed_login(&mut self, name: &str, outcome: &'static str) -> Result<(), End> {
+        log::login_failed(self.peer, name, outcome);
+        self.failed_logins += 1;
+        if self.failed_logins >= IMAP_AUTH_FAILURES_MAX {
+            return Err(End::Bye("Too many failed logins"));
+        }
+        Ok(())
     }
 
     fn check_may_log_in(&self) -> Result<(), Failure> {

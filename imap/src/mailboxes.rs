@@ -3,9 +3,11 @@
 use core_types::MailboxName;
 use imap_proto::Code;
 use imap_proto::command::SpecialUse;
+use mailstore::StoreError;
 use state::rows;
 
 use crate::errors::{Answer, Failure};
+use crate::log;
 use crate::session::Session;
 
 impl Session {
@@ -23,7 +25,13 @@ impl Session {
     pub(crate) async fn delete(&mut self, name: &MailboxName) -> Result<Answer, Failure> {
         let mail = self.mail()?;
         let row = self.find(name).await?.ok_or_else(missing)?;
-        mail.delete(&row).await?;
+        let deleted = mail.delete(&row).await;
+        match &deleted {
+            Ok(()) => log::mailbox_deleted(self.peer, mail.account(), &row, "ok"),
+            Err(StoreError::Unknown) => log::mailbox_deleted(self.peer, mail.account(), &row, "unknown"),
+            Err(_) => {}
+        }
+        deleted?;
         let login = self.login()?;
         // Its own deletion is no surprise to this session; it has no mailbox selected now.
         if login.mailbox.as_ref().is_some_and(|mailbox| mailbox.guid == row.guid) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use core_types::{Flags, MailboxName, MessageGuid, Uid};
+use core_types::{Flags, MailboxName};
 use imap_proto::{Code, Status};
 use state::rows::MailboxRow;
 
@@ -18,11 +18,9 @@ impl Session {
         let missing = || Answer::no(Code::NonExistent, "No such mailbox");
         let row = self.find(name).await?.ok_or_else(missing)?;
         let shared = Arc::clone(&self.context.shared);
-        let recent_from = shared.recent_from(row.guid).unwrap_or(Uid(0));
         let as_of = mail.as_of();
-        let opened = Mailbox::open(&mail, &row, read_only || as_of.is_some(), recent_from).await?;
+        let opened = Mailbox::open(&mail, &row, read_only || as_of.is_some(), &shared).await?;
         let (mailbox, row) = opened.ok_or_else(missing)?;
-        mailbox.note_announced(&shared);
         self.describe(&mailbox, &row).await?;
         self.login()?.mailbox = Some(mailbox);
         if let Some(time) = as_of {
@@ -70,11 +68,7 @@ impl Session {
         if !mailbox.read_only {
             // Others may have marked some meanwhile. Where that cannot be looked at, what is known goes.
             let _ = mailbox.pull(mail, &Expected::new()).await;
-            let deleted = deleted_messages(mailbox);
-            if !deleted.is_empty() {
-                let (mail, guid) = (mail.clone(), mailbox.guid);
-                mail.expunge(guid, &deleted, true).await?;
-            }
+            self.expunge_deleted(None).await?;
         }
         self.login()?.mailbox = None;
         Ok(Answer::ok("CLOSE completed"))
@@ -85,14 +79,4 @@ impl Session {
         self.login()?.mailbox = None;
         Ok(Answer::ok("UNSELECT completed"))
     }
-}
-
-/// The messages with `\Deleted` that the session knows of.
-pub(crate) fn deleted_messages(mailbox: &Mailbox) -> Vec<MessageGuid> {
-    mailbox
-        .view
-        .iter()
-        .filter(|message| message.has(Flags::DELETED) && !message.gone)
-        .map(|message| message.guid)
-        .collect()
 }

@@ -6,8 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::{Flags, Keyword, MailboxGuid, ModSeq, Uid};
-use imap_proto::view::{Message, Update};
+use core_types::{Flags, Keyword, MailboxGuid, MessageGuid, ModSeq, Uid};
+use imap_proto::command::SearchKey;
+use imap_proto::view::{Message, Shown, Update};
 use imap_proto::{Code, SequenceSet, SessionView, Status};
 use mailstore::{AccountMail, Watch};
 use state::rows::{Change, MailboxRow, MessageRow};
@@ -49,7 +50,7 @@ impl Mailbox {
         mail: &AccountMail,
         row: &MailboxRow,
         read_only: bool,
-        recent_from: Uid,
+        shared: &Shared,
     ) -> Result<Option<(Self, MailboxRow)>, Failure> {
         // Watched first: what changes while it is read is told later, and harmless if it is known by then.
         let watch = mail.watch_mailbox(row.guid);
@@ -70,6 +71,7 @@ impl Mailbox {
             return Err(cannot_show());
         }
         after.uid_next = uid_next(row, messages.last());
+        let recent_from = shared.claim_recent(row.guid, messages.last().map(|last| last.uid), read_only);
         let view = SessionView::new(messages, recent_from).map_err(|_| cannot_show())?;
         let mailbox = Self {
             guid: row.guid,
@@ -171,8 +173,8 @@ impl Mailbox {
         Ok(())
     }
 
-    /// Tells the client what it may be told.
-    pub(crate) async fn tell(&mut self, client: &mut Client, shared: &Shared, telling: Telling) -> Result<(), End> {
+    /// Sends FLAGS and PERMANENTFLAGS if there are new keywords.
+    pub(crate) async fn tell_keywords(&mut self, client: &mut Client) -> Result<(), End> {
         if std::mem::take(&mut self.keywords_changed) {
             let flags = self.flags();
             let code = Code::PermanentFlags(flags.clone(), true);
@@ -186,13 +188,20 @@ impl Mailbox {
                 })
                 .await?;
         }
+        Ok(())
+    }
+
+    /// Tells the client what it may be told.
+    pub(crate) async fn tell(&mut self, client: &mut Client, shared: &Shared, telling: Telling) -> Result<(), End> {
+        self.tell_keywords(client).await?;
         if !self.view.has_updates() {
             return Ok(());
         }
-        let updates = self.view.take_updates(telling.expunge);
-        if updates.iter().any(|update| matches!(update, Update::Exists(_))) {
-            self.note_announced(shared);
+        if let Some(last) = self.view.last_unannounced() {
+            let recent_from = shared.claim_recent(self.guid, Some(last), self.read_only);
+            self.view.set_recent_from(recent_from);
         }
+        let updates = self.view.take_updates(telling.expunge);
         for update in updates {
             client
                 .say(|encoder| match update {
@@ -218,16 +227,6 @@ impl Mailbox {
         Ok(())
     }
 
-    /// The client was told of everything that the view holds; other sessions need not call it recent.
-    pub(crate) fn note_announced(&self, shared: &Shared) {
-        if self.read_only {
-            return;
-        }
-        if let Some(last) = self.view.by_sequence_number(self.view.exists()) {
-            shared.set_announced(self.guid, Uid(last.uid.0.saturating_add(1)));
-        }
-    }
-
     /// The flags that messages here have or may get.
     pub(crate) fn flags(&self) -> Flags {
         let mut flags = Flags::system(u8::MAX);
@@ -240,6 +239,35 @@ impl Mailbox {
         self.view
             .select(set, uid)
             .map_err(|_| Answer::bad("There is no message of that number").into())
+    }
+
+    /// The messages with these sequence numbers that are not gone.
+    pub(crate) fn present<'a>(&'a self, numbers: &'a [u32]) -> impl Iterator<Item = Shown<'a>> {
+        let messages = numbers
+            .iter()
+            .filter_map(|&number| self.view.by_sequence_number(number));
+        messages.filter(|message| !message.gone)
+    }
+
+    /// Their identities.
+    pub(crate) fn guids(&self, numbers: &[u32]) -> Vec<MessageGuid> {
+        self.present(numbers).map(|message| message.guid).collect()
+    }
+
+    /// In a SEARCH, sequence numbers that are all past the end match nothing. The parser bounds the key's depth.
+    pub(crate) fn clip_search(&self, key: &mut SearchKey) {
+        match key {
+            SearchKey::And(keys) => keys.iter_mut().for_each(|key| self.clip_search(key)),
+            SearchKey::Not(key) => self.clip_search(key),
+            SearchKey::Or(one, other) => {
+                self.clip_search(one);
+                self.clip_search(other);
+            }
+            SearchKey::Sequence(set) if self.view.select(set, false).is_err() => {
+                *key = SearchKey::Not(Box::new(SearchKey::All));
+            }
+            _ => {}
+        }
     }
 
     /// Refused where the mailbox may not be changed.
@@ -285,7 +313,6 @@ pub(crate) const PAGE: usize = 2000;
 
 #[cfg(test)]
 mod tests {
-    use core_types::MessageGuid;
     use core_types::limits::{DELIVERY_MEMORY, OP_TIME_STEP_MAX};
     use mailstore::testing::TestStore;
 
@@ -307,7 +334,10 @@ mod tests {
         assert_eq!(uid_next(&before, None), before.uid_next);
         test.deliver(account, b"Subject: x\r\n\r\nx\r\n").await;
         // It came after the row was read and before the messages were.
-        let (mailbox, after) = Mailbox::open(&mail, &before, false, Uid(0)).await.unwrap().unwrap();
+        let (mailbox, after) = Mailbox::open(&mail, &before, false, &Shared::default())
+            .await
+            .unwrap()
+            .unwrap();
         assert_eq!((mailbox.view.exists(), after.uid_next), (1, Uid(2)));
         // It came after the messages were read: it is not counted, and so not below UIDNEXT.
         assert_eq!(uid_next(&before, None), Uid(1));
@@ -326,7 +356,10 @@ mod tests {
         test.deliver(account, b"Subject: y\r\n\r\ny\r\n").await;
         let inbox = core_types::MailboxName::inbox();
         let row = mail.mailbox_by_name(&inbox).await.unwrap().unwrap();
-        let (mut mailbox, _) = Mailbox::open(&mail, &row, false, Uid(9)).await.unwrap().unwrap();
+        let (mut mailbox, _) = Mailbox::open(&mail, &row, false, &Shared::default())
+            .await
+            .unwrap()
+            .unwrap();
         let gone = mailbox.view.by_uid(Uid(1)).unwrap().guid;
         mail.expunge(row.guid, &[gone], false).await.unwrap();
         let mut passed = std::time::Duration::ZERO;
@@ -349,7 +382,10 @@ mod tests {
         test.deliver(account, b"Subject: x\r\n\r\nx\r\n").await;
         let inbox = core_types::MailboxName::inbox();
         let row = mail.mailbox_by_name(&inbox).await.unwrap().unwrap();
-        let (mut mailbox, _) = Mailbox::open(&mail, &row, false, Uid(0)).await.unwrap().unwrap();
+        let (mut mailbox, _) = Mailbox::open(&mail, &row, false, &Shared::default())
+            .await
+            .unwrap()
+            .unwrap();
         let mut count = 1;
         while count <= PAGE + PAGE / 4 {
             let rows = mail.messages(row.guid, Uid(0), PAGE / 4).await.unwrap();

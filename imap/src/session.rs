@@ -16,6 +16,7 @@ use crate::Context;
 use crate::append::Appending;
 use crate::client::{Client, Read};
 use crate::errors::{Answer, End, Failure};
+use crate::login::Sasl;
 use crate::selected::Mailbox;
 use crate::shared::SessionPermit;
 
@@ -51,7 +52,7 @@ pub(crate) struct Login {
 pub(crate) enum UnderWay {
     Nothing,
     Append(Box<Appending>),
-    Authenticate(Tag),
+    Authenticate(Tag, Sasl),
     Idle(Tag),
 }
 
@@ -178,14 +179,22 @@ impl Session {
                 self.client.say(|encoder| encoder.refusal(&refusal)).await?;
                 self.count_error()
             }
+            Event::SelectRefused(refusal) => {
+                if let Some(login) = &mut self.login {
+                    login.mailbox = None;
+                }
+                self.client.say(|encoder| encoder.refusal(&refusal)).await?;
+                self.count_error()
+            }
             Event::AppendStart(append) => self.begin_append(append).await,
             Event::AppendData(octets) => self.append_octets(octets).await,
             Event::AppendEnd => self.finish_append().await,
             Event::AuthenticateResponse(message) => {
-                let UnderWay::Authenticate(tag) = std::mem::replace(&mut self.under_way, UnderWay::Nothing) else {
+                let UnderWay::Authenticate(tag, sasl) = std::mem::replace(&mut self.under_way, UnderWay::Nothing)
+                else {
                     return Ok(());
                 };
-                let outcome = self.authenticate_plain(&message).await;
+                let outcome = self.sasl_step(&tag, sasl, Some(message)).await;
                 self.end_command(&tag, outcome).await
             }
             Event::IdleDone => self.end_idle().await,

@@ -40,14 +40,20 @@ impl Shared {
         lock(&self.announced).get(&mailbox).copied()
     }
 
-    /// A session was told of all messages below this UID.
-    pub(crate) fn set_announced(&self, mailbox: MailboxGuid, below: Uid) {
+    /// A session is about to be told of all messages up to `last`. Returns the first UID that is recent for it: no other
+    /// session of this node gets those (RFC 3501 2.3.2), unless this one is read-only.
+    pub(crate) fn claim_recent(&self, mailbox: MailboxGuid, last: Option<Uid>, read_only: bool) -> Uid {
+        let Some(last) = last.filter(|_| !read_only) else {
+            return self.recent_from(mailbox).unwrap_or_default();
+        };
         let mut announced = lock(&self.announced);
         if announced.len() >= IMAP_RECENT_MAILBOXES_MAX && !announced.contains_key(&mailbox) {
             announced.pop_first();
         }
-        let known = announced.entry(mailbox).or_insert(below);
-        *known = below.max(*known);
+        let known = announced.entry(mailbox).or_default();
+        let first = *known;
+        *known = first.max(Uid(last.0.saturating_add(1)));
+        first
     }
 }
 
@@ -90,8 +96,8 @@ mod tests {
         let shared = Shared::default();
         let mailbox = MailboxGuid([1; 16]);
         assert_eq!(shared.recent_from(mailbox), None);
-        shared.set_announced(mailbox, Uid(5));
-        shared.set_announced(mailbox, Uid(3));
+        assert_eq!(shared.claim_recent(mailbox, Some(Uid(4)), false), Uid(0));
+        assert_eq!(shared.claim_recent(mailbox, Some(Uid(2)), false), Uid(5));
         assert_eq!(shared.recent_from(mailbox), Some(Uid(5)));
     }
 }

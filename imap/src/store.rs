@@ -1,14 +1,17 @@
 //! STORE, EXPUNGE, UID EXPUNGE (RFC 3501 6.4.6, 6.4.3; RFC 4315 2.1).
+//!
+//! They run in steps. After a failure the earlier steps stay, and the client is told of them.
 
-use core_types::{Flags, MessageGuid};
+use core_types::Flags;
+use core_types::limits::IMAP_STEP_MESSAGES_MAX;
 use imap_proto::command::StoreOp;
 use imap_proto::{Code, SequenceSet};
 use state::command::FlagChange;
 
 use crate::errors::{Answer, Failure};
-use crate::select::deleted_messages;
 use crate::selected::{Expected, Mailbox};
 use crate::session::Session;
+use crate::steps::Steps;
 
 impl Session {
     pub(crate) async fn store(
@@ -21,49 +24,36 @@ impl Session {
     ) -> Result<Answer, Failure> {
         let (client, mail, mailbox) = self.selected()?;
         mailbox.check_writable()?;
-        let ranges = mailbox.numbers(set, uid)?;
-        let mut messages: Vec<MessageGuid> = Vec::new();
-        let mut expected = Expected::new();
+        let numbers: Vec<u32> = mailbox.numbers(set, uid)?.into_iter().flatten().collect();
+        check_keywords(mailbox, &numbers, op, &flags)?;
         let mut some_gone = false;
-        for number in ranges.iter().cloned().flatten() {
-            let Some(message) = mailbox.view.by_sequence_number(number) else {
-                continue;
-            };
-            if message.gone {
-                some_gone = true;
+        let mut steps = Steps::default();
+        for step in numbers.chunks(IMAP_STEP_MESSAGES_MAX) {
+            steps.next(client).await?;
+            let messages = mailbox.guids(step);
+            some_gone |= messages.len() < step.len();
+            if messages.is_empty() {
                 continue;
             }
-            let before = message.flags();
-            let after = changed(before.clone(), op, &flags);
-            // One that has too many, from a merge, may be changed otherwise.
-            if !after.fit_one_message() && !after.keywords.is_subset(&before.keywords) {
-                return Err(Answer::no(Code::Limit, TOO_MANY_KEYWORDS).into());
-            }
-            messages.push(message.guid);
-            expected.insert(message.uid, after);
-        }
-        if !messages.is_empty() {
+            let expected = expected(mailbox, step, op, &flags);
             let stored = mail.store_flags(mailbox.guid, &messages, change(op), &flags).await?;
             some_gone |= !stored.missing.is_empty();
             mailbox.pull(mail, &expected).await?;
-        }
-        if !silent {
-            for number in ranges.into_iter().flatten() {
-                let Some(message) = mailbox.view.by_sequence_number(number) else {
-                    continue;
-                };
-                if !message.gone {
+            if silent {
+                continue;
+            }
+            // RFC 3501 7.2.6: FLAGS names a keyword before a FETCH response uses it.
+            mailbox.tell_keywords(client).await?;
+            for &number in step {
+                if let Some(message) = mailbox.view.by_sequence_number(number).filter(|message| !message.gone) {
                     client
                         .say_flags(number, uid.then_some(message.uid), &message.flags(), message.recent)
                         .await?;
                 }
             }
         }
-        // RFC 2180 4.2.2: whoever counts in sequence numbers does not know yet that some are gone.
-        if some_gone && !uid && !silent {
-            return Err(Answer::no(Code::ExpungeIssued, "Some of the messages are gone").into());
-        }
-        Ok(Answer::ok("STORE completed"))
+        // RFC 2180 4.2: whoever counts in sequence numbers does not know yet that some are gone.
+        Ok(Answer::ok("STORE completed").noting_expunged(some_gone && !uid))
     }
 
     /// `set`: of these UIDs only.
@@ -71,27 +61,57 @@ impl Session {
         let (_, mail, mailbox) = self.selected()?;
         mailbox.check_writable()?;
         mailbox.pull(mail, &Expected::new()).await?;
-        let messages = match set {
-            None => deleted_messages(mailbox),
-            Some(set) => deleted_of(mailbox, set)?,
-        };
-        if !messages.is_empty() {
-            mail.expunge(mailbox.guid, &messages, true).await?;
+        if self.expunge_deleted(set).await? {
+            let (_, mail, mailbox) = self.selected()?;
             mailbox.pull(mail, &Expected::new()).await?;
         }
         Ok(Answer::ok("EXPUNGE completed"))
+    }
+
+    /// Expunges the messages with `\Deleted` that the session knows of; whether there were any.
+    pub(crate) async fn expunge_deleted(&mut self, set: Option<&SequenceSet>) -> Result<bool, Failure> {
+        let (client, mail, mailbox) = self.selected()?;
+        let mut numbers: Vec<u32> = match set {
+            Some(set) => mailbox.numbers(set, true)?.into_iter().flatten().collect(),
+            None => (1..=mailbox.view.exists()).collect(),
+        };
+        numbers.retain(|&number| {
+            let message = mailbox.view.by_sequence_number(number);
+            message.is_some_and(|message| message.has(Flags::DELETED) && !message.gone)
+        });
+        let mut steps = Steps::default();
+        for step in numbers.chunks(IMAP_STEP_MESSAGES_MAX) {
+            steps.next(client).await?;
+            mail.expunge(mailbox.guid, &mailbox.guids(step), true).await?;
+        }
+        Ok(!numbers.is_empty())
     }
 }
 
 pub(crate) const TOO_MANY_KEYWORDS: &str = "Too many keywords for one message";
 
-fn deleted_of(mailbox: &Mailbox, set: &SequenceSet) -> Result<Vec<MessageGuid>, Failure> {
-    let numbers = mailbox.numbers(set, true)?.into_iter().flatten();
-    Ok(numbers
-        .filter_map(|number| mailbox.view.by_sequence_number(number))
-        .filter(|message| message.has(Flags::DELETED) && !message.gone)
-        .map(|message| message.guid)
-        .collect())
+/// Refuses, before any step, a STORE that would give a message too many keywords.
+fn check_keywords(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags) -> Result<(), Answer> {
+    if flags.keywords.is_empty() {
+        return Ok(());
+    }
+    for message in mailbox.present(numbers) {
+        let before = message.flags();
+        let after = changed(before.clone(), op, flags);
+        // One that has too many, from a merge, may be changed otherwise.
+        if !after.fit_one_message() && !after.keywords.is_subset(&before.keywords) {
+            return Err(Answer::no(Code::Limit, TOO_MANY_KEYWORDS));
+        }
+    }
+    Ok(())
+}
+
+/// The flags that the client expects these messages to have afterwards.
+pub(crate) fn expected(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags) -> Expected {
+    let messages = mailbox.present(numbers);
+    messages
+        .map(|message| (message.uid, changed(message.flags(), op, flags)))
+        .collect()
 }
 
 fn change(op: StoreOp) -> FlagChange {

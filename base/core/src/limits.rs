@@ -81,8 +81,8 @@ pub const KEYWORDS_PER_MAILBOX_MAX: usize = 256;
 /// rows are in memory meanwhile, on each node.
 pub const MESSAGE_KEYWORD_BYTES_MAX: usize = 768;
 /// Messages named by one op. Reason: nothing else happens in a group while one of its ops is applied, and this many take some
-/// 2 s where three nodes share two cores (80 to 290 us each; MOVE and EXPUNGE cost the most). Larger COPY and MOVE, and
-/// RENAME of a larger INBOX, are refused: each is done as a whole or not at all. Larger STORE and EXPUNGE are cut into several ops.
+/// 2 s where three nodes share two cores (80 to 290 us each; MOVE and EXPUNGE cost the most). RENAME of a larger INBOX
+/// is refused. Larger COPY, MOVE, STORE and EXPUNGE are cut into several ops.
 pub const MESSAGES_PER_OP_MAX: usize = 8000;
 // 16 octets each fit an entry.
 const _: () = assert!(MESSAGES_PER_OP_MAX as u64 * 16 < ENTRY_BYTES_MAX / 2);
@@ -385,18 +385,24 @@ pub const IMAP_LITERALS_MAX: usize = 1000;
 pub const IMAP_PREAUTH_BYTES_MAX: usize = 64 * 1024;
 /// Octets of a tag.
 pub const IMAP_TAG_BYTES_MAX: usize = 128;
-/// Levels of search keys in each other.
+/// Levels of search keys in each other, after chains of OR and nested lists are flattened. Cost: a stack frame each.
 pub const IMAP_SEARCH_DEPTH_MAX: usize = 64;
-/// Strings that one SEARCH looks for. Reason: clients send a few. Cost: each is looked for in every text.
-pub const IMAP_SEARCH_STRINGS_MAX: usize = 64;
+/// Levels of search keys as the client writes them. Reason: a search for any of n addresses has n levels of OR.
+pub const IMAP_SEARCH_NESTING_MAX: usize = 4096;
+/// Strings that one SEARCH looks for. Reason: filters send hundreds. Cost: each is looked for in every text.
+pub const IMAP_SEARCH_STRINGS_MAX: usize = 1000;
 /// Levels of parentheses elsewhere. Reason: CVE-2026-27857.
 pub const IMAP_LIST_DEPTH_MAX: usize = 32;
 /// Octets of a non-synchronising literal where only LITERAL- is offered (RFC 7888).
 pub const IMAP_LITERAL_MINUS_BYTES_MAX: u64 = 4096;
 /// Items of one FETCH. Reason: far above what clients send. Cost: each is an answer per message.
 pub const IMAP_FETCH_ITEMS_MAX: usize = 256;
-/// Patterns of one LIST. Reason: clients send two or three. Cost: each is matched with every name.
-pub const IMAP_LIST_PATTERNS_MAX: usize = 16;
+/// Patterns of one LIST. Reason: webmail names every folder. Cost: each is matched with every name.
+pub const IMAP_LIST_PATTERNS_MAX: usize = 4096;
+/// Octets of all patterns of one LIST, each with the reference. Cost: matching a name takes time linear in them.
+pub const IMAP_LIST_PATTERN_BYTES_MAX: usize = 128 * 1024;
+/// Messages per op of a command that runs in steps. Reason: an op of this size blocks its group for 150 ms at most.
+pub const IMAP_STEP_MESSAGES_MAX: usize = 500;
 /// Octets of a quoted string in a response; longer ones are literals. Reason: clients read lines into small buffers.
 pub const IMAP_QUOTED_BYTES_MAX: usize = 1000;
 /// Pairs of ID (RFC 2971 3.3).

@@ -11,8 +11,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::limits::POP3_IDLE_TIMEOUT;
-use directory::Account;
+use core_types::limits::{DOMAIN_BYTES_MAX, LOCAL_PART_BYTES_MAX, POP3_IDLE_TIMEOUT};
+use directory::{Account, LoginError};
 use listener::{BoxStream, Connection, Output, OutputError, Permit, ServerTls, Shutdown, TlsError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
@@ -205,8 +205,12 @@ impl Session {
                 Ok(Verdict::Accepted)
             }
             Err(error) => {
-                tracing::info!(peer = %self.peer, %error, "POP3 login refused");
-                Err(refusal::of_login(&error))
+                if let LoginError::Unavailable(reason) = &error {
+                    tracing::info!(reason, "login is temporarily unavailable");
+                }
+                let refusal = refusal::of_login(&error);
+                self.log_failed_login(identity, refusal);
+                Err(refusal)
             }
         })
     }
@@ -220,11 +224,31 @@ impl Session {
             () = self.shutdown.stopped() => return Step::Answer(Input::Timeout),
             opened = MaildropSource::open(&self.context, &account) => opened,
         };
-        Step::verdict(opened.map(|(source, entries)| {
-            tracing::info!(peer = %self.peer, account = %account.address, messages = entries.len(), "POP3 login");
-            self.maildrop = Some(Box::new(source));
-            Verdict::Maildrop(entries)
-        }))
+        let (client, user) = (self.peer.ip().to_canonical(), account.address.to_string());
+        Step::verdict(match opened {
+            Ok((source, entries)) => {
+                tracing::info!(protocol = "pop3", %client, outcome = "ok", user, messages = entries.len(), "login");
+                self.maildrop = Some(Box::new(source));
+                Ok(Verdict::Maildrop(entries))
+            }
+            Err(refusal) => {
+                self.log_failed_login(&user, refusal);
+                Err(refusal)
+            }
+        })
+    }
+
+    /// The fields are those of IMAP's line. The client's text is a string field, which the log quotes and escapes.
+    fn log_failed_login(&self, name: &str, refusal: Refusal) {
+        let outcome = match refusal {
+            Refusal::Credentials => "bad_credentials",
+            Refusal::TooManyLogins => "throttled",
+            Refusal::InUse => "too_many_sessions",
+            Refusal::Gone | Refusal::Temporary | Refusal::Permanent => "unavailable",
+        };
+        let client = self.peer.ip().to_canonical();
+        let user: String = name.chars().take(LOCAL_PART_BYTES_MAX + 1 + DOMAIN_BYTES_MAX).collect();
+        tracing::info!(protocol = "pop3", %client, outcome, user, "login failed");
     }
 
     async fn open_message(&mut self, index: usize) -> Result<Verdict, Refusal> {

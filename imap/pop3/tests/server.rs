@@ -2,7 +2,7 @@
 //! they end at a client.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs)]
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use core_types::limits::{POP3_IDLE_TIMEOUT, POP3_JUNK_COMMANDS_MAX, SESSIONS_PER_ACCOUNT_MAX, WRITE_TIMEOUT};
@@ -665,4 +665,48 @@ mod stls {
         client.server.await.unwrap();
         assert!(!answer.starts_with(b"+OK"), "no command runs");
     }
+}
+
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<Vec<u8>>>);
+
+impl std::io::Write for Log {
+    fn write(&mut self, octets: &[u8]) -> std::io::Result<usize> {
+        self.0.lock().unwrap().extend_from_slice(octets);
+        Ok(octets.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn logins_are_logged_with_stable_fields() {
+    let log = Log::default();
+    let subscriber = || {
+        let writer = log.clone();
+        let lines = tracing_subscriber::fmt()
+            .with_ansi(false)
+            .without_time()
+            .with_target(false);
+        tracing::Dispatch::new(lines.with_writer(move || writer.clone()).finish())
+    };
+    // With a single subscriber, a test in another thread that reaches a log line first would disable it.
+    let (_second, subscriber) = (subscriber(), subscriber());
+    let _guard = tracing::dispatcher::set_default(&subscriber);
+    let test = TestStore::new(1).await;
+    let context = Context::new(test.store.clone(), "mail.example.test");
+    let mut client = Client::greeted(&context, Setup::default()).await;
+    client.ask("USER x\" client=::").await;
+    client.ask("PASS wrong").await;
+    client.log_in(1).await;
+    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let lines: Vec<&str> = log.lines().filter(|line| line.contains("protocol=")).collect();
+    let fields = r#"protocol="pop3" client=192.0.2.1 outcome="#;
+    let expected = [
+        format!(r#" INFO login failed {fields}"bad_credentials" user="x\" client=::""#),
+        format!(r#" INFO login {fields}"ok" user="user1@example.test" messages=0"#),
+    ];
+    assert_eq!(lines, expected);
 }

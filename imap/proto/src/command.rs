@@ -359,6 +359,10 @@ pub enum FetchItem {
     Rfc822Size,
     /// `RFC822.TEXT`: as `BODY[TEXT]`
     Rfc822Text,
+    /// `RFC822.PEEK` (RFC 1730 6.4.5): as `BODY.PEEK[]`, answered as `RFC822`
+    Rfc822Peek,
+    /// `RFC822.TEXT.PEEK` (RFC 1730 6.4.5): as `BODY.PEEK[TEXT]`, answered as `RFC822.TEXT`
+    Rfc822TextPeek,
     /// `BODY[section]<partial>`
     BodySection {
         /// Whether `\Seen` is not set.

@@ -14,7 +14,7 @@ use core_types::limits::IMAP_QUOTED_BYTES_MAX;
 use core_types::{Flags, MailboxName};
 
 pub use code::Code;
-pub use fetch::FetchEncoder;
+pub use fetch::{FetchEncoder, without_nul};
 pub use structure::{Address, BodyFields, BodyKind, BodyStructure, Disposition, Envelope};
 
 use crate::command::{SpecialUse, StatusItem, Tag};

@@ -85,7 +85,7 @@ impl Check {
                 );
             }
             Event::AppendEnd => assert_eq!(self.message_left.take(), Some(0), "a message that ended early"),
-            Event::Refused(refusal) => {
+            Event::Refused(refusal) | Event::SelectRefused(refusal) => {
                 self.message_left = None;
                 assert_one_line(|out| out.refusal(&refusal));
             }

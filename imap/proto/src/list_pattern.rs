@@ -6,7 +6,7 @@
 use core_types::MailboxName;
 use core_types::limits::MAILBOX_NAME_BYTES_MAX;
 
-use crate::mailbox_name::decode_utf7;
+use crate::mailbox_name::decode_name;
 
 /// A decoded pattern with the reference in front of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,8 +25,8 @@ enum Token {
 }
 
 impl ListPattern {
-    /// Takes the two arguments of LIST in modified UTF-7. The reference is put in front of the pattern as it stands.
-    /// `None` when one of them is not modified UTF-7 or longer than any name plus its wildcards could be.
+    /// Takes the two arguments of LIST. The reference is put in front of the pattern as it stands. If one of them cannot
+    /// be decoded, nothing matches. `None` when they are longer than any name plus its wildcards could be.
     #[must_use]
     pub fn parse(reference: &[u8], pattern: &[u8]) -> Option<Self> {
         // No name is longer than the limit, in characters; each can have one wildcard beside it, and encoding makes at
@@ -34,8 +34,10 @@ impl ListPattern {
         if reference.len() + pattern.len() > 8 * MAILBOX_NAME_BYTES_MAX {
             return None;
         }
-        let mut tokens: Vec<Token> = decode_utf7(reference)?.chars().map(Token::Char).collect();
-        for character in decode_utf7(pattern)?.chars() {
+        // No name has a NUL.
+        let decode = |text| decode_name(text).unwrap_or_else(|| "\0".to_owned());
+        let mut tokens: Vec<Token> = decode(reference).chars().map(Token::Char).collect();
+        for character in decode(pattern).chars() {
             let token = match character {
                 '*' => Token::Any,
                 '%' => Token::Level,
@@ -126,6 +128,9 @@ impl ListPattern {
                     *place = true;
                 }
             }
+            if !next.contains(&true) {
+                return false;
+            }
             self.skip_wildcards(&mut next);
             std::mem::swap(&mut places, &mut next);
         }
@@ -189,7 +194,7 @@ mod tests {
     #[test]
     fn patterns_are_modified_utf7() {
         assert!(matches("Entw&APw-%", "Entw\u{fc}rfe"));
-        assert_eq!(ListPattern::parse(b"", b"R&D*"), None);
+        assert!(matches("Entw\u{fc}%", "Entw\u{fc}rfe") && !matches("R&D*", "R&D"));
     }
 
     #[test]

@@ -4,6 +4,16 @@
 //! left-over bits, no lone surrogate, no 8-bit octet. Not here: which names are allowed
 //! ([`core_types::MailboxName`]).
 
+/// Decodes a name as a client sent it: a level with 8-bit octets is UTF-8, any other is modified UTF-7.
+pub(crate) fn decode_name(name: &[u8]) -> Option<String> {
+    let decode = |level: &[u8]| match level.is_ascii() {
+        true => decode_utf7(level),
+        false => String::from_utf8(level.to_vec()).ok(),
+    };
+    let levels: Option<Vec<String>> = name.split(|&byte| byte == b'/').map(decode).collect();
+    Some(levels?.join("/"))
+}
+
 /// Decodes a name. `None` when it is not modified UTF-7.
 #[must_use]
 pub fn decode_utf7(encoded: &[u8]) -> Option<String> {

@@ -3,6 +3,7 @@
 //! The input is the command without its last CRLF; a literal stands in it as `{n}` CRLF and its n octets. Every
 //! production consumes input or fails, and only the search keys nest (with a stack of their own, see `search`), so the
 //! time is linear and the stack constant.
+//! Beyond the grammar it accepts spare spaces, 8-bit octets in strings, and strings in place of atoms, numbers and dates.
 //! Not here: finding the command's end and its limits ([`crate::reader`]).
 
 mod fetch;
@@ -64,7 +65,8 @@ pub(crate) fn tag_of(line: &[u8]) -> Option<Tag> {
 
 /// The word behind the tag, as it stands.
 pub(crate) fn command_word(line: &[u8]) -> &[u8] {
-    let word = line.split(|&byte| byte == b' ').nth(1).unwrap_or(&[]);
+    let mut words = line.split(|&byte| byte == b' ').skip(1);
+    let word = words.find(|word| !word.is_empty()).unwrap_or(&[]);
     word.split(|&byte| matches!(byte, b'\r' | b'\n')).next().unwrap_or(&[])
 }
 
@@ -144,7 +146,7 @@ impl<'a> Parser<'a> {
     /// RFC 3501 6.4.8, RFC 4315 2.1
     fn parse_uid(&mut self) -> Parsed<CommandBody> {
         self.space()?;
-        let word = self.word();
+        let word = self.keyword()?;
         if word == "EXPUNGE" {
             self.space()?;
             return Ok(CommandBody::UidExpunge(self.parse_sequence_set()?));
@@ -173,7 +175,7 @@ impl<'a> Parser<'a> {
     /// RFC 3501 6.2.2, RFC 4959
     fn parse_authenticate(&mut self) -> Parsed<CommandBody> {
         self.space()?;
-        let mechanism = self.word();
+        let mechanism = self.keyword()?;
         if mechanism.is_empty() {
             return bad("A mechanism must be named");
         }
@@ -184,12 +186,10 @@ impl<'a> Parser<'a> {
             });
         }
         self.space()?;
-        let encoded = self.take_while(|byte| byte.is_ascii_graphic());
-        let initial = if encoded == b"=" {
-            Vec::new()
-        } else {
-            decode_sasl(encoded)?
-        };
+        let initial = self.unquoted(|parser| match parser.take_while(|byte| byte.is_ascii_graphic()) {
+            b"=" => Ok(Vec::new()),
+            encoded => decode_sasl(encoded),
+        })?;
         Ok(CommandBody::Authenticate {
             mechanism,
             initial: Some(Secret(initial)),
@@ -200,20 +200,17 @@ impl<'a> Parser<'a> {
     fn parse_id(&mut self) -> Parsed<CommandBody> {
         self.space()?;
         let mut pairs = Vec::new();
-        if !self.eat(b'(') {
+        if self.peek() != Some(b'(') {
             return if self.word() == "NIL" {
                 Ok(CommandBody::Id(pairs))
             } else {
                 bad("ID takes a list or NIL")
             };
         }
-        while !self.eat(b')') {
-            if !pairs.is_empty() {
-                self.space()?;
-            }
-            let field = self.string()?.into_owned();
-            self.space()?;
-            let value = self.nstring()?.map(Cow::into_owned);
+        self.list("ID takes a list or NIL", |parser| {
+            let field = parser.string()?.into_owned();
+            parser.space()?;
+            let value = parser.nstring()?.map(Cow::into_owned);
             if pairs.len() >= IMAP_ID_PAIRS_MAX
                 || field.len() > IMAP_ID_FIELD_BYTES_MAX
                 || value
@@ -223,7 +220,8 @@ impl<'a> Parser<'a> {
                 return bad("ID is over the limits of RFC 2971");
             }
             pairs.push((field, value));
-        }
+            Ok(())
+        })?;
         Ok(CommandBody::Id(pairs))
     }
 
@@ -234,6 +232,10 @@ impl<'a> Parser<'a> {
 
     /// RFC 3501 `sequence-set`. Numbers are 1 to 2^32 - 1.
     pub(crate) fn parse_sequence_set(&mut self) -> Parsed<SequenceSet> {
+        self.unquoted(|parser| parser.parse_ranges())
+    }
+
+    fn parse_ranges(&mut self) -> Parsed<SequenceSet> {
         let mut builder = SequenceSet::builder();
         loop {
             let first = self.seq_number()?;
@@ -242,6 +244,7 @@ impl<'a> Parser<'a> {
             if !self.eat(b',') {
                 return Ok(builder.finish());
             }
+            self.skip_spaces();
         }
     }
 
@@ -261,8 +264,9 @@ impl<'a> Parser<'a> {
         self.rest.first().copied()
     }
 
+    /// Whether nothing but spaces is left.
     pub(crate) fn is_at_end(&self) -> bool {
-        self.rest.is_empty()
+        self.rest.iter().all(|&byte| byte == b' ')
     }
 
     pub(crate) fn eat(&mut self, byte: u8) -> bool {
@@ -279,8 +283,56 @@ impl<'a> Parser<'a> {
         if self.eat(byte) { Ok(()) } else { bad(otherwise) }
     }
 
+    /// The separator before an argument: any number of spaces, which may be none before a parenthesis.
     pub(crate) fn space(&mut self) -> Parsed<()> {
-        self.expect(b' ', "Missing argument")
+        if self.skip_spaces() || self.peek() == Some(b'(') {
+            Ok(())
+        } else {
+            bad("Missing argument")
+        }
+    }
+
+    /// Whether there were any.
+    pub(crate) fn skip_spaces(&mut self) -> bool {
+        !self.take_while(|byte| byte == b' ').is_empty()
+    }
+
+    /// A list in parentheses, which may be empty. `item` consumes input or fails.
+    pub(crate) fn list(
+        &mut self,
+        otherwise: &'static str,
+        mut item: impl FnMut(&mut Self) -> Parsed<()>,
+    ) -> Parsed<()> {
+        self.expect(b'(', otherwise)?;
+        self.skip_spaces();
+        while !self.eat(b')') {
+            item(self)?;
+            if !self.skip_spaces() && self.peek() != Some(b')') {
+                return bad("List without its end");
+            }
+        }
+        Ok(())
+    }
+
+    /// What `parse` reads, either bare or as the whole content of a string, in which it may be padded with spaces.
+    pub(crate) fn unquoted<T>(&mut self, parse: impl FnOnce(&mut Parser<'_>) -> Parsed<T>) -> Parsed<T> {
+        if !matches!(self.peek(), Some(b'"' | b'{')) {
+            return parse(self);
+        }
+        let text = self.string()?;
+        let mut inner = Parser::new(&text);
+        inner.skip_spaces();
+        match parse(&mut inner) {
+            Ok(value) if inner.is_at_end() => Ok(value),
+            // The string is complete, so no further input can complete a literal within it.
+            Ok(_) | Err(ParseError::Incomplete) => bad("Unexpected text in a string"),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A [`Parser::word`] that may be written as a string.
+    pub(crate) fn keyword(&mut self) -> Parsed<String> {
+        self.unquoted(|parser| Ok(parser.word()))
     }
 
     pub(crate) fn take_while(&mut self, wanted: impl Fn(u8) -> bool) -> &'a [u8] {
@@ -321,21 +373,12 @@ impl<'a> Parser<'a> {
         if atom.is_empty() { bad("Missing atom") } else { Ok(atom) }
     }
 
-    /// RFC 3501 `astring`.
+    /// RFC 3501 `astring` and `list-mailbox`. Without quotes it may also hold `%`, `*`, `\` and 8-bit octets.
     pub(crate) fn astring(&mut self) -> Parsed<Cow<'a, [u8]>> {
-        self.string_or(is_astring_char)
-    }
-
-    /// RFC 3501 `list-mailbox`.
-    pub(crate) fn list_mailbox(&mut self) -> Parsed<Cow<'a, [u8]>> {
-        self.string_or(|byte| is_astring_char(byte) || matches!(byte, b'%' | b'*'))
-    }
-
-    fn string_or(&mut self, is_char: impl Fn(u8) -> bool) -> Parsed<Cow<'a, [u8]>> {
         if matches!(self.peek(), Some(b'"' | b'{')) {
             return self.string();
         }
-        let atom = self.take_while(is_char);
+        let atom = self.take_while(|byte| is_astring_char(byte) || matches!(byte, b'%' | b'*' | b'\\' | 0x80..));
         if atom.is_empty() {
             bad("Missing or malformed argument")
         } else {
@@ -361,7 +404,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// RFC 3501 `quoted`: TEXT-CHAR is 7-bit without NUL, CR and LF; a backslash only before `"` and `\`.
+    /// RFC 3501 `quoted`: any octet but NUL, CR and LF; a backslash only before `"` and `\`.
     fn quoted(&mut self) -> Parsed<Cow<'a, [u8]>> {
         self.expect(b'"', "Expected a quoted string")?;
         let plain = self.take_while(|byte| !matches!(byte, b'"' | b'\\') && is_text_char(byte));
@@ -424,7 +467,7 @@ pub(crate) fn is_astring_char(byte: u8) -> bool {
     is_atom_char(byte) || byte == b']'
 }
 
-/// RFC 3501 `TEXT-CHAR`.
+/// RFC 3501 `TEXT-CHAR`, and 8-bit octets.
 fn is_text_char(byte: u8) -> bool {
-    byte.is_ascii() && !matches!(byte, 0 | b'\r' | b'\n')
+    !matches!(byte, 0 | b'\r' | b'\n')
 }

@@ -7,7 +7,7 @@
 //! Not here: what the events mean, and whether a command is allowed now.
 //!
 //! A literal is announced by `{n}` at the very end of a line, outside of a quoted string. Client and server thus agree
-//! on where a command ends even if its middle makes no sense.
+//! on where a command ends even if its middle makes no sense. A line ends with CRLF or with LF alone.
 
 mod event;
 mod literal;
@@ -66,12 +66,10 @@ enum State {
         accepted: bool,
         sync: bool,
         left: u64,
-        nul: bool,
     },
     AppendTail {
         append: Tag,
         cr: bool,
-        nul: bool,
     },
     /// The command is refused, its rest is read past. `tail`: the last octets of the line.
     SkipLine {
@@ -183,13 +181,10 @@ impl CommandReader {
                     let refusal = refusal.clone();
                     Some(self.refuse(refusal))
                 }
-                State::AppendData {
-                    left: 0, append, nul, ..
-                } => {
+                State::AppendData { left: 0, append, .. } => {
                     self.state = State::AppendTail {
                         append: append.clone(),
                         cr: false,
-                        nul: *nul,
                     };
                     None
                 }
@@ -212,12 +207,9 @@ impl CommandReader {
                     self.command.extend_from_slice(chunk);
                     None
                 }
-                State::AppendData {
-                    left, nul, accepted, ..
-                } => {
+                State::AppendData { left, accepted, .. } => {
                     let chunk = take(input, left);
                     *accepted = true;
-                    *nul |= chunk.contains(&0);
                     Some(Event::AppendData(chunk))
                 }
                 State::AppendTail { .. } => self.read_append_tail(input),
@@ -267,18 +259,11 @@ impl CommandReader {
         if first_line && is_http(&self.command) {
             return Some(self.fatal(Status::Bye, None, "This is an IMAP server"));
         }
-        if self.command.pop_if(|last| *last == b'\r').is_none() {
-            let tag = match &self.mode {
-                Mode::Command => tag_of(&self.command),
-                Mode::Authenticate(tag) | Mode::Idle(tag) => Some(tag.clone()),
-            };
-            let refusal = Refusal {
-                tag,
-                ..self.refusal(Status::Bad, None, "Lines end with CRLF")
-            };
-            return Some(self.refuse(refusal));
+        // A CR at the end of a literal belongs to the literal.
+        if self.segment().ends_with(b"\r") {
+            self.command.pop();
+            self.text_count = self.text_count.saturating_sub(1);
         }
-        self.text_count = self.text_count.saturating_sub(1);
         match &self.mode {
             Mode::Command => {}
             Mode::Authenticate(_) => return Some(self.handle_authenticate_line()),
@@ -289,7 +274,7 @@ impl CommandReader {
                     code: None,
                     text: "Expected DONE",
                 };
-                if !self.command.eq_ignore_ascii_case(b"DONE") {
+                if !self.command.trim_ascii().eq_ignore_ascii_case(b"DONE") {
                     return Some(self.refuse(refusal));
                 }
                 self.reset();
@@ -305,7 +290,15 @@ impl CommandReader {
         }
         let event = match parse_command(&self.command) {
             Ok(command) => Event::Command(command),
-            Err(error) => Event::Refused(self.refusal_of(error)),
+            Err(error) => {
+                let (refusal, word) = (self.refusal_of(error), command_word(&self.command));
+                let selects = word.eq_ignore_ascii_case(b"SELECT") || word.eq_ignore_ascii_case(b"EXAMINE");
+                if selects && refusal.status == Status::No {
+                    Event::SelectRefused(refusal)
+                } else {
+                    Event::Refused(refusal)
+                }
+            }
         };
         self.reset();
         Some(event)
@@ -313,10 +306,11 @@ impl CommandReader {
 
     fn handle_authenticate_line<'a>(&mut self) -> Event<'a> {
         // RFC 3501 6.2.2: a line of one "*" cancels the exchange, the answer is BAD.
-        let decoded = if self.command == b"*" {
+        let line = self.command.trim_ascii();
+        let decoded = if line == b"*" {
             crate::parse::bad("AUTHENTICATE cancelled")
         } else {
-            decode_sasl(&self.command)
+            decode_sasl(line)
         };
         match decoded {
             Ok(message) => {
@@ -391,14 +385,13 @@ impl CommandReader {
             accepted: false,
             sync: header.sync,
             left: header.length,
-            nul: false,
         };
         Some(Event::AppendStart(append))
     }
 
-    /// CRLF behind an APPEND's message. Anything else would be a second message (RFC 3502), which is not offered.
+    /// The line end behind an APPEND's message. Anything else would be a second message (RFC 3502), which is not offered.
     fn read_append_tail<'a>(&mut self, input: &mut &[u8]) -> Option<Event<'a>> {
-        let State::AppendTail { append, cr, nul } = &mut self.state else {
+        let State::AppendTail { append, cr } = &mut self.state else {
             return None;
         };
         let (next, rest) = input.split_first()?;
@@ -408,21 +401,15 @@ impl CommandReader {
                 *cr = true;
                 None
             }
-            (true, b'\n') => {
+            (false, b' ') if self.text_count < IMAP_LINE_BYTES_MAX => {
                 *input = rest;
-                let refusal = Refusal {
-                    tag: Some(append.clone()),
-                    status: Status::No,
-                    code: Some(Code::UnknownCte),
-                    text: "NUL in a message without BINARY",
-                };
-                // RFC 3501 9 `literal`: CHAR8 is anything but NUL.
-                Some(if *nul {
-                    self.refuse(refusal)
-                } else {
-                    self.reset();
-                    Event::AppendEnd
-                })
+                self.text_count += 1;
+                None
+            }
+            (_, b'\n') => {
+                *input = rest;
+                self.reset();
+                Some(Event::AppendEnd)
             }
             _ => {
                 let refusal = Refusal {
@@ -464,7 +451,7 @@ impl CommandReader {
             return None;
         }
         let refusal = refusal.clone();
-        let header = tail.strip_suffix(b"\r").and_then(Header::at_end_of);
+        let header = Header::at_end_of(tail.strip_suffix(b"\r").unwrap_or(tail));
         match header.filter(|_| self.mode == Mode::Command && !self.quotes.is_open()) {
             Some(header) => self.refuse_literal(header, refusal),
             None => Some(self.refuse(refusal)),

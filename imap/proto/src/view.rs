@@ -82,7 +82,7 @@ pub enum ViewError {
     TooMany,
 }
 
-/// A sequence number that denotes no message: BAD (RFC 3501 9 `seq-number`).
+/// Sequence numbers of which none denotes a message: BAD (RFC 3501 9 `seq-number`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoSuchMessage;
 
@@ -92,8 +92,10 @@ pub struct SessionView {
     entries: Vec<Entry>,
     /// Messages that the client knows of: `entries[..announced]`.
     announced: usize,
-    /// Messages from here on are `\Recent` in this session.
+    /// Messages from here on become `\Recent` in this session when they are announced.
     recent_from: Uid,
+    /// Announced messages that are `\Recent`.
+    recent_count: u32,
     /// Announced messages that are expunged, not yet told.
     gone: BTreeSet<Uid>,
     /// Announced messages whose flags changed, not yet told.
@@ -107,6 +109,7 @@ struct Entry {
     guid: MessageGuid,
     modseq: ModSeq,
     system: u8,
+    recent: bool,
     #[expect(
         clippy::box_collection,
         reason = "most messages have none, and a pointer is a third of a set's size"
@@ -132,16 +135,17 @@ impl SessionView {
             return Err(ViewError::OtherMessage(first.uid));
         }
         u32::try_from(entries.len()).map_err(|_| ViewError::TooMany)?;
-        let announced = entries.len();
-        let (gone, changed) = (BTreeSet::new(), BTreeSet::new());
-        Ok(Self {
+        let mut view = Self {
             entries,
-            announced,
+            announced: 0,
             recent_from,
-            gone,
-            changed,
+            recent_count: 0,
+            gone: BTreeSet::new(),
+            changed: BTreeSet::new(),
             highest_modseq,
-        })
+        };
+        view.announce();
+        Ok(view)
     }
 
     /// Messages that the client knows of: its EXISTS.
@@ -153,10 +157,31 @@ impl SessionView {
     /// Those of them that are `\Recent` in this session.
     #[must_use]
     pub fn recent(&self) -> u32 {
-        let first = self
-            .announced_entries()
-            .partition_point(|entry| entry.uid < self.recent_from);
-        u32::try_from(self.announced - first).unwrap_or(u32::MAX)
+        self.recent_count
+    }
+
+    /// The highest UID among the messages that the next updates will announce.
+    #[must_use]
+    pub fn last_unannounced(&self) -> Option<Uid> {
+        self.entries.get(self.announced..)?.last().map(|entry| entry.uid)
+    }
+
+    /// Of the messages that are not announced yet, those from this UID on become `\Recent`.
+    pub fn set_recent_from(&mut self, uid: Uid) {
+        self.recent_from = uid;
+    }
+
+    /// Whether a message is expunged and the client does not know yet.
+    #[must_use]
+    pub fn has_gone(&self) -> bool {
+        !self.gone.is_empty()
+    }
+
+    /// The client has wrong flags for this message, and is to be told.
+    pub fn resend_flags(&mut self, uid: Uid) {
+        if self.by_uid(uid).is_some_and(|message| !message.gone) {
+            self.changed.insert(uid);
+        }
     }
 
     /// The sequence number of the first message without `\Seen`.
@@ -224,7 +249,7 @@ impl SessionView {
         }
         if self.announced < self.entries.len() {
             let recent_before = self.recent();
-            self.announced = self.entries.len();
+            self.announce();
             updates.push(Update::Exists(self.exists()));
             if self.recent() != recent_before {
                 updates.push(Update::Recent(self.recent()));
@@ -263,24 +288,34 @@ impl SessionView {
     }
 
     /// The messages that a command's set names, ascending, as ranges of sequence numbers, and so bounded by what
-    /// exists. UIDs that denote no message are passed over (RFC 3501 6.4.8).
+    /// exists. UIDs that denote no message are passed over (RFC 3501 6.4.8), and so are
+    /// sequence numbers past the end.
     ///
     /// # Errors
-    /// [`NoSuchMessage`] for a sequence number that denotes none, and for `*` in an empty mailbox.
+    /// [`NoSuchMessage`] when no sequence number of the set denotes a message.
     pub fn select(&self, set: &SequenceSet, uid: bool) -> Result<Vec<Range<u32>>, NoSuchMessage> {
         if uid {
             return Ok(self.select_uids(set));
         }
         let exists = self.exists();
-        if set.largest_number().is_some_and(|largest| largest > exists) || (set.has_star() && exists == 0) {
-            return Err(NoSuchMessage);
+        let ranges = set.resolve((exists > 0).then_some(exists)).into_iter();
+        let ranges: Vec<Range<u32>> = ranges
+            .map(|range| *range.start()..exists.min(*range.end()).saturating_add(1))
+            .filter(|range| !range.is_empty())
+            .collect();
+        if ranges.is_empty() {
+            Err(NoSuchMessage)
+        } else {
+            Ok(ranges)
         }
-        let largest = (exists > 0).then_some(exists);
-        Ok(set
-            .resolve(largest)
-            .into_iter()
-            .map(|range| *range.start()..range.end().saturating_add(1))
-            .collect())
+    }
+
+    fn announce(&mut self) {
+        for entry in self.entries.get_mut(self.announced..).unwrap_or_default() {
+            entry.recent = entry.uid >= self.recent_from;
+            self.recent_count += u32::from(entry.recent);
+        }
+        self.announced = self.entries.len();
     }
 
     fn select_uids(&self, set: &SequenceSet) -> Vec<Range<u32>> {
@@ -317,7 +352,10 @@ impl SessionView {
                 if message.modseq < entry.modseq {
                     return Ok(());
                 }
-                let new = Entry::of(message);
+                let new = Entry {
+                    recent: entry.recent,
+                    ..Entry::of(message)
+                };
                 let differs = new.system != entry.system || new.keywords != entry.keywords;
                 *entry = new;
                 if tell && differs && announced && !self.gone.contains(&uid) {
@@ -336,6 +374,7 @@ impl SessionView {
         let gone = std::mem::take(&mut self.gone);
         for &uid in gone.iter().rev() {
             if let Ok(at) = self.position(uid) {
+                self.recent_count -= u32::from(self.entries.get(at).is_some_and(|entry| entry.recent));
                 updates.push(Update::Expunge(u32::try_from(at + 1).unwrap_or(u32::MAX)));
             }
         }
@@ -358,7 +397,7 @@ impl SessionView {
             uid: entry.uid,
             guid: entry.guid,
             modseq: entry.modseq,
-            recent: entry.uid >= self.recent_from,
+            recent: entry.recent,
             gone: self.gone.contains(&entry.uid),
             entry,
         })
@@ -405,6 +444,7 @@ impl Entry {
             guid,
             modseq,
             system: flags.system,
+            recent: false,
             keywords,
         }
     }

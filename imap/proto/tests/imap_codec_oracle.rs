@@ -15,6 +15,7 @@ mod responses;
 use generator::Generator;
 use imap_codec::CommandCodec;
 use imap_codec::decode::Decoder;
+use imap_codec::imap_types::command::CommandBody;
 use imap_proto::command::Append;
 use imap_proto::{Command, CommandReader, Event};
 use meaning::Verdict;
@@ -35,7 +36,9 @@ fn ours(input: &[u8]) -> Ours {
         match event {
             Event::Command(command) => return Ours::Command(command),
             Event::AppendStart(append) => return Ours::Append(append),
-            Event::Refused(refusal) => return Ours::Refused(format!("{:?} {}", refusal.status, refusal.text)),
+            Event::Refused(refusal) | Event::SelectRefused(refusal) => {
+                return Ours::Refused(format!("{:?} {}", refusal.status, refusal.text));
+            }
             Event::Fatal(fatal) => return Ours::Refused(format!("{:?} {}", fatal.status, fatal.text)),
             Event::Continue => {}
             other => panic!("{other:?}"),
@@ -49,6 +52,10 @@ fn agree(input: &[u8]) -> Result<bool, String> {
     let Ok((&[], theirs)) = CommandCodec::new().decode(input) else {
         return Ok(false);
     };
+    // imap-codec takes a spare space after the mechanism for an empty initial response, which RFC 4959 writes as "=".
+    if let (CommandBody::Authenticate { .. }, Some(line)) = (&theirs.body, input.strip_suffix(b" \r\n")) {
+        return agree(&[line, b"\r\n"].concat());
+    }
     let ours = ours(input);
     let (is_same, is_ours) = match (&meaning::of_theirs(&theirs), &ours) {
         (Verdict::Means(theirs), Ours::Command(command)) => (meaning::of_ours(command) == *theirs, true),

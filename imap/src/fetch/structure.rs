@@ -59,9 +59,17 @@ fn part_of<'a>(structure: &'a Structure, children: &[Vec<u32>], index: u32) -> O
             fields: fields(part),
         },
     };
+    let mut type_parameters = parameters(&part.content_type.parameters);
+    let has_charset = type_parameters
+        .iter()
+        .any(|&(name, _)| matches!(name, b"charset" | b"charset*"));
+    if matches!(kind, BodyKind::Text { .. }) && !has_charset {
+        // RFC 2046 4.1.2: the default.
+        type_parameters.push((b"charset", b"us-ascii"));
+    }
     Some(BodyStructure {
         kind,
-        parameters: parameters(&part.content_type.parameters),
+        parameters: type_parameters,
         disposition: part.disposition.as_ref().map(|disposition| Disposition {
             name: disposition.kind.as_bytes(),
             parameters: parameters(&disposition.parameters),

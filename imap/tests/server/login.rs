@@ -96,6 +96,7 @@ async fn imap_login_clear() {
         .fails("LOGIN user1@example.test wrong", "NO [PRIVACYREQUIRED]")
         .await;
     client.fails("AUTHENTICATE PLAIN", "NO [PRIVACYREQUIRED]").await;
+    client.fails("AUTHENTICATE LOGIN", "NO [PRIVACYREQUIRED]").await;
     client.fails("STARTTLS", "BAD").await;
 }
 
@@ -151,10 +152,14 @@ async fn imap_starttls_injection() {
         tls: Some(crate::client::test_tls().0),
         ..Coming::default()
     };
-    let (mut client, _) = server.connect_as(coming).await;
-    client.send("a STARTTLS\r\nb LOGIN user1@example.test secret\r\n").await;
-    let rest = client.rest().await;
-    assert!(rest.starts_with("* BYE") && !rest.contains("b OK"), "{rest}");
+    for end in ["\r\n", "\n", " \n"] {
+        let (mut client, _) = server.connect_as(coming.clone()).await;
+        client
+            .send(format!("a STARTTLS{end}b LOGIN user1@example.test secret\r\n"))
+            .await;
+        let rest = client.rest().await;
+        assert!(rest.starts_with("* BYE") && !rest.contains("b OK"), "{rest}");
+    }
 }
 
 #[tokio::test]
@@ -246,4 +251,25 @@ async fn who_does_not_log_in_does_not_stay() {
         begin.elapsed().as_secs(),
         core_types::limits::IMAP_LOGIN_TIME_MAX.as_secs()
     );
+}
+
+#[tokio::test]
+async fn sasl_login_works_with_and_without_an_initial_response() {
+    let server = Server::new().await;
+    let (name, password) = ("dXNlcjFAZXhhbXBsZS50ZXN0", "c2VjcmV0");
+    let (mut client, greeting) = server.connect_as(Coming::default()).await;
+    assert!(greeting.contains("AUTH=LOGIN"), "{greeting}");
+    let with_name = format!("x AUTHENTICATE LOGIN {name}");
+    for (line, answer) in [
+        (with_name.as_str(), "+ UGFzc3dvcmQ6"),
+        ("*", "x BAD"),
+        (with_name.as_str(), "+ UGFzc3dvcmQ6"),
+        (name, "x NO [AUTHENTICATIONFAILED]"),
+        ("x AUTHENTICATE login", "+ VXNlcm5hbWU6"),
+        (name, "+ UGFzc3dvcmQ6"),
+        (password, "x OK [CAPABILITY"),
+    ] {
+        client.send(format!("{line}\r\n")).await;
+        assert!(client.line().await.starts_with(answer), "{line}");
+    }
 }

@@ -261,3 +261,20 @@ async fn a_node_that_is_behind_knows_the_names_that_others_acknowledged() {
     mail.subscribe(name, true).await.unwrap();
     assert!(client.ok("LSUB \"\" *").await.contains("\"news\""));
 }
+
+#[tokio::test]
+async fn recursivematch_lists_a_parent_only_for_children_that_are_not_listed() {
+    let server = Server::new().await;
+    let mut client = server.login().await;
+    client.ok("CREATE p/q").await;
+    client.ok("SUBSCRIBE p/q").await;
+    for (pattern, listed) in [
+        ("p*", "(\\HasNoChildren \\Subscribed) \"/\" \"p/q\""),
+        ("p%", "(\\HasChildren) \"/\" \"p\" (\"CHILDINFO\" (\"SUBSCRIBED\"))"),
+    ] {
+        let answer = client
+            .ok(&format!("LIST (SUBSCRIBED RECURSIVEMATCH) \"\" {pattern}"))
+            .await;
+        assert_eq!(answer, format!("* LIST {listed}\nTAG OK LIST completed\n"));
+    }
+}

@@ -10,6 +10,9 @@
 )]
 
 mod client;
+mod large;
+mod lenient;
+mod log;
 mod login;
 mod mailboxes;
 mod messages;

@@ -1,6 +1,6 @@
 //! Adding, reading, changing, finding and removing messages.
 
-use core_types::limits::MESSAGES_PER_OP_MAX;
+use core_types::limits::IMAP_SEARCH_STRINGS_MAX;
 
 use crate::client::{Client, Server};
 
@@ -51,7 +51,7 @@ async fn every_item_of_fetch_is_answered() {
     assert!(!answer.contains("\\Seen"), "{answer}");
     let answer = client.ok("FETCH 1 RFC822.TEXT").await;
     assert!(
-        answer.contains("RFC822.TEXT {") && answer.contains("* 1 FETCH (FLAGS (\\Seen \\Recent))"),
+        answer.starts_with("* 1 FETCH (FLAGS (\\Seen \\Recent) RFC822.TEXT {") && answer.matches("FLAGS").count() == 1,
         "{answer}"
     );
     assert!(client.ok("FETCH 1 (RFC822.HEADER)").await.contains("Subject: parts"));
@@ -130,7 +130,7 @@ async fn flags_are_stored_and_told() {
     let mut client = with_messages(&server, 2).await;
     let answer = client.ok("STORE 1 +FLAGS (\\Flagged $Work)").await;
     assert!(
-        answer.contains("* FLAGS (\\Answered \\Flagged \\Deleted \\Seen \\Draft $Work)"),
+        answer.starts_with("* FLAGS (\\Answered \\Flagged \\Deleted \\Seen \\Draft $Work)"),
         "{answer}"
     );
     assert_eq!(
@@ -209,35 +209,6 @@ async fn copies_and_moves_say_their_uids() {
 }
 
 #[tokio::test]
-async fn copies_and_moves_of_more_messages_than_an_op_may_name_are_refused_as_a_whole() {
-    let server = Server::new().await;
-    let mut client = with_messages(&server, 1).await;
-    let mut count = 1;
-    while count <= MESSAGES_PER_OP_MAX {
-        let more = count.min(MESSAGES_PER_OP_MAX + 1 - count);
-        client.ok(&format!("COPY 1:{more} INBOX")).await;
-        count += more;
-    }
-    for command in ["COPY", "MOVE"] {
-        client
-            .fails(&format!("{command} 1:{count} Archive"), "NO [LIMIT]")
-            .await;
-    }
-    assert!(client.ok("STATUS Archive (MESSAGES)").await.contains("(MESSAGES 0)"));
-    client.ok(&format!("COPY 2:{count} Archive")).await;
-    let status = client.ok("STATUS Archive (MESSAGES)").await;
-    assert!(
-        status.contains(&format!("(MESSAGES {MESSAGES_PER_OP_MAX})")),
-        "{status}"
-    );
-    // Those are cut into several ops.
-    let stored = client.ok("STORE 1:* +FLAGS.SILENT (\\Deleted)").await;
-    assert!(stored.starts_with("TAG OK"), "{stored}");
-    client.ok("CLOSE").await;
-    assert!(client.ok("STATUS INBOX (MESSAGES)").await.contains("(MESSAGES 0)"));
-}
-
-#[tokio::test]
 async fn appended_messages_keep_flags_and_date() {
     let server = Server::new().await;
     let mut client = server.select().await;
@@ -254,12 +225,11 @@ async fn appended_messages_keep_flags_and_date() {
     let answer = client.ok("FETCH 1 (FLAGS INTERNALDATE RFC822.SIZE)").await;
     assert!(answer.contains("FLAGS (\\Seen $Work"), "{answer}");
     assert!(
-        answer.contains("INTERNALDATE \" 1-Feb-2020 09:00:00 +0000\" RFC822.SIZE 18)"),
+        answer.contains("INTERNALDATE \" 1-Feb-2020 09:00:00 +0000\" RFC822.SIZE 19)"),
         "{answer}"
     );
     client.fails("APPEND nowhere {5+}\r\nabcde", "NO [TRYCREATE]").await;
     client.fails("APPEND nowhere {5}", "NO [TRYCREATE]").await;
-    client.fails("APPEND INBOX {5+}\r\na\0bcd", "NO [UNKNOWN-CTE]").await;
     assert!(client.ok("NOOP").await.starts_with("TAG OK"));
 }
 
@@ -299,7 +269,14 @@ async fn imap_append_garbage() {
         .collect();
     client.append("INBOX", &garbage).await;
     let all = client.command_bytes("FETCH 1 BODY.PEEK[]").await;
-    assert!(all.windows(garbage.len()).any(|window| window == garbage));
+    let mut expected = Vec::new();
+    for octet in garbage {
+        if octet == b'\n' && expected.last() != Some(&b'\r') {
+            expected.push(b'\r');
+        }
+        expected.push(octet);
+    }
+    assert!(all.windows(expected.len()).any(|window| window == expected));
     let answer = client.ok("FETCH 1 (ENVELOPE BODYSTRUCTURE)").await.to_lowercase();
     assert!(
         answer.contains("\"text\" \"plain\"") || answer.contains("\"octet-stream\""),
@@ -347,6 +324,9 @@ async fn search_knows_every_key() {
     for (key, found) in [
         ("ALL", " 1 2 3"),
         ("2:*", " 2 3"),
+        ("2:100", " 2 3"),
+        ("9", ""),
+        ("OR 1 NOT 7:9 SEEN", " 3"),
         ("UID 1,3", " 1 3"),
         ("SEEN", " 3"),
         ("UNSEEN", " 1 2"),
@@ -377,7 +357,6 @@ async fn search_knows_every_key() {
         assert!(answer.contains(&format!("* SEARCH{found}\n")), "{key}: {answer}");
     }
     assert!(client.ok("UID SEARCH FROM bob").await.contains("* SEARCH 2\n"));
-    client.fails("SEARCH 9", "BAD").await;
 }
 
 #[tokio::test]
@@ -425,6 +404,7 @@ async fn imap_seqnum_gone() {
     let server = Server::new().await;
     let mut client = with_messages(&server, 6).await;
     client.fails("FETCH 7 FLAGS", "BAD").await;
+    assert_eq!(client.ok("FETCH 5:100 UID").await, client.ok("FETCH 5:6 UID").await);
 }
 
 #[tokio::test]
@@ -501,7 +481,12 @@ async fn a_search_for_too_many_strings_is_refused() {
     let server = Server::new().await;
     let mut client = server.select().await;
     client
-        .fails(&format!("SEARCH{}", " BODY x".repeat(65)), "NO [LIMIT]")
+        .fails(
+            &format!("SEARCH{}", " BODY x".repeat(IMAP_SEARCH_STRINGS_MAX + 1)),
+            "NO [LIMIT]",
+        )
         .await;
-    client.ok(&format!("SEARCH{}", " BODY x".repeat(64))).await;
+    client
+        .ok(&format!("SEARCH{}", " BODY x".repeat(IMAP_SEARCH_STRINGS_MAX)))
+        .await;
 }

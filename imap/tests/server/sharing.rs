@@ -20,8 +20,18 @@ async fn news_are_told_at_the_end_of_commands() {
         !answer.contains("EXPUNGE\n") && answer.contains("* 2 FETCH"),
         "{answer}"
     );
-    two.fails("FETCH 1:2 (RFC822.SIZE)", "NO [EXPUNGEISSUED]").await;
-    assert!(two.ok("SEARCH ALL").await.contains("* SEARCH 2\n"));
+    assert_eq!(
+        two.ok("FETCH 1:2 (RFC822.SIZE)").await,
+        "* 2 FETCH (RFC822.SIZE 21)\nTAG OK [EXPUNGEISSUED] FETCH completed\n"
+    );
+    assert_eq!(
+        two.ok("STORE 1 +FLAGS (\\Seen)").await,
+        "TAG OK [EXPUNGEISSUED] STORE completed\n"
+    );
+    assert_eq!(
+        two.ok("SEARCH ALL").await,
+        "* SEARCH 2\nTAG OK [EXPUNGEISSUED] SEARCH completed\n"
+    );
     assert!(two.ok("CHECK").await.contains("* 1 EXPUNGE\n"));
     assert!(two.ok("FETCH 1 UID").await.contains("UID 2"));
 }
@@ -304,4 +314,49 @@ async fn a_copy_is_of_all_messages_or_none_and_a_move_needs_a_mailbox_to_write()
     two.ok("EXAMINE INBOX").await;
     two.fails("MOVE 1 target", "NO [READ-ONLY]").await;
     assert!(one.ok("STATUS INBOX (MESSAGES)").await.contains("MESSAGES 1"));
+}
+
+#[tokio::test]
+async fn a_message_that_another_session_moved_can_still_be_read() {
+    let server = Server::new().await;
+    server.deliver(b"Subject: one\r\n\r\none\r\n").await;
+    let (mut one, mut two) = (server.select().await, server.select().await);
+    one.ok("MOVE 1 Trash").await;
+    assert_eq!(
+        two.ok("FETCH 1 BODY[TEXT]").await,
+        "* 1 FETCH (BODY[TEXT] {5}\none\n)\nTAG OK [EXPUNGEISSUED] FETCH completed\n"
+    );
+}
+
+#[tokio::test]
+async fn a_message_is_recent_in_one_session_only() {
+    let server = Server::new().await;
+    let (mut one, mut two) = (server.select().await, server.select().await);
+    for first in [1, 2, 1] {
+        server.deliver(b"Subject: x\r\n\r\nx\r\n").await;
+        let (first, second) = if first == 1 {
+            (&mut one, &mut two)
+        } else {
+            (&mut two, &mut one)
+        };
+        assert!(first.ok("NOOP").await.contains(" RECENT\n"));
+        assert!(!second.ok("NOOP").await.contains(" RECENT\n"));
+    }
+    one.ok("STORE 1:3 +FLAGS (\\Seen)").await;
+    assert!(one.ok("SEARCH RECENT").await.contains("* SEARCH 1 3\n"));
+    assert!(two.ok("SEARCH RECENT").await.contains("* SEARCH 2\n"));
+    one.ok("MOVE 1 Trash").await;
+    server.deliver(b"Subject: x\r\n\r\nx\r\n").await;
+    assert!(one.ok("NOOP").await.contains("* 2 RECENT\n"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn seen_that_cannot_be_stored_is_taken_back() {
+    let server = Server::new().await;
+    server.deliver(b"Subject: one\r\n\r\none\r\n").await;
+    let mut client = server.select().await;
+    server.store.set_available(server.store.accounts[0].group, false);
+    let answer = client.ok("FETCH 1 BODY[TEXT]").await;
+    let expected = "* 1 FETCH (FLAGS (\\Seen \\Recent) BODY[TEXT] {5}\none\n)\n* 1 FETCH (FLAGS (\\Recent))\nTAG OK";
+    assert!(answer.starts_with(expected), "{answer}");
 }

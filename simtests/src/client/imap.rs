@@ -306,6 +306,13 @@ impl Imap {
     /// [`Failure`]
     pub async fn fetch(&mut self, command: &str) -> Answer<Vec<Fetched>> {
         let responses = self.command(command).await?;
+        // The server leaves out messages that another session has expunged, so the answer may be incomplete.
+        if let Some(end) = responses.last()
+            && end.text.starts_with("OK [EXPUNGEISSUED]")
+            && (command.contains("BODY") || command.contains("RFC822"))
+        {
+            return Err(Failure::Refused(end.text.clone()));
+        }
         let mut messages = Vec::new();
         for response in responses {
             let text = response.text.as_str();

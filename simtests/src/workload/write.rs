@@ -211,17 +211,10 @@ impl Client {
             true => format!("STORE {} {item}{silent} {list}", join(&numbers)),
             false => format!("UID STORE {} {item}{silent} {list}", join(&uids)),
         };
-        let mut answer = match self.imap().await {
+        let answer = match self.imap().await {
             Ok(imap) => imap.fetch(&command).await,
             Err(failure) => Err(failure),
         };
-        if let Err(Failure::Refused(text)) = &answer
-            && text.contains("EXPUNGEISSUED")
-        {
-            // Some of them are gone, which is no failure: the others have it.
-            answer = Ok(Vec::new());
-            self.book().count("op.store-expunge-issued");
-        }
         let outcome = answer.as_ref().err().map_or(Outcome::Ok, outcome_of);
         let shown = answer.iter().flatten();
         let shown = shown.filter(|message| message.flags.0 & FlagSet::DELETED.0 != 0);

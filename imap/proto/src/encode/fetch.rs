@@ -3,12 +3,27 @@
 //! A body may be streamed: [`FetchEncoder::body_literal`] announces its length, the caller writes that many octets
 //! behind the buffer's content itself, and goes on with [`FetchEncoder::resume`].
 
+use std::borrow::Cow;
+
 use core_types::{Flags, Uid};
 
 use super::structure::{BodyStructure, Envelope};
 use super::{flag_list, string};
 use crate::command::{FetchItem, Section, SectionText};
 use crate::date::format_internal_date;
+
+/// A body's octets as a literal may carry them. RFC 3501 9 `CHAR8` has no NUL; it becomes 0x80, which keeps all sizes.
+#[must_use]
+pub fn without_nul(octets: &[u8]) -> Cow<'_, [u8]> {
+    if octets.contains(&0) {
+        octets
+            .iter()
+            .map(|&octet| if octet == 0 { 0x80 } else { octet })
+            .collect()
+    } else {
+        Cow::Borrowed(octets)
+    }
+}
 
 /// Writes the items of one FETCH response to the end of a buffer.
 #[derive(Debug)]
@@ -87,7 +102,7 @@ impl<'a> FetchEncoder<'a> {
     /// Octets that are at hand, for `BODY[...]` and the `RFC822` items. Always a literal: some clients look for one.
     pub fn body_bytes(mut self, item: &FetchItem, octets: &[u8]) -> Self {
         self.announce(item, u64::try_from(octets.len()).unwrap_or(u64::MAX));
-        self.out.extend_from_slice(octets);
+        self.out.extend_from_slice(&without_nul(octets));
         self
     }
 
@@ -134,8 +149,8 @@ impl<'a> FetchEncoder<'a> {
                 return;
             }
             FetchItem::Rfc822Header => "RFC822.HEADER ",
-            FetchItem::Rfc822Text => "RFC822.TEXT ",
-            FetchItem::Rfc822 => "RFC822 ",
+            FetchItem::Rfc822Text | FetchItem::Rfc822TextPeek => "RFC822.TEXT ",
+            FetchItem::Rfc822 | FetchItem::Rfc822Peek => "RFC822 ",
             FetchItem::Flags => "FLAGS ",
             FetchItem::Uid => "UID ",
             FetchItem::InternalDate => "INTERNALDATE ",

@@ -12,34 +12,40 @@ impl Parser<'_> {
         let set = self.parse_sequence_set()?;
         self.space()?;
         let mut items = Vec::new();
-        if self.eat(b'(') {
-            loop {
-                let word = self.word();
-                let item = self.parse_fetch_att(&word)?;
-                // Asking twice for the same is answered once.
-                if !items.contains(&item) {
-                    items.push(item);
-                }
-                if items.len() > IMAP_FETCH_ITEMS_MAX {
-                    return bad("Too many items");
-                }
-                if self.eat(b')') {
-                    break;
-                }
-                self.expect(b' ', "Item list without its end")?;
-            }
+        if self.peek() == Some(b'(') {
+            self.list("Expected FETCH items", |parser| parser.add_fetch_items(&mut items))?;
         } else {
-            let word = self.word();
-            match fetch_macro(&word) {
-                Some(all) => items.extend_from_slice(all),
-                None => items.push(self.parse_fetch_att(&word)?),
-            }
+            self.add_fetch_items(&mut items)?;
+        }
+        if items.is_empty() {
+            return bad("Expected FETCH items");
         }
         // RFC 3501 6.4.8: a UID FETCH answers with the UID always.
         if uid && !items.contains(&FetchItem::Uid) {
             items.insert(0, FetchItem::Uid);
         }
         Ok(CommandBody::Fetch { uid, set, items })
+    }
+
+    /// One item, or the items of a macro.
+    fn add_fetch_items(&mut self, items: &mut Vec<FetchItem>) -> Parsed<()> {
+        let named = self.unquoted(|parser| {
+            let word = parser.word();
+            match fetch_macro(&word) {
+                Some(all) => Ok(all.to_vec()),
+                None => Ok(vec![parser.parse_fetch_att(&word)?]),
+            }
+        })?;
+        for item in named {
+            // Asking twice for the same is answered once.
+            if !items.contains(&item) {
+                items.push(item);
+            }
+        }
+        if items.len() > IMAP_FETCH_ITEMS_MAX {
+            return bad("Too many items");
+        }
+        Ok(())
     }
 
     fn parse_fetch_att(&mut self, word: &str) -> Parsed<FetchItem> {
@@ -53,6 +59,8 @@ impl Parser<'_> {
             "RFC822.HEADER" => FetchItem::Rfc822Header,
             "RFC822.SIZE" => FetchItem::Rfc822Size,
             "RFC822.TEXT" => FetchItem::Rfc822Text,
+            "RFC822.PEEK" => FetchItem::Rfc822Peek,
+            "RFC822.TEXT.PEEK" => FetchItem::Rfc822TextPeek,
             "BODY" if self.peek() != Some(b'[') => FetchItem::Body,
             "BODY" => self.parse_body_section(false)?,
             "BODY.PEEK" => self.parse_body_section(true)?,
@@ -62,7 +70,9 @@ impl Parser<'_> {
 
     fn parse_body_section(&mut self, peek: bool) -> Parsed<FetchItem> {
         self.expect(b'[', "Expected a section")?;
+        self.skip_spaces();
         let section = self.parse_section_spec()?;
+        self.skip_spaces();
         self.expect(b']', "Section without its end")?;
         let mut partial = None;
         if self.eat(b'<') {
@@ -114,10 +124,9 @@ impl Parser<'_> {
 
     fn parse_header_list(&mut self) -> Parsed<Vec<String>> {
         self.space()?;
-        self.expect(b'(', "Expected a list of field names")?;
         let mut names = Vec::new();
-        loop {
-            let name = self.astring()?;
+        self.list("Expected a list of field names", |parser| {
+            let name = parser.astring()?;
             // The name is echoed, and RFC 5322 2.2 allows no other octets in one.
             let name = std::str::from_utf8(&name)
                 .ok()
@@ -126,23 +135,24 @@ impl Parser<'_> {
                 return bad("Invalid field name");
             };
             names.push(name.to_owned());
-            if self.eat(b')') {
-                return Ok(names);
-            }
-            self.space()?;
+            Ok(())
+        })?;
+        if names.is_empty() {
+            return bad("Expected a list of field names");
         }
+        Ok(names)
     }
 
     pub(super) fn parse_store(&mut self, uid: bool) -> Parsed<CommandBody> {
         self.space()?;
         let set = self.parse_sequence_set()?;
         self.space()?;
-        let op = match self.peek() {
+        let word = self.keyword()?;
+        let op = match word.as_bytes().first() {
             Some(b'+') => StoreOp::Add,
             Some(b'-') => StoreOp::Remove,
             _ => StoreOp::Replace,
         };
-        let word = self.word();
         let silent = match word.strip_prefix(['+', '-']).unwrap_or(&word) {
             "FLAGS" => false,
             "FLAGS.SILENT" => true,
@@ -154,7 +164,7 @@ impl Parser<'_> {
         } else {
             let mut flags = Flags::default();
             self.parse_flag(&mut flags)?;
-            while self.eat(b' ') {
+            while self.skip_spaces() && !self.is_at_end() {
                 self.parse_flag(&mut flags)?;
             }
             flags
@@ -169,7 +179,7 @@ impl Parser<'_> {
     }
 }
 
-/// RFC 3501 6.4.5: a macro must be used by itself.
+/// The macros of RFC 3501 6.4.5.
 fn fetch_macro(word: &str) -> Option<&'static [FetchItem]> {
     const FULL: [FetchItem; 5] = [
         FetchItem::Flags,

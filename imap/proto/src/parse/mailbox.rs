@@ -1,6 +1,6 @@
 //! Commands about mailboxes: names, LIST, LSUB, CREATE, STATUS, and APPEND up to its message.
 
-use core_types::limits::IMAP_LIST_PATTERNS_MAX;
+use core_types::limits::{IMAP_LIST_PATTERN_BYTES_MAX, IMAP_LIST_PATTERNS_MAX};
 use core_types::mailbox::MailboxNameError;
 use core_types::{Flags, Keyword, MailboxName};
 
@@ -9,7 +9,7 @@ use crate::command::{Append, CommandBody, List, ListReturn, ListSelection, Speci
 use crate::date::{Date, DateTime, month_of};
 use crate::encode::Code;
 use crate::list_pattern::ListPattern;
-use crate::mailbox_name::decode_utf7;
+use crate::mailbox_name::decode_name;
 
 /// RFC 3501 `append` up to its message: `line` ends with the header of a literal. `Incomplete` when that literal is the
 /// mailbox's name. `size` and `sync` of the answer are the reader's to fill in.
@@ -29,7 +29,7 @@ pub(crate) fn parse_append(line: &[u8]) -> Parsed<Append> {
     }
     let mut date = None;
     if parser.peek() == Some(b'"') {
-        date = Some(parser.parse_date_time()?);
+        date = Some(parser.unquoted(|parser| parser.parse_date_time())?);
         parser.space()?;
     }
     match parser.peek() {
@@ -49,56 +49,46 @@ pub(crate) fn parse_append(line: &[u8]) -> Parsed<Append> {
 impl Parser<'_> {
     /// A space and RFC 3501 `mailbox`.
     pub(super) fn space_mailbox(&mut self) -> Parsed<MailboxName> {
+        check_name(&self.space_name()?)
+    }
+
+    fn space_name(&mut self) -> Parsed<String> {
         self.space()?;
-        let encoded = self.astring()?;
-        let Some(name) = decode_utf7(&encoded) else {
-            return bad("Mailbox name is not modified UTF-7");
-        };
-        check_name(&name)
+        // A name that cannot be decoded is valid syntax, so the answer is NO.
+        decode_name(&self.astring()?).map_or_else(|| no(Code::Cannot, "Mailbox name is not modified UTF-7"), Ok)
     }
 
     /// RFC 3501 6.3.3, RFC 6154 5
     pub(super) fn parse_create(&mut self) -> Parsed<CommandBody> {
-        self.space()?;
-        let encoded = self.astring()?;
-        let Some(name) = decode_utf7(&encoded) else {
-            return bad("Mailbox name is not modified UTF-7");
-        };
+        let name = self.space_name()?;
         // RFC 3501 6.3.3: the separator at the end only announces children.
         let mailbox = check_name(name.strip_suffix(MailboxName::SEPARATOR).unwrap_or(&name))?;
         let mut special_use = Vec::new();
-        if self.eat(b' ') {
-            self.expect(b'(', "Expected CREATE parameters")?;
-            if self.word() != "USE" {
-                return bad("Unknown CREATE parameter");
-            }
+        if !self.is_at_end() {
             self.space()?;
-            self.expect(b'(', "Expected special uses")?;
-            loop {
-                self.expect(b'\\', "Expected a special use")?;
-                let name = self.atom()?;
-                let known = SpecialUse::ALL.into_iter().find(|known| {
-                    known
-                        .as_str()
-                        .as_bytes()
-                        .get(1..)
-                        .is_some_and(|known| known.eq_ignore_ascii_case(name))
-                });
-                // RFC 6154 3: a use that the server does not support gets NO [USEATTR].
-                let Some(known) = known else {
-                    return no(Code::UseAttr, "Special use is not supported");
-                };
-                if !special_use.contains(&known) {
-                    special_use.push(known);
+            self.list("Expected CREATE parameters", |parser| {
+                if parser.keyword()? != "USE" {
+                    return bad("Unknown CREATE parameter");
                 }
-                if self.eat(b')') {
-                    break;
-                }
-                self.space()?;
-            }
-            self.expect(b')', "CREATE parameters without their end")?;
+                parser.space()?;
+                parser.list("Expected special uses", |parser| {
+                    let known = parser.parse_special_use()?;
+                    if !special_use.contains(&known) {
+                        special_use.push(known);
+                    }
+                    Ok(())
+                })
+            })?;
         }
         Ok(CommandBody::Create { mailbox, special_use })
+    }
+
+    fn parse_special_use(&mut self) -> Parsed<SpecialUse> {
+        let name = self.astring()?;
+        let is_named = |known: &SpecialUse| known.as_str().as_bytes().eq_ignore_ascii_case(&name);
+        // RFC 6154 3: a use that the server does not support gets NO [USEATTR].
+        let known = SpecialUse::ALL.into_iter().find(is_named);
+        known.map_or_else(|| no(Code::UseAttr, "Special use is not supported"), Ok)
     }
 
     /// RFC 3501 6.3.9
@@ -106,7 +96,7 @@ impl Parser<'_> {
         self.space()?;
         let reference = self.astring()?;
         self.space()?;
-        let pattern = self.list_mailbox()?;
+        let pattern = self.astring()?;
         ListPattern::parse(&reference, &pattern).map_or_else(|| bad("Invalid pattern"), |p| Ok(CommandBody::Lsub(p)))
     }
 
@@ -121,24 +111,32 @@ impl Parser<'_> {
         }
         let reference = self.astring()?;
         self.space()?;
-        if self.eat(b'(') {
-            list.extended = true;
-            loop {
-                list.patterns.push(self.parse_pattern(&reference)?);
-                if list.patterns.len() > IMAP_LIST_PATTERNS_MAX {
-                    return bad("Too many patterns");
-                }
-                if self.eat(b')') {
-                    break;
-                }
-                self.space()?;
+        let mut pattern_bytes = 0;
+        let mut add_pattern = |parser: &mut Self| {
+            let pattern = parser.astring()?;
+            pattern_bytes += reference.len() + pattern.len();
+            if list.patterns.len() >= IMAP_LIST_PATTERNS_MAX || pattern_bytes > IMAP_LIST_PATTERN_BYTES_MAX {
+                return bad("Too many patterns");
             }
-        } else {
-            list.patterns.push(self.parse_pattern(&reference)?);
-        }
-        if self.eat(b' ') {
+            let Some(pattern) = ListPattern::parse(&reference, &pattern) else {
+                return bad("Invalid pattern");
+            };
+            list.patterns.push(pattern);
+            Ok(())
+        };
+        if self.peek() == Some(b'(') {
+            self.list("Expected patterns", add_pattern)?;
             list.extended = true;
-            if self.word() != "RETURN" {
+        } else {
+            add_pattern(self)?;
+        }
+        if list.patterns.is_empty() {
+            return bad("Expected patterns");
+        }
+        if !self.is_at_end() {
+            self.space()?;
+            list.extended = true;
+            if self.keyword()? != "RETURN" {
                 return bad("Expected RETURN");
             }
             self.space()?;
@@ -147,28 +145,18 @@ impl Parser<'_> {
         Ok(CommandBody::List(list))
     }
 
-    fn parse_pattern(&mut self, reference: &[u8]) -> Parsed<ListPattern> {
-        let pattern = self.list_mailbox()?;
-        ListPattern::parse(reference, &pattern).map_or_else(|| bad("Invalid pattern"), Ok)
-    }
-
     fn parse_list_selection(&mut self) -> Parsed<ListSelection> {
         let mut selection = ListSelection::default();
-        self.expect(b'(', "Expected selection options")?;
-        let mut first = true;
-        while !self.eat(b')') {
-            if !first {
-                self.space()?;
-            }
-            first = false;
-            match self.word().as_str() {
+        self.list("Expected selection options", |parser| {
+            match parser.keyword()?.as_str() {
                 "SUBSCRIBED" => selection.subscribed = true,
                 "REMOTE" => selection.remote = true,
                 "RECURSIVEMATCH" => selection.recursive_match = true,
                 "SPECIAL-USE" => selection.special_use = true,
                 _ => return bad("Unknown selection option"),
             }
-        }
+            Ok(())
+        })?;
         // RFC 5258 3.1: RECURSIVEMATCH must not stand alone or with REMOTE only.
         if selection.recursive_match && !selection.subscribed && !selection.special_use {
             return bad("RECURSIVEMATCH needs another selection option");
@@ -178,24 +166,19 @@ impl Parser<'_> {
 
     fn parse_list_return(&mut self) -> Parsed<ListReturn> {
         let mut returns = ListReturn::default();
-        self.expect(b'(', "Expected return options")?;
-        let mut first = true;
-        while !self.eat(b')') {
-            if !first {
-                self.space()?;
-            }
-            first = false;
-            match self.word().as_str() {
+        self.list("Expected return options", |parser| {
+            match parser.keyword()?.as_str() {
                 "SUBSCRIBED" => returns.subscribed = true,
                 "CHILDREN" => returns.children = true,
                 "SPECIAL-USE" => returns.special_use = true,
                 "STATUS" => {
-                    self.space()?;
-                    returns.status = self.parse_status_items()?;
+                    parser.space()?;
+                    returns.status = parser.parse_status_items()?;
                 }
                 _ => return bad("Unknown return option"),
             }
-        }
+            Ok(())
+        })?;
         Ok(returns)
     }
 
@@ -210,40 +193,35 @@ impl Parser<'_> {
     }
 
     fn parse_status_items(&mut self) -> Parsed<Vec<StatusItem>> {
-        self.expect(b'(', "Expected status items")?;
         let mut items = Vec::new();
-        loop {
-            let word = self.word();
+        self.list("Expected status items", |parser| {
+            let word = parser.keyword()?;
             match StatusItem::ALL.into_iter().find(|item| item.as_str() == word) {
                 Some(item) if items.contains(&item) => {}
                 Some(item) => items.push(item),
                 None => return bad("Unknown status item"),
             }
-            if self.eat(b')') {
-                return Ok(items);
-            }
-            self.space()?;
+            Ok(())
+        })?;
+        if items.is_empty() {
+            return bad("Expected status items");
         }
+        Ok(items)
     }
 
     /// RFC 3501 `flag-list`, may be empty.
     pub(super) fn parse_flag_list(&mut self) -> Parsed<Flags> {
-        self.expect(b'(', "Expected a flag list")?;
         let mut flags = Flags::default();
-        if self.eat(b')') {
-            return Ok(flags);
-        }
-        loop {
-            self.parse_flag(&mut flags)?;
-            if self.eat(b')') {
-                return Ok(flags);
-            }
-            self.space()?;
-        }
+        self.list("Expected a flag list", |parser| parser.parse_flag(&mut flags))?;
+        Ok(flags)
     }
 
     /// RFC 3501 `flag`. `\Recent` is the server's alone (2.3.2); a client that sends it with the rest means no harm.
     pub(super) fn parse_flag(&mut self, flags: &mut Flags) -> Parsed<()> {
+        self.unquoted(|parser| parser.parse_bare_flag(flags))
+    }
+
+    fn parse_bare_flag(&mut self, flags: &mut Flags) -> Parsed<()> {
         let system = self.eat(b'\\');
         let name = self.atom()?;
         if system {
@@ -265,39 +243,34 @@ impl Parser<'_> {
         Ok(())
     }
 
-    /// RFC 3501 `date-time`, with its quotes.
+    /// RFC 3501 `date-time` within its quotes. The hour may have one digit.
     fn parse_date_time(&mut self) -> Parsed<DateTime> {
-        self.expect(b'"', "Expected a date")?;
-        // date-day-fixed: a space and a digit, or two digits.
-        self.eat(b' ');
         let date = self.parse_date_text()?;
         self.space()?;
-        let hour = self.digits(2)?;
+        let hour = self.number()?;
         self.expect(b':', "Invalid time")?;
         let minute = self.digits(2)?;
         self.expect(b':', "Invalid time")?;
         let second = self.digits(2)?;
-        self.space()?;
-        let west = match self.take_while(|byte| matches!(byte, b'+' | b'-')) {
-            b"+" => false,
-            b"-" => true,
+        self.skip_spaces();
+        let zone = self.parse_zone()?;
+        let byte = |number: u32| u8::try_from(number).unwrap_or(u8::MAX);
+        let moment = DateTime::new(date, byte(hour), byte(minute.into()), byte(second.into()), zone);
+        moment.map_or_else(|| bad("Invalid time"), Ok)
+    }
+
+    /// RFC 3501 `zone`, in minutes east. A name of UTC, or no zone at all, is UTC.
+    fn parse_zone(&mut self) -> Parsed<i16> {
+        let sign = match self.take_while(|byte| matches!(byte, b'+' | b'-')) {
+            b"+" => 1,
+            b"-" => -1,
+            b"" if matches!(self.word().as_str(), "" | "GMT" | "UT" | "UTC" | "Z") => return Ok(0),
             _ => return bad("Invalid zone"),
         };
-        let (zone_hours, zone_minutes) = (self.digits(2)?, self.digits(2)?);
-        self.expect(b'"', "Date without its end")?;
-        let zone = i16::from(u8::try_from(zone_hours).unwrap_or(99)) * 60
-            + i16::from(u8::try_from(zone_minutes).unwrap_or(99));
-        let byte = |number: u16| u8::try_from(number).unwrap_or(u8::MAX);
-        let moment = DateTime::new(
-            date,
-            byte(hour),
-            byte(minute),
-            byte(second),
-            if west { -zone } else { zone },
-        );
-        match moment {
-            Some(moment) if zone_minutes < 60 => Ok(moment),
-            _ => bad("Invalid time"),
+        let (hours, minutes) = (self.digits(2)?, self.digits(2)?);
+        match i16::try_from(hours * 60 + minutes) {
+            Ok(zone) if minutes < 60 => Ok(sign * zone),
+            _ => bad("Invalid zone"),
         }
     }
 

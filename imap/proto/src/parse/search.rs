@@ -1,10 +1,12 @@
 //! SEARCH (RFC 3501 6.4.4).
 //!
-//! Keys nest, so they are parsed with a stack of our own, at most [`IMAP_SEARCH_DEPTH_MAX`] high; the tree can then be
-//! walked and dropped by recursion.
+//! Keys nest, so they are parsed with a stack of our own, at most [`IMAP_SEARCH_NESTING_MAX`] high. Long chains of OR
+//! and of nested lists are flattened, and the tree is at most [`IMAP_SEARCH_DEPTH_MAX`] deep; it can then be walked and
+//! dropped by recursion.
 
-use core_types::limits::IMAP_SEARCH_DEPTH_MAX;
+use core_types::limits::{IMAP_SEARCH_DEPTH_MAX, IMAP_SEARCH_NESTING_MAX};
 use core_types::{Flags, Keyword};
+use encoding_rs::{Encoding, UTF_8};
 
 use super::{Parsed, Parser, bad, no};
 use crate::command::{CommandBody, EnvelopeField, SearchKey};
@@ -13,9 +15,10 @@ use crate::encode::Code;
 
 /// A key that is not complete yet.
 enum Open {
-    List(Vec<SearchKey>),
+    /// All keys but the last, and the last. That one stays apart, so that `OR a (OR b (OR ...))` is one chain.
+    List(Keys, Option<Keys>),
     Not,
-    Or(Option<SearchKey>),
+    Or(Option<Keys>),
 }
 
 /// What came next: a whole key, or the start of one.
@@ -24,74 +27,85 @@ enum Next {
     Open(Open),
 }
 
+/// The operands of one operator, and the depth of the deepest. A whole key is held as its alternatives.
+#[derive(Default)]
+struct Keys {
+    keys: Vec<SearchKey>,
+    depth: usize,
+}
+
 impl Parser<'_> {
     pub(super) fn parse_search(&mut self, uid: bool) -> Parsed<CommandBody> {
         self.space()?;
-        let mut ascii_only = false;
-        if self.peek().is_some_and(|byte| byte.eq_ignore_ascii_case(&b'C')) {
-            let before = self.rest;
-            if self.word() == "CHARSET" {
-                self.space()?;
-                let charset = self.astring()?;
-                ascii_only = charset.eq_ignore_ascii_case(b"US-ASCII");
-                if !ascii_only && !charset.eq_ignore_ascii_case(b"UTF-8") {
-                    return no(Code::BadCharset, "Charset is not supported");
-                }
-                self.space()?;
-            } else {
-                self.rest = before;
-            }
+        let before = self.rest;
+        let mut charset = UTF_8;
+        if self.keyword().is_ok_and(|word| word == "CHARSET") {
+            self.space()?;
+            let Some(named) = charset_of(&self.astring()?) else {
+                return no(Code::BadCharset, "Charset is not supported");
+            };
+            charset = named;
+            self.space()?;
+        } else {
+            self.rest = before;
         }
         Ok(CommandBody::Search {
             uid,
-            key: self.parse_search_keys(ascii_only)?,
+            key: self.parse_search_keys(charset)?,
         })
     }
 
     /// `search-key *(SP search-key)` up to the input's end.
-    fn parse_search_keys(&mut self, ascii_only: bool) -> Parsed<SearchKey> {
-        let mut stack = vec![Open::List(Vec::new())];
+    fn parse_search_keys(&mut self, charset: &'static Encoding) -> Parsed<SearchKey> {
+        let mut stack = vec![Open::List(Keys::default(), None)];
         loop {
-            match self.parse_search_key(ascii_only)? {
+            match self.parse_search_key(charset)? {
                 // The outermost list is not a level.
-                Next::Open(_) if stack.len() > IMAP_SEARCH_DEPTH_MAX => return bad("Search keys nest too deep"),
+                Next::Open(_) if stack.len() > IMAP_SEARCH_NESTING_MAX => return bad(TOO_DEEP),
                 Next::Open(open) => {
-                    if matches!(open, Open::Not | Open::Or(_)) {
-                        self.space()?;
-                    }
+                    self.skip_spaces();
                     stack.push(open);
                     continue;
                 }
-                Next::Key(key) => close(&mut stack, key),
+                Next::Key(key) => close(&mut stack, Keys::one(key, 0)?)?,
             }
             // What may follow a whole key: another one, or ends of lists.
-            while matches!(stack.last(), Some(Open::List(_))) && self.eat(b')') {
+            let mut separated = self.skip_spaces();
+            while matches!(stack.last(), Some(Open::List(..))) && self.eat(b')') {
                 match stack.pop() {
-                    Some(Open::List(keys)) if !stack.is_empty() => close(&mut stack, conjunction(keys)),
+                    Some(Open::List(before, Some(last))) if !stack.is_empty() => {
+                        close(&mut stack, before.end_list(last)?)?;
+                    }
                     _ => return bad("Parenthesis without its start"),
                 }
+                self.skip_spaces();
+                separated = true;
             }
             if self.is_at_end() {
                 break;
             }
-            self.space()?;
+            if !separated {
+                self.space()?;
+            }
         }
         match (stack.pop(), stack.is_empty()) {
-            (Some(Open::List(keys)), true) => Ok(conjunction(keys)),
+            (Some(Open::List(before, Some(last))), true) if before.keys.is_empty() => Ok(last.any()?.0),
+            (Some(Open::List(before, Some(last))), true) => Ok(SearchKey::And(before.and(last)?.keys)),
             _ => bad("Search key without its end"),
         }
     }
 
-    fn parse_search_key(&mut self, ascii_only: bool) -> Parsed<Next> {
-        match self.peek() {
-            Some(b'(') => {
-                self.eat(b'(');
-                return Ok(Next::Open(Open::List(Vec::new())));
-            }
-            Some(b'0'..=b'9' | b'*') => return Ok(Next::Key(SearchKey::Sequence(self.parse_sequence_set()?))),
-            _ => {}
+    fn parse_search_key(&mut self, charset: &'static Encoding) -> Parsed<Next> {
+        if self.eat(b'(') {
+            return Ok(Next::Open(Open::List(Keys::default(), None)));
         }
-        let word = self.word();
+        let (set, word) = self.unquoted(|parser| match parser.peek() {
+            Some(b'0'..=b'9' | b'*') => Ok((Some(parser.parse_sequence_set()?), String::new())),
+            _ => Ok((None, parser.word())),
+        })?;
+        if let Some(set) = set {
+            return Ok(Next::Key(SearchKey::Sequence(set)));
+        }
         Ok(Next::Key(match word.as_str() {
             "NOT" => return Ok(Next::Open(Open::Not)),
             "OR" => return Ok(Next::Open(Open::Or(None))),
@@ -117,16 +131,16 @@ impl Parser<'_> {
             "SENTBEFORE" => SearchKey::SentBefore(self.space_date()?),
             "SENTON" => SearchKey::SentOn(self.space_date()?),
             "SENTSINCE" => SearchKey::SentSince(self.space_date()?),
-            "LARGER" => SearchKey::Larger(self.space_number()?),
-            "SMALLER" => SearchKey::Smaller(self.space_number()?),
-            "BCC" => SearchKey::Envelope(EnvelopeField::Bcc, self.space_text(ascii_only)?),
-            "CC" => SearchKey::Envelope(EnvelopeField::Cc, self.space_text(ascii_only)?),
-            "FROM" => SearchKey::Envelope(EnvelopeField::From, self.space_text(ascii_only)?),
-            "SUBJECT" => SearchKey::Envelope(EnvelopeField::Subject, self.space_text(ascii_only)?),
-            "TO" => SearchKey::Envelope(EnvelopeField::To, self.space_text(ascii_only)?),
-            "BODY" => SearchKey::Body(self.space_text(ascii_only)?),
-            "TEXT" => SearchKey::Text(self.space_text(ascii_only)?),
-            "HEADER" => SearchKey::Header(self.space_text(ascii_only)?, self.space_text(ascii_only)?),
+            "LARGER" => SearchKey::Larger(self.space_size()?),
+            "SMALLER" => SearchKey::Smaller(self.space_size()?),
+            "BCC" => SearchKey::Envelope(EnvelopeField::Bcc, self.space_text(charset)?),
+            "CC" => SearchKey::Envelope(EnvelopeField::Cc, self.space_text(charset)?),
+            "FROM" => SearchKey::Envelope(EnvelopeField::From, self.space_text(charset)?),
+            "SUBJECT" => SearchKey::Envelope(EnvelopeField::Subject, self.space_text(charset)?),
+            "TO" => SearchKey::Envelope(EnvelopeField::To, self.space_text(charset)?),
+            "BODY" => SearchKey::Body(self.space_text(charset)?),
+            "TEXT" => SearchKey::Text(self.space_text(charset)?),
+            "HEADER" => SearchKey::Header(self.space_text(charset)?, self.space_text(charset)?),
             "UID" => {
                 self.space()?;
                 SearchKey::Uid(self.parse_sequence_set()?)
@@ -135,66 +149,133 @@ impl Parser<'_> {
         }))
     }
 
-    fn space_number(&mut self) -> Parsed<u32> {
+    /// A size beyond 32 bits is larger than any message, as the largest number is.
+    fn space_size(&mut self) -> Parsed<u32> {
         self.space()?;
-        self.number()
+        self.unquoted(|parser| match parser.peek() {
+            Some(b'0'..=b'9') => Ok(parser.number().unwrap_or(u32::MAX)),
+            _ => bad("Invalid number"),
+        })
     }
 
     fn space_keyword(&mut self) -> Parsed<Option<Keyword>> {
         self.space()?;
-        Ok(std::str::from_utf8(self.atom()?).ok().and_then(Keyword::parse))
+        self.unquoted(|parser| Ok(std::str::from_utf8(parser.atom()?).ok().and_then(Keyword::parse)))
     }
 
     /// RFC 3501 `date`, with or without quotes.
     fn space_date(&mut self) -> Parsed<Date> {
         self.space()?;
-        let quoted = self.eat(b'"');
-        let date = self.parse_date_text()?;
-        if quoted {
-            self.expect(b'"', "Date without its end")?;
-        }
-        Ok(date)
+        self.unquoted(|parser| parser.parse_date_text())
     }
 
-    /// A string to look for. Without CHARSET it may be UTF-8 as well as its subset US-ASCII.
-    fn space_text(&mut self, ascii_only: bool) -> Parsed<String> {
+    /// A string to look for.
+    fn space_text(&mut self, charset: &'static Encoding) -> Parsed<String> {
         self.space()?;
-        let text = self.astring()?;
-        if ascii_only && !text.is_ascii() {
-            return bad("Text is not in the charset that was named");
+        match charset.decode_without_bom_handling_and_without_replacement(&self.astring()?) {
+            Some(text) => Ok(text.into_owned()),
+            None => bad("Text is not in the charset that was named"),
         }
-        String::from_utf8(text.into_owned()).or_else(|_| bad("Text is not in the charset that was named"))
     }
 }
 
-/// Puts a whole key where it belongs, and what that completes, too.
-fn close(stack: &mut Vec<Open>, mut key: SearchKey) {
+/// Clients label UTF-8 as US-ASCII, which the table of labels takes for windows-1252.
+fn charset_of(label: &[u8]) -> Option<&'static Encoding> {
+    match label.trim_ascii().to_ascii_lowercase().as_slice() {
+        b"us-ascii" | b"ascii" => Some(UTF_8),
+        b"cp932" => Some(encoding_rs::SHIFT_JIS),
+        b"cp936" => Some(encoding_rs::GBK),
+        b"cp949" => Some(encoding_rs::EUC_KR),
+        b"cp950" => Some(encoding_rs::BIG5),
+        label => Encoding::for_label_no_replacement(label),
+    }
+}
+
+/// Puts a whole key, given as its alternatives, where it belongs, and what that completes, too.
+fn close(stack: &mut Vec<Open>, mut any_of: Keys) -> Parsed<()> {
     loop {
         match stack.pop() {
-            Some(Open::List(mut keys)) => {
-                keys.push(key);
-                stack.push(Open::List(keys));
-                return;
+            Some(Open::List(before, last)) => {
+                let before = match last {
+                    Some(last) => before.and(last)?,
+                    None => before,
+                };
+                stack.push(Open::List(before, Some(any_of)));
+                return Ok(());
             }
-            Some(Open::Not) => key = SearchKey::Not(Box::new(key)),
+            Some(Open::Not) => {
+                let (key, depth) = any_of.any()?;
+                any_of = Keys::one(SearchKey::Not(Box::new(key)), depth + 1)?;
+            }
             Some(Open::Or(None)) => {
-                stack.push(Open::Or(Some(key)));
-                return;
+                stack.push(Open::Or(Some(any_of)));
+                return Ok(());
             }
-            Some(Open::Or(Some(first))) => key = SearchKey::Or(Box::new(first), Box::new(key)),
-            None => return,
+            Some(Open::Or(Some(first))) => {
+                any_of = first.join(any_of);
+                if any_of.depth < DEPTH_AS_WRITTEN {
+                    let (key, depth) = any_of.any()?;
+                    any_of = Keys::one(key, depth)?;
+                }
+            }
+            None => return Ok(()),
         }
     }
 }
 
-fn conjunction(mut keys: Vec<SearchKey>) -> SearchKey {
-    match keys.pop() {
-        Some(only) if keys.is_empty() => only,
-        Some(last) => {
-            keys.push(last);
-            SearchKey::And(keys)
+impl Keys {
+    fn one(key: SearchKey, depth: usize) -> Parsed<Self> {
+        if depth > IMAP_SEARCH_DEPTH_MAX {
+            return bad(TOO_DEEP);
         }
-        // The grammar has no empty list; this is not reached.
-        None => SearchKey::All,
+        Ok(Self { keys: vec![key], depth })
+    }
+
+    /// The shorter list goes behind the longer one, so that a chain takes linear time; the order has no meaning.
+    fn join(mut self, mut other: Self) -> Self {
+        if self.keys.len() < other.keys.len() {
+            std::mem::swap(&mut self, &mut other);
+        }
+        self.keys.append(&mut other.keys);
+        self.depth = self.depth.max(other.depth);
+        self
+    }
+
+    /// Adds a whole key to the keys of a list.
+    fn and(self, any_of: Self) -> Parsed<Self> {
+        Ok(self.join(match any_of.any()? {
+            (SearchKey::And(keys), depth) if depth > DEPTH_AS_WRITTEN => Self { keys, depth: depth - 1 },
+            (key, depth) => Self::one(key, depth)?,
+        }))
+    }
+
+    /// A list with its last key, as a whole key.
+    fn end_list(self, last: Self) -> Parsed<Self> {
+        if self.keys.is_empty() {
+            return Ok(last);
+        }
+        let all = self.and(last)?;
+        Self::one(SearchKey::And(all.keys), all.depth + 1)
+    }
+
+    /// The disjunction as a balanced tree, and its depth.
+    fn any(self) -> Parsed<(SearchKey, usize)> {
+        let Self { mut keys, mut depth } = self;
+        while keys.len() > 1 {
+            let mut level = std::mem::take(&mut keys).into_iter();
+            while let Some(first) = level.next() {
+                keys.push(match level.next() {
+                    Some(second) => SearchKey::Or(Box::new(first), Box::new(second)),
+                    None => first,
+                });
+            }
+            depth += 1;
+        }
+        let key = keys.pop().filter(|_| depth <= IMAP_SEARCH_DEPTH_MAX);
+        key.map_or_else(|| bad(TOO_DEEP), |key| Ok((key, depth)))
     }
 }
+
+/// Up to this depth a tree keeps the shape in which it was written.
+const DEPTH_AS_WRITTEN: usize = 16;
+const TOO_DEEP: &str = "Search keys nest too deep";

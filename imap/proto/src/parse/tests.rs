@@ -1,10 +1,11 @@
 //! The grammar, production by production; `catalogue` holds the rows of the bad-input catalogue.
 
 mod catalogue;
+mod lenient;
 
 use core_types::limits::{
-    IMAP_FETCH_ITEMS_MAX, IMAP_LIST_PATTERNS_MAX, IMAP_SEARCH_DEPTH_MAX, IMAP_TAG_BYTES_MAX, KEYWORD_BYTES_MAX,
-    MIME_DEPTH_MAX,
+    IMAP_FETCH_ITEMS_MAX, IMAP_LIST_PATTERNS_MAX, IMAP_SEARCH_DEPTH_MAX, IMAP_SEARCH_NESTING_MAX, IMAP_TAG_BYTES_MAX,
+    KEYWORD_BYTES_MAX, MIME_DEPTH_MAX,
 };
 use core_types::{Flags, Keyword, MailboxName};
 use proptest::prelude::*;
@@ -77,10 +78,10 @@ fn commands_without_arguments() {
         ("NAMESPACE", CommandBody::Namespace),
     ] {
         assert_eq!(body(text), expected);
-        assert_bad(&format!("{text} "));
+        assert_eq!(body(&format!(" {text}  ")), expected);
         assert_bad(&format!("{text} x"));
     }
-    for wrong in ["", " NOOP", "XYZZY", "UID", "UID NOOP", "APPEND INBOX", "NO\u{e9}P"] {
+    for wrong in ["", " ", "XYZZY", "UID", "UID NOOP", "APPEND INBOX", "NO\u{e9}P"] {
         assert_bad(wrong);
     }
 }
@@ -145,15 +146,7 @@ fn mailbox_commands() {
         }
     );
     assert_eq!(refused("CREATE a (USE (\\Foo))"), (Status::No, Some(Code::UseAttr)));
-    for wrong in [
-        "SELECT",
-        "SELECT ",
-        "SELECT R&D",
-        "SELECT a b",
-        "CREATE a ()",
-        "CREATE a (USE ())",
-        "RENAME a",
-    ] {
+    for wrong in ["SELECT", "SELECT ", "SELECT a b", "CREATE a (USE)", "RENAME a"] {
         assert_bad(wrong);
     }
 }
@@ -197,7 +190,6 @@ fn list_and_lsub() {
     for wrong in [
         "LIST",
         "LIST \"\"",
-        "LIST \"\" R&D",
         "LIST (RECURSIVEMATCH) \"\" *",
         "LIST (FOO) \"\" *",
         "LIST \"\" (a",
@@ -231,7 +223,6 @@ fn status_items() {
         "STATUS a MESSAGES",
         "STATUS a (FOO)",
         "STATUS a (MESSAGES",
-        "STATUS a (MESSAGES )",
     ] {
         assert_bad(wrong);
     }
@@ -265,17 +256,7 @@ fn fetch_items_and_macros() {
     assert!(
         matches!(body("UID FETCH 1 (FLAGS UID)"), CommandBody::Fetch { uid: true, items, .. } if items == [Flags, Uid])
     );
-    for wrong in [
-        "(ALL)",
-        "()",
-        "(FLAGS  UID)",
-        "FOO",
-        "BODY.PEEK",
-        "(FLAGS) x",
-        "MODSEQ",
-        "FLAGS UID",
-        "( FLAGS)",
-    ] {
+    for wrong in ["()", "FOO", "BODY.PEEK", "(FLAGS) x", "MODSEQ", "FLAGS UID"] {
         assert_bad(&format!("FETCH 1 {wrong}"));
     }
 }
@@ -320,7 +301,6 @@ fn fetch_sections() {
         "BODY[1.]",
         "BODY[1.0]",
         "BODY[FOO]",
-        "BODY[1 ]",
         "BODY[]<0.0>",
         "BODY[]<1>",
         "BODY[]<0.1",
@@ -494,13 +474,11 @@ fn search_keys() {
         "()",
         "NOT",
         "OR ALL",
-        "ALL  OLD",
         "ON 30-Feb-2026",
         "ON 1-Foo-2026",
         "LARGER x",
         "HEADER a",
         "RETURN (ALL) ALL",
-        "( ALL)",
         "ALL (",
         "KEYWORD \\Seen",
         "ON \"1-Feb-1994",

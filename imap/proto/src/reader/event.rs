@@ -13,12 +13,14 @@ pub enum Event<'a> {
     /// Answer this; the command is over. During an APPEND: drop what was received. During IDLE or AUTHENTICATE: that is
     /// over, too.
     Refused(Refusal),
+    /// A SELECT or EXAMINE of a name that no mailbox can have: close the selected mailbox (RFC 3501 6.3.1), and answer.
+    SelectRefused(Refusal),
     /// An APPEND up to its message. Call [`crate::CommandReader::accept_append`] (and send a continuation if
     /// [`Append::sync`]) or [`crate::CommandReader::refuse_append`].
     AppendStart(Append),
     /// The next octets of the message, straight from the input; never empty.
     AppendData(&'a [u8]),
-    /// The message is whole: as many octets as were announced, none of them NUL, and the command ended behind them.
+    /// The message is whole: as many octets as were announced, and the command ended behind them.
     AppendEnd,
     /// The client's next SASL message, after [`crate::CommandReader::begin_authenticate`].
     AuthenticateResponse(Secret),

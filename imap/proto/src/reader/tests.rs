@@ -18,7 +18,7 @@ fn talk_with(mut reader: CommandReader, input: &[u8], piece: usize) -> Vec<Strin
                     }
                 }
                 Event::Continue => told.push("+".to_owned()),
-                Event::Refused(refusal) => {
+                Event::Refused(refusal) | Event::SelectRefused(refusal) => {
                     let mut line = Vec::new();
                     crate::Encoder::new(&mut line).refusal(&refusal);
                     told.push(String::from_utf8(line).unwrap().trim_end().to_owned());
@@ -356,10 +356,9 @@ fn a_broken_append_is_refused_and_read_past() {
 
 #[test]
 fn imap_literal_nul() {
-    let unknown = "a NO [UNKNOWN-CTE] NUL in a message without BINARY";
     assert_talk(
         "a APPEND x {3+}\r\n1\x002\r\nb NOOP\r\n",
-        &["a APPEND 3 ", "data 1\\x002", unknown, "b Noop"],
+        &["a APPEND 3 ", "data 1\\x002", "end", "b Noop"],
     );
     assert_talk(
         "a SELECT {3+}\r\n1\x002\r\nb NOOP\r\n",
@@ -462,8 +461,23 @@ fn imap_http_first() {
 }
 
 #[test]
-fn a_line_without_cr_is_refused() {
-    assert_talk("a NOOP\nb NOOP\r\n", &["a BAD Lines end with CRLF", "b Noop"]);
+fn a_line_may_end_with_lf_alone() {
+    assert_talk("a NOOP\nb NOOP\r\n", &["a Noop", "b Noop"]);
+    assert_talk("a SELECT {1}\nx\n", &["+", "a Select(MailboxName(\"x\"))"]);
+    assert_talk(
+        "a  APPEND x {2+}\nh\r \nb NOOP\n",
+        &["a APPEND 2 ", "data h\\r", "end", "b Noop"],
+    );
+    // The CR is the literal's.
+    assert_talk(
+        "a SEARCH BODY {2+}\nx\r\n",
+        &["a Search { uid: false, key: Body(\"x\\r\") }"],
+    );
+    // The literals of a refused command are never run as commands.
+    assert_talk(
+        "a APPEND x (\\Foo) {1+}\nx {7+}\nc NOOP\n\nb NOOP\n",
+        &["a BAD Unknown system flag", "b Noop"],
+    );
     let told = talk_with(reader(), b"a NO\rOP\r\n", 1);
     assert!(told[0].starts_with("a BAD"));
 }
@@ -476,10 +490,7 @@ fn imap_idle_other() {
         "a IDLE\r\nb NOOP\r\nc NOOP\r\n",
         &[idle, "a BAD Expected DONE", "c Noop"],
     );
-    assert_talk(
-        "a IDLE\r\nDONE\nc NOOP\r\n",
-        &[idle, "a BAD Lines end with CRLF", "c Noop"],
-    );
+    assert_talk("a IDLE \r\nDONE \nc NOOP\r\n", &[idle, "done", "c Noop"]);
     assert_talk(
         "a IDLE\r\nx {5+}\r\nc NOOP\r\n",
         &[idle, "a BAD Expected DONE", "c Noop"],

@@ -104,7 +104,8 @@ fn imap_seqset_star_empty() {
 fn imap_seqnum_gone() {
     let view = view(&[1, 2, 3, 4, 5, 6]);
     assert_eq!(view.select(&set("7"), false), Err(NoSuchMessage));
-    assert_eq!(view.select(&set("2:7"), false), Err(NoSuchMessage));
+    assert_eq!(view.select(&set("7:9"), false), Err(NoSuchMessage));
+    assert_eq!(view.select(&set("2:7,9"), false), Ok(std::iter::once(2..7).collect()));
     assert_eq!(view.select(&set("6"), false), Ok(std::iter::once(6..7).collect()));
 }
 

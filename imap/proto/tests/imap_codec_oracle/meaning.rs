@@ -127,7 +127,7 @@ fn their_message_command(body: &Their<'_>) -> Meaning {
     Ok(match body {
         Their::Search { charset, criteria, uid } => {
             let charset = charset.as_ref().map(|charset| charset.as_ref().to_ascii_uppercase());
-            if charset.is_some_and(|charset| charset != "UTF-8" && charset != "US-ASCII") {
+            if charset.is_some_and(|charset| !["UTF-8", "UTF8", "US-ASCII"].contains(&charset.trim())) {
                 return Err("BADCHARSET");
             }
             let keys: Result<Vec<String>, _> = criteria.as_ref().iter().map(their_key).collect();

@@ -21,14 +21,20 @@ fn imap_mailbox_traversal() {
         );
     }
     for octets in [
-        "{3}\r\na\0b",
         "{3}\r\na\rb",
         "{3}\r\na\nb",
         "{1}\r\n\u{7f}",
         "\"a\u{7f}\"",
+        "\"\u{e4}\u{7f}\"",
+        "R&D",
     ] {
-        assert_bad(&format!("SELECT {octets}"));
+        assert_eq!(
+            refused(&format!("SELECT {octets}")),
+            (Status::No, Some(Code::Cannot)),
+            "{octets}"
+        );
     }
+    assert_bad("SELECT {3}\r\na\0b");
 }
 
 #[test]
@@ -85,12 +91,16 @@ fn imap_search_depth() {
     let nots = |count: usize| format!("SEARCH {}ALL", "NOT ".repeat(count));
     let ors = |count: usize| format!("SEARCH {}ALL{}", "OR ".repeat(count), " ALL".repeat(count));
     let lists = |count: usize| format!("SEARCH {}ALL{}", "(".repeat(count), ")".repeat(count));
-    for nested in [nots, ors, lists] as [fn(usize) -> String; 3] {
-        body(&nested(IMAP_SEARCH_DEPTH_MAX - 1));
-        body(&nested(IMAP_SEARCH_DEPTH_MAX));
-        assert_bad(&nested(IMAP_SEARCH_DEPTH_MAX + 1));
+    body(&nots(IMAP_SEARCH_DEPTH_MAX));
+    assert_bad(&nots(IMAP_SEARCH_DEPTH_MAX + 1));
+    for nested in [ors, lists] as [fn(usize) -> String; 2] {
+        body(&nested(IMAP_SEARCH_NESTING_MAX));
+        assert_bad(&nested(IMAP_SEARCH_NESTING_MAX + 1));
         assert_bad(&nested(50_000));
     }
+    assert_bad(&nots(50_000));
+    // Alternating operators cannot be flattened.
+    assert_bad(&format!("SEARCH {}ALL{}", "OR ALL (ALL ".repeat(100), ")".repeat(100)));
     // An OR chain on the right-hand side nests as well.
     assert_bad(&format!("SEARCH {}ALL", "OR ALL ".repeat(50_000)));
 }
@@ -106,7 +116,21 @@ fn imap_search_charset() {
         SearchKey::Body("\u{e4}".to_owned())
     );
     assert_eq!(key("CHARSET \"us-ascii\" BODY a"), SearchKey::Body("a".to_owned()));
-    assert_bad("SEARCH CHARSET US-ASCII BODY {2}\r\n\u{e4}");
+    for (charset, octets, text) in [
+        ("US-ASCII", b"\xc3\xa4".as_slice(), "\u{e4}"),
+        ("ISO-8859-1", b"\xe4", "\u{e4}"),
+        ("windows-1251", b"\xe4", "\u{434}"),
+        ("ISO-2022-JP", b"\x1b$B2q\x1b(B", "\u{4f1a}"),
+        ("CP932", b"\x89\xef", "\u{4f1a}"),
+    ] {
+        let line = [b"a SEARCH CHARSET ", charset.as_bytes(), b" BODY \"", octets, b"\""].concat();
+        let key = SearchKey::Body(text.to_owned());
+        assert_eq!(
+            parse_command(&line).unwrap().body,
+            CommandBody::Search { uid: false, key },
+            "{charset}"
+        );
+    }
     assert_bad("SEARCH CHARSET UTF-8");
     assert!(parse_command(b"a SEARCH CHARSET UTF-8 BODY {1}\r\n\xff").is_err());
     assert_eq!(key("CC a"), SearchKey::Envelope(EnvelopeField::Cc, "a".to_owned()));
@@ -147,7 +171,7 @@ fn imap_quoted_nul() {
 
 #[test]
 fn imap_quoted_8bit() {
-    assert_bad("LOGIN \"\u{e4}\" x");
+    assert_eq!(body("LOGIN \"\u{e4}\" x"), body("LOGIN {2}\r\n\u{e4} x"));
 }
 
 #[test]

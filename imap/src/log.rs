@@ -1,0 +1,27 @@
+//! The log lines for logins and mailbox deletions. Their fields are stable: fail2ban filters and audits match on them.
+//!
+//! Text that a client chose is a string field, which the log quotes and escapes, and follows the fields to be trusted.
+
+use std::net::IpAddr;
+
+use core_types::limits::{DOMAIN_BYTES_MAX, LOCAL_PART_BYTES_MAX};
+use directory::Account;
+use state::rows::MailboxRow;
+
+pub(crate) fn login(client: IpAddr, account: &Account) {
+    let (client, user) = (client.to_canonical(), account.address.to_string());
+    tracing::info!(protocol = "imap", %client, outcome = "ok", user, "login");
+}
+
+/// `name` is what the client sent; it is cut at the length of an address.
+pub(crate) fn login_failed(client: IpAddr, name: &str, outcome: &'static str) {
+    let client = client.to_canonical();
+    let user: String = name.chars().take(LOCAL_PART_BYTES_MAX + 1 + DOMAIN_BYTES_MAX).collect();
+    tracing::info!(protocol = "imap", %client, outcome, user, "login failed");
+}
+
+pub(crate) fn mailbox_deleted(client: IpAddr, account: &Account, row: &MailboxRow, outcome: &'static str) {
+    let (client, user) = (client.to_canonical(), account.address.to_string());
+    let (mailbox, messages) = (row.name.as_str(), row.message_count);
+    tracing::info!(protocol = "imap", %client, outcome, user, mailbox, messages, "mailbox deleted");
+}
