@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use admin_api::settings::{self, Unset};
 use core_types::{GroupId, Incarnation};
@@ -10,6 +11,9 @@ use tokio::task::JoinSet;
 
 use crate::files::{self, FOUNDING, Founding};
 use crate::{Cluster, StartError, upgrade};
+
+/// How long a new group may take to elect its only voter.
+const ELECTION_WAIT: Duration = Duration::from_secs(30);
 
 impl Cluster {
     /// What the first node does at its first start. Every step can be repeated.
@@ -68,6 +72,9 @@ impl Cluster {
                     .await
                     .map_err(|error| failed(error.to_string()))?;
             }
+            // Until the new replica knows that it votes, a proposal would be sent to other nodes.
+            let elected = self.store.groups().read_barrier(group, ELECTION_WAIT);
+            elected.await.map_err(|error| failed(error.to_string()))?;
             // The directory comes first, as in an upgrade.
             upgrade::raise_group(self, group, FEATURE_LEVEL)
                 .await
