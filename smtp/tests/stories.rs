@@ -7,6 +7,8 @@ mod abuse;
 mod delivery;
 #[path = "stories/lmtp.rs"]
 mod lmtp;
+#[path = "stories/plan.rs"]
+mod plan;
 #[path = "stories/rate.rs"]
 mod rate;
 #[path = "stories/recipients.rs"]

@@ -181,7 +181,7 @@ impl Attempt<'_> {
                 remote::hand_over(self.worker, self.start.entry.group, self.entry, to, until).await
             }
             Destination::Local | Destination::Remote(_) => {
-                let delivered = local::deliver(self.worker, self.entry, &self.waiting);
+                let delivered = local::deliver(self.worker, self.start.entry.group, self.entry, &self.waiting);
                 let outcomes = tokio::time::timeout_at(until, delivered).await;
                 let too_long = || remote::later(Status(4, 3, 0), "the attempt took too long".to_owned());
                 without_message(outcomes.unwrap_or_else(|_| vec![too_long(); self.waiting.len()]))
@@ -244,10 +244,10 @@ impl Attempt<'_> {
     /// What the sender is to hear of a recipient.
     fn news(&self, recipient: &QueuedRecipient, outcome: &Outcome, is_late: bool) -> Option<Action> {
         let (action, bit) = match (outcome.fate, self.is_here) {
-            (Fate::Sent { .. }, true) => (Action::Delivered, QueuedRecipient::NOTIFY_SUCCESS),
+            (Fate::Sent { reports: true }, _) => return None,
+            (Fate::Sent { reports: false }, true) => (Action::Delivered, QueuedRecipient::NOTIFY_SUCCESS),
             // RFC 3461 5.2.2: whoever hands a message to a server that does no reports says so.
             (Fate::Sent { reports: false }, false) => (Action::Relayed, QueuedRecipient::NOTIFY_SUCCESS),
-            (Fate::Sent { reports: true }, false) => return None,
             (Fate::Never, _) => (Action::Failed, QueuedRecipient::NOTIFY_FAILURE),
             (Fate::Later, _) if is_late => (Action::Delayed, QueuedRecipient::NOTIFY_DELAY),
             (Fate::Later, _) => return None,

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId, MessageGuid};
-use directory::{LookupError, Recipient};
+use directory::{Account, LookupError, Recipient};
 use futures_util::future::join_all;
-use mailstore::{Ingested, StoreError};
+use mailstore::{Ingested, PlanProgress, StoreError};
 use relay::{Fate, Outcome, Status};
 use state::rows::{QueueEntry, QueuedRecipient};
 
@@ -18,8 +18,16 @@ use crate::worker::Worker;
 type Target = (AccountId, MessageGuid);
 type Targets = BTreeSet<Target>;
 
-/// Delivers to recipients that are ours; the outcomes are in their order.
-pub(crate) async fn deliver(worker: &Worker, entry: &QueueEntry, waiting: &[(u32, &QueuedRecipient)]) -> Vec<Outcome> {
+/// Delivers an entry of the group `queue` to recipients that are ours; the outcomes are in their order.
+pub(crate) async fn deliver(
+    worker: &Worker,
+    queue: GroupId,
+    entry: &QueueEntry,
+    waiting: &[(u32, &QueuedRecipient)],
+) -> Vec<Outcome> {
+    if entry.plan().is_some() {
+        return vec![Box::pin(run_plan(worker, queue, entry)).await; waiting.len()];
+    }
     let mut groups: BTreeMap<GroupId, Targets> = BTreeMap::new();
     // Each mailbox gets it once, whoever it was for: an alias that has moved here leads to one that is named beside it.
     let moved = entry.recipients.first().map(|first| first.guid);
@@ -58,6 +66,26 @@ pub(crate) async fn deliver(worker: &Worker, entry: &QueueEntry, waiting: &[(u32
         });
     }
     all
+}
+
+/// Makes an attempt at an entry with a delivery plan, which has one recipient.
+async fn run_plan(worker: &Worker, queue: GroupId, entry: &QueueEntry) -> Outcome {
+    let Some(account) = entry.recipients.first().and_then(|recipient| recipient.account) else {
+        return not_now("the delivery plan has no account");
+    };
+    let account = match find_account(worker, account).await {
+        Ok(account) => account,
+        Err(outcome) => return outcome,
+    };
+    match worker.store.run_queued_plan(queue, entry, &account).await {
+        Ok(PlanProgress::Done) => settled(Status(2, 0, 0), "delivered"),
+        // DSNs are left to the new entry.
+        Ok(PlanProgress::Evaluated(id)) => Outcome {
+            fate: Fate::Sent { reports: true },
+            ..settled(Status(2, 0, 0), &format!("evaluated and queued as {id}"))
+        },
+        Err(error) => not_now(&error.to_string()),
+    }
 }
 
 /// Takes out the groups that do not answer now, with what that means for their targets: a delivery would wait for them for long,
@@ -103,6 +131,11 @@ async fn find(worker: &Worker, recipient: &QueuedRecipient) -> Result<Vec<(Group
             Err(error) => Err(not_now(&error.to_string())),
         };
     };
+    Ok(vec![(find_account(worker, account).await?.group, account)])
+}
+
+async fn find_account(worker: &Worker, account: AccountId) -> Result<Account, Outcome> {
+    let directory = worker.store.directory();
     let row = async {
         let row = directory.query(|reader| reader.account(account)).await?;
         if row.is_some() {
@@ -113,7 +146,11 @@ async fn find(worker: &Worker, recipient: &QueuedRecipient) -> Result<Vec<(Group
         directory.query(|reader| reader.account(account)).await
     };
     match row.await {
-        Ok(Some(row)) => Ok(vec![(row.group, account)]),
+        Ok(Some(row)) => Ok(Account {
+            id: account,
+            address: row.address,
+            group: row.group,
+        }),
         Ok(None) => Err(Outcome {
             fate: Fate::Never,
             ..settled(Status(5, 1, 1), "the mailbox does not exist any more")
@@ -131,7 +168,12 @@ async fn deliver_to_group(
 ) -> Vec<(Target, Outcome)> {
     let targets: Vec<_> = targets.into_iter().collect();
     let placed = match message {
-        Ok(message) => worker.store.redeliver(group, message, entry.created, &targets).await,
+        Ok(message) => {
+            worker
+                .store
+                .deliver_from_queue(group, message, entry.created, &targets)
+                .await
+        }
         Err(error) => Err(error.clone()),
     };
     match placed {

@@ -49,7 +49,7 @@ impl Reporter<'_> {
         let Some(Report { message, from, to }) = self.make(origin, recipients, elsewhere).await? else {
             return Ok(());
         };
-        match self.store.deliver_internal(&message, &from, &[to], false).await.pop() {
+        match self.store.deliver_admitted(&message, &from, &[to], false).await.pop() {
             Some(Err(StoreError::Refused(refusal))) => {
                 tracing::warn!(%refusal, "the sender's address does not accept the DSN")
             }
@@ -67,8 +67,10 @@ impl Reporter<'_> {
         elsewhere: Elsewhere,
         name: [u8; 16],
     ) -> Result<Option<ToQueue>, StoreError> {
-        let made = self.make(origin, recipients, elsewhere).await?;
-        Ok(made.map(|Report { message, from, to }| self.store.to_queue(message, &from, &to, name)))
+        let Some(Report { message, from, to }) = self.make(origin, recipients, elsewhere).await? else {
+            return Ok(None);
+        };
+        Ok(Some(self.store.to_queue(message, &from, &to, name).await))
     }
 
     async fn make(

@@ -1,4 +1,5 @@
 //! Delivery: one blob, one op for each group, and the queue for who is elsewhere and for groups that cannot take it now.
+//! An account with a delivery plan other than the default one is served on its own (`plan`).
 //! Where no group can take it into its queue either, it is spooled on this node, and counts as queued.
 //!
 //! When [`MailStore::deliver`] says `Delivered` or `Queued`, that is durable. A recipient never gets a message twice by
@@ -18,6 +19,7 @@ use state::{Command, MailboxOp, Op, Outcome, Refusal};
 use tokio::time::Instant;
 
 use crate::enqueue::Waiting;
+use crate::plan::Plans;
 use crate::remote::Redirects;
 use crate::{GROUP_TIMEOUT, Ingested, MailStore, StoreError};
 
@@ -65,7 +67,7 @@ pub(crate) struct DeliveryOptions {
 /// What became of one recipient. Durable, or an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivered {
-    /// In the mailboxes of all its accounts.
+    /// In the mailboxes of all its accounts, or discarded by their plans.
     Placed(Vec<MessageGuid>),
     /// In the queue of a group, which tries on, or in this node's spool until one is back: part of it is elsewhere, or at least one of its accounts' groups cannot take it
     /// now. It may be in several entries, whose ids begin alike ([`QueueId::message`]); this is one of them.
@@ -90,11 +92,11 @@ impl MailStore {
             let closed = StoreError::Unavailable("this site is being removed".to_owned());
             return vec![Err(closed); recipients.len()];
         };
-        self.deliver_internal(message, from, recipients, enforce_quota).await
+        self.deliver_admitted(message, from, recipients, enforce_quota).await
     }
 
-    /// The same for what this system has to say of mail that it accepted: that goes on while the [`crate::Intake`] is closed.
-    pub async fn deliver_internal(
+    /// [`Self::deliver`] without asking the [`crate::Intake`]: for DSNs, which go on while that is closed.
+    pub async fn deliver_admitted(
         &self,
         message: &Ingested,
         from: &EnvelopeFrom,
@@ -108,6 +110,13 @@ impl MailStore {
                 .entry(account.id)
                 .or_insert_with(|| (account.group, self.new_message_guid()));
         }
+        let plans = self.plan_transaction(message, from, recipients, &guids).await;
+        // Before anyone has the message, since the client will send it to all of them again.
+        if plans.values().any(|(_, verdict)| verdict.immediate().is_none())
+            && let Err(error) = self.check_plans_allowed().await
+        {
+            return vec![Err(error); recipients.len()];
+        }
         // Nobody waits for another site: the queue here hands it over.
         let mut far = BTreeSet::new();
         for group in guids.values().map(|(group, _)| *group).collect::<BTreeSet<_>>() {
@@ -117,15 +126,15 @@ impl MailStore {
         }
         let near = guids.iter().filter(|(_, (group, _))| !far.contains(group));
         let near = near.map(|(account, home)| (*account, *home)).collect();
-        let mut placed = self.deliver_to_groups(message, &near, enforce_quota).await;
+        let mut placed = self.store_now(message, &near, &plans, enforce_quota).await;
         let again: BTreeMap<_, _> = overrun(recipients, &placed)
             .into_iter()
             .filter_map(|account| Some((account, *guids.get(&account)?)))
             .collect();
-        placed.extend(self.deliver_to_groups(message, &again, false).await);
+        placed.extend(self.store_now(message, &again, &plans, false).await);
 
         let mut results: Vec<Option<Result<Delivered, StoreError>>> = Vec::with_capacity(recipients.len());
-        let mut waiting = Waiting::new(far);
+        let mut waiting = Waiting::new(far, plans);
         for (index, recipient) in recipients.iter().enumerate() {
             let (result, to_queue) = settle(recipient, &placed, &guids);
             // Who is elsewhere too has one answer for both: the queue's.
@@ -157,15 +166,34 @@ impl MailStore {
             .collect()
     }
 
-    /// Has each account's group take the message.
-    async fn deliver_to_groups(
+    /// Stores the message for these accounts as their plans say. An account whose plan needs the queue has no result.
+    async fn store_now(
         &self,
         message: &Ingested,
         guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
+        plans: &Plans,
         enforce_quota: bool,
-    ) -> BTreeMap<AccountId, Result<Placed, StoreError>> {
+    ) -> BTreeMap<AccountId, Result<(), StoreError>> {
+        let in_inboxes = self.store_in_inboxes(message, guids, plans, enforce_quota);
+        if plans.is_empty() {
+            return in_inboxes.await;
+        }
+        let planned = Box::pin(self.store_planned(message, guids, plans, enforce_quota));
+        let (mut stored, planned) = futures_util::future::join(in_inboxes, planned).await;
+        stored.extend(planned);
+        stored
+    }
+
+    /// Stores the message for those of the accounts that have the default plan, with one op for each group.
+    async fn store_in_inboxes(
+        &self,
+        message: &Ingested,
+        guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
+        plans: &Plans,
+        enforce_quota: bool,
+    ) -> BTreeMap<AccountId, Result<(), StoreError>> {
         let mut groups: BTreeMap<GroupId, Vec<DeliveryTarget>> = BTreeMap::new();
-        for (account, (group, guid)) in guids {
+        for (account, (group, guid)) in guids.iter().filter(|(account, _)| !plans.contains_key(*account)) {
             groups.entry(*group).or_default().push(target(*account, *guid));
         }
         let terms = DeliveryOptions {
@@ -184,7 +212,7 @@ impl MailStore {
             let each = match placed.await {
                 Ok(placed) => placed
                     .into_iter()
-                    .map(|placed| placed.map_err(StoreError::Refused))
+                    .map(|placed| placed.map(drop).map_err(StoreError::Refused))
                     .collect(),
                 Err(error) => vec![Err(error); accounts.len()],
             };
@@ -319,7 +347,7 @@ type Settled = (Option<Result<Delivered, StoreError>>, Vec<(GroupId, QueuedRecip
 /// The result of one recipient, or `None` with what is to be queued for it, and the group of each.
 fn settle(
     recipient: &DeliverTo,
-    placed: &BTreeMap<AccountId, Result<Placed, StoreError>>,
+    placed: &BTreeMap<AccountId, Result<(), StoreError>>,
     guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
 ) -> Settled {
     let mut done = Vec::new();
@@ -331,7 +359,7 @@ fn settle(
             continue;
         };
         match placed.get(&account.id) {
-            Some(Ok(_)) => {
+            Some(Ok(())) => {
                 done.push(*guid);
                 continue;
             }
@@ -359,8 +387,8 @@ fn settle(
 
 /// The accounts refused for a quota although others behind the same recipient have or get the message: the sender is told
 /// that the recipient has it and will not send it again, so these get it too, at the price of an overrun.
-fn overrun(recipients: &[DeliverTo], placed: &BTreeMap<AccountId, Result<Placed, StoreError>>) -> BTreeSet<AccountId> {
-    let is_placed = |account: &Account| matches!(placed.get(&account.id), Some(Ok(_)));
+fn overrun(recipients: &[DeliverTo], placed: &BTreeMap<AccountId, Result<(), StoreError>>) -> BTreeSet<AccountId> {
+    let is_placed = |account: &Account| matches!(placed.get(&account.id), Some(Ok(())));
     let is_over_quota = |account: &&Account| {
         let result = placed.get(&account.id);
         matches!(result, Some(Err(StoreError::Refused(Refusal::OverQuota))))

@@ -1,7 +1,8 @@
 //! Into the queue: the recipients of a message that are elsewhere, or whose groups cannot take it now.
 //!
-//! One entry for each destination. All entries of a message come into the queue of one group by one op, so that they are there
-//! as a whole or not at all; only where that would be larger than an op may be, it is done in several steps.
+//! One entry for each destination, and one for each account with a delivery plan. All entries of a message come into
+//! the queue of one group by one op, so that they are there as a whole or not at all; only where that would be larger
+//! than an op may be, it is done in several steps.
 //!
 //! Where no group can take them they are spooled on this node. So they are when a group left it open whether it took them: two
 //! groups would send them twice, or report twice to their sender. An entry for another domain waits there for that same group.
@@ -13,7 +14,7 @@ use core_types::limits::{
     ENTRY_BYTES_MAX, OP_TIME_STEP_MAX, QUEUE_EXPIRY, QUEUE_FIRST_RETRY, QUEUE_GROUP_PATIENCE, RELAY_RECIPIENTS_MAX,
     SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
 };
-use core_types::{Address, GroupId, MessageGuid, QueueId, UnixMillis};
+use core_types::{AccountId, Address, GroupId, MessageGuid, QueueId, UnixMillis};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use state::MailboxOp;
@@ -21,6 +22,7 @@ use state::command::Receipts;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 
 use crate::deliver::queued_recipient;
+use crate::plan::{Plans, StoredPlan};
 use crate::spool::{Part, Record};
 use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
 use tokio::time::Instant;
@@ -29,8 +31,9 @@ use tokio::time::Instant;
 pub(crate) struct Waiting {
     /// Groups of other sites: nobody has tried them.
     far: BTreeSet<GroupId>,
-    /// By where they are, and, of mailboxes here, by their group.
-    destinations: BTreeMap<(Destination, Option<GroupId>), Vec<Queued>>,
+    plans: Plans,
+    /// By where they are; of mailboxes here, by their group; and where there is a plan, by their account.
+    destinations: BTreeMap<(Destination, Option<GroupId>, Option<AccountId>), Vec<Queued>>,
 }
 
 struct Queued {
@@ -40,7 +43,7 @@ struct Queued {
 }
 
 /// An entry that is to be, with the transaction's recipients that wait for it.
-struct Planned {
+struct Pending {
     entry: QueueEntry,
     /// The group of its recipients' mailboxes, when they are here.
     home: Option<GroupId>,
@@ -62,24 +65,31 @@ impl From<StoreError> for NotQueued {
 
 impl Waiting {
     /// Nobody yet. `far`: the groups of other sites.
-    pub(crate) fn new(far: BTreeSet<GroupId>) -> Self {
+    pub(crate) fn new(far: BTreeSet<GroupId>, plans: Plans) -> Self {
         Self {
             far,
+            plans,
             destinations: BTreeMap::new(),
         }
     }
 
     /// Adds the part of the transaction's recipient `index` that an account of this group has.
     pub(crate) fn add_local(&mut self, index: usize, home: GroupId, recipient: QueuedRecipient) {
+        let with_plan = recipient.account.filter(|account| self.plans.contains_key(account));
+        let destination = (Destination::Local, Some(home), with_plan);
+        let queued = self.destinations.entry(destination).or_default();
+        // A plan is carried out once, however many recipients lead to its account.
+        if let Some(known) = queued.first_mut().filter(|_| with_plan.is_some()) {
+            known.of.insert(index);
+            return;
+        }
         let of = BTreeSet::from([index]);
-        let destination = (Destination::Local, Some(home));
-        let queued = Queued { recipient, of };
-        self.destinations.entry(destination).or_default().push(queued);
+        queued.push(Queued { recipient, of });
     }
 
     /// Adds an address in another domain behind the transaction's recipient `index`. Who is there already gets one message for all.
     pub(crate) fn add_foreign(&mut self, index: usize, to: &DeliverTo, address: &Address, guid: MessageGuid) {
-        let destination = (Destination::Remote(address.domain.clone()), None);
+        let destination = (Destination::Remote(address.domain.clone()), None, None);
         let queued = self.destinations.entry(destination).or_default();
         if let Some(known) = queued.iter_mut().find(|known| known.recipient.address == *address) {
             known.of.insert(index);
@@ -104,7 +114,7 @@ impl Waiting {
 }
 
 /// An address as ORCPT names it (RFC 3461 4.2, RFC 6533 3), decoded.
-fn original_of(address: &Address) -> String {
+pub(crate) fn original_of(address: &Address) -> String {
     let address_type = if address.is_ascii() { "rfc822" } else { "utf-8" };
     format!("{address_type};{address}")
 }
@@ -119,15 +129,22 @@ impl MailStore {
         waiting: Waiting,
     ) -> BTreeMap<usize, Result<QueueId, StoreError>> {
         let mut results: BTreeMap<usize, Result<QueueId, StoreError>> = BTreeMap::new();
+        // A group would refuse a plan below its level, but the spool would not.
+        if waiting.destinations.keys().any(|(_, _, with_plan)| with_plan.is_some())
+            && let Err(error) = self.check_plans_allowed().await
+        {
+            let indexes = waiting.destinations.values().flatten().flat_map(|queued| &queued.of);
+            return indexes.map(|index| (*index, Err(error.clone()))).collect();
+        }
         let deadline = Instant::now() + QUEUE_GROUP_PATIENCE;
         for step in steps(
-            self.plan(message, from, waiting, self.inner.entropy.bytes()),
-            |planned| &planned.entry,
+            self.make_entries(message, from, waiting, self.inner.entropy.bytes()),
+            |pending| &pending.entry,
         ) {
             let queued = self.enqueue_or_spool(message, &step, deadline).await;
-            for planned in step {
-                for index in planned.of {
-                    let result = results.entry(index).or_insert(Ok(planned.entry.id));
+            for pending in step {
+                for index in pending.of {
+                    let result = results.entry(index).or_insert(Ok(pending.entry.id));
                     // Who is in two steps has an error when one of them failed.
                     if let Err(error) = &queued {
                         *result = Err(error.clone());
@@ -144,9 +161,10 @@ impl MailStore {
         message: &Ingested,
         from: &EnvelopeFrom,
         to: &DeliverTo,
+        plans: Plans,
         name: [u8; 16],
     ) -> Vec<QueueEntry> {
-        let mut waiting = Waiting::new(to.accounts.iter().map(|account| account.group).collect());
+        let mut waiting = Waiting::new(to.accounts.iter().map(|account| account.group).collect(), plans);
         for account in &to.accounts {
             let recipient = queued_recipient(to, account.id, self.new_message_guid());
             waiting.add_local(0, account.group, recipient);
@@ -154,15 +172,22 @@ impl MailStore {
         for address in &to.foreign {
             waiting.add_foreign(0, to, address, self.new_message_guid());
         }
-        let planned = self.plan(message, from, waiting, name).into_iter();
-        planned.map(|planned| planned.entry).collect()
+        let pending = self.make_entries(message, from, waiting, name).into_iter();
+        pending.map(|pending| pending.entry).collect()
     }
 
     /// The entries' ids follow from `seed`.
-    fn plan(&self, message: &Ingested, from: &EnvelopeFrom, waiting: Waiting, mut seed: [u8; 16]) -> Vec<Planned> {
-        let mut planned: Vec<Planned> = Vec::new();
+    fn make_entries(
+        &self,
+        message: &Ingested,
+        from: &EnvelopeFrom,
+        waiting: Waiting,
+        mut seed: [u8; 16],
+    ) -> Vec<Pending> {
+        let mut pending: Vec<Pending> = Vec::new();
         let mut number = 0;
-        for ((destination, home), mut queued) in waiting.destinations {
+        for ((destination, home, with_plan), mut queued) in waiting.destinations {
+            let verdict = with_plan.and_then(|account| Some(&waiting.plans.get(&account)?.1));
             let home = home.filter(|home| !waiting.far.contains(home));
             let most = match destination {
                 Destination::Local => SMTP_RECIPIENTS_MAX,
@@ -175,8 +200,13 @@ impl MailStore {
                     .map(|queued| (queued.recipient, queued.of))
                     .unzip();
                 let id = QueueId::of_message(seed, number);
-                planned.push(Planned {
-                    entry: self.new_entry(message, from, id, destination.clone(), recipients, home.is_some()),
+                let was_tried = home.is_some() && verdict.is_none_or(|verdict| verdict.immediate().is_some());
+                let mut entry = self.new_entry(message, from, id, destination.clone(), recipients, was_tried);
+                if let Some(verdict) = verdict {
+                    StoredPlan::new(verdict.clone(), 1).attach(&mut entry);
+                }
+                pending.push(Pending {
+                    entry,
                     home,
                     of: of.into_iter().flatten().collect(),
                 });
@@ -186,10 +216,10 @@ impl MailStore {
                 });
             }
         }
-        planned
+        pending
     }
 
-    fn new_entry(
+    pub(crate) fn new_entry(
         &self,
         message: &Ingested,
         from: &EnvelopeFrom,
@@ -238,11 +268,11 @@ impl MailStore {
     async fn enqueue_or_spool(
         &self,
         message: &Ingested,
-        step: &[Planned],
+        step: &[Pending],
         deadline: Instant,
     ) -> Result<(), StoreError> {
-        let entries: Vec<QueueEntry> = step.iter().map(|planned| planned.entry.clone()).collect();
-        let homes = step.iter().filter_map(|planned| planned.home).collect();
+        let entries: Vec<QueueEntry> = step.iter().map(|pending| pending.entry.clone()).collect();
+        let homes = step.iter().filter_map(|pending| pending.home).collect();
         let Err(NotQueued { error, doubted }) = self.enqueue_all(message, &entries, &homes, deadline).await else {
             return Ok(());
         };
@@ -341,15 +371,17 @@ impl MailStore {
 
     /// What is to be spooled: for elsewhere by the group that may have taken it, or else by any; for mailboxes here by their own groups,
     /// so that nothing waits for another one when these are back. What was taken there, too, is delivered under the same GUIDs.
-    async fn record_of(&self, step: &[Planned], doubted: Option<GroupId>) -> Option<Record> {
+    async fn record_of(&self, step: &[Pending], doubted: Option<GroupId>) -> Option<Record> {
         let groups = self.mailbox_groups().await;
         let mut parts: BTreeMap<GroupId, Vec<QueueEntry>> = BTreeMap::new();
-        for planned in step {
+        for pending in step {
             // One for all entries of a message, and not the same for all messages.
-            let [first, ..] = planned.entry.id.0;
+            let [first, ..] = pending.entry.id.0;
             let any = groups.get(usize::from(first).checked_rem(groups.len())?);
-            let group = planned.home.or(doubted).or_else(|| any.copied())?;
-            parts.entry(group).or_default().push(planned.entry.clone());
+            // A plan must be in one queue only: two would each evaluate, hold and redirect.
+            let only = doubted.filter(|_| pending.entry.plan().is_some());
+            let group = only.or(pending.home).or(doubted).or_else(|| any.copied())?;
+            parts.entry(group).or_default().push(pending.entry.clone());
         }
         let parts = parts.into_iter().map(|(group, entries)| async move {
             // A group that was away for weeks does not know how late it is. The step spares who hands over the wait for small

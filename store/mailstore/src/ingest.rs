@@ -6,7 +6,7 @@ use blobstore::{BlobWriter, Sealed};
 use core_types::limits::{BLOB_RESERVE_BYTES, MESSAGE_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX, PROPOSE_RESERVE_BYTES};
 use core_types::{BlobId, UnixMillis};
 
-use crate::{MailStore, StoreError};
+use crate::{MailStore, MessageBytes, StoreError};
 
 /// Takes a message's bytes. Dropped before [`MailStore::finish_ingest`], it leaves nothing behind.
 pub struct Ingest {
@@ -75,6 +75,13 @@ impl MailStore {
             received_at: self.inner.clock.now(),
         })
     }
+
+    /// Opens the bytes of a message that is not stored yet.
+    #[must_use]
+    pub fn open_ingested(&self, message: &Ingested) -> MessageBytes {
+        let reader = message.sealed.reader(&self.inner.blobs);
+        MessageBytes::new(reader, self.inner.fetcher.clone(), Vec::new())
+    }
 }
 
 impl Ingest {
@@ -91,6 +98,24 @@ impl Ingest {
         self.scanner.feed(bytes);
         self.transport.feed(bytes);
         Ok(self.writer.write(bytes).await?)
+    }
+
+    /// Takes the bytes of another message, `blob`, from `start` on.
+    pub(crate) async fn copy_from(
+        &mut self,
+        bytes: &MessageBytes,
+        blob: BlobId,
+        mut start: u64,
+    ) -> Result<(), StoreError> {
+        while start < bytes.size() {
+            let piece = bytes.read(start..bytes.size()).await?;
+            if piece.is_empty() {
+                return Err(StoreError::BlobMissing(blob));
+            }
+            start += piece.len() as u64;
+            self.write(&piece).await?;
+        }
+        Ok(())
     }
 
     /// Octets so far.
@@ -149,6 +174,11 @@ impl Ingested {
     #[must_use]
     pub fn received_at(&self) -> UnixMillis {
         self.received_at
+    }
+
+    /// The same message with the time at which it first arrived.
+    pub(crate) fn with_received_at(self, received_at: UnixMillis) -> Self {
+        Self { received_at, ..self }
     }
 }
 

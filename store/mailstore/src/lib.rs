@@ -13,6 +13,7 @@ mod error;
 mod ingest;
 mod intake;
 mod message;
+mod plan;
 mod records;
 mod redeliver;
 mod references;
@@ -30,13 +31,14 @@ pub use error::StoreError;
 pub use ingest::{Ingest, Ingested};
 pub use intake::Intake;
 pub use message::MessageBytes;
+pub use plan::{DeliveryPlan, Filing, HeaderEdit, PlanProgress, PlanRequest, Planner, Verdict};
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
 pub use remote::RemoteService;
 pub use spool::{Spool, SpoolService, SpoolStatus};
 pub use watch::Watch;
 
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use blobstore::{BlobStore, Fetcher, Replicator};
@@ -61,6 +63,7 @@ struct Inner {
     fetcher: Fetcher,
     spool: Spool,
     intake: Intake,
+    planner: RwLock<Option<Arc<dyn Planner>>>,
     rpc: Arc<dyn Rpc>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -135,6 +138,7 @@ impl MailStore {
             op_ids,
             watchers,
             intake: Intake::default(),
+            planner: RwLock::default(),
             counted_here: submission::LocalCounts::default(),
             asking: remote::RemotePeers::default(),
             listening: remote::Subscriptions::default(),

@@ -20,10 +20,10 @@ pub struct ToQueue {
 
 impl MailStore {
     /// A message as it is to go into a queue. Nothing of it is there yet. Of all that have the same `name` a queue takes the first one.
-    #[must_use]
-    pub fn to_queue(&self, message: Ingested, from: &EnvelopeFrom, to: &DeliverTo, name: [u8; 16]) -> ToQueue {
+    pub async fn to_queue(&self, message: Ingested, from: &EnvelopeFrom, to: &DeliverTo, name: [u8; 16]) -> ToQueue {
+        let plans = self.plan_later(&to.accounts).await;
         ToQueue {
-            entries: self.entries_to(&message, from, to, name),
+            entries: self.entries_to(&message, from, to, plans, name),
             message,
         }
     }
@@ -49,24 +49,16 @@ impl MailStore {
     pub(crate) async fn take_from(&self, blob: BlobId, nodes: Vec<NodeId>) -> Result<Ingested, StoreError> {
         let bytes = self.open_blob_of(blob, nodes, self.inner.fetcher.clone()).await?;
         let mut ingest = self.ingest();
-        let mut start = 0;
-        while start < bytes.size() {
-            let piece = bytes.read(start..bytes.size()).await?;
-            if piece.is_empty() {
-                return Err(StoreError::BlobMissing(blob));
-            }
-            start += piece.len() as u64;
-            ingest.write(&piece).await?;
-        }
+        ingest.copy_from(&bytes, blob, 0).await?;
         self.finish_ingest(ingest).await
     }
 
-    /// Delivers a queued message to accounts of one group. Who has it already by that GUID does not get it again; nobody
+    /// Delivers a queued message to INBOX of accounts of one group. Who has it already by that GUID does not get it again; nobody
     /// is refused for a quota, since the message was accepted before. The results are in the order of `targets`.
     ///
     /// # Errors
     /// [`StoreError`]; then it is not known, or known not, that it was delivered, and it may be tried again.
-    pub async fn redeliver(
+    pub async fn deliver_from_queue(
         &self,
         group: GroupId,
         message: &Ingested,

@@ -74,7 +74,7 @@ async fn an_attempt_whose_end_was_not_written_down_delivers_nothing_twice() {
     let message = test.store.take_again(entry.blob).await.unwrap();
     let target = (account.id, entry.recipients[0].guid);
     test.store
-        .redeliver(account.group, &message, entry.created, &[target])
+        .deliver_from_queue(account.group, &message, entry.created, &[target])
         .await
         .unwrap();
     assert_eq!(inbox(&test, account).await.len(), 1);

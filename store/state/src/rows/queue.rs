@@ -53,19 +53,40 @@ pub struct QueueEntry {
     /// The attempt under way: who, and until when, by the group's time, nobody else may try.
     pub attempt: Option<(NodeId, UnixMillis)>,
     /// The structure of the message, for a delivery into a mailbox here; see [`crate::command::NewMessage::structure`].
+    /// From level 2, it may be a delivery plan instead; see [`Self::plan`].
     #[serde(with = "serde_bytes")]
     pub structure: Vec<u8>,
 }
 
 impl QueueEntry {
+    /// The feature level of an entry with a delivery plan.
+    pub const PLAN_LEVEL: u32 = 2;
+
     /// The feature level that every node needs to read this entry.
     #[must_use]
-    pub const fn level(&self) -> u32 {
+    pub fn level(&self) -> u32 {
         match self.destination {
+            Destination::Local | Destination::Remote(_) if self.plan().is_some() => Self::PLAN_LEVEL,
             Destination::Local | Destination::Remote(_) => 1,
         }
     }
+
+    /// The encoded delivery plan, which only `mailstore` decodes. Without one, local recipients get the message in INBOX.
+    #[must_use]
+    pub fn plan(&self) -> Option<&[u8]> {
+        self.structure.strip_prefix(PLAN_MAGIC)
+    }
+
+    /// Gives the entry a delivery plan in place of the message's structure, which delivery computes from the blob.
+    ///
+    /// The entry must have one recipient. It then always fits one op, and a survivor merge never leaves the plan out.
+    pub fn set_plan(&mut self, plan: &[u8]) {
+        self.structure = [PLAN_MAGIC, plan].concat();
+    }
 }
+
+/// Precedes a delivery plan. A message structure starts with its version, a small number.
+const PLAN_MAGIC: &[u8] = b"PLAN";
 
 /// Where the recipients of a queue entry are.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

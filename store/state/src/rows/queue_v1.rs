@@ -118,6 +118,9 @@ impl QueueEntry {
     /// # Errors
     /// [`CodecError::TooLarge`].
     pub fn to_row(&self) -> Result<Vec<u8>, CodecError> {
+        if self.plan().is_some() {
+            return codec::encode(VERSION_WITH_PLAN, self, ROW_BYTES_MAX);
+        }
         match self.to_v1() {
             Some(old) => store::encode(&old),
             None => codec::encode(VERSION, self, ROW_BYTES_MAX),
@@ -129,8 +132,8 @@ impl QueueEntry {
     /// # Errors
     /// [`ReadError::Corrupt`].
     pub fn from_row(key: &[u8], bytes: &[u8]) -> Result<Self, ReadError> {
-        if codec::version_of(bytes) == Some(VERSION) {
-            return codec::decode(VERSION, bytes, ROW_BYTES_MAX)
+        if let Some(version @ (VERSION | VERSION_WITH_PLAN)) = codec::version_of(bytes) {
+            return codec::decode(version, bytes, ROW_BYTES_MAX)
                 .map_err(|error| store::corrupt(key, &error.to_string()));
         }
         store::decode::<QueueEntryV1>(key, bytes).map(Self::from)
@@ -142,6 +145,8 @@ const HELD_FOR_RELAY: &str = "waits until mail can be relayed";
 
 /// Of rows that version 1 cannot say.
 const VERSION: u8 = 2;
+/// The same fields, with a delivery plan. A program that knows no plans refuses it, instead of delivering to INBOX.
+const VERSION_WITH_PLAN: u8 = 3;
 
 /// An entry came in one op, whose replies were longer by a bounded length each since.
 const ROW_BYTES_MAX: u64 = 4 * limits::ENTRY_BYTES_MAX;

@@ -1,0 +1,255 @@
+//! The delivery plan: what happens to a message for one account, decided between the end of DATA and the store.
+//!
+//! A [`Planner`] only decides. The mail store carries the plan out, at once (`filing`) or from the queue (`queued`),
+//! under GUIDs and queue ids derived from the GUID that the account got at the end of DATA. A repeated step therefore
+//! has no second effect.
+
+mod filing;
+mod headers;
+mod queued;
+mod redirect;
+mod stored;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use core_types::{AccountId, Address, Flags, GroupId, MailboxName, MessageGuid};
+use directory::Account;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use state::rows::{QueueEntry, SpecialUse};
+
+use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
+pub use headers::HeaderEdit;
+pub use queued::PlanProgress;
+pub(crate) use stored::StoredPlan;
+
+/// The hook for filters and Sieve. Without one, every account gets [`DeliveryPlan::default`].
+#[async_trait]
+pub trait Planner: Send + Sync {
+    /// Decides what happens to a message for one account.
+    ///
+    /// It may be called more than once for a message, on any node, and only one result is used. It must therefore not
+    /// store or send anything itself. A call that takes more than a minute is cancelled and counts as deferred.
+    async fn plan(&self, store: &MailStore, request: PlanRequest<'_>) -> Verdict;
+}
+
+/// What a [`Planner`] decides about.
+#[derive(Clone, Copy)]
+pub struct PlanRequest<'a> {
+    /// The message as received; see [`MailStore::open_ingested`].
+    pub message: &'a Ingested,
+    /// The envelope sender.
+    pub from: &'a EnvelopeFrom,
+    /// The first envelope recipient that leads to the account.
+    pub recipient: &'a Address,
+    /// The account.
+    pub account: &'a Account,
+    /// Identifies this delivery; the same at every call for it.
+    pub guid: MessageGuid,
+    /// The notes of the [`Verdict::Deferred`] with which the message was queued; `None` at the end of DATA.
+    pub notes: Option<&'a str>,
+}
+
+/// A [`Planner`]'s answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Verdict {
+    /// The plan is final.
+    Ready(DeliveryPlan),
+    /// Not yet evaluated. The message is queued, and the planner is asked again once the account's group responds.
+    Deferred {
+        /// What the planner needs to know then, such as a score.
+        notes: String,
+    },
+}
+
+/// What happens to a message for one account. A plan without copies and redirects discards it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DeliveryPlan {
+    /// The mailboxes that get the message, each once.
+    pub copies: Vec<Filing>,
+    /// The addresses to which it is sent on, under its envelope sender.
+    pub redirects: Vec<Address>,
+    /// Applied in this order, for all copies and redirects.
+    pub header_edits: Vec<HeaderEdit>,
+    /// The reason to hold the message in the queue. The rest of the plan is carried out when it is released.
+    pub hold: Option<String>,
+}
+
+/// One copy of a message. It goes to the mailbox with the special use, else to the named one, else to INBOX
+/// (RFC 8579 4).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Filing {
+    /// RFC 6154.
+    pub special_use: Option<SpecialUse>,
+    /// The mailbox's name.
+    pub name: MailboxName,
+    /// Whether a missing mailbox is created, with the special use, and subscribed to (RFC 5490 3.2).
+    pub create: bool,
+    /// The copy's flags. Keywords that exceed a limit are left out.
+    pub flags: Flags,
+}
+
+impl Default for Filing {
+    /// INBOX, no flags.
+    fn default() -> Self {
+        Self {
+            special_use: None,
+            name: MailboxName::inbox(),
+            create: false,
+            flags: Flags::default(),
+        }
+    }
+}
+
+impl Default for DeliveryPlan {
+    /// INBOX, no flags.
+    fn default() -> Self {
+        Self {
+            copies: vec![Filing::default()],
+            ..Self::discard()
+        }
+    }
+}
+
+impl DeliveryPlan {
+    /// The message is accepted and stored nowhere.
+    #[must_use]
+    pub fn discard() -> Self {
+        Self {
+            copies: Vec::new(),
+            redirects: Vec::new(),
+            header_edits: Vec::new(),
+            hold: None,
+        }
+    }
+}
+
+impl Verdict {
+    /// The plan, if it can be carried out without the queue.
+    pub(crate) fn immediate(&self) -> Option<&DeliveryPlan> {
+        match self {
+            Self::Ready(plan) if plan.hold.is_none() && plan.redirects.is_empty() => Some(plan),
+            Self::Ready(_) | Self::Deferred { .. } => None,
+        }
+    }
+
+    /// For a message that no planner has seen.
+    pub(crate) fn unevaluated() -> Self {
+        Self::Deferred { notes: String::new() }
+    }
+}
+
+/// The accounts of a transaction whose plan is not the default one.
+pub(crate) type Plans = BTreeMap<AccountId, (Account, Verdict)>;
+
+impl MailStore {
+    /// Installs the planner of this node. Call it before the listeners and the queue worker start.
+    pub fn set_planner(&self, planner: Arc<dyn Planner>) {
+        *self.inner.planner.write().unwrap_or_else(PoisonError::into_inner) = Some(planner);
+    }
+
+    fn planner(&self) -> Option<Arc<dyn Planner>> {
+        let planner = self.inner.planner.read();
+        planner.unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Asks the planner once for each account of a transaction.
+    pub(crate) async fn plan_transaction(
+        &self,
+        message: &Ingested,
+        from: &EnvelopeFrom,
+        recipients: &[DeliverTo],
+        guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
+    ) -> Plans {
+        if self.planner().is_none() {
+            return Plans::new();
+        }
+        let mut requests = BTreeMap::new();
+        for recipient in recipients {
+            for account in &recipient.accounts {
+                if let Some((_, guid)) = guids.get(&account.id) {
+                    requests.entry(account.id).or_insert(PlanRequest {
+                        message,
+                        from,
+                        recipient: &recipient.address,
+                        account,
+                        guid: *guid,
+                        notes: None,
+                    });
+                }
+            }
+        }
+        let mut calls = Vec::with_capacity(requests.len());
+        for request in requests.values() {
+            calls.push(self.ask_planner(*request));
+        }
+        let verdicts = join_all(calls).await;
+        let default = Verdict::Ready(DeliveryPlan::default());
+        let plans = requests.values().zip(verdicts);
+        plans
+            .filter(|(_, verdict)| *verdict != default)
+            .map(|(request, verdict)| (request.account.id, (request.account.clone(), verdict)))
+            .collect()
+    }
+
+    /// The plans for a message that goes straight into a queue, where the planner will see it.
+    pub(crate) async fn plan_later(&self, accounts: &[Account]) -> Plans {
+        if self.planner().is_none() || self.check_plans_allowed().await.is_err() {
+            return Plans::new();
+        }
+        let deferred = |account: &Account| (account.id, (account.clone(), Verdict::unevaluated()));
+        accounts.iter().map(deferred).collect()
+    }
+
+    /// The planner's verdict, in bounded time and of bounded size.
+    async fn ask_planner(&self, request: PlanRequest<'_>) -> Verdict {
+        let Some(planner) = self.planner() else {
+            return Verdict::Ready(DeliveryPlan::default());
+        };
+        let (account, blob) = (request.account.id, request.message.blob());
+        let Ok(verdict) = tokio::time::timeout(PLANNER_TIMEOUT, planner.plan(self, request)).await else {
+            tracing::warn!(%account, %blob, "the delivery planner timed out; the evaluation is deferred");
+            return Verdict::unevaluated();
+        };
+        if stored::fits(&verdict) {
+            return verdict;
+        }
+        tracing::error!(%account, %blob, "the delivery plan is too large and is replaced by a safe one");
+        match verdict {
+            Verdict::Ready(plan) => Verdict::Ready(DeliveryPlan {
+                hold: plan.hold.map(|_| "the plan is too large".to_owned()),
+                ..DeliveryPlan::default()
+            }),
+            Verdict::Deferred { .. } => Verdict::unevaluated(),
+        }
+    }
+
+    /// Whether a plan may be written to a queue or a spool. The error is temporary, so the client keeps the message.
+    pub(crate) async fn check_plans_allowed(&self) -> Result<(), StoreError> {
+        let gate = self
+            .inner
+            .groups
+            .check_level(GroupId::DIRECTORY, QueueEntry::PLAN_LEVEL);
+        match gate.await? {
+            None => Ok(()),
+            Some(refusal) => Err(StoreError::Unavailable(format!(
+                "cannot queue a delivery plan: {refusal}"
+            ))),
+        }
+    }
+}
+
+/// The identifier of one step of a delivery. Nodes of all versions must derive the same one.
+fn derive(guid: MessageGuid, step: &str) -> MessageGuid {
+    let hash = blake3::hash(step.as_bytes());
+    guid.derive(&hash.as_bytes().first_chunk().copied().unwrap_or_default())
+}
+
+/// How long a planner may take. Shorter than a queue attempt.
+const PLANNER_TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,0 +1,182 @@
+//! Stores the copies of a delivery plan in an account's mailboxes.
+//!
+//! Each copy has a GUID that follows from its position in the plan, not from its mailbox. A retry therefore finds the
+//! copy even if mailboxes were created, renamed or deleted in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use core_types::{AccountId, Flags, GroupId, MailboxGuid, MailboxName, MessageGuid};
+use directory::Account;
+use futures_util::future::join_all;
+use state::Refusal;
+use state::command::DeliveryTarget;
+
+use super::{DeliveryPlan, Filing, HeaderEdit, Plans, derive};
+use crate::deliver::{DELIVER_TIMEOUT, DeliveryOptions};
+use crate::{AccountMail, Ingested, MailStore, StoreError};
+
+/// When copies are stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// The client waits for its reply, so no other site is tried.
+    EndOfData { enforce_quota: bool },
+    /// The message was accepted before.
+    Queued,
+}
+
+impl MailStore {
+    /// Carries out the plans of these accounts that need no queue. The other accounts have no result.
+    pub(crate) async fn store_planned(
+        &self,
+        message: &Ingested,
+        guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
+        plans: &Plans,
+        enforce_quota: bool,
+    ) -> BTreeMap<AccountId, Result<(), StoreError>> {
+        let mut immediate: Vec<(&Account, MessageGuid, &DeliveryPlan)> = Vec::new();
+        let mut edited: BTreeMap<&[HeaderEdit], Result<Ingested, StoreError>> = BTreeMap::new();
+        let mut results = BTreeMap::new();
+        for (account, verdict) in plans.values() {
+            let (Some((_, guid)), Some(plan)) = (guids.get(&account.id), verdict.immediate()) else {
+                continue;
+            };
+            if plan.copies.is_empty() {
+                log_discard(account, message);
+                results.insert(account.id, Ok(()));
+                continue;
+            }
+            // One at a time, because each holds the header in memory.
+            let edits = plan.header_edits.as_slice();
+            if !edited.contains_key(edits) {
+                let result = self.edit_header(message, edits).await;
+                edited.insert(edits, result);
+            }
+            immediate.push((account, *guid, plan));
+        }
+        let mut deliveries = Vec::with_capacity(immediate.len());
+        for (account, guid, plan) in immediate {
+            // If the edits failed, the queue tries them again.
+            if let Some(Ok(message)) = edited.get(plan.header_edits.as_slice()) {
+                let stage = Stage::EndOfData { enforce_quota };
+                deliveries.push(async move {
+                    let stored = self.store_copies(account, guid, message, &plan.copies, stage).await;
+                    (account.id, stored)
+                });
+            }
+        }
+        results.extend(join_all(deliveries).await);
+        results
+    }
+
+    /// Stores the copies one after the other, at most one in each mailbox. Only the first can be refused for the quota.
+    pub(super) async fn store_copies(
+        &self,
+        account: &Account,
+        guid: MessageGuid,
+        message: &Ingested,
+        copies: &[Filing],
+        stage: Stage,
+    ) -> Result<(), StoreError> {
+        let mail = self.account(account);
+        let (mut served, mut inbox) = (BTreeSet::new(), None);
+        for (index, filing) in copies.iter().enumerate() {
+            if index == 1 {
+                inbox = mail.mailbox_by_name(&MailboxName::inbox()).await?.map(|row| row.guid);
+            }
+            let guid = match index {
+                0 => guid,
+                _ => derive(guid, &format!("copy {index}")),
+            };
+            let options = DeliveryOptions {
+                internal_date: message.received_at(),
+                enforce_quota: index == 0 && stage == Stage::EndOfData { enforce_quota: true },
+                timeout: DELIVER_TIMEOUT,
+            };
+            let mut refused = None;
+            for (mailbox, flags) in choices(find_or_create(&mail, filing).await?, &filing.flags) {
+                if mailbox.or(inbox).is_some_and(|mailbox| served.contains(&mailbox)) {
+                    refused = None;
+                    break;
+                }
+                let targets = vec![DeliveryTarget {
+                    account: account.id,
+                    guid,
+                    mailbox,
+                    flags,
+                }];
+                let placed =
+                    self.deliver_with_redirects(mail.group(), message, targets, options, stage == Stage::Queued);
+                match placed.await?.pop().unwrap_or(Err(Refusal::NoSuchAccount)) {
+                    Ok(placed) => {
+                        served.insert(placed.mailbox);
+                        refused = None;
+                        break;
+                    }
+                    Err(refusal @ (Refusal::NoSuchMailbox | Refusal::Limit(_))) => refused = Some(refusal),
+                    Err(refusal) => return Err(refusal.into()),
+                }
+            }
+            if let Some(refusal) = refused {
+                return Err(refusal.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Where and how to store a copy, best first: without its keywords if the mailbox has too many, then in INBOX.
+fn choices(mailbox: Option<MailboxGuid>, flags: &Flags) -> Vec<(Option<MailboxGuid>, Flags)> {
+    let mut choices = Vec::new();
+    for mailbox in [mailbox, None] {
+        for flags in [flags.clone(), Flags::system(flags.system)] {
+            let choice = (mailbox, flags);
+            if choice.1.fit_one_message() && !choices.contains(&choice) {
+                choices.push(choice);
+            }
+        }
+    }
+    choices
+}
+
+/// The mailbox of a copy; `None` for INBOX.
+async fn find_or_create(mail: &AccountMail, filing: &Filing) -> Result<Option<MailboxGuid>, StoreError> {
+    if filing.special_use.is_none() && filing.name.is_inbox() {
+        return Ok(None);
+    }
+    // The local replica may not have the latest changes to the mailboxes yet.
+    mail.sync().await?;
+    let mut found = find(mail, filing).await?;
+    if found.is_none() && filing.create {
+        found = match mail.create(filing.name.clone(), filing.special_use).await {
+            Ok(mailbox) => {
+                if let Err(error) = mail.subscribe(filing.name.clone(), true).await {
+                    tracing::warn!(account = %mail.account().id, %error, "cannot subscribe to a new mailbox");
+                }
+                Some(mailbox)
+            }
+            Err(StoreError::Refused(Refusal::AlreadyExists | Refusal::Limit(_) | Refusal::BadName(_))) => {
+                mail.sync().await?;
+                find(mail, filing).await?
+            }
+            Err(error) => return Err(error),
+        };
+    }
+    if found.is_none() {
+        tracing::info!(account = %mail.account().id, mailbox = ?filing.name.as_str(), "the planned mailbox does not exist; using INBOX");
+    }
+    Ok(found)
+}
+
+async fn find(mail: &AccountMail, filing: &Filing) -> Result<Option<MailboxGuid>, StoreError> {
+    if filing.special_use.is_some() {
+        let mailboxes = mail.mailboxes().await?;
+        if let Some(row) = mailboxes.iter().find(|row| row.special_use == filing.special_use) {
+            return Ok(Some(row.guid));
+        }
+    }
+    Ok(mail.mailbox_by_name(&filing.name).await?.map(|row| row.guid))
+}
+
+pub(super) fn log_discard(account: &Account, message: &Ingested) {
+    tracing::info!(account = %account.id, blob = %message.blob(), "message discarded by its delivery plan");
+}

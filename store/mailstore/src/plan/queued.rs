@@ -1,0 +1,168 @@
+//! Carries out the plan of a queue entry, for the queue worker.
+//!
+//! A deferred plan is evaluated and committed as a new entry before any of it is carried out. That entry's id is
+//! derived, and a queue accepts an id once, so the first evaluation wins however often the attempt is repeated.
+
+use std::time::Duration;
+
+use core_types::{GroupId, MessageGuid, QueueId};
+use directory::Account;
+use state::mailbox::Reader;
+use state::rows::{QueueEntry, QueuedRecipient, RecipientState};
+
+use super::filing::{Stage, log_discard};
+use super::{DeliveryPlan, Filing, PlanRequest, StoredPlan, Verdict, derive};
+use crate::enqueue::steps;
+use crate::{EnvelopeFrom, Ingested, MailStore, StoreError};
+
+/// What an attempt at an entry with a plan achieved. Either way it is durable, and the entry is finished.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PlanProgress {
+    /// The plan was carried out.
+    Done,
+    /// The plan was deferred and is now evaluated. This entry of the same queue has it.
+    Evaluated(QueueId),
+}
+
+/// An entry with a plan, during one attempt.
+pub(super) struct PlannedEntry<'a> {
+    /// The group whose queue has the entry.
+    group: GroupId,
+    entry: &'a QueueEntry,
+    pub(super) recipient: &'a QueuedRecipient,
+    pub(super) account: &'a Account,
+    pub(super) from: EnvelopeFrom,
+    /// See [`StoredPlan::fan_out`].
+    pub(super) fan_out: u64,
+}
+
+impl MailStore {
+    /// Makes one attempt at an entry of this group's queue that has a plan. `account` is that of its recipient.
+    ///
+    /// # Errors
+    /// [`StoreError`]. A part of the plan may be done, and the attempt is safe to repeat.
+    pub async fn run_queued_plan(
+        &self,
+        group: GroupId,
+        entry: &QueueEntry,
+        account: &Account,
+    ) -> Result<PlanProgress, StoreError> {
+        let (Some(plan), [recipient]) = (entry.plan(), entry.recipients.as_slice()) else {
+            let reason = format!("queue entry {} has no plan for one recipient", entry.id);
+            return Err(StoreError::Internal(reason));
+        };
+        let stored = StoredPlan::decode(plan)?;
+        let planned = PlannedEntry {
+            group,
+            entry,
+            recipient,
+            account,
+            from: EnvelopeFrom {
+                reverse_path: entry.reverse_path.clone(),
+                return_full: entry.return_full,
+                envelope_id: entry.envelope_id.clone(),
+                smtputf8: entry.smtputf8,
+                require_tls: entry.require_tls,
+                submitter: entry.submitter,
+            },
+            fan_out: stored.fan_out,
+        };
+        if !matches!(&stored.verdict, Verdict::Ready(plan) if plan.copies.is_empty()) {
+            self.try_group(account.group, PROBE_TIMEOUT).await?;
+        }
+        let message = self.take_again(entry.blob).await?.with_received_at(entry.created);
+        match &stored.verdict {
+            Verdict::Deferred { notes } => self.evaluate(&planned, &message, notes).await,
+            Verdict::Ready(plan) => self.carry_out(&planned, &message, plan).await,
+        }
+    }
+
+    async fn evaluate(
+        &self,
+        planned: &PlannedEntry<'_>,
+        message: &Ingested,
+        notes: &str,
+    ) -> Result<PlanProgress, StoreError> {
+        let PlannedEntry { entry, recipient, .. } = *planned;
+        let request = PlanRequest {
+            message,
+            from: &planned.from,
+            recipient: &recipient.address,
+            account: planned.account,
+            guid: recipient.guid,
+            notes: Some(notes),
+        };
+        let verdict @ Verdict::Ready(_) = self.ask_planner(request).await else {
+            let reason = "the delivery plan cannot be evaluated yet";
+            return Err(StoreError::Unavailable(reason.to_owned()));
+        };
+        let id = queue_id(recipient.guid, "evaluated");
+        let mut evaluated = QueueEntry {
+            id,
+            recipients: vec![QueuedRecipient {
+                state: RecipientState::Waiting(None),
+                ..recipient.clone()
+            }],
+            // A queue takes an entry's times relative to `created`: due at once.
+            next_attempt: entry.created,
+            attempts: 0,
+            attempt: None,
+            urgent: false,
+            ..entry.clone()
+        };
+        StoredPlan::new(verdict, planned.fan_out).attach(&mut evaluated);
+        self.enqueue_beside(planned, message, vec![evaluated]).await?;
+        Ok(PlanProgress::Evaluated(id))
+    }
+
+    async fn carry_out(
+        &self,
+        planned: &PlannedEntry<'_>,
+        message: &Ingested,
+        plan: &DeliveryPlan,
+    ) -> Result<PlanProgress, StoreError> {
+        if plan.copies.is_empty() && plan.redirects.is_empty() {
+            log_discard(planned.account, message);
+            return Ok(PlanProgress::Done);
+        }
+        let message = self.edit_header(message, &plan.header_edits).await?;
+        let redirect = self.prepare_redirect(planned, &message, &plan.redirects).await?;
+        let inbox = [Filing::default()];
+        let copies = match plan.copies.as_slice() {
+            [] if !redirect.is_complete => inbox.as_slice(),
+            copies => copies,
+        };
+        if !copies.is_empty() {
+            self.store_copies(planned.account, planned.recipient.guid, &message, copies, Stage::Queued)
+                .await?;
+        }
+        self.enqueue_beside(planned, &redirect.message, redirect.entries)
+            .await?;
+        Ok(PlanProgress::Done)
+    }
+
+    /// Adds entries to the queue that has the planned one, which is the only queue that remembers their ids.
+    async fn enqueue_beside(
+        &self,
+        planned: &PlannedEntry<'_>,
+        message: &Ingested,
+        entries: Vec<QueueEntry>,
+    ) -> Result<(), StoreError> {
+        let (group, id) = (planned.group, planned.entry.id);
+        for step in steps(entries, |entry| entry) {
+            // In survivor mode, whoever else has the planned entry may derive the same ones.
+            let is_sole = self.inner.groups.query(group, |view| Reader::new(view).is_sole(id));
+            let is_sole = is_sole.await?;
+            self.enqueue_in(group, message, &step, !is_sole).await?;
+        }
+        Ok(())
+    }
+}
+
+/// The id of the entry for one step of a delivery.
+pub(super) fn queue_id(guid: MessageGuid, step: &str) -> QueueId {
+    QueueId::of_message(derive(guid, step).0, 0)
+}
+
+/// How long the account's group may take to respond at all. A delivery would wait much longer, and delay other entries.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,0 +1,160 @@
+//! Turns the redirects of a delivery plan into queue entries, and stops loops (RFC 5228 4.2).
+//!
+//! A redirected message gets a header field with the id of the account that redirected it. No account redirects a
+//! message that has its id, and none gets such a message by a redirect within the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use core_types::Address;
+use directory::Recipient;
+use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
+
+use super::headers::{REDIRECTED_BY, read_header};
+use super::queued::{PlannedEntry, queue_id};
+use super::{HeaderEdit, StoredPlan, Verdict, derive};
+use crate::enqueue::original_of;
+use crate::{Ingested, MailStore, StoreError};
+
+/// The redirects of a plan, ready for the queue.
+pub(super) struct Redirect {
+    /// The message that the entries refer to.
+    pub(super) message: Ingested,
+    pub(super) entries: Vec<QueueEntry>,
+    /// Whether every address gets the message. If not, the account must keep it.
+    pub(super) is_complete: bool,
+}
+
+impl MailStore {
+    pub(super) async fn prepare_redirect(
+        &self,
+        planned: &PlannedEntry<'_>,
+        message: &Ingested,
+        addresses: &[Address],
+    ) -> Result<Redirect, StoreError> {
+        if !addresses.is_empty() {
+            match self.try_redirect(planned, message, addresses).await {
+                Err(StoreError::TooLarge(what)) => log_skipped(planned, message, &format!("too large: {what}")),
+                prepared => return prepared,
+            }
+        }
+        Ok(Redirect {
+            message: message.clone(),
+            entries: Vec::new(),
+            is_complete: addresses.is_empty(),
+        })
+    }
+
+    /// [`StoreError::TooLarge`] means that a limit forbids the redirect.
+    async fn try_redirect(
+        &self,
+        planned: &PlannedEntry<'_>,
+        message: &Ingested,
+        addresses: &[Address],
+    ) -> Result<Redirect, StoreError> {
+        let own = planned.account.id.to_string();
+        let mut passed = redirected_by(&read_header(&self.open_ingested(message)).await?);
+        if passed.len() >= HOPS_MAX || !passed.insert(own.clone().into_bytes()) {
+            return Err(StoreError::TooLarge("the chain of redirects, which may be a loop"));
+        }
+        let (recipients, is_complete) = self.resolve_redirects(planned, message, addresses, &passed).await?;
+        let fan_out = planned.fan_out.saturating_mul(recipients.len() as u64);
+        if fan_out > FAN_OUT_MAX {
+            return Err(StoreError::TooLarge("the number of recipients of redirects"));
+        }
+        let marker = HeaderEdit::Prepend {
+            name: REDIRECTED_BY.to_owned(),
+            value: own,
+        };
+        let message = self.rewrite(message, &[marker]).await?;
+        let mut entries = Vec::with_capacity(recipients.len());
+        for recipient in recipients {
+            let (id, is_local) = (queue_id(recipient.guid, "entry"), recipient.account.is_some());
+            let destination = match is_local {
+                true => Destination::Local,
+                false => Destination::Remote(recipient.address.domain.clone()),
+            };
+            let mut entry = self.new_entry(&message, &planned.from, id, destination, vec![recipient], false);
+            if is_local {
+                StoredPlan::new(Verdict::unevaluated(), fan_out).attach(&mut entry);
+            }
+            entries.push(entry);
+        }
+        Ok(Redirect {
+            message,
+            entries,
+            is_complete,
+        })
+    }
+
+    /// The accounts and external addresses behind the addresses, each once, and whether that is everyone.
+    async fn resolve_redirects(
+        &self,
+        planned: &PlannedEntry<'_>,
+        message: &Ingested,
+        addresses: &[Address],
+        passed: &BTreeSet<Vec<u8>>,
+    ) -> Result<(Vec<QueuedRecipient>, bool), StoreError> {
+        let source = planned.recipient;
+        let original = source.original.clone().unwrap_or_else(|| original_of(&source.address));
+        let (mut recipients, mut is_complete) = (BTreeMap::new(), true);
+        for address in addresses {
+            let found = self.inner.directory.recipient(address).await;
+            let found = found.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+            // Who may post to a list is decided in an SMTP session.
+            let (accounts, foreign, mut problem) = match found {
+                Recipient::NotLocal => (Vec::new(), vec![address.clone()], None),
+                Recipient::Known {
+                    accounts,
+                    foreign,
+                    lists,
+                } => (accounts, foreign, (!lists.is_empty()).then_some("leads to a list")),
+                Recipient::Unknown | Recipient::Unattended | Recipient::TooMany => {
+                    (Vec::new(), Vec::new(), Some("cannot be resolved"))
+                }
+            };
+            let mut add = |target: String, address: Address, account| {
+                let guid = derive(source.guid, &format!("redirect {target}"));
+                recipients.entry(guid).or_insert_with(|| QueuedRecipient {
+                    address,
+                    guid,
+                    account,
+                    // Success is reported for the account itself.
+                    notify: source.notify & QueuedRecipient::NOTIFY_FAILURE,
+                    original: Some(original.clone()),
+                    state: RecipientState::Waiting(None),
+                });
+            };
+            for account in accounts {
+                let id = account.id.to_string();
+                if passed.contains(id.as_bytes()) {
+                    problem = Some("leads back to an account that redirected the message");
+                } else {
+                    add(id, address.clone(), Some(account.id));
+                }
+            }
+            for address in foreign {
+                add(address.to_string(), address, None);
+            }
+            if let Some(problem) = problem {
+                log_skipped(planned, message, &format!("{address} {problem}"));
+                is_complete = false;
+            }
+        }
+        Ok((recipients.into_values().collect(), is_complete))
+    }
+}
+
+/// The ids of the accounts that redirected a message, as far as they matter.
+fn redirected_by(header: &[u8]) -> BTreeSet<Vec<u8>> {
+    let markers = mime::fields(header).filter(|field| field.name.eq_ignore_ascii_case(REDIRECTED_BY.as_bytes()));
+    markers.take(HOPS_MAX).map(|field| mime::unfold(field.value)).collect()
+}
+
+fn log_skipped(planned: &PlannedEntry<'_>, message: &Ingested, reason: &str) {
+    tracing::warn!(account = %planned.account.id, blob = %message.blob(), reason, "cannot redirect a message; the account keeps it");
+}
+
+/// How many accounts may redirect a message one after the other.
+const HOPS_MAX: usize = 10;
+/// How many recipients one delivery may reach through redirects within the cluster, at each hop.
+const FAN_OUT_MAX: u64 = 1000;
