@@ -15,7 +15,7 @@ use core_types::limits::{BLOB_FETCH_FAR_ATTEMPTS, BLOB_FETCH_FAR_TIMEOUT, BLOB_F
 use core_types::{BlobId, NodeId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use transport::{Class, Rpc, ServiceId};
+use transport::{CallError, Class, Protocol, RequestError, Rpc};
 
 use self::partial::PartialBlobs;
 use self::stripes::Stripes;
@@ -26,7 +26,7 @@ use crate::reader::BlobReader;
 use crate::receiving::Receiving;
 use crate::run::run;
 use crate::unresponsive::UnresponsiveVoters;
-use crate::wire::{Request, Response, decode_response, encode_request};
+use crate::wire::{BlobProtocol, Request, Response};
 
 /// Gets blobs from peers.
 #[derive(Clone)]
@@ -92,9 +92,14 @@ async fn ask_by(
     request: &Request,
     timeout: Duration,
 ) -> Result<Response, BlobError> {
-    let bytes = encode_request(request)?;
-    let answer = rpc.call_by(lane, to, class, ServiceId::BLOB, bytes, timeout).await;
-    decode_response(&answer.map_err(|error| BlobError::Peer(error.to_string()))?)
+    let bytes = BlobProtocol::encode_request(request)?;
+    let answer = rpc
+        .call_by(lane, to, class, BlobProtocol::SERVICE, bytes, timeout)
+        .await;
+    BlobProtocol::decode_result(answer).map_err(|error| match error {
+        RequestError::Decode(error) => error.into(),
+        error => BlobError::Peer(CallError::from(error).to_string()),
+    })
 }
 
 impl Fetcher {

@@ -1,8 +1,10 @@
 //! Entry points for fuzzing: whatever the bytes, no panic, and no more memory than the formats' limits.
 
 use core_types::BlobId;
+use transport::Protocol;
 
 use crate::format::{TABLE_BYTES_MAX, Table};
+use crate::wire::BlobProtocol;
 
 /// A blob's file.
 pub fn file(bytes: &[u8]) {
@@ -26,8 +28,8 @@ pub fn journal(bytes: &[u8]) {
 
 /// A request of a peer, and an answer.
 pub fn request(bytes: &[u8]) {
-    let _ = crate::wire::decode_request(bytes);
-    let _ = crate::wire::decode_response(bytes);
+    let _ = BlobProtocol::decode_request(bytes);
+    let _ = BlobProtocol::decode_response(bytes);
 }
 
 /// A line of a manifest.
@@ -41,7 +43,7 @@ mod tests {
     use platform::SeededEntropy;
 
     use super::*;
-    use crate::wire::{Request, encode_request};
+    use crate::wire::Request;
 
     /// Seeds, and each of them with some bytes changed, cut or doubled.
     fn mutations(seed: &[u8], count: u64) -> Vec<Vec<u8>> {
@@ -79,7 +81,10 @@ mod tests {
             id,
             file: encoded.clone().into(),
         };
-        for seed in [begin, has, put].iter().map(|request| encode_request(request).unwrap()) {
+        for seed in [begin, has, put]
+            .iter()
+            .map(|request| BlobProtocol::encode_request(request).unwrap())
+        {
             mutations(&seed, 400).iter().for_each(|bytes| request(bytes));
         }
         mutations(&encoded, 400).iter().for_each(|bytes| file(bytes));

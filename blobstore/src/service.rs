@@ -8,13 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::limits::{BLOB_PAGE_MAX, BLOB_TRANSFER_IDLE, BLOB_TRANSFERS_MAX, BLOB_VERIFIES_MAX};
 use core_types::{BlobId, GroupId, NodeId};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
-use transport::{Refused, Service};
+use transport::{Handler, Refused};
 
 use crate::BlobStore;
 use crate::error::BlobError;
@@ -23,7 +22,7 @@ use crate::format::Outline;
 use crate::receiving::Receiving;
 use crate::repair::{self, ReferencesOf};
 use crate::run::run;
-use crate::wire::{Request, Response, decode_request, encode_response};
+use crate::wire::{BlobProtocol, Request, Response};
 use crate::writer::Sealed;
 
 /// The service of [`transport::ServiceId::BLOB`].
@@ -227,10 +226,8 @@ impl BlobService {
     }
 }
 
-#[async_trait]
-impl Service for BlobService {
-    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let request = decode_request(&request).map_err(|error| Refused(error.to_string()))?;
+impl Handler<BlobProtocol> for BlobService {
+    async fn handle(&self, from: NodeId, request: Request) -> Result<Response, Refused> {
         let answer = match self.answer(from, request).await {
             Ok(answer) => answer,
             Err(BlobError::WrongHash(id)) => {
@@ -241,9 +238,11 @@ impl Service for BlobService {
             Err(BlobError::NotFound(_) | BlobError::Corrupt(_)) => Response::Missing,
             Err(error) => Response::Failed(error.to_string()),
         };
-        encode_response(&answer).map_err(|error| Refused(error.to_string()))
+        Ok(answer)
     }
 }
+
+transport::impl_service!(BlobService, BlobProtocol);
 
 /// Between two looks whether a transfer is free.
 const TAKE_AGAIN: Duration = Duration::from_millis(20);

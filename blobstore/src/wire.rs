@@ -5,11 +5,10 @@
 //! verified frame by frame against the blob's name, so nobody's word has to be trusted.
 
 use bytes::Bytes;
-use core_types::limits::FRAME_BYTES_MAX;
-use core_types::{BlobId, GroupId, codec};
+use core_types::{BlobId, GroupId};
 use serde::{Deserialize, Serialize};
+use transport::{Protocol, ServiceId};
 
-use crate::error::BlobError;
 use crate::format::Outline;
 
 /// What is asked.
@@ -72,23 +71,14 @@ pub(crate) enum Response {
     Differs,
 }
 
-pub(crate) fn encode_request(request: &Request) -> Result<Bytes, BlobError> {
-    Ok(codec::encode(VERSION, request, FRAME_BYTES_MAX)?.into())
-}
+pub(crate) struct BlobProtocol;
 
-pub(crate) fn decode_request(bytes: &[u8]) -> Result<Request, BlobError> {
-    Ok(codec::decode(VERSION, bytes, FRAME_BYTES_MAX)?)
+impl Protocol for BlobProtocol {
+    type Request = Request;
+    type Response = Response;
+    const SERVICE: ServiceId = ServiceId::BLOB;
+    const VERSION: u8 = 1;
 }
-
-pub(crate) fn encode_response(answer: &Response) -> Result<Bytes, BlobError> {
-    Ok(codec::encode(VERSION, answer, FRAME_BYTES_MAX)?.into())
-}
-
-pub(crate) fn decode_response(bytes: &[u8]) -> Result<Response, BlobError> {
-    Ok(codec::decode(VERSION, bytes, FRAME_BYTES_MAX)?)
-}
-
-const VERSION: u8 = 1;
 
 #[cfg(test)]
 mod format_tests {
@@ -96,11 +86,15 @@ mod format_tests {
 
     #[test]
     fn messages_keep_their_bytes() {
-        fixtures::v1!().check_with("request", |request| encode_request(request).unwrap(), decode_request);
+        fixtures::v1!().check_with(
+            "request",
+            |request| BlobProtocol::encode_request(request).unwrap(),
+            BlobProtocol::decode_request,
+        );
         fixtures::v1!().check_with(
             "response",
-            |response| encode_response(response).unwrap(),
-            decode_response,
+            |response| BlobProtocol::encode_response(response).unwrap(),
+            BlobProtocol::decode_response,
         );
     }
 }

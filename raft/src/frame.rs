@@ -14,6 +14,7 @@ use openraft::raft::{
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use transport::{Protocol, ServiceId};
 
 use crate::config::{GroupError, Proposed};
 use crate::replica::DigestAt;
@@ -214,6 +215,16 @@ pub(crate) enum Rejection {
 
 pub(crate) type Reply = Result<Response, Rejection>;
 
+pub(crate) struct RaftProtocol;
+
+impl Protocol for RaftProtocol {
+    type Request = Frame;
+    type Response = Reply;
+    const SERVICE: ServiceId = ServiceId::RAFT;
+    const VERSION: u8 = VERSION;
+}
+
+/// Encodes a part of a message, such as a relayed entry, in the same way as a whole message.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, CodecError> {
     codec::encode(VERSION, value, limits::FRAME_BYTES_MAX).map(Bytes::from)
 }

@@ -14,7 +14,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use core_types::{
     BlockingPool, Disk, DiskError, DiskErrorKind, GroupId, Incarnation, KvEngine, KvError, NodeId, WatchedDisk,
 };
@@ -25,11 +24,11 @@ use state::{Command, Effect, MachineKind, Outcome};
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
-use transport::{Refused, Rpc, Service};
+use transport::{Handler, Refused, Rpc};
 
 use crate::blocking;
 use crate::config::{Config, GroupError, OpenError, Timers};
-use crate::frame::{self, Frame, Rejection, Reply};
+use crate::frame::{Frame, RaftProtocol, Rejection, Reply};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
 use crate::incarnations::{Behind, LatestIncarnations};
@@ -330,10 +329,8 @@ impl Groups {
     }
 }
 
-#[async_trait]
-impl Service for Groups {
-    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let frame: Frame = frame::decode(&request).map_err(|error| Refused(error.to_string()))?;
+impl Handler<RaftProtocol> for Groups {
+    async fn handle(&self, from: NodeId, frame: Frame) -> Result<Reply, Refused> {
         let (id, incarnation) = (frame.group, frame.incarnation);
         let here = |from, request| async move {
             match self.group(id) {
@@ -348,10 +345,11 @@ impl Service for Groups {
                 Some(group) => group.inner.serve(from, request).await,
             }
         };
-        let reply: Reply = self.inner.tree.serve(from, frame, here).await;
-        frame::encode(&reply).map_err(|error| Refused(error.to_string()))
+        Ok(self.inner.tree.serve(from, frame, here).await)
     }
 }
+
+transport::impl_service!(Groups, RaftProtocol);
 
 #[async_trait]
 impl Consensus for Groups {

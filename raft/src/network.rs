@@ -9,7 +9,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use core_types::{BlockingPool, GroupId, Incarnation, NodeId, SiteId, limits};
+use core_types::{BlockingPool, GroupId, Incarnation, NodeId, SiteId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::metrics::RaftServerMetrics;
@@ -19,9 +19,9 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, EntryPayload, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
-use transport::{CallError, Class, Rpc, ServiceId};
+use transport::{CallError, Class, Protocol, RequestError, Rpc};
 
-use crate::frame::{self, Frame, Rejection, Reply, Request, Response};
+use crate::frame::{Frame, RaftProtocol, Rejection, Reply, Request, Response};
 use crate::incarnations::LatestIncarnations;
 use crate::log::GroupKey;
 use crate::machine::SnapshotData;
@@ -77,20 +77,20 @@ pub(crate) async fn exchange(
         incarnation,
         request,
     };
-    let bytes = frame::encode(&frame).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
+    let bytes = RaftProtocol::encode_request(&frame).map_err(RequestError::Encode)?;
     let on_its_way = if rpc.is_remote(to) {
         bytes.len() as u64 / WAN_BYTES_PER_SECOND
     } else {
         0
     };
     let timeout = timeout + Duration::from_secs(on_its_way);
-    let answer = rpc.call(to, class, ServiceId::RAFT, bytes, timeout).await?;
-    frame::decode(&answer).map_err(|error| CallError::Refused(error.to_string()))
+    let answer = rpc.call(to, class, RaftProtocol::SERVICE, bytes, timeout).await;
+    Ok(RaftProtocol::decode_result(answer)?)
 }
 
 impl Network {
     /// # Errors
-    /// [`CallError`]; a [`frame::Rejection`] counts as refused.
+    /// [`CallError`]; a [`Rejection`] counts as refused.
     pub(crate) async fn call(
         &self,
         to: NodeId,

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::frame::{Request, Route, Status};
 use crate::link::{Link, RequestError, Stage};
 use crate::peer::Peer;
+use crate::protocol::NO_SERVICE;
 use crate::rpc::{CallError, Class, ServiceId};
 use crate::seal::{Exchange, Response};
 use crate::transport::Inner;
@@ -230,7 +231,7 @@ pub(crate) fn answered(to: NodeId, status: Status, body: Bytes) -> Result<Bytes,
     match status {
         Status::Done => Ok(body),
         Status::Refused => Err(CallError::Refused(text())),
-        Status::Unsupported => Err(CallError::Refused(format!("unsupported by node {to}: {}", text()))),
+        Status::Unsupported => Err(CallError::Refused(format!("{NO_SERVICE} {to}: {}", text()))),
         Status::Busy => Err(CallError::Busy(to)),
         Status::TooLarge => {
             let bytes = body

@@ -5,13 +5,12 @@ use std::sync::Mutex;
 use async_trait::async_trait;
 use core_types::limits::{BLOB_FRAME_BYTES, BLOB_FRAMES_AHEAD_MAX, BLOB_PART_KEPT};
 use platform::FaultyDisk;
-use transport::{CallError, Service};
+use transport::{Service, ServiceId};
 
 use super::*;
 use crate::BlobService;
 use crate::files::lock;
 use crate::testing::{get, message, open, put};
-use crate::wire::decode_request;
 
 const THERE: &[NodeId] = &[NodeId(2)];
 
@@ -55,7 +54,7 @@ impl Rpc for Lines {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        if let Ok(Request::ReadFrame { index, .. }) = decode_request(&request) {
+        if let Ok(Request::ReadFrame { index, .. }) = BlobProtocol::decode_request(&request) {
             lock(&self.asked).push((lane, index as usize, class));
             let time = Duration::from_secs(self.seconds[lane]);
             tokio::time::sleep(time.min(timeout)).await;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use core_types::Entropy;
 use platform::{FaultyDisk, SeededEntropy};
-use transport::{CallError, Service, ServiceId};
+use transport::{CallError, Protocol, Service, ServiceId};
 
 use super::*;
 use crate::BlobService;
 use crate::files::lock;
 use crate::testing::{message, open, put};
-use crate::wire::decode_request;
+use crate::wire::BlobProtocol;
 
 const GROUP: GroupId = GroupId(1);
 
@@ -57,7 +57,7 @@ impl Rpc for NetRpc {
         if !self.is_reachable(to) {
             return Err(CallError::Unreachable(to));
         }
-        lock(&self.1.asked).push(decode_request(&bytes).unwrap());
+        lock(&self.1.asked).push(BlobProtocol::decode_request(&bytes).unwrap());
         let service = lock(&self.1.services).get(&to).cloned().unwrap();
         let answer = service.serve(self.0, bytes).await;
         answer.map_err(|refused| CallError::Refused(refused.0))

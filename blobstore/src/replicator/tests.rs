@@ -10,12 +10,12 @@ use core_types::BlobId;
 use core_types::limits::{BLOB_FETCH_TIMEOUT, BLOB_SILENT_FOR, FRAME_BYTES_MAX};
 use platform::{FaultyDisk, SeededEntropy};
 use tokio::time::Instant;
-use transport::{CallError, Service, ServiceId};
+use transport::{CallError, Protocol, Service, ServiceId};
 
 use super::*;
 use crate::files::{compressed_path, lock};
 use crate::testing::{get, message, open, put, read_all, seal};
-use crate::wire::{decode_request, decode_response, encode_request};
+use crate::wire::BlobProtocol;
 use crate::{BlobService, Fetcher};
 
 const MIB: usize = 1024 * 1024;
@@ -76,7 +76,7 @@ impl Rpc for NetRpc {
             }
             _ => {}
         }
-        let halfway = matches!(decode_request(&request), Ok(Request::Frame { index, .. }) if index >= 2);
+        let halfway = matches!(BlobProtocol::decode_request(&request), Ok(Request::Frame { index, .. }) if index >= 2);
         if fault == Some(Fault::Silent) || fault == Some(Fault::StopsHalfway) && halfway {
             tokio::time::sleep(timeout).await;
             return Err(CallError::NoAnswer(to));
@@ -343,13 +343,13 @@ async fn quic_blob_wrong_hash() {
     let Encoded::Memory(file) = sealed.encoded() else {
         unreachable!()
     };
-    let request = encode_request(&Request::Put {
+    let request = BlobProtocol::encode_request(&Request::Put {
         id: BlobId([7; 32]),
         file: file.clone(),
     })
     .unwrap();
     let answer = service.serve(NodeId(1), request).await.unwrap();
-    assert_eq!(decode_response(&answer).unwrap(), Response::WrongHash);
+    assert_eq!(BlobProtocol::decode_response(&answer).unwrap(), Response::WrongHash);
     // Whoever hears that looks at its own copy.
     let wrong = put(cluster.store(1), &message(100, 6)).await.unwrap();
     cluster.store(1).flush().await.unwrap();
@@ -482,10 +482,10 @@ async fn a_frame_or_a_commit_that_comes_twice_changes_nothing() {
     let service = BlobService::new(cluster.store(2).clone());
     let serve = async |request: Request| {
         let answer = service
-            .serve(NodeId(1), encode_request(&request).unwrap())
+            .serve(NodeId(1), BlobProtocol::encode_request(&request).unwrap())
             .await
             .unwrap();
-        decode_response(&answer).unwrap()
+        BlobProtocol::decode_response(&answer).unwrap()
     };
     let (id, outline) = (sealed.id(), sealed.stored().table.outline());
     let frame = |index: u32| Request::Frame {
@@ -518,11 +518,11 @@ async fn the_limit_of_ids_in_one_request_is_exact() {
             ids: vec![BlobId([1; 32]); count],
         };
         let answer = service
-            .serve(NodeId(2), encode_request(&request).unwrap())
+            .serve(NodeId(2), BlobProtocol::encode_request(&request).unwrap())
             .await
             .unwrap();
         assert_eq!(
-            matches!(decode_response(&answer).unwrap(), Response::Has(has) if has.len() == count),
+            matches!(BlobProtocol::decode_response(&answer).unwrap(), Response::Has(has) if has.len() == count),
             fits
         );
     }
@@ -536,10 +536,10 @@ async fn a_transfer_that_is_cut_or_has_gaps_leaves_nothing() {
     let service = BlobService::new(cluster.store(2).clone());
     let serve = async |request: Request| {
         let answer = service
-            .serve(NodeId(1), encode_request(&request).unwrap())
+            .serve(NodeId(1), BlobProtocol::encode_request(&request).unwrap())
             .await
             .unwrap();
-        decode_response(&answer).unwrap()
+        BlobProtocol::decode_response(&answer).unwrap()
     };
     let (id, outline) = (sealed.id(), sealed.stored().table.outline());
     let frame = |transfer, index: u32| Request::Frame {

@@ -2,29 +2,26 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
-use bytes::Bytes;
 use core_types::{GroupId, NodeId};
 use state::Command;
-use transport::{Refused, Service};
+use transport::{Handler, Refused};
 
 use super::island::{Island, IslandError};
 use super::journal::Header;
 use super::merge_barrier::MERGE_AWAITED;
-use super::wire::{self, ProxyResult, Request, Response, SurvivorInfo};
+use super::wire::{ProxyResult, Request, Response, SurvivorInfo, SurvivorProtocol};
 use super::{GroupRouter, Mode};
 use crate::log::GroupKey;
 use crate::types::EncodedCommand;
 use consensus::{ProposeError, Unavailable};
 
-#[async_trait]
-impl Service for GroupRouter {
-    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let request = wire::decode(&request).map_err(|error| Refused(error.to_string()))?;
-        let answer = self.answer(from, request).await.map_err(Refused)?;
-        wire::encode(&answer).map_err(|error| Refused(error.to_string()))
+impl Handler<SurvivorProtocol> for GroupRouter {
+    async fn handle(&self, from: NodeId, request: Request) -> Result<Response, Refused> {
+        self.answer(from, request).await.map_err(Refused)
     }
 }
+
+transport::impl_service!(GroupRouter, SurvivorProtocol);
 
 impl GroupRouter {
     async fn answer(&self, from: NodeId, request: Request) -> Result<Response, String> {

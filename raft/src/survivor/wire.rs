@@ -1,13 +1,11 @@
 //! What survivors and the other nodes of their sites say to each other.
 
 use bytes::Bytes;
-use core_types::codec::{self, CodecError};
-use core_types::{GroupId, Incarnation, MailboxGuid, NodeId, limits};
-use serde::de::DeserializeOwned;
+use core_types::{GroupId, Incarnation, MailboxGuid, NodeId};
 use serde::{Deserialize, Serialize};
 use state::Outcome;
 use std::time::Duration;
-use transport::{CallError, Class, Rpc, ServiceId};
+use transport::{CallError, Class, Protocol, Rpc, ServiceId};
 
 use super::journal::Header;
 use crate::types::EncodedCommand;
@@ -107,12 +105,13 @@ pub(crate) struct IslandProgress {
     pub(crate) copied: Option<u64>,
 }
 
-pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Bytes, CodecError> {
-    codec::encode(VERSION, value, limits::FRAME_BYTES_MAX).map(Bytes::from)
-}
+pub(crate) struct SurvivorProtocol;
 
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
-    codec::decode(VERSION, bytes, limits::FRAME_BYTES_MAX)
+impl Protocol for SurvivorProtocol {
+    type Request = Request;
+    type Response = Response;
+    const SERVICE: ServiceId = ServiceId::ISLAND;
+    const VERSION: u8 = VERSION;
 }
 
 /// Asks another node.
@@ -123,9 +122,7 @@ pub(crate) async fn ask(
     request: &Request,
     timeout: Duration,
 ) -> Result<Response, CallError> {
-    let bytes = encode(request).map_err(|_| CallError::TooLarge(limits::FRAME_BYTES_MAX))?;
-    let answer = rpc.call(to, class, ServiceId::ISLAND, bytes, timeout).await?;
-    decode(&answer).map_err(|error| CallError::Refused(error.to_string()))
+    Ok(SurvivorProtocol::call(rpc, to, class, request, timeout).await?)
 }
 
 #[cfg(test)]

@@ -12,14 +12,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use core_types::limits::{EXIT_TUNNELS_MAX, RELAY_BLOCK_TIMEOUT, RELAY_CONNECT_TIMEOUT};
-use core_types::{Domain, Entropy, NodeId, codec};
+use core_types::{Domain, Entropy, NodeId};
 use listener::BoxStream;
 use relay::{Addresses, Dns, DnsError, MailExchanger, Outbound};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep, timeout};
-use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
+use transport::{CallError, Class, Handler, Protocol, Refused, RequestError, Rpc, ServiceId};
 
 use super::inbound::{ProbeResult, probe};
 
@@ -47,6 +47,17 @@ enum Response {
     Knocked(ProbeResult),
 }
 
+struct TunnelProtocol;
+
+impl Protocol for TunnelProtocol {
+    type Request = Request;
+    type Response = Response;
+    const SERVICE: ServiceId = ServiceId::EXIT;
+    const VERSION: u8 = VERSION;
+    const REQUEST_BYTES_MAX: u64 = MESSAGE_BYTES_MAX;
+    const RESPONSE_BYTES_MAX: u64 = MESSAGE_BYTES_MAX;
+}
+
 /// An exit of another node.
 #[derive(Clone)]
 pub(super) struct Through {
@@ -58,12 +69,11 @@ pub(super) struct Through {
 
 impl Through {
     async fn ask(&self, request: &Request) -> Result<Response, CallError> {
-        let malformed = |error: codec::CodecError| CallError::Refused(error.to_string());
-        let bytes = codec::encode(VERSION, request, MESSAGE_BYTES_MAX).map_err(malformed)?;
-        let asked = self
-            .rpc
-            .call(self.node, Class::Blob, ServiceId::EXIT, bytes.into(), TIMEOUT);
-        codec::decode(VERSION, &asked.await?, MESSAGE_BYTES_MAX).map_err(malformed)
+        match TunnelProtocol::call(self.rpc.as_ref(), self.node, Class::Blob, request, TIMEOUT).await {
+            // A retry would not help.
+            Err(RequestError::Encode(error)) => Err(CallError::Refused(error.to_string())),
+            result => Ok(result?),
+        }
     }
 
     /// Has the node try whether a mail server greets; nothing where it does not say.
@@ -331,16 +341,13 @@ impl Tunnel {
     }
 }
 
-#[async_trait]
-impl Service for Tunnels {
-    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
-        let request = codec::decode(VERSION, &request, MESSAGE_BYTES_MAX).map_err(|error| refused(&error))?;
-        let answer = self.answer(from, request).await.map_err(|error| refused(&error))?;
-        let bytes = codec::encode(VERSION, &answer, MESSAGE_BYTES_MAX);
-        bytes.map(Bytes::from).map_err(|error| refused(&error))
+impl Handler<TunnelProtocol> for Tunnels {
+    async fn handle(&self, from: NodeId, request: Request) -> Result<Response, Refused> {
+        self.answer(from, request).await.map_err(Refused::because)
     }
 }
+
+transport::impl_service!(Tunnels, TunnelProtocol);
 
 fn of_dns<T>(found: Result<T, DnsError>, answer: impl FnOnce(T) -> Response) -> io::Result<Response> {
     match found {

@@ -17,11 +17,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::{Disk, NodeId, SiteId, codec};
+use core_types::{Disk, NodeId, SiteId};
 use raft::log::LogPosition;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
+use transport::{CallError, Class, Handler, Protocol, Refused, Rpc, Service, ServiceId};
 
 use crate::Cluster;
 use crate::files::{self, REMEMBERED};
@@ -141,16 +141,26 @@ impl Fence {
     }
 }
 
-#[async_trait]
-impl Service for Fence {
-    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let refused = |error: codec::CodecError| Refused(error.to_string());
-        let now: LogPosition = codec::decode(VERSION, &request, MESSAGE_BYTES_MAX).map_err(refused)?;
+/// The caller reports the position of its log.
+struct FenceProtocol;
+
+impl Protocol for FenceProtocol {
+    type Request = LogPosition;
+    type Response = Memory;
+    const SERVICE: ServiceId = ServiceId::FENCE;
+    const VERSION: u8 = VERSION;
+    const REQUEST_BYTES_MAX: u64 = MESSAGE_BYTES_MAX;
+    const RESPONSE_BYTES_MAX: u64 = MESSAGE_BYTES_MAX;
+}
+
+impl Handler<FenceProtocol> for Fence {
+    async fn handle(&self, from: NodeId, now: LogPosition) -> Result<Memory, Refused> {
         let highest = self.remember(from, now);
-        let answer = codec::encode(VERSION, &Memory { highest }, MESSAGE_BYTES_MAX).map_err(refused)?;
-        Ok(answer.into())
+        Ok(Memory { highest })
     }
 }
+
+transport::impl_service!(Fence, FenceProtocol);
 
 /// Whether a position that another node remembers is one that this node's log never had: `found` when it was opened, `now`
 /// since then.
@@ -286,9 +296,7 @@ async fn exchange(cluster: &Cluster, node: NodeId) -> bool {
 
 /// Tells a node where this node's log is; what it remembered before.
 async fn ask(rpc: &dyn Rpc, node: NodeId, now: LogPosition) -> Option<Memory> {
-    let request = codec::encode(VERSION, &now, MESSAGE_BYTES_MAX).ok()?;
-    let answer = rpc.call(node, Class::Control, ServiceId::FENCE, request.into(), TIMEOUT);
-    codec::decode(VERSION, &answer.await.ok()?, MESSAGE_BYTES_MAX).ok()
+    FenceProtocol::call(rpc, node, Class::Control, &now, TIMEOUT).await.ok()
 }
 
 /// Sets every replica aside when what a node remembers shows that this disk is an older image. Whether that is done, or not needed.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
+use core_types::codec::{self, CodecError};
 use core_types::limits::FRAME_BYTES_MAX;
-use core_types::{GroupId, NodeId, SiteId, codec};
+use core_types::{GroupId, NodeId, SiteId};
 use futures_util::future::join_all;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use transport::{Class, Refused, Rpc, Service, ServiceId};
+use transport::{Class, Handler, Protocol, Refused, Rpc, ServiceId};
 
 use super::{decommission, failover, lag};
 use crate::Cluster;
@@ -29,15 +29,31 @@ pub(super) enum Request {
     Queues,
 }
 
+/// The response's type depends on the request, so the handler encodes it and [`ask`] decodes it.
+struct SitesProtocol;
+
+impl Protocol for SitesProtocol {
+    type Request = Request;
+    type Response = Bytes;
+    const SERVICE: ServiceId = ServiceId::SITES;
+    const VERSION: u8 = VERSION;
+    const REQUEST_BYTES_MAX: u64 = 64;
+
+    fn encode_response(response: &Bytes) -> Result<Bytes, CodecError> {
+        Ok(response.clone())
+    }
+
+    fn decode_response(bytes: &[u8]) -> Result<Bytes, CodecError> {
+        Ok(Bytes::copy_from_slice(bytes))
+    }
+}
+
 pub(super) struct SitesService(pub(super) Arc<Cluster>);
 
-#[async_trait]
-impl Service for SitesService {
-    async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
+impl Handler<SitesProtocol> for SitesService {
+    async fn handle(&self, _: NodeId, request: Request) -> Result<Bytes, Refused> {
         let cluster = &self.0;
-        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
-        let question = codec::decode(VERSION, &request, QUESTION_BYTES_MAX).map_err(|error| refused(&error))?;
-        let answer = match question {
+        let answer = match request {
             Request::Held => encode(&lag::held(cluster).await),
             Request::Missed(site) => Known::read(cluster)
                 .await
@@ -49,14 +65,14 @@ impl Service for SitesService {
     }
 }
 
+transport::impl_service!(SitesService, SitesProtocol);
+
 pub(super) async fn ask<T: DeserializeOwned>(cluster: &Cluster, node: NodeId, question: Request) -> Result<T, String> {
     let timeout = match question {
         Request::TakeOver(_) => FAILOVER_TIMEOUT,
         _ => TIMEOUT,
     };
-    let asked = cluster
-        .transport
-        .call(node, Class::Store, ServiceId::SITES, encode(&question)?, timeout);
+    let asked = SitesProtocol::call(cluster.transport.as_ref(), node, Class::Store, &question, timeout);
     let answer = asked.await.map_err(|error| error.to_string())?;
     codec::decode(VERSION, &answer, FRAME_BYTES_MAX).map_err(|error| error.to_string())
 }
@@ -78,7 +94,6 @@ fn encode(value: &impl Serialize) -> Result<Bytes, String> {
 }
 
 const VERSION: u8 = 1;
-const QUESTION_BYTES_MAX: u64 = 64;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The group's whole state is written anew.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(600);

@@ -2,6 +2,7 @@
 
 use platform::SeededEntropy;
 use tokio::sync::mpsc;
+use transport::Service;
 
 use super::*;
 
