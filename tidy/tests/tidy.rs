@@ -22,6 +22,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("platform", 1),
     ("listener", 1),
     ("dns", 1),
+    ("worker", 1),
     ("admin_api", 1),
     ("consensus", 2),
     ("raft", 2),

@@ -33,6 +33,7 @@ use raft::log::SharedLog;
 use raft::survivor::GroupRouter;
 use tokio::sync::{Semaphore, watch};
 use transport::{NodeIdentity, Transport};
+use worker::Workers;
 
 use crate::environment::{Intervals, Network};
 use crate::maintenance::manifests::Manifests;
@@ -72,6 +73,8 @@ pub struct Cluster {
     pub intervals: Intervals,
     /// The latest findings of the background tasks.
     pub health: maintenance::Health,
+    /// The status of the background loops.
+    pub workers: Workers,
     /// Replicas that need repair.
     pub repairs: repair::Repairs,
     /// Fires when the node begins to stop.

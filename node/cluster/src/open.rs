@@ -121,6 +121,7 @@ impl Cluster {
         let cluster = Arc::new(Self {
             moves: watch::Sender::new(0),
             rests: uplinks::DrainedUplinks::default(),
+            workers: worker::Workers::default(),
             repair_turns: Semaphore::new(maintenance::copies::TURNS),
             config,
             identity,

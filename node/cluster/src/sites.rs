@@ -53,17 +53,9 @@ impl Mirrors {
         self.seen().1.clone()
     }
 
-    /// In Prometheus's text format.
-    pub fn metrics(&self) -> String {
-        let name = "everpost_mirror_lag_seconds";
-        let mut text = format!("# HELP {name} How long ago a mirror had all changes and bytes.\n# TYPE {name} gauge\n");
-        for mirror in &self.seen().0 {
-            let lag = mirror
-                .lag_seconds
-                .map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
-            text += &format!("{name}{{group=\"{}\"}} {lag}\n", mirror.group);
-        }
-        text
+    /// The mirrors that concern this site, as of the last poll.
+    pub fn list(&self) -> Vec<Mirror> {
+        self.seen().0.clone()
     }
 }
 

@@ -8,8 +8,8 @@ mod links;
 
 pub use checks::checks;
 pub(crate) use drain::DrainedUplinks;
-pub use links::metrics;
 pub(crate) use links::{Link, PathInfo, Waiting, links, waiting, ways};
+pub use links::{LinkMetrics, UplinkMetrics, WanMetrics, metrics};
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

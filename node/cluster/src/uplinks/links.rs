@@ -1,7 +1,6 @@
 //! What a node tells of its paths to other sites and of the mail that waits for them: to other nodes, to administrators, and as metrics.
 
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::time::Duration;
 
 use admin_api as api;
@@ -194,88 +193,86 @@ fn for_site(waiting: &Waiting, site: SiteId) -> u64 {
     counts.fold(0, |sum, (_, count)| sum.saturating_add(*count))
 }
 
-/// Uplinks, links and what waits, in the text format of Prometheus; nothing where there is one site.
-pub async fn metrics(cluster: &Cluster) -> String {
-    let mut text = String::new();
+/// A node's uplinks and links, and the mail that waits for other sites.
+#[derive(Clone, Debug)]
+pub struct WanMetrics {
+    /// The configured uplinks.
+    pub uplinks: Vec<UplinkMetrics>,
+    /// One entry for each combination of node, local uplink and remote uplink.
+    pub links: Vec<LinkMetrics>,
+    /// Queued recipients, by the group whose queue has them and their site.
+    pub waiting: BTreeMap<(GroupId, SiteId), u64>,
+}
+
+/// The state of an uplink.
+#[derive(Clone, Debug)]
+pub struct UplinkMetrics {
+    /// Its name.
+    pub name: String,
+    /// Whether it is metered.
+    pub is_metered: bool,
+    /// Whether another site is reachable over it.
+    pub is_up: bool,
+}
+
+/// The state of a link to a node of another site.
+#[derive(Clone, Debug)]
+pub struct LinkMetrics {
+    /// The other node.
+    pub node: NodeId,
+    /// The local uplink.
+    pub uplink: String,
+    /// The other node's uplink.
+    pub to: String,
+    /// How well it works.
+    pub condition: Condition,
+    /// Whether it carries the requests.
+    pub is_used: bool,
+    /// The round-trip time.
+    pub rtt: Duration,
+    /// Recent packet loss.
+    pub loss_permille: u64,
+    /// Bytes sent on the current connection.
+    pub sent_bytes: u64,
+    /// Bytes received on it.
+    pub received_bytes: u64,
+}
+
+/// This node's WAN metrics; `None` in a cluster with one site.
+pub async fn metrics(cluster: &Cluster) -> Option<WanMetrics> {
     if cluster.members.gateway_nodes().is_empty() {
-        return text;
+        return None;
     }
-    let mut family = |name: &str, help: &str, values: Vec<(String, f64)>| {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let _ = writeln!(text, "# HELP everpost_{name} {help}\n# TYPE everpost_{name} {kind}");
-        for (labels, value) in values {
-            let _ = writeln!(text, "everpost_{name}{{{labels}}} {value}");
-        }
-    };
-    let links = links(cluster);
-    let uplinks = cluster.config.uplinks.iter().map(|uplink| {
-        let works = links
+    let mut links = links(cluster);
+    let uplinks = cluster.config.uplinks.iter().map(|uplink| UplinkMetrics {
+        name: uplink.name.clone(),
+        is_metered: uplink.metered,
+        is_up: links
             .iter()
-            .any(|link| link.way.uplink == uplink.name && !link.way.is_silent);
-        (
-            format!("uplink={:?},metered=\"{}\"", uplink.name, uplink.metered),
-            f64::from(works),
-        )
+            .any(|link| link.way.uplink == uplink.name && !link.way.is_silent),
     });
-    family(
-        "uplink_up",
-        "1 when another site is reachable over it",
-        uplinks.collect(),
-    );
+    let uplinks = uplinks.collect();
     // A path has two connections for a moment: the better one counts.
-    let mut paths: BTreeMap<String, &Link> = BTreeMap::new();
-    for link in &links {
-        let labels = format!(
-            "node=\"{}\",uplink={:?},to={:?}",
-            link.way.node.0, link.way.uplink, link.way.to
-        );
-        let known = paths.entry(labels).or_insert(link);
-        *known = std::cmp::min_by_key(*known, link, |link| (link.condition, link.way.used.is_none()));
+    links.sort_by_key(|link| (link.condition, link.way.used.is_none()));
+    let mut paths = BTreeMap::new();
+    for link in links {
+        let way = link.way;
+        let path = (way.node, way.uplink.clone(), way.to.clone());
+        paths.entry(path).or_insert_with(|| LinkMetrics {
+            node: way.node,
+            uplink: way.uplink,
+            to: way.to,
+            condition: link.condition,
+            is_used: way.used.is_some(),
+            rtt: way.rtt,
+            loss_permille: link.loss_permille.unwrap_or(0),
+            sent_bytes: way.sent_bytes,
+            received_bytes: way.received_bytes,
+        });
     }
-    let each = |value: fn(&Link) -> f64| {
-        paths
-            .iter()
-            .map(|(labels, link)| (labels.clone(), value(link)))
-            .collect()
-    };
-    family(
-        "link_state",
-        "0 up, 1 probation, 2 degraded, 3 suspect, 4 down",
-        each(|link| f64::from(link.condition as u8)),
-    );
-    family(
-        "link_used",
-        "1 when it carries the requests",
-        each(|link| f64::from(link.way.used.is_some())),
-    );
-    family(
-        "link_rtt_seconds",
-        "round-trip time",
-        each(|link| link.way.rtt.as_secs_f64()),
-    );
-    family(
-        "link_loss_ratio",
-        "recent packet loss ratio",
-        each(|link| link.loss_permille.unwrap_or(0) as f64 / 1000.0),
-    );
-    family(
-        "link_sent_bytes_total",
-        "bytes sent since the connection was established",
-        each(|link| link.way.sent_bytes as f64),
-    );
-    family(
-        "link_received_bytes_total",
-        "bytes received since the connection was established",
-        each(|link| link.way.received_bytes as f64),
-    );
-    let waiting = waiting(cluster).await.unwrap_or_default();
-    let waiting = waiting
-        .iter()
-        .map(|((group, site), count)| (format!("group=\"{}\",site=\"{}\"", group.0, site.0), *count as f64));
-    family(
-        "site_waiting_recipients",
-        "recipients at another site whose mail waits in a group's queue",
-        waiting.collect(),
-    );
-    text
+    Some(WanMetrics {
+        uplinks,
+        links: paths.into_values().collect(),
+        waiting: waiting(cluster).await.unwrap_or_default(),
+    })
 }

@@ -1,0 +1,41 @@
+//! Generates `docs/reference/metrics.md` from the catalog.
+
+use super::catalog::SECTIONS;
+
+/// The reference page of all metrics, in Markdown.
+#[must_use]
+pub fn reference() -> String {
+    let mut page = INTRO.to_owned();
+    for section in SECTIONS {
+        page += &format!("\n## {}\n\n", section.title);
+        if !section.intro.is_empty() {
+            page += &format!("{}\n\n", section.intro);
+        }
+        page += "| Metric | Type | Meaning |\n| --- | --- | --- |\n";
+        for metric in section.metrics {
+            let labels = match metric.labels {
+                [] => String::new(),
+                labels => format!("{{{}}}", labels.join(",")),
+            };
+            let (name, kind, help) = (metric.name, metric.kind.as_str(), metric.help);
+            page += &format!("| `{name}{labels}` | {kind} | {help} |\n");
+        }
+    }
+    page
+}
+
+const INTRO: &str = "\
+# Metrics
+
+<!-- Generated from node/management/src/metrics/catalog.rs by `EVERPOST_UPDATE_DOCS=1 cargo test -p management`. -->
+
+A node with `listen.metrics` serves these paths over HTTP. [Monitoring](../operations/monitoring.md) suggests alerts.
+
+| Path | Response |
+| --- | --- |
+| `/livez` | 200 while the process runs |
+| `/readyz` | 200 while the node serves every mailbox group of its site, even in survivor mode; otherwise 503 |
+| `/metrics` | Prometheus text format, version 0.0.4 |
+
+No label contains a mail address.
+";
