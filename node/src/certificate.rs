@@ -9,6 +9,7 @@ use admin_api::{Check, Health, HealthCode};
 use core_types::UnixMillis;
 use listener::ServerTls;
 use tokio::sync::Notify;
+use worker::Worker;
 
 use crate::tls::{CertificateError, read};
 use config::TlsFiles;
@@ -96,10 +97,15 @@ impl Certificate {
 }
 
 /// Uses the certificate in these files, whenever they change.
-pub(crate) async fn follow(certificate: Arc<Certificate>, files: TlsFiles, tls: Arc<ServerTls>) {
+pub(crate) async fn follow(certificate: Arc<Certificate>, files: TlsFiles, tls: Arc<ServerTls>, worker: Worker) {
     let mut last = None;
     loop {
+        let run = worker.start();
         certificate.look(&files, &tls, &mut last).await;
+        if let Some(trouble) = &certificate.lock().trouble {
+            run.fail(trouble);
+        }
+        run.finish();
         tokio::select! {
             biased;
             () = certificate.renewed.notified() => {}

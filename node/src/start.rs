@@ -192,8 +192,9 @@ impl Node {
                 .map_err(|error| StartError::Certificate(error.to_string()))?;
             listen::bind_all(cluster, &tls, &mut self.listeners).await?;
             if let Some(files) = cluster.config.tls.clone() {
+                let worker = cluster.workers.register("certificate");
                 self.tasks
-                    .spawn(certificate::follow(Arc::clone(&self.certificate), files, tls));
+                    .spawn(certificate::follow(Arc::clone(&self.certificate), files, tls, worker));
             }
         }
         Ok(())

@@ -18,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use transport::Rpc;
+use worker::Run;
 
 use crate::Cluster;
 use crate::membership::watch::Removal;
@@ -253,33 +254,45 @@ pub async fn watch_syncs(cluster: &Arc<Cluster>) -> String {
 
 /// Fetches blobs that turned out to be wrong.
 async fn refetch(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("blob-refetch");
     let (sender, mut wrong) = mpsc::channel(REFETCH_WAITING_MAX);
     cluster.store.blobs().set_corrupt_hook(Arc::new(move |blob| {
         // Full: the scrubber or the next comparison finds it again.
         let _ = sender.try_send(blob);
     }));
     while let Some(blob) = wrong.recv().await {
+        let run = worker.start();
         match cluster.fetcher.fetch(blob, &cluster.store.blob_nodes()).await {
             Ok(()) => tracing::info!(%blob, "a corrupt blob was repaired from another node"),
-            Err(error) => tracing::error!(%blob, %error, "cannot repair a corrupt blob now"),
+            Err(error) => {
+                run.fail(&error);
+                tracing::error!(%blob, %error, "cannot repair a corrupt blob now");
+            }
         }
     }
 }
 
 async fn scrub(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("scrub");
     loop {
         tokio::time::sleep(cluster.intervals.scrub).await;
+        let run = worker.start();
         match cluster.store.blobs().scrub_pass(SCRUB_BYTES_PER_SECOND).await {
             Ok(report) => tracing::info!(checked = report.checked, corrupt = report.corrupt, "scrubbed"),
-            Err(error) => tracing::warn!(%error, "scrub aborted"),
+            Err(error) => {
+                run.fail(&error);
+                tracing::warn!(%error, "scrub aborted");
+            }
         }
     }
 }
 
 /// Removes blobs that nothing refers to, only while every group of the node is open and well.
 async fn collect(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("blob-gc");
     loop {
         tokio::time::sleep(cluster.intervals.collect).await;
+        let run = worker.start();
         let groups = cluster.groups.list();
         let well = groups.iter().all(|group| {
             let status = group.status();
@@ -327,35 +340,44 @@ async fn collect(cluster: Arc<Cluster>) {
                 );
             }
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "blob garbage collection aborted"),
+            Err(error) => {
+                run.fail(&error);
+                tracing::warn!(%error, "blob garbage collection aborted");
+            }
         }
     }
 }
 
 /// Lets the groups that this node leads forget what is past its time.
 async fn prune(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("prune");
     loop {
         tokio::time::sleep(cluster.intervals.prune).await;
+        let run = worker.start();
         for group in cluster.groups.list() {
             let id = group.group();
             if id == GroupId::DIRECTORY || !group.is_leader() {
                 continue;
             }
-            while let Ok(Outcome::Pruned { more: true, .. }) = prune_once(&cluster.store, id).await {
+            while let Ok(Outcome::Pruned { more: true, .. }) = prune_once(&cluster.store, id, &run).await {
                 tokio::time::sleep(PRUNE_PAUSE).await;
             }
         }
     }
 }
 
-async fn prune_once(store: &MailStore, group: GroupId) -> Result<Outcome, mailstore::StoreError> {
-    store.propose(group, MailboxOp::Prune { limit: PRUNE_ROWS }).await
+async fn prune_once(store: &MailStore, group: GroupId, run: &Run<'_>) -> Result<Outcome, mailstore::StoreError> {
+    let pruned = store.propose(group, MailboxOp::Prune { limit: PRUNE_ROWS }).await;
+    pruned.inspect_err(|error| run.fail(error))
 }
 
 async fn sync_manifest(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("manifest-sync");
     loop {
         tokio::time::sleep(MANIFEST_SYNC_EVERY).await;
+        let run = worker.start();
         if let Err(error) = cluster.manifest.sync().await {
+            run.fail(&error);
             tracing::warn!(%error, "cannot sync the manifest");
         }
     }
@@ -364,19 +386,24 @@ async fn sync_manifest(cluster: Arc<Cluster>) {
 /// Keeps a connection to every member, also to those with whom there is nothing to talk about just now: who is reached is
 /// shown in `status`, and a relay has to be there before it is needed.
 async fn keep_connections(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("connections");
     loop {
+        let run = worker.start();
         for (member, ..) in cluster.members.seed().nodes {
             // Asking is enough: a member that is not connected is dialled.
             let _ = member == cluster.identity.node() || cluster.transport.is_reachable(member);
         }
+        run.finish();
         tokio::time::sleep(CONNECTIONS_POLL).await;
     }
 }
 
 /// Has groups that keep old segments of the log from being let go make a snapshot.
 async fn release_log(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("log-compaction");
     loop {
         tokio::time::sleep(LOG_POLL).await;
+        let _run = worker.start();
         if cluster.log.segment_count() <= LOG_SEGMENTS_KEPT {
             continue;
         }

@@ -24,6 +24,7 @@ use raft::{Group, MembershipStatus};
 use state::rows::{GroupRow, MirrorRow, NodeDuty, NodeRow, RecoveredGroupRow, RemovedNodeRow, ReplicaRow};
 use state::{DirectoryOp, GroupOp, Outcome};
 use transport::Rpc;
+use worker::Run;
 
 use self::plan::{Member, PlanInput, preferred_leader};
 use self::steps::{Step, StepInput};
@@ -143,18 +144,22 @@ impl Asked {
 
 /// Plans and reconciles for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("placement");
     let mut rounds: u32 = 0;
     let asked = tokio::sync::Mutex::new(Asked::default());
     loop {
+        let run = worker.start();
         rounds = rounds.wrapping_add(1);
-        if let Err(error) = round(&cluster, &asked, rounds).await {
+        if let Err(error) = round(&cluster, &asked, rounds, &run).await {
+            run.fail(&error);
             tracing::debug!(error, "the directory could not be read now");
         }
+        run.finish();
         tokio::time::sleep(PAUSE).await;
     }
 }
 
-async fn round(cluster: &Cluster, asked: &tokio::sync::Mutex<Asked>, rounds: u32) -> Result<(), String> {
+async fn round(cluster: &Cluster, asked: &tokio::sync::Mutex<Asked>, rounds: u32, run: &Run<'_>) -> Result<(), String> {
     closed::look(cluster);
     let known = Known::read(cluster).await?;
     for row in &known.nodes {
@@ -172,6 +177,7 @@ async fn round(cluster: &Cluster, asked: &tokio::sync::Mutex<Asked>, rounds: u32
         closed::hear(cluster, plans, &there).await;
     }
     if plans && let Err(error) = write_plan(cluster, &known).await {
+        run.fail(&error);
         tracing::debug!(error, "the placement could not be planned now");
     }
     let led: Vec<Group> = cluster.groups.list().into_iter().filter(Group::is_leader).collect();
@@ -179,6 +185,7 @@ async fn round(cluster: &Cluster, asked: &tokio::sync::Mutex<Asked>, rounds: u32
         let known = &known;
         async move {
             if let Err(error) = reconcile(cluster, group, known, asked).await {
+                run.fail(&error);
                 tracing::debug!(group = %group.group(), error, "the membership could not be changed now");
             }
         }

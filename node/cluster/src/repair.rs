@@ -99,16 +99,18 @@ impl Repairs {
 
 /// Repairs for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("replica-repair");
     let mut attendants = JoinSet::new();
     loop {
+        let run = worker.start();
         for ailing in cluster.groups.failed_replicas() {
             cluster.repairs.found(ailing, true);
         }
         let repairs = cluster.repairs.list().into_iter().map(|ailing| {
-            let cluster = Arc::clone(&cluster);
+            let (cluster, run) = (Arc::clone(&cluster), &run);
             async move {
-                let repaired = once(&cluster, &ailing).await?;
-                Some((ailing, repaired))
+                let repaired = once(&cluster, &ailing).await.inspect_err(|error| run.fail(error));
+                Some((ailing, repaired.ok()?))
             }
         });
         for (ailing, repaired) in futures_util::future::join_all(repairs).await.into_iter().flatten() {
@@ -116,6 +118,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 cluster.spawn_group_tasks(&opened, ailing.kind, &mut attendants);
             }
         }
+        run.finish();
         tokio::time::sleep(PAUSE).await;
     }
 }
@@ -135,7 +138,7 @@ pub(crate) async fn until_open(cluster: &Arc<Cluster>, group: GroupId) -> Option
             .list()
             .into_iter()
             .find(|ailing| ailing.group == group)?;
-        if let Some(Repaired::Unattended(opened)) = once(cluster, &ailing).await {
+        if let Ok(Repaired::Unattended(opened)) = once(cluster, &ailing).await {
             return Some(opened);
         }
         tokio::time::sleep(PAUSE).await;
@@ -160,7 +163,7 @@ pub(crate) async fn until_current(cluster: &Arc<Cluster>, group: GroupId) {
     }
 }
 
-async fn once(cluster: &Arc<Cluster>, ailing: &FailedReplica) -> Option<Repaired> {
+async fn once(cluster: &Arc<Cluster>, ailing: &FailedReplica) -> Result<Repaired, RepairError> {
     let node = cluster.identity.node();
     let members = cluster.members.seed().nodes;
     let others: Vec<NodeId> = members
@@ -172,14 +175,14 @@ async fn once(cluster: &Arc<Cluster>, ailing: &FailedReplica) -> Option<Repaired
         Ok(opened) => {
             tracing::info!(group = %ailing.group, "the replica was reset and is being rebuilt from the other nodes");
             cluster.health.opened(ailing.group);
-            Some(match cluster.repairs.mark_healthy(ailing.group) {
+            Ok(match cluster.repairs.mark_healthy(ailing.group) {
                 true => Repaired::Attended,
                 false => Repaired::Unattended(opened),
             })
         }
         Err(error) => {
             cluster.repairs.wants(ailing.group, &error);
-            None
+            Err(error)
         }
     }
 }

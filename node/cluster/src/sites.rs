@@ -65,10 +65,13 @@ pub(crate) fn offer(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
         .transport
         .register(ServiceId::SITES, Arc::new(wire::SitesService(Arc::clone(cluster))));
     let cluster = Arc::clone(cluster);
+    let worker = cluster.workers.register("mirrors");
     tasks.spawn(async move {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
+            let run = worker.start();
             if let Err(error) = look(&cluster).await {
+                run.fail(&error);
                 tracing::debug!(%error, "the mirrors were not looked at now");
             }
         }

@@ -21,8 +21,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         after_if_behind: cluster.intervals.alone_if_behind,
         is_stranger: false,
     });
+    let worker = cluster.workers.register("survivor-settings");
     let follow = async {
         loop {
+            let run = worker.start();
             let peers = cluster.transport.peers_status();
             let is_stranger = peers.iter().any(|peer| peer.refuses_as_stranger);
             tell.send_modify(|settings| settings.is_stranger = is_stranger);
@@ -31,9 +33,10 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
                 .directory()
                 .query(|reader| reader.setting(SURVIVOR_AFTER.name));
             // What was known stays known while the directory cannot be read.
-            if let Ok(setting) = read.await {
+            if let Ok(setting) = read.await.inspect_err(|error| run.fail(error)) {
                 tell.send_modify(|settings| settings.after = SURVIVOR_AFTER.duration(setting.as_deref()));
             }
+            run.finish();
             tokio::time::sleep(PAUSE).await;
         }
     };

@@ -63,11 +63,15 @@ pub async fn raise_group(cluster: &Cluster, group: GroupId, level: u32) -> Resul
 
 /// Follows the cluster's level.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("feature-level");
     let mut marked = 1;
     loop {
+        let run = worker.start();
         if let Err(error) = follow(&cluster, &mut marked).await {
+            run.fail(&error);
             tracing::debug!(%error, "cannot apply the cluster's feature level; retrying");
         }
+        run.finish();
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -187,9 +187,11 @@ fn is_needed(is_metered: bool, ways: &[PathInfo]) -> bool {
 
 /// Looks after the ways to other sites for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("uplinks");
     let (mut sightings, mut open_at) = (BTreeMap::new(), Instant::now());
     let mut worked = BTreeMap::new();
     loop {
+        let run = worker.start();
         if close_dead(&cluster, &mut worked) {
             // At the next look its address is free.
             open_at = Instant::now() + POLL_INTERVAL / 2;
@@ -201,6 +203,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let left_out = [cluster.transport.uplinks(), resting(&cluster)].concat();
             for uplink in open(&cluster.config, cluster.network.as_ref(), &left_out) {
                 if let Err(error) = cluster.transport.add_uplink(uplink) {
+                    run.fail(&error);
                     tracing::warn!(%error, "an uplink cannot be used");
                 }
             }
@@ -208,11 +211,14 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         }
         keep_open(&cluster);
         if let Err(error) = publish(&cluster, &mut sightings).await {
+            run.fail(&error);
             tracing::debug!(error, "how this node is reached was not written down yet");
         }
         if let Err(error) = seal_keys::rotate_if_due(&cluster).await {
+            run.fail(&error);
             tracing::debug!(error, "what crosses sites has no new key yet");
         }
+        run.finish();
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -227,12 +227,15 @@ type Line = (String, String, bool, Option<IpAddr>);
 
 /// Keeps the directory's findings fresh whenever this node leads it.
 pub(super) async fn run(egress: Arc<Egress>) {
+    let worker = egress.cluster.workers.register("inbound-probes");
     let mut found = BTreeMap::new();
     loop {
         sleep(POLL_INTERVAL).await;
+        let run = worker.start();
         if leads(&egress.cluster.groups, GroupId::DIRECTORY)
             && let Err(error) = renew(&egress, &mut found).await
         {
+            run.fail(&error);
             tracing::debug!(error, "whether mail gets in by the uplinks was not written down yet");
         }
     }

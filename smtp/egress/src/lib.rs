@@ -264,13 +264,17 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
     tasks.spawn(inbound::run(Arc::clone(egress)));
     let egress = Arc::clone(egress);
     tasks.spawn(async move {
+        let worker = egress.cluster.workers.register("egress");
         let mut tested = BTreeMap::new();
         loop {
+            let run = worker.start();
             tunnels.close_forsaken();
             test_names(&egress, &mut tested).await;
             if let Err(error) = publish(&egress).await {
+                run.fail(&error);
                 tracing::debug!(error, "the exits of this node were not written down yet");
             }
+            run.finish();
             sleep(POLL_INTERVAL).await;
         }
     });

@@ -19,6 +19,7 @@ use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use transport::Rpc;
+use worker::Run;
 
 use crate::Cluster;
 
@@ -29,6 +30,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
         return;
     };
     let rpc = Arc::clone(&cluster.transport) as Arc<dyn Rpc>;
+    let worker = cluster.workers.register(&format!("blob-repair/{}", group.0));
     let mut keeper = BlobKeeper {
         repair: Repair::new(cluster.store.blobs().clone(), rpc, group),
         references: mailstore::references_of(cluster.store.groups())(group),
@@ -42,7 +44,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
         cluster,
     };
     while !keeper.gone {
-        let pause = keeper.step().await;
+        let pause = keeper.step(&worker.start()).await;
         keeper.wait(pause).await;
     }
     keeper.cluster.health.forget(group);
@@ -65,7 +67,7 @@ struct BlobKeeper {
 
 impl BlobKeeper {
     /// Does what is due. Returns how long there is time.
-    async fn step(&mut self) -> Duration {
+    async fn step(&mut self, run: &Run<'_>) -> Duration {
         self.hear();
         let node = self.cluster.identity.node();
         let Some(group) = self.cluster.groups.group(self.group) else {
@@ -92,7 +94,10 @@ impl BlobKeeper {
             }
             match self.repair_step().await {
                 Ok(next) => pause = next,
-                Err(error) => tracing::warn!(group = %self.group, %error, "cannot repair blobs now"),
+                Err(error) => {
+                    run.fail(&error);
+                    tracing::warn!(group = %self.group, %error, "cannot repair blobs now");
+                }
             }
             self.cluster.health.repaired(self.group, self.repair.report());
             if self.repair.is_verified_locally() {
@@ -283,9 +288,11 @@ fn what_moves(cluster: &Cluster) -> Moves {
 
 /// Tells every group's task when something has moved: whoever waits for `CaughtUp` or for a copy is not to wait long.
 pub(crate) async fn watch_moves(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("blob-repair-trigger");
     let mut before = what_moves(&cluster);
     loop {
         tokio::time::sleep(MOVES_POLL).await;
+        let _run = worker.start();
         let now = what_moves(&cluster);
         if now != before {
             before = now;

@@ -18,13 +18,16 @@ const PAUSE: Duration = Duration::from_secs(1);
 const TRIED_AGAIN: usize = 16;
 
 pub(super) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("survivor-blobs");
     // What could not be fetched. Of more than it holds, the comparison after the merge finds the rest.
     let mut lacking: VecDeque<BlobId> = VecDeque::new();
     loop {
         tokio::time::sleep(PAUSE).await;
+        let run = worker.start();
         let found = match cluster.survivors.copied_blobs().await {
             Ok(found) => found,
             Err(error) => {
+                run.fail(&error);
                 tracing::warn!(%error, "cannot list the messages that other nodes received in survivor mode");
                 continue;
             }

@@ -21,6 +21,7 @@ use state::{Effect, MachineKind};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 use tokio::time::{Instant, timeout};
+use worker::{Run, Worker};
 
 use crate::Cluster;
 use crate::maintenance::Health;
@@ -92,7 +93,8 @@ pub(crate) async fn write(cluster: Arc<Cluster>, group: GroupId, incarnation: In
         .unwrap_or_else(PoisonError::into_inner)
         .insert(group, Arc::clone(&writer));
     let mut writer = writer.lock().await;
-    writer.run(&book).await;
+    let worker = cluster.workers.register(&format!("manifest/{}", group.0));
+    writer.run(&book, &worker).await;
 }
 
 fn applied_by(cluster: &Cluster) -> impl Fn(GroupId) -> Option<u64> + Send + Sync {
@@ -123,21 +125,23 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
 }
 
 impl Writer {
-    async fn run(&mut self, book: &Book<'_>) {
+    async fn run(&mut self, book: &Book<'_>, worker: &Worker) {
         let mut mark_at = Instant::now() + MARK_EVERY;
         let mut compact_at = Instant::now() + COMPACT_POLL;
         loop {
+            let run = worker.start();
             if self.has_gap {
-                self.close_gap(book).await;
+                self.close_gap(book, &run).await;
             }
             if Instant::now() >= compact_at {
-                self.look_and_compact(book).await;
+                self.look_and_compact(book, &run).await;
                 compact_at = Instant::now() + COMPACT_POLL;
             }
             if Instant::now() >= mark_at {
                 self.mark(book);
                 mark_at = Instant::now() + MARK_EVERY;
             }
+            run.finish();
             match timeout(MARK_EVERY, self.effects.recv()).await {
                 Ok(Ok(changes)) => self.take(book, &changes),
                 Ok(Err(RecvError::Lagged(missed))) => self.lagged(book, missed),
@@ -214,7 +218,7 @@ impl Writer {
         }
     }
 
-    async fn close_gap(&mut self, book: &Book<'_>) {
+    async fn close_gap(&mut self, book: &Book<'_>, run: &Run<'_>) {
         match self.resync(book).await {
             Ok(()) if self.has_gap => {}
             Ok(()) => {
@@ -222,6 +226,7 @@ impl Writer {
                 book.health.manifest_whole(self.group);
             }
             Err(error) => {
+                run.fail(&error);
                 tracing::warn!(group = %self.group, %error, "cannot rebuild the manifest now");
                 book.health.manifest_gap(self.group);
                 tokio::time::sleep(RESYNC_AGAIN).await;
@@ -262,11 +267,12 @@ impl Writer {
         Ok(())
     }
 
-    async fn look_and_compact(&mut self, book: &Book<'_>) {
+    async fn look_and_compact(&mut self, book: &Book<'_>, run: &Run<'_>) {
         match self.compact(book, COMPACT_BYTES_MIN).await {
             Ok(false) => {}
             Ok(true) => tracing::info!(group = %self.group, "manifest compacted"),
             Err(error) => {
+                run.fail(&error);
                 tracing::warn!(group = %self.group, %error, "cannot compact the manifest now");
                 self.looked_bytes = 0;
             }

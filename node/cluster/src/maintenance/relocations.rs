@@ -22,13 +22,16 @@ struct Known {
 }
 
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("account-moves");
     // Each has a task of its own: who has left the old group waits for nobody. How many are brought at the same time is the mail store's.
     let (mut tasks, mut known) = (JoinSet::new(), BTreeMap::<AccountId, Known>::new());
     let mut stray_at = Instant::now() + STRAY_POLL;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
+        let run = worker.start();
         while tasks.try_join_next().is_some() {}
-        let Ok(relocations) = cluster.store.directory().query(|reader| reader.relocations()).await else {
+        let relocations = cluster.store.directory().query(|reader| reader.relocations()).await;
+        let Ok(relocations) = relocations.inspect_err(|error| run.fail(error)) else {
             continue;
         };
         let own: Vec<_> = relocations

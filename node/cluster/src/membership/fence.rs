@@ -247,8 +247,10 @@ pub(crate) async fn first_round(cluster: &Arc<Cluster>) {
 
 /// Asks for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("fence");
     let mut told_all_at = Instant::now();
     loop {
+        let run = worker.start();
         let missing = ask_all(&cluster).await;
         if told_all_at.elapsed() >= TELL_EVERY {
             told_all_at = Instant::now();
@@ -256,6 +258,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let (fence, disk) = (Arc::clone(&cluster.fence), Arc::clone(&cluster.disk));
             cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
         }
+        run.finish();
         tokio::time::sleep(if missing > 0 { SOON } else { POLL_INTERVAL }).await;
     }
 }

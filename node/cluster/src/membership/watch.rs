@@ -16,6 +16,7 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
+use worker::Worker;
 
 use crate::Cluster;
 use crate::files::{self, PLACES, Places, RETURNED, SEED};
@@ -69,9 +70,11 @@ impl Removal {
 /// Hears from the other nodes that this one is a stranger. One that has just joined is a stranger for a moment to those that
 /// do not know it yet, and a lone one to nobody: only most others, for a while, while nobody is connected, are believed.
 pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("membership");
     let mut since = None;
     loop {
         tokio::time::sleep(MEMBERSHIP_POLL).await;
+        let _run = worker.start();
         let this = cluster.identity.node();
         let others = cluster
             .members
@@ -267,19 +270,26 @@ async fn bootstrap_groups(cluster: &Arc<Cluster>) -> Result<(), String> {
 
 /// Follows the directory for ever, whatever becomes of its replica here.
 pub(crate) async fn follow_directory(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("directory");
     // What looks after each group ends with this.
     let mut tasks = JoinSet::new();
     loop {
         if let Ok(effects) = cluster.store.groups().effects(GroupId::DIRECTORY) {
-            follow_replica(&cluster, effects, &mut tasks).await;
+            follow_replica(&cluster, effects, &mut tasks, &worker).await;
         }
         tokio::time::sleep(AGAIN).await;
     }
 }
 
 /// Follows the replica of the directory for as long as it tells its changes.
-async fn follow_replica(cluster: &Arc<Cluster>, mut effects: Receiver<Arc<[Effect]>>, tasks: &mut JoinSet<()>) {
+async fn follow_replica(
+    cluster: &Arc<Cluster>,
+    mut effects: Receiver<Arc<[Effect]>>,
+    tasks: &mut JoinSet<()>,
+    worker: &Worker,
+) {
     loop {
+        let run = worker.start();
         apply_lifecycle_state(cluster).await;
         let again = renew_members(cluster).await;
         let mut again_at = again.then(|| Instant::now() + AGAIN);
@@ -291,15 +301,18 @@ async fn follow_replica(cluster: &Arc<Cluster>, mut effects: Receiver<Arc<[Effec
                     .open_group(group, incarnation, MachineKind::Mailbox, tasks)
                     .await
             {
+                run.fail(&error);
                 cluster.not_opened(group, &error);
                 // Room on the disk, for one, comes back without a word.
                 again_at.get_or_insert_with(|| Instant::now() + OPEN_AGAIN);
             }
         }
         if let Err(error) = bootstrap_groups(cluster).await {
+            run.fail(&error);
             tracing::debug!(error, "groups of this site have not begun yet");
             again_at.get_or_insert_with(|| Instant::now() + AGAIN);
         }
+        run.finish();
         loop {
             let next = match again_at {
                 Some(at) => match timeout_at(at, effects.recv()).await {

@@ -19,13 +19,15 @@ use crate::Cluster;
 
 /// Hands in what ended replicas here had, for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("recovery-merge");
     loop {
         tokio::time::sleep(PAUSE).await;
+        let run = worker.start();
         let ended = cluster.groups.ended();
         let is_directory = |key: &&GroupKey| key.group == GroupId::DIRECTORY;
         let first = ended.iter().find(is_directory).map(|key| vec![*key]);
         for key in first.unwrap_or(ended) {
-            let error = hand_in(&cluster, key).await.err();
+            let error = hand_in(&cluster, key).await.inspect_err(|error| run.fail(error)).err();
             if cluster.health.handed_in(key.group, error.clone())
                 && let Some(error) = error
             {

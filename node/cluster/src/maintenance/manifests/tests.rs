@@ -262,7 +262,8 @@ async fn a_stop_in_the_middle_of_a_resync_leaves_no_mark_behind_it() {
             if is_compaction {
                 writer.compact(&book, 1).await.map(drop)
             } else {
-                writer.close_gap(&book).await;
+                let worker = worker::Workers::default().register("manifest");
+                writer.close_gap(&book, &worker.start()).await;
                 Ok(())
             }
         };
