@@ -133,7 +133,7 @@ pub enum RequestError {
     #[error(transparent)]
     Encode(CodecError),
     /// The node has not registered the service. A version that predates the whole service answers in the same way.
-    #[error("it is starting")]
+    #[error("{}", Self::STARTING)]
     Starting(String),
     /// The node cannot decode the request: its version is older than the request.
     #[error("the node's version does not support the request: {0}")]
@@ -144,6 +144,11 @@ pub enum RequestError {
     /// The response cannot be decoded. The request may have been carried out.
     #[error(transparent)]
     Decode(CodecError),
+}
+
+impl RequestError {
+    /// The text of [`Self::Starting`].
+    pub const STARTING: &str = "it is starting";
 }
 
 impl From<CallError> for RequestError {

@@ -6,15 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
-use bytes::Bytes;
-use core_types::limits::FRAME_BYTES_MAX;
-use core_types::{GroupId, Incarnation, NodeId, codec};
+use core_types::{GroupId, Incarnation, NodeId};
 use raft::{Group, Role};
 use serde::{Deserialize, Serialize};
 use state::digest::{Digest, MailboxDigest};
 use tokio::time::Instant;
-use transport::{CallError, Class, Refused, Rpc, Service, ServiceId};
+use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
 
 use crate::Cluster;
 use crate::placement::Replicas;
@@ -72,17 +69,14 @@ enum Response {
     Version(NodeVersion),
 }
 
-/// Why there is no answer.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-enum RequestError {
-    /// Its program is older than the question.
-    #[error("the node's version does not support the request: {0}")]
-    Unknown(String),
-    /// It does not answer questions yet.
-    #[error("{}", STARTING)]
-    Starting,
-    #[error("{0}")]
-    Failed(String),
+struct ReportProtocol;
+
+impl Protocol for ReportProtocol {
+    type Request = Request;
+    type Response = Response;
+    const SERVICE: ServiceId = ServiceId::REPORT;
+    const VERSION: u8 = VERSION;
+    const REQUEST_BYTES_MAX: u64 = 1024;
 }
 
 /// What a node says of its replicas.
@@ -158,16 +152,13 @@ pub(crate) struct BlobReport {
 /// Answers other nodes.
 pub(crate) struct ReportService(pub(crate) Arc<Cluster>);
 
-#[async_trait]
-impl Service for ReportService {
-    async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
-        let request: Request = codec::decode(VERSION, &request, REQUEST_BYTES_MAX).map_err(|error| refused(&error))?;
-        let answer = answer(&self.0, request).await;
-        let bytes = codec::encode(VERSION, &answer, FRAME_BYTES_MAX).map_err(|error| refused(&error))?;
-        Ok(Bytes::from(bytes))
+impl Handler<ReportProtocol> for ReportService {
+    async fn handle(&self, _: NodeId, request: Request) -> Result<Response, Refused> {
+        Ok(answer(&self.0, request).await)
     }
 }
+
+transport::impl_service!(ReportService, ReportProtocol);
 
 async fn answer(cluster: &Cluster, request: Request) -> Response {
     match request {
@@ -441,32 +432,13 @@ pub(crate) async fn closed(cluster: &Cluster, nodes: &[NodeId]) -> Vec<(GroupId,
 }
 
 async fn ask(cluster: &Cluster, node: NodeId, request: Request, timeout: Duration) -> Result<Response, RequestError> {
-    let failed = |error: &dyn std::fmt::Display| RequestError::Failed(error.to_string());
     if node == cluster.identity.node() {
         return Ok(answer(cluster, request).await);
     }
-    let bytes = codec::encode(VERSION, &request, REQUEST_BYTES_MAX).map_err(|error| failed(&error))?;
-    let asked = cluster
-        .transport
-        .call(node, Class::Store, ServiceId::REPORT, Bytes::from(bytes), timeout)
-        .await;
-    let bytes = asked.map_err(|error| match error {
-        // What is refused is what cannot be read. A node that starts does not have the service yet, and says so in its own way.
-        CallError::Refused(reason) if reason.starts_with(NO_SERVICE) => RequestError::Starting,
-        CallError::Refused(reason) => RequestError::Unknown(reason),
-        error => failed(&error),
-    })?;
-    codec::decode(VERSION, &bytes, FRAME_BYTES_MAX).map_err(|error| failed(&error))
+    ReportProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, timeout).await
 }
 
-/// Why a node says nothing that starts.
-pub(crate) const STARTING: &str = "it is starting";
-/// How the transport begins to say that a node lacks the service.
-const NO_SERVICE: &str = "unsupported by node";
-
 const VERSION: u8 = 1;
-/// Octets of a question.
-const REQUEST_BYTES_MAX: u64 = 1024;
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for what it knows without looking.
@@ -487,7 +459,7 @@ mod tests {
         };
         let (spool, aside) = (|| Ok(Response::Spool(held)), || Ok(Response::SetAside(2)));
         let unknown = || Err(RequestError::Unknown("variant 3".to_owned()));
-        let late = || Err(RequestError::Failed("no answer in time".to_owned()));
+        let late = || Err(RequestError::Call(transport::CallError::NoAnswer(NodeId(2))));
         assert_eq!(spool_of(spool(), aside()), Some(SpoolReport { damaged: 2, ..held }));
         assert_eq!(spool_of(spool(), unknown()), Some(held));
         assert_eq!(spool_of(unknown(), unknown()), Some(SpoolReport::default()));
@@ -510,7 +482,7 @@ mod format_tests {
         fixtures::v1!().check::<Request>("report-request", VERSION);
         fixtures::v1!().check::<Response>("report-response", VERSION);
         let waiting = Response::Waiting(Some([((GroupId(1), core_types::SiteId(2)), 3)].into()));
-        let bytes = codec::encode(VERSION, &waiting, FRAME_BYTES_MAX).unwrap();
+        let bytes = ReportProtocol::encode_response(&waiting).unwrap();
         fixtures::v1!().check_bytes("report-waiting", "one", &bytes);
     }
 }

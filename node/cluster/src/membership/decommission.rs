@@ -13,9 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use admin_api as api;
 use core_types::{GroupId, NodeId};
 use state::rows::{GroupRow, NodeDuty, NodeRow};
+use transport::RequestError;
 
 use crate::placement::Known;
-use crate::report::{NodeReport, ReplicaReport, STARTING};
+use crate::report::{NodeReport, ReplicaReport};
 
 /// What all nodes say, or why one says nothing.
 pub(crate) type Reports = BTreeMap<NodeId, Result<NodeReport, String>>;
@@ -105,7 +106,7 @@ pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api:
 fn of_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
     if reports
         .get(&node)
-        .is_some_and(|report| report.as_ref().is_err_and(|why| why == STARTING))
+        .is_some_and(|report| report.as_ref().is_err_and(|why| why == RequestError::STARTING))
     {
         departure
             .waits
