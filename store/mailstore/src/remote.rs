@@ -26,7 +26,6 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use core_types::{AccountId, GroupId, NodeId, SiteId};
 use directory::{Account, LookupError};
 use serde::de::DeserializeOwned;
@@ -34,9 +33,9 @@ use state::command::{DeliveryTarget, Receipts};
 use state::outcome::Placed;
 use state::{Command, Outcome, Refusal};
 use tokio::time::Instant;
-use transport::{CallError, Class, ServiceId};
+use transport::{CallError, Class, Protocol, RequestError};
 
-use self::wire::{Operation, Request, Response};
+use self::wire::{Operation, Request, StoreProtocol};
 use crate::deliver::DeliveryOptions;
 use crate::{AccountMail, Ingested, MailStore, StoreError};
 
@@ -359,22 +358,16 @@ impl MailStore {
         request: &Request,
         timeout: Duration,
     ) -> Result<T, RemoteError> {
-        let bytes = Bytes::from(encode(request).map_err(RemoteError::Told)?);
         // An answer that came just in time has to come here, too.
         let timeout = timeout.saturating_add(WAY_BACK);
-        let called = self
-            .inner
-            .rpc
-            .call(node, Class::Store, ServiceId::STORE, bytes, timeout)
-            .await;
-        let bytes = called.map_err(|error| {
-            let reason = StoreError::Unavailable(error.to_string());
-            match error {
-                CallError::Unreachable(_) => RemoteError::NotSent(reason),
-                _ => RemoteError::InDoubt(reason),
-            }
+        let called = StoreProtocol::call(self.inner.rpc.as_ref(), node, Class::Store, request, timeout).await;
+        let unavailable = |error: CallError| StoreError::Unavailable(error.to_string());
+        let answer = called.map_err(|error| match error {
+            RequestError::Encode(error) => RemoteError::Told(wire::unusable(error)),
+            RequestError::Decode(error) => RemoteError::InDoubt(wire::unusable(error)),
+            RequestError::Call(error @ CallError::Unreachable(_)) => RemoteError::NotSent(unavailable(error)),
+            error => RemoteError::InDoubt(unavailable(error.into())),
         })?;
-        let answer: Response = wire::decode(&bytes).map_err(RemoteError::InDoubt)?;
         let result = answer.map_err(|failure| RemoteError::Told(failure.into()))?;
         wire::decode(&result).map_err(RemoteError::InDoubt)
     }

@@ -4,32 +4,29 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use blobstore::Fetcher;
-use bytes::Bytes;
 use core_types::limits::BLOB_FRAME_BYTES;
 use core_types::{BlobId, GroupId, NodeId};
 use directory::Account;
 use serde_bytes::ByteBuf;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use transport::{Refused, Service};
+use transport::{Handler, Refused};
 
-use super::wire::{self, Messages, Operation, Query, Request};
+use super::wire::{self, Messages, Operation, Query, Request, Response, StoreProtocol};
 use crate::deliver::DeliveryOptions;
 use crate::{AccountMail, MailStore, StoreError};
 
 /// Answers for [`transport::ServiceId::STORE`].
 pub struct RemoteService(pub MailStore);
 
-#[async_trait]
-impl Service for RemoteService {
-    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
-        let request: Request = wire::decode(&request).map_err(|error| refused(&error))?;
+impl Handler<StoreProtocol> for RemoteService {
+    async fn handle(&self, from: NodeId, request: Request) -> Result<Response, Refused> {
         let answer = self.0.answer(from, request).await;
-        wire::encode_answer(&answer.map(ByteBuf::from).map_err(Into::into)).map_err(|error| refused(&error))
+        Ok(answer.map(ByteBuf::from).map_err(Into::into))
     }
 }
+
+transport::impl_service!(RemoteService, StoreProtocol);
 
 impl MailStore {
     async fn answer(&self, from: NodeId, request: Request) -> Result<Vec<u8>, StoreError> {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use bytes::Bytes;
 use core_types::codec::{self, CodecError};
 use core_types::limits::FRAME_BYTES_MAX;
 use core_types::{AccountId, Address, BlobId, GroupId, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UnixMillis};
@@ -14,6 +13,7 @@ use state::records::{RecordKey, Version};
 use state::relocation::{Known, Span};
 use state::rows::MessageRow;
 use state::{Command, Refusal};
+use transport::{Protocol, ServiceId};
 
 use crate::StoreError;
 
@@ -183,6 +183,18 @@ impl From<Failure> for StoreError {
 /// An encoded result, or why there is none.
 pub(crate) type Response = Result<ByteBuf, Failure>;
 
+/// The type of a result depends on the operation, so a response carries it encoded: see [`encode`] and [`decode`].
+pub(crate) struct StoreProtocol;
+
+impl Protocol for StoreProtocol {
+    type Request = Request;
+    type Response = Response;
+    const SERVICE: ServiceId = ServiceId::STORE;
+    const VERSION: u8 = VERSION;
+    const REQUEST_BYTES_MAX: u64 = FRAME_BYTES_MAX - 64;
+    const RESPONSE_BYTES_MAX: u64 = FRAME_BYTES_MAX - 8;
+}
+
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, StoreError> {
     // Room for what stands around it.
     codec::encode(VERSION, value, FRAME_BYTES_MAX - 64).map_err(unusable)
@@ -192,11 +204,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError>
     codec::decode(VERSION, bytes, FRAME_BYTES_MAX).map_err(unusable)
 }
 
-pub(crate) fn encode_answer(answer: &Response) -> Result<Bytes, CodecError> {
-    codec::encode(VERSION, answer, FRAME_BYTES_MAX - 8).map(Bytes::from)
-}
-
-fn unusable(error: CodecError) -> StoreError {
+pub(super) fn unusable(error: CodecError) -> StoreError {
     match error {
         CodecError::TooLarge(_) => StoreError::TooLarge("request between nodes"),
         error => StoreError::Internal(format!("between nodes: {error}")),
