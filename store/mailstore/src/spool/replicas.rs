@@ -5,15 +5,14 @@
 
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::codec;
+use core_types::codec::CodecError;
 use core_types::limits::{SPOOL_COPIES, SPOOL_COPY_PATIENCE};
 use core_types::{NodeId, QueueId};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use transport::{Class, Refused, Service, ServiceId};
+use transport::{Class, Handler, Protocol, Refused, ServiceId};
 
 use super::record::{RECORD_BYTES_MAX, Record};
 use crate::{Ingested, MailStore};
@@ -27,32 +26,50 @@ enum Request {
     Forget(QueueId),
 }
 
+/// A response is empty, without even a version byte.
+struct SpoolProtocol;
+
+impl Protocol for SpoolProtocol {
+    type Request = Request;
+    type Response = ();
+    const SERVICE: ServiceId = ServiceId::SPOOL;
+    const VERSION: u8 = VERSION;
+    const REQUEST_BYTES_MAX: u64 = REQUEST_BYTES_MAX;
+
+    fn encode_response((): &()) -> Result<Bytes, CodecError> {
+        Ok(Bytes::new())
+    }
+
+    fn decode_response(_: &[u8]) -> Result<(), CodecError> {
+        Ok(())
+    }
+}
+
 /// Holds copies for other nodes.
 pub struct SpoolService(pub MailStore);
 
-#[async_trait]
-impl Service for SpoolService {
-    async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-        let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
-        let request = codec::decode(VERSION, &request, REQUEST_BYTES_MAX).map_err(|error| refused(&error))?;
+impl Handler<SpoolProtocol> for SpoolService {
+    async fn handle(&self, from: NodeId, request: Request) -> Result<(), Refused> {
         let store = &self.0;
         match request {
             Request::Keep(bytes) => {
-                let record = Record::decode(&bytes).map_err(|error| refused(&error))?;
+                let record = Record::decode(&bytes).map_err(Refused::because)?;
                 if record.owner != from {
                     return Err(Refused("the spool entry belongs to another node".to_owned()));
                 }
-                store.check_room(0).await.map_err(|error| refused(&error))?;
-                if !store.blobs().has(record.blob).await.map_err(|error| refused(&error))? {
+                store.check_room(0).await.map_err(Refused::because)?;
+                if !store.blobs().has(record.blob).await.map_err(Refused::because)? {
                     return Err(Refused("its blob is not on this node".to_owned()));
                 }
-                store.spool().keep(&record).await.map_err(|error| refused(&error))?;
+                store.spool().keep(&record).await.map_err(Refused::because)?;
             }
-            Request::Forget(id) => store.spool().remove(id).await.map_err(|error| refused(&error))?,
+            Request::Forget(id) => store.spool().remove(id).await.map_err(Refused::because)?,
         }
-        Ok(Bytes::new())
+        Ok(())
     }
 }
+
+transport::impl_service!(SpoolService, SpoolProtocol);
 
 impl MailStore {
     /// The nodes to ask for copies: those that can be reached and take blobs.
@@ -132,10 +149,14 @@ impl MailStore {
     }
 
     async fn call_spool(&self, node: NodeId, request: &Request) -> Result<(), String> {
-        let bytes = codec::encode(VERSION, request, REQUEST_BYTES_MAX).map_err(|error| error.to_string())?;
-        let rpc = &self.inner.rpc;
-        let asked = rpc.call(node, Class::Store, ServiceId::SPOOL, bytes.into(), SPOOL_COPY_PATIENCE);
-        asked.await.map(drop).map_err(|error| error.to_string())
+        let asked = SpoolProtocol::call(
+            self.inner.rpc.as_ref(),
+            node,
+            Class::Store,
+            request,
+            SPOOL_COPY_PATIENCE,
+        );
+        asked.await.map_err(|error| error.to_string())
     }
 }
 
