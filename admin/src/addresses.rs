@@ -9,9 +9,10 @@ use core_types::Address;
 use directory::Recipient;
 use state::DirectoryOp;
 use state::command::ListChange;
+use state::directory::Resolution;
 use state::rows::{Forwarding, ListRow, Posting};
 
-use crate::handlers::{Answer, change, find_account, parse_address, parse_domain};
+use crate::handlers::{Answer, change, find_account, parse_address, parse_domain, stored_address};
 use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
@@ -23,7 +24,9 @@ pub(crate) async fn set_forwarding(
     Body(request): Body<api::Forwarding>,
 ) -> Answer<()> {
     context.store.directory().confirm().await?;
-    let account = find_account(&context, &parse_address(&address)?).await?.account;
+    let account = find_account(&context, &stored_address(&context, &address).await?)
+        .await?
+        .account;
     let targets = reachable(&context, &request.to).await?;
     let forwarding = (!targets.is_empty()).then_some(Forwarding {
         targets,
@@ -72,7 +75,14 @@ pub(crate) async fn change_list(
     Path(address): Path<String>,
     Body(request): Body<api::ListChange>,
 ) -> Answer<()> {
-    let remove = request.remove.iter().map(|member| parse_address(member));
+    let address = stored_address(&context, &address).await?;
+    let list = context.store.directory().query(|reader| reader.list(&address)).await?;
+    let members = list.map(|list| list.members).unwrap_or_default();
+    // A member that is stored with invisible characters is found by its exact address.
+    let remove = request.remove.iter().map(|text| match Address::parse(text) {
+        Ok(exact) if members.contains(&exact) => Ok(exact),
+        _ => parse_address(text),
+    });
     let list_change = ListChange {
         owner: match &request.owner {
             Some(text) => Some(owner(&context, text).await?),
@@ -83,15 +93,60 @@ pub(crate) async fn change_list(
         remove: remove.collect::<Result<_, _>>()?,
     };
     let op = DirectoryOp::ChangeList {
-        address: parse_address(&address)?,
+        address,
         change: list_change,
     };
     change(&context, op).await
 }
 
 pub(crate) async fn remove_list(State(context): State<Context>, Path(address): Path<String>) -> Answer<()> {
-    let address = parse_address(&address)?;
+    let address = stored_address(&context, &address).await?;
     change(&context, DirectoryOp::RemoveList { address }).await
+}
+
+pub(crate) async fn references(State(context): State<Context>, Path(address): Path<String>) -> Answer<api::References> {
+    let address = stored_address(&context, &address).await?.folded();
+    let is_meant = |other: &Address| {
+        let other = other.folded();
+        let detail = other.local_part.as_str().strip_prefix(address.local_part.as_str());
+        other.domain == address.domain && detail.is_some_and(|detail| detail.is_empty() || detail.starts_with('+'))
+    };
+    let read = context.store.directory().query(|reader| {
+        let mut found = api::References {
+            unknown: matches!(reader.resolve(&address)?, Resolution::Unknown | Resolution::Unattended),
+            ..api::References::default()
+        };
+        for row in reader.aliases()? {
+            if row.targets.iter().any(is_meant) {
+                found.aliases.push(row.address.to_string());
+            }
+        }
+        for row in reader.lists()? {
+            if is_meant(&row.owner) || row.members.iter().any(is_meant) {
+                found.lists.push(row.address.to_string());
+            }
+        }
+        for row in reader.accounts(None, usize::MAX)? {
+            if reader
+                .forwarding(row.account)?
+                .is_some_and(|to| to.targets.iter().any(is_meant))
+            {
+                found.forwarded_from.push(row.address.to_string());
+            }
+        }
+        for row in reader.domains()? {
+            if reader.catch_all(&row.domain)?.as_ref().is_some_and(is_meant) {
+                found.catch_all_of.push(row.domain.to_string());
+            }
+        }
+        for (name, value) in reader.settings()? {
+            if Address::parse(&value).as_ref().is_ok_and(is_meant) {
+                found.settings.push(name);
+            }
+        }
+        Ok(found)
+    });
+    Ok(Json(read.await?))
 }
 
 fn posting(posting: api::Posting) -> Posting {
@@ -132,6 +187,9 @@ async fn owner(context: &Context, text: &str) -> Result<Address, AdminError> {
 fn nobody(address: &Address) -> AdminError {
     AdminError::new(
         Kind::NoSuchObject,
-        format!("no account, alias or list receives mail for {address}"),
+        format!("no account, alias or list receives mail for {address}: check the spelling, or create it first"),
     )
 }
+
+#[cfg(test)]
+mod tests;

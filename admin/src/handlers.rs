@@ -14,8 +14,9 @@ use state::{DirectoryOp, MailboxOp, Outcome, ReadError};
 
 use crate::router::Body;
 use crate::server::Context;
-use crate::{AdminError, Kind, sites};
+use crate::{AdminError, Kind, refusals, sites};
 use admin_api as api;
+use admin_api::values::{clean_address, clean_password, trim};
 
 pub(crate) type Answer<T> = Result<Json<T>, AdminError>;
 
@@ -114,13 +115,17 @@ pub(crate) async fn add_account(State(context): State<Context>, Body(request): B
         return Err(AdminError::new(Kind::Usage, text));
     }
     let directory = context.store.directory();
-    let phc = directory.hash_password(request.password.as_bytes()).await?;
+    let phc = directory
+        .hash_password(clean_password(&request.password).as_bytes())
+        .await?;
     directory.confirm().await?;
     let row = match directory.account(&address).await? {
         Some(row) if row.active => {
             return Err(AdminError::new(
                 Kind::Exists,
-                format!("account {address} already exists"),
+                format!(
+                    "account {address} already exists: change its password with `everpost account passwd {address}`"
+                ),
             ));
         }
         // An earlier command stopped half-way: this one takes its entry over, with the password given now.
@@ -144,7 +149,13 @@ pub(crate) async fn add_account(State(context): State<Context>, Body(request): B
             let group = sites::emptiest_group(&context, site).await?;
             if !context.store.is_shown(group).await {
                 // An entry without mailboxes would only be in the way.
-                return Err(AdminError::new(Kind::Unreachable, "the site is currently unreachable"));
+                return Err(AdminError::new(
+                    Kind::Unreachable,
+                    format!(
+                        "the site for {address} is currently unreachable: see `everpost status`, or choose another \
+                         with --site"
+                    ),
+                ));
             }
             let account = AccountId(context.store.entropy().bytes());
             let op = DirectoryOp::AddAccount {
@@ -154,7 +165,7 @@ pub(crate) async fn add_account(State(context): State<Context>, Body(request): B
                 credential: Credential::Password(phc),
                 quota_bytes: request.quota_bytes,
             };
-            settle(directory.propose(op).await?)?;
+            let Json(()) = change(&context, op).await?;
             find_account(&context, &address).await?
         }
     };
@@ -172,9 +183,11 @@ pub(crate) async fn set_password(
     Body(request): Body<api::NewPassword>,
 ) -> Answer<()> {
     let directory = context.store.directory();
-    let phc = directory.hash_password(request.password.as_bytes()).await?;
+    let phc = directory
+        .hash_password(clean_password(&request.password).as_bytes())
+        .await?;
     directory.confirm().await?;
-    let row = find_account(&context, &parse_address(&address)?).await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
     let op = DirectoryOp::SetCredential {
         account: row.account,
         credential: Credential::Password(phc),
@@ -188,7 +201,7 @@ pub(crate) async fn set_quota(
     Body(request): Body<api::NewQuota>,
 ) -> Answer<()> {
     context.store.directory().confirm().await?;
-    let row = find_account(&context, &parse_address(&address)?).await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
     let account = context.store.account(&login_of(&row));
     account.set_quota(request.quota_bytes).await?;
     Ok(Json(()))
@@ -198,7 +211,7 @@ pub(crate) async fn set_quota(
 /// Mail that comes in between finds no mailboxes and is refused.
 pub(crate) async fn remove_account(State(context): State<Context>, Path(address): Path<String>) -> Answer<()> {
     context.store.directory().confirm().await?;
-    let row = find_account(&context, &parse_address(&address)?).await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
     let moving = context.store.directory().query(|reader| reader.relocation(row.account));
     match moving.await? {
         Some(row) if !row.is_there => {
@@ -231,7 +244,7 @@ pub(crate) async fn remove_account(State(context): State<Context>, Path(address)
 pub(crate) async fn abandon_account(State(context): State<Context>, Path(address): Path<String>) -> Answer<()> {
     let directory = context.store.directory();
     directory.confirm().await?;
-    let row = find_account(&context, &parse_address(&address)?).await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
     if context.store.is_shown(row.group).await {
         return remove_account(State(context), Path(address)).await;
     }
@@ -297,7 +310,7 @@ pub(crate) async fn remove_alias(State(context): State<Context>, Path(address): 
     change(
         &context,
         DirectoryOp::RemoveAlias {
-            address: parse_address(&address)?,
+            address: stored_address(&context, &address).await?,
         },
     )
     .await
@@ -323,10 +336,10 @@ pub(crate) async fn add_node(
     let op = DirectoryOp::AddJoinToken {
         token_key,
         site,
-        name: request.name,
+        name: trim(&request.name).to_owned(),
         expires,
     };
-    settle(directory.propose(op).await?)?;
+    let Json(()) = change(&context, op).await?;
     Ok(Json(api::JoinToken {
         token,
         valid_seconds: TOKEN_VALID.as_secs(),
@@ -345,8 +358,10 @@ pub(crate) async fn wrong_method() -> AdminError {
 }
 
 pub(crate) async fn change(context: &Context, op: DirectoryOp) -> Answer<()> {
-    settle(context.store.directory().propose(op).await?)?;
-    Ok(Json(()))
+    match context.store.directory().propose(op.clone()).await? {
+        Outcome::Refused(refusal) => Err(refusals::explain(context, &op, refusal).await),
+        _ => Ok(Json(())),
+    }
 }
 
 pub(crate) fn settle(outcome: Outcome) -> Result<Outcome, AdminError> {
@@ -358,7 +373,12 @@ pub(crate) fn settle(outcome: Outcome) -> Result<Outcome, AdminError> {
 
 pub(crate) async fn find_account(context: &Context, address: &Address) -> Result<DirectoryAccountRow, AdminError> {
     let row = context.store.directory().account(address).await?;
-    row.ok_or_else(|| AdminError::new(Kind::NoSuchObject, format!("there is no account {address}")))
+    row.ok_or_else(|| {
+        AdminError::new(
+            Kind::NoSuchObject,
+            format!("there is no account {address}: see `everpost account list`"),
+        )
+    })
 }
 
 pub(crate) fn login_of(row: &DirectoryAccountRow) -> directory::Account {
@@ -369,14 +389,43 @@ pub(crate) fn login_of(row: &DirectoryAccountRow) -> directory::Account {
     }
 }
 
+/// Parses an address without the invisible characters and padding that came with it.
 pub(crate) fn parse_address(text: &str) -> Result<Address, AdminError> {
-    Address::parse(text).map_err(|error| AdminError::new(Kind::Usage, format!("{text:?}: {error}")))
+    let wrong = |why: String| AdminError::new(Kind::Usage, format!("{text:?}: {why}"));
+    let cleaned = clean_address(text);
+    if let Some(space) = cleaned.chars().find(|c| c.is_whitespace() && !c.is_ascii()) {
+        return Err(wrong(format!(
+            "it contains a space (U+{:04X}): remove it",
+            u32::from(space)
+        )));
+    }
+    Address::parse(&cleaned).map_err(|error| wrong(error.to_string()))
+}
+
+/// Like [`parse_address`], for an existing account, alias or list. One that is stored with invisible characters is
+/// found by its exact address.
+pub(crate) async fn stored_address(context: &Context, text: &str) -> Result<Address, AdminError> {
+    let cleaned = parse_address(text);
+    if let Ok(exact) = Address::parse(text)
+        && cleaned.as_ref() != Ok(&exact)
+        && context
+            .store
+            .directory()
+            .query(|reader| reader.is_taken(&exact))
+            .await?
+    {
+        return Ok(exact);
+    }
+    cleaned
 }
 
 pub(crate) fn parse_domain(text: &str) -> Result<Domain, AdminError> {
-    match Domain::parse(text) {
+    match Domain::parse(&clean_address(text)) {
         Ok(domain) if !domain.is_literal() => Ok(domain),
-        _ => Err(AdminError::new(Kind::Usage, format!("{text:?} is not a domain name"))),
+        _ => Err(AdminError::new(
+            Kind::Usage,
+            format!("{text:?} is not a domain name such as example.org"),
+        )),
     }
 }
 

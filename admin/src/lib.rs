@@ -12,6 +12,7 @@ mod handlers;
 mod mirrors;
 mod nodes;
 mod queues;
+mod refusals;
 mod relocations;
 mod router;
 mod routes;

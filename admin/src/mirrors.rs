@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use core_types::GroupId;
 use state::{DirectoryOp, SiteOp};
 
-use crate::handlers::{Answer, change, find_account, parse_address, parse_domain};
+use crate::handlers::{Answer, change, find_account, parse_domain, stored_address};
 use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind, nodes, sites};
@@ -73,7 +73,10 @@ async fn meant(context: &Context, request: &api::MirrorChange) -> Result<Vec<Gro
         }
         (None, None, Some(account)) => (
             None,
-            [find_account(context, &parse_address(account)?).await?.group].into(),
+            [find_account(context, &stored_address(context, account).await?)
+                .await?
+                .group]
+            .into(),
         ),
         _ => {
             return Err(AdminError::new(

@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use core_types::GroupId;
 use state::DirectoryOp;
 
-use crate::handlers::{Answer, change, find_account, parse_address};
+use crate::handlers::{Answer, change, find_account, stored_address};
 use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind, sites};
@@ -17,7 +17,7 @@ pub(crate) async fn begin(
     Body(request): Body<api::NewRelocation>,
 ) -> Answer<()> {
     context.store.directory().confirm().await?;
-    let row = find_account(&context, &parse_address(&address)?).await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
     let there = |what: &str| AdminError::new(Kind::Exists, format!("account {address} is already {what}"));
     let to = match (request.site, request.group) {
         (Some(name), None) => {
@@ -53,7 +53,9 @@ pub(crate) async fn begin(
 
 pub(crate) async fn stop(State(context): State<Context>, Path(address): Path<String>) -> Answer<()> {
     context.store.directory().confirm().await?;
-    let account = find_account(&context, &parse_address(&address)?).await?.account;
+    let account = find_account(&context, &stored_address(&context, &address).await?)
+        .await?
+        .account;
     change(&context, DirectoryOp::StopRelocation { account }).await
 }
 
@@ -61,7 +63,7 @@ pub(crate) async fn show(
     State(context): State<Context>,
     Path(address): Path<String>,
 ) -> Answer<Option<api::Relocation>> {
-    let row = find_account(&context, &parse_address(&address)?).await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
     let read = context.store.directory().query(|reader| {
         let (relocation, groups) = (reader.relocation(row.account)?, reader.groups()?);
         Ok((relocation, groups, reader.sites()?))

@@ -34,6 +34,7 @@ pub(crate) fn router(context: Context) -> Router {
         .serve(endpoints::ACCOUNT_MOVE, relocations::show)
         .serve(endpoints::START_ACCOUNT_MOVE, relocations::begin)
         .serve(endpoints::STOP_ACCOUNT_MOVE, relocations::stop)
+        .serve(endpoints::ADDRESS, addresses::references)
         .serve(endpoints::ALIASES, handlers::list_aliases)
         .serve(endpoints::SET_ALIAS, handlers::set_alias)
         .serve(endpoints::REMOVE_ALIAS, handlers::remove_alias)

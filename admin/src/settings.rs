@@ -2,6 +2,7 @@
 
 use admin_api as api;
 use admin_api::settings::{self, Definition, NEVER, Scope, Unset, ValueType};
+use admin_api::values::{clean_address, parse_duration, trim};
 use axum::Json;
 use axum::extract::State;
 use core_types::{Address, Domain};
@@ -29,8 +30,21 @@ pub(crate) async fn set(
     State(context): State<Context>,
     Body(api::Setting { name, value }): Body<api::Setting>,
 ) -> Answer<()> {
+    let value = value.map(|text| stored_form(&name, text));
     validate(&name, value.as_deref())?;
     change(&context, DirectoryOp::SetSetting { name, value }).await
+}
+
+/// The one spelling of a value that nodes of every version read.
+fn stored_form(name: &str, text: String) -> String {
+    match settings::find(name).map(|(setting, _)| setting.value) {
+        Some(ValueType::Seconds { .. }) => {
+            parse_duration(&text).map_or_else(|_| trim(&text).to_lowercase(), |time| time.as_secs().to_string())
+        }
+        Some(ValueType::Count(_)) => trim(&text).to_owned(),
+        Some(ValueType::Address) => clean_address(&text),
+        _ => text,
+    }
 }
 
 fn without_secret(name: &str, value: String) -> String {
@@ -114,6 +128,19 @@ mod tests {
                 queue::parse_rate_limit(value).is_some(),
                 "{value}"
             );
+        }
+    }
+
+    #[test]
+    fn values_are_stored_in_the_released_spelling() {
+        for (name, typed, stored) in [
+            ("replace_after", "24h", "86400"),
+            ("replace_after", "3600", "3600"),
+            ("survivor_after", "Never", "never"),
+            ("pace.*", "60\r", "60"),
+            ("postmaster", "\u{feff}a@b.example", "a@b.example"),
+        ] {
+            assert_eq!(stored_form(name, typed.to_owned()), stored);
         }
     }
 

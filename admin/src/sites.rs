@@ -89,7 +89,7 @@ pub(crate) async fn rest_uplink(
 
 pub(crate) async fn add(State(context): State<Context>, Body(request): Body<api::NewSite>) -> Answer<()> {
     let op = DirectoryOp::AddSite {
-        name: request.name,
+        name: api::values::trim(&request.name).to_owned(),
         mailbox_groups: request.mailbox_groups,
     };
     change(&context, op).await
@@ -170,9 +170,12 @@ pub(crate) async fn find(context: &Context, name: Option<&str>) -> Result<SiteId
     };
     let sites = context.store.directory().query(|reader| reader.sites()).await?;
     let found = sites.iter().find(|row| row.name == name);
-    found
-        .map(|row| row.site)
-        .ok_or_else(|| AdminError::new(Kind::NoSuchObject, format!("there is no site {name}")))
+    found.map(|row| row.site).ok_or_else(|| {
+        AdminError::new(
+            Kind::NoSuchObject,
+            format!("there is no site {name}: see `everpost site list`"),
+        )
+    })
 }
 
 /// The mailbox group of a site with the fewest accounts.

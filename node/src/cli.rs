@@ -1,11 +1,12 @@
 //! Parses the command line and carries it out.
 
+mod check;
+
 use std::path::Path;
 use std::process::ExitCode;
 
 use backup::recover;
-use clap::Parser;
-use config::{Config, Log};
+use config::{Config, Finding};
 use ctl::{Cli, Exit, Failure, Local, output};
 use tracing_subscriber::EnvFilter;
 
@@ -14,7 +15,7 @@ use crate::{commands, quickstart};
 /// Runs the command line of this process.
 #[must_use]
 pub fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::from_args(std::env::args_os()).unwrap_or_else(|error| error.exit());
     let json = cli.json;
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -40,7 +41,10 @@ pub fn main() -> ExitCode {
     }
 }
 
-async fn carry_out(cli: Cli) -> Result<(), Failure> {
+async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
+    if let Some(path) = cli.config_for_dir() {
+        cli.dir = commands::load_config(path)?.data_dir;
+    }
     let Some(local) = ctl::run(cli).await? else {
         return Ok(());
     };
@@ -50,8 +54,18 @@ async fn carry_out(cli: Cli) -> Result<(), Failure> {
             let path = config;
             let config = commands::load_config(&path)?;
             start_log(&config, &path)?;
+            for finding in check::findings(&config) {
+                tracing::warn!(file = %path.display(), key = finding.key, "configuration: {}", finding.message);
+            }
+            if let Some(Finding { key, message, .. }) = check::unusable_certificate(&config) {
+                return Err(Failure::new(
+                    Exit::Configuration,
+                    format!("{}: {key}: {message}", path.display()),
+                ));
+            }
             commands::run(config).await
         }
+        Local::ConfigCheck { config, json } => check::run(&config, json),
         Local::ClusterInit {
             config,
             name,
@@ -59,7 +73,7 @@ async fn carry_out(cli: Cli) -> Result<(), Failure> {
             mailbox_groups,
         } => {
             let path = config;
-            let config = commands::load_config(&path)?;
+            let config = load_and_warn(&path)?;
             commands::cluster_init(&config, &name, &site, mailbox_groups)?;
             output::line(&format!(
                 "The first node of a new cluster is initialized. Start it: everpost run --config {}",
@@ -69,7 +83,7 @@ async fn carry_out(cli: Cli) -> Result<(), Failure> {
         }
         Local::NodeJoin { token, config } => {
             let path = config;
-            let config = commands::load_config(&path)?;
+            let config = load_and_warn(&path)?;
             let commands::Joined { node, is_back } = commands::node_join(&config, &token).await?;
             output::line(&format!(
                 "This is node {node} now. Start it: everpost run --config {}",
@@ -87,15 +101,30 @@ async fn carry_out(cli: Cli) -> Result<(), Failure> {
     }
 }
 
+/// Loads the configuration of a command that has no log.
+fn load_and_warn(path: &Path) -> Result<Config, Failure> {
+    let config = commands::load_config(path)?;
+    for Finding { key, message, .. } in check::findings(&config) {
+        output::note(&format!("warning: {}: {key}: {message}", path.display()));
+    }
+    Ok(config)
+}
+
+fn log_filter(config: &Config, path: &Path) -> Result<EnvFilter, Failure> {
+    EnvFilter::try_new(with_moved_targets(&config.log.directives())).map_err(|error| {
+        let (path, filter) = (path.display(), &config.log.filter);
+        let text = format!("{path}: log.filter: {filter:?}: {error}; write a filter such as \"info,smtp=debug\"");
+        Failure::new(Exit::Configuration, text)
+    })
+}
+
 fn start_log(config: &Config, path: &Path) -> Result<(), Failure> {
-    let Log { filter, json } = &config.log;
-    let filter = EnvFilter::try_new(with_moved_targets(filter))
-        .map_err(|error| Failure::new(Exit::Configuration, format!("{}: log.filter: {error}", path.display())))?;
+    let filter = log_filter(config, path)?;
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)
         .with_target(true);
-    if *json {
+    if config.log.json {
         builder.json().init()
     } else {
         builder.with_ansi(false).init()

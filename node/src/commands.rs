@@ -29,9 +29,14 @@ use config::{Config, ConfigError};
 /// # Errors
 /// [`Exit::Configuration`].
 pub fn load_config(path: &Path) -> Result<Config, Failure> {
-    // EVERPOST_DIR is the command line's own.
-    let environment = std::env::vars().filter(|(name, _)| name != "EVERPOST_DIR");
-    Config::load(path, environment).map_err(|error: ConfigError| Failure::new(Exit::Configuration, error.to_string()))
+    Config::load(path, environment()).map_err(|error: ConfigError| Failure::new(Exit::Configuration, error.to_string()))
+}
+
+/// The environment of this process, without the command line's own `EVERPOST_DIR`.
+pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
+    let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
+    let variables = std::env::vars_os().map(move |(name, value)| (text(name), text(value)));
+    variables.filter(|(name, _)| name != "EVERPOST_DIR")
 }
 
 /// Makes the first node of a new cluster. Its first start founds the cluster.
@@ -216,7 +221,7 @@ impl JoiningNode<'_> {
 }
 
 fn parse_token(text: &str) -> Result<JoinToken, Failure> {
-    JoinToken::parse(text).map_err(|error| Failure::new(Exit::Usage, error.to_string()))
+    JoinToken::parse(admin_api::values::trim(text)).map_err(|error| Failure::new(Exit::Usage, error.to_string()))
 }
 
 /// Who the machine was in the token's cluster, if it was a node of it.
@@ -316,7 +321,7 @@ fn open(config: &Config) -> Result<RealDisk, Failure> {
 /// Refuses a data directory that is not that of a new node.
 fn check_empty(disk: &dyn Disk, config: &Config) -> Result<(), Failure> {
     let what = match disk.open(IDENTITY, OpenMode::Read) {
-        Ok(_) => "already belongs to a node",
+        Ok(_) => "already belongs to a node: start it with `everpost run`, or choose another `data_dir`",
         // One that has lost its identity: a new node would take over what another one wrote.
         Err(_) if files::has_data(disk) => "contains a node's data; a new node needs an empty directory",
         Err(_) => return Ok(()),

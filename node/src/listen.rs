@@ -1,15 +1,19 @@
 //! Binding the sockets for mail programs and handing their connections to the servers.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
 use futures_util::future::BoxFuture;
 use listener::{Connection, Limiter, Listening, ServerTls, serve_listener};
+use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use smtp::Role;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::task::JoinSet;
 
+use cluster::environment::AnyListener;
 use cluster::{Cluster, StartError};
 use config::PlainLogin;
 
@@ -27,37 +31,33 @@ pub(crate) fn bind_all<'a>(
             tls: Arc::clone(tls),
             limiter: Limiter::new(connections_max(), CONNECTIONS_PER_ADDRESS_MAX),
         };
-        let listen = &cluster.config.listen;
         let hostname: Arc<str> = cluster.config.hostname.as_str().into();
         let roles = [
-            ("smtp", listen.smtp, false, Role::Relay),
-            ("submission", listen.submission, false, Role::Submission),
-            ("submissions", listen.submissions, true, Role::Submission),
-            ("lmtp", listen.lmtp, false, Role::Lmtp),
+            ("smtp", false, Role::Relay),
+            ("submission", false, Role::Submission),
+            ("submissions", true, Role::Submission),
+            ("lmtp", false, Role::Lmtp),
         ];
-        for (service, address, implicit_tls, role) in roles {
+        for (service, implicit_tls, role) in roles {
             let context = smtp::Context {
                 store: cluster.store.clone(),
                 hostname: Arc::clone(&hostname),
                 role,
             };
             let serve = move |connection: Connection| smtp::serve(connection, context.clone());
-            bind.serve(service, address, implicit_tls, smtp::BUSY, serve, listeners)
-                .await?;
+            bind.serve(service, implicit_tls, smtp::BUSY, serve, listeners).await?;
         }
         let imap = imap::Context::new(cluster.store.clone());
-        for (service, address, implicit_tls) in [("imap", listen.imap, false), ("imaps", listen.imaps, true)] {
+        for (service, implicit_tls) in [("imap", false), ("imaps", true)] {
             let context = imap.clone();
             let serve = move |connection: Connection| imap::serve(connection, context.clone());
-            bind.serve(service, address, implicit_tls, imap::BUSY, serve, listeners)
-                .await?;
+            bind.serve(service, implicit_tls, imap::BUSY, serve, listeners).await?;
         }
         let pop3 = pop3::Context::new(cluster.store.clone(), &cluster.config.hostname);
-        for (service, address, implicit_tls) in [("pop3", listen.pop3, false), ("pop3s", listen.pop3s, true)] {
+        for (service, implicit_tls) in [("pop3", false), ("pop3s", true)] {
             let context = pop3.clone();
             let serve = move |connection: Connection| pop3::serve(connection, context.clone());
-            bind.serve(service, address, implicit_tls, POP3_BUSY, serve, listeners)
-                .await?;
+            bind.serve(service, implicit_tls, POP3_BUSY, serve, listeners).await?;
         }
         Ok(())
     })
@@ -84,42 +84,72 @@ impl Binding {
     async fn serve<F: Future<Output = ()> + Send + 'static>(
         &self,
         service: &'static str,
-        address: Option<SocketAddr>,
         implicit_tls: bool,
         busy: &'static [u8],
-        serve: impl Fn(Connection) -> F + Send + Sync + 'static,
+        serve: impl Fn(Connection) -> F + Clone + Send + Sync + 'static,
         listeners: &mut JoinSet<()>,
     ) -> Result<(), StartError> {
-        let Some(address) = address else { return Ok(()) };
-        let listener = self
-            .cluster
-            .network
-            .listen(address)
-            .await
-            .map_err(|error| StartError::Bind {
-                service,
-                address,
-                error,
-            })?;
-        tracing::debug!(service, %address, "listening");
         let plain_login = match self.cluster.config.plain_login {
             PlainLogin::Loopback => listener::PlainLogin::Loopback,
             PlainLogin::Never => listener::PlainLogin::Never,
             PlainLogin::Always => listener::PlainLogin::Always,
         };
-        let listening = Listening {
-            tls: Some(Arc::clone(&self.tls)),
-            implicit_tls,
-            plain_login,
-        };
-        listeners.spawn(serve_listener(
-            listener,
-            listening,
-            self.limiter.listener(),
-            busy,
-            self.cluster.shutdown.clone(),
-            serve,
-        ));
+        for address in self.cluster.config.listen.addresses(service) {
+            let bound = self.bind(address).await.map_err(|error| StartError::Bind {
+                service,
+                address,
+                error: with_cure(error, service),
+            });
+            let Some(listener) = bound? else {
+                tracing::info!(service, %address, "not listening: this machine has no IPv6");
+                continue;
+            };
+            tracing::debug!(service, %address, "listening");
+            let listening = Listening {
+                tls: Some(Arc::clone(&self.tls)),
+                implicit_tls,
+                plain_login,
+            };
+            listeners.spawn(serve_listener(
+                listener,
+                listening,
+                self.limiter.listener(),
+                busy,
+                self.cluster.shutdown.clone(),
+                serve.clone(),
+            ));
+        }
         Ok(())
     }
+
+    /// `None` for the IPv6 half of a pair on a machine without IPv6.
+    async fn bind(&self, address: SocketAddr) -> io::Result<Option<AnyListener>> {
+        if !self.cluster.config.listen.is_ipv6_only(address) {
+            return self.cluster.network.listen(address).await.map(Some);
+        }
+        match bind_ipv6_only(address) {
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => Ok(None),
+            bound => Ok(Some(Box::new(bound?))),
+        }
+    }
+}
+
+fn bind_ipv6_only(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    socket2::SockRef::from(&socket).set_only_v6(true)?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
+}
+
+const BACKLOG: u32 = 1024;
+
+fn with_cure(error: io::Error, service: &str) -> io::Error {
+    let cure = match error.kind() {
+        io::ErrorKind::AddrInUse => "stop the program that uses it (`ss -ltnp`)",
+        io::ErrorKind::PermissionDenied => "grant CAP_NET_BIND_SERVICE for ports below 1024",
+        io::ErrorKind::AddrNotAvailable => "add the address to an interface of this machine",
+        _ => return error,
+    };
+    io::Error::new(error.kind(), format!("{error}: {cure}, or change listen.{service}"))
 }

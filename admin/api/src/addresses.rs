@@ -68,6 +68,23 @@ pub struct ListChange {
     pub remove: Vec<String>,
 }
 
+/// For [`crate::endpoints::ADDRESS`]: whether an address receives mail, and what names it or one of its subaddresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct References {
+    /// The address is in a local domain, and nobody receives its mail.
+    pub unknown: bool,
+    /// Aliases that have it as a target.
+    pub aliases: Vec<String>,
+    /// Lists that have it as a member or as their owner.
+    pub lists: Vec<String>,
+    /// Accounts that forward to it.
+    pub forwarded_from: Vec<String>,
+    /// Domains whose catch-all address it is.
+    pub catch_all_of: Vec<String>,
+    /// Settings whose value it is.
+    pub settings: Vec<String>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

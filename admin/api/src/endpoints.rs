@@ -58,6 +58,8 @@ endpoints! {
     /// Cancel a move (`account move --stop`).
     STOP_ACCOUNT_MOVE = Delete "/v1/accounts/{address}/move", str, () => ();
 
+    /// Show whether an address receives mail, and what refers to it (`account show`).
+    ADDRESS = Get "/v1/addresses/{address}", str, () => References;
     /// List the aliases (`alias list`).
     ALIASES = Get "/v1/aliases", (), () => Vec<Alias>;
     /// Create or replace an alias (`alias set`).

@@ -269,4 +269,9 @@ health_codes! {
     WitnessMissing = "WITNESS_MISSING", Warning,
         "Add a site within 150 ms round-trip time; a single small node is enough. Until then, use \
          `everpost site fail-over SITE`.";
+
+    /// `listen.lmtp` is on port 25, on every interface or on a public address. LMTP has no login and trusts its
+    /// clients. See [Using another MTA in front](../start/production.md#using-another-mta-in-front).
+    LmtpExposed = "LMTP_EXPOSED", Warning,
+        "Set `listen.lmtp` to a loopback or private address with port 24, and restart the node.";
 }

@@ -11,9 +11,10 @@ mod queue;
 mod relocations;
 mod routes;
 pub mod settings;
+pub mod values;
 mod ways;
 
-pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting};
+pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting, References};
 pub use self::endpoint::{Description, Endpoint, Method};
 pub use self::groups::{Alone, GroupStatus, Merged};
 pub use self::health::{HealthCode, HealthEntry};

@@ -108,7 +108,7 @@ pub enum Scope {
 /// The type of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ValueType {
-    /// A number of seconds, or [`NEVER`].
+    /// A duration, stored as a number of seconds, or [`NEVER`].
     Seconds {
         /// The smallest valid number.
         min: u64,
@@ -179,7 +179,10 @@ impl Definition {
 impl fmt::Display for ValueType {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Seconds { min } => write!(f, "a number of seconds, at least {min}, or `{NEVER}`"),
+            Self::Seconds { min } => write!(
+                f,
+                "a duration such as 24h or a number of seconds, at least {min}, or `{NEVER}`"
+            ),
             Self::Count(unit) => write!(f, "a number of {unit}, at least 1"),
             Self::Address => f.write_str("a mail address"),
             Self::Route => f.write_str("a route, as for `everpost route set`"),

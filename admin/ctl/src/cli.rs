@@ -1,15 +1,22 @@
 //! The grammar of the command line: `everpost NOUN VERB`.
 
+mod examples;
+mod local;
 mod queue;
 mod sites;
 
-use std::path::PathBuf;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use sites::{Mirror, Site, Whose};
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use admin_api::values::{parse_duration, parse_size};
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
 
 /// A replicated mail server: every node runs every service, and every message is stored on three nodes.
 #[derive(Debug, Parser)]
@@ -21,9 +28,54 @@ pub struct Cli {
     /// The data directory of the node to contact, or a quickstart directory.
     #[arg(long, global = true, env = "EVERPOST_DIR", default_value = "everpost-data")]
     pub dir: PathBuf,
+    /// Whether `dir` comes from the command line.
+    #[arg(skip)]
+    is_dir_given: bool,
+    /// The node's configuration file. `run`, `config check`, `cluster init` and `node join` need it; other commands
+    /// take the data directory from it, unless `--dir` is given.
+    #[arg(long, global = true)]
+    pub config: Option<PathBuf>,
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
+}
+
+impl Cli {
+    /// Parses a command line.
+    ///
+    /// # Errors
+    /// A usage error, or the help or version text.
+    pub fn from_args(args: impl IntoIterator<Item = impl Into<OsString> + Clone>) -> Result<Self, clap::Error> {
+        let matches = examples::add(Self::command(), "").try_get_matches_from(args);
+        let matches = matches.map_err(|error| {
+            // The standard library's words for a malformed integer.
+            let text = error.to_string();
+            match text.strip_prefix("error: ") {
+                Some(text) if text.contains("invalid digit found in string") => clap::Error::raw(
+                    ErrorKind::ValueValidation,
+                    text.replace("invalid digit found in string", "expected a whole number"),
+                ),
+                _ => error,
+            }
+        })?;
+        Ok(Self {
+            is_dir_given: matches.value_source("dir") == Some(ValueSource::CommandLine),
+            ..Self::from_arg_matches(&matches)?
+        })
+    }
+
+    /// The configuration file whose data directory replaces `dir`.
+    #[must_use]
+    pub fn config_for_dir(&self) -> Option<&Path> {
+        let needs_no_dir = matches!(
+            self.command,
+            Command::Run
+                | Command::Config(_)
+                | Command::Cluster(Cluster::Init { .. })
+                | Command::Node(Node::Join { .. })
+        );
+        self.config.as_deref().filter(|_| !needs_no_dir && !self.is_dir_given)
+    }
 }
 
 const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 67 no such object, 69 cluster unreachable \
@@ -36,13 +88,15 @@ pub enum Command {
     /// Start a complete site on this machine, ready for mail clients.
     Quickstart(Quickstart),
     /// Run one node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
-    Run {
-        /// The node's configuration file.
-        #[arg(long)]
-        config: PathBuf,
-    },
-    /// Show nodes, groups, replicas, disk usage and health problems.
+    Run,
+    /// Check a node's configuration file.
+    #[command(subcommand)]
+    Config(Config),
+    /// Show whether mail works, how many nodes may fail, and each health problem.
     Status {
+        /// Also show the Raft state of each group on this node.
+        #[arg(long, conflicts_with = "wan")]
+        groups: bool,
         /// Show the connections between sites instead.
         #[arg(long)]
         wan: bool,
@@ -131,10 +185,18 @@ pub enum QuickstartCommand {
     Stop,
     /// Start one node that is not running.
     Start {
-        /// The node's number, starting at 1.
-        #[arg(long)]
+        /// The node's name or number.
+        #[arg(long, value_parser = quickstart_node)]
         node: u64,
     },
+}
+
+/// `everpost config VERB`
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub enum Config {
+    /// Check the file given with `--config`, the `EVERPOST_*` variables and the TLS files, without starting a node.
+    /// Exits with 78 if anything is wrong.
+    Check,
 }
 
 /// `everpost cluster VERB`
@@ -142,9 +204,6 @@ pub enum QuickstartCommand {
 pub enum Cluster {
     /// Initialize the first node of a new cluster. Start it afterwards with `everpost run`.
     Init {
-        /// The node's configuration file.
-        #[arg(long)]
-        config: PathBuf,
         /// The node's name.
         #[arg(long, default_value = "node-1")]
         name: String,
@@ -177,11 +236,11 @@ pub enum Uplink {
     Drain {
         /// The uplink's name.
         uplink: String,
-        /// The node's number.
+        /// The node's name or number.
         #[arg(long)]
-        node: u64,
+        node: String,
         /// For how long, such as 90s, 10m or 2h.
-        #[arg(long = "for", value_name = "TIME", default_value = "1h", value_parser = time)]
+        #[arg(long = "for", value_name = "TIME", default_value = "1h", value_parser = parse_duration)]
         time: Duration,
         /// Return the uplink to service now.
         #[arg(long, conflicts_with = "time")]
@@ -192,19 +251,18 @@ pub enum Uplink {
     },
 }
 
-/// Parses a duration in seconds, minutes or hours.
-fn time(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = match text.get(digits.len()..) {
-        Some("" | "s") => 1,
-        Some("m") => 60,
-        Some("h") => 3600,
-        _ => return Err("expected a number followed by s, m or h, such as 90s".to_owned()),
-    };
-    let number: u32 = digits
-        .parse()
-        .map_err(|_| "a duration must begin with a number, such as 90s".to_owned())?;
-    Ok(Duration::from_secs(u64::from(number) * unit))
+/// A quickstart names its nodes `node-1`, `node-2` and so on.
+fn quickstart_node(text: &str) -> Result<u64, &'static str> {
+    let number = text.strip_prefix("node-").unwrap_or(text).parse();
+    number.map_err(|_| "expected a name or number such as node-2 or 2")
+}
+
+/// Tables show group 0 as `directory`.
+fn group_number(text: &str) -> Result<u32, &'static str> {
+    match text {
+        "directory" => Ok(0),
+        _ => text.parse().map_err(|_| "expected a group's number, or `directory`"),
+    }
 }
 
 /// `everpost node VERB`
@@ -225,22 +283,19 @@ pub enum Node {
         /// The token printed by `everpost node add`.
         #[arg(long)]
         token: String,
-        /// The node's configuration file.
-        #[arg(long)]
-        config: PathBuf,
     },
     /// List the nodes.
     List,
     /// Move a node's replicas and duties to other nodes. It continues to serve mail clients.
     Drain {
-        /// The node's number.
-        node: u64,
+        /// The node's name or number.
+        node: String,
         /// Cancel the drain and return the node to service.
         #[arg(long, conflicts_with_all = ["to", "force"])]
         undo: bool,
         /// The node that replaces it (default: any).
         #[arg(long)]
-        to: Option<u64>,
+        to: Option<String>,
         /// Drain even if too few other nodes remain, leaving fewer replicas.
         #[arg(long)]
         force: bool,
@@ -253,11 +308,11 @@ pub enum Node {
     },
     /// Replace a node, which may be dead, with a new one, and remove the old node.
     Replace {
-        /// The number of the node to replace.
-        node: u64,
-        /// The number of the replacement node. If omitted, a join token for a new node is created.
+        /// The name or number of the node to replace.
+        node: String,
+        /// The name or number of the replacement node. If omitted, a join token for a new node is created.
         #[arg(long)]
-        with: Option<u64>,
+        with: Option<String>,
         /// The name of the new node, if a token is created.
         #[arg(long, conflicts_with = "with")]
         name: Option<String>,
@@ -270,8 +325,8 @@ pub enum Node {
     },
     /// Remove a drained or dead node. Its number is never reused.
     Remove {
-        /// The node's number.
-        node: u64,
+        /// The node's name or number.
+        node: String,
         /// Remove the node even if data may be lost.
         #[arg(long)]
         force: bool,
@@ -288,7 +343,7 @@ pub struct Consent {
     #[arg(long)]
     pub dry_run: bool,
     /// Do not ask for confirmation.
-    #[arg(long)]
+    #[arg(short, long)]
     pub yes: bool,
 }
 
@@ -300,14 +355,14 @@ pub enum Group {
     /// Move a group's voter from one node to another. The group stays pinned until `unpin`.
     Move {
         /// The group's number.
-        #[arg(long)]
+        #[arg(long, value_parser = group_number)]
         group: u32,
-        /// The current voter.
+        /// The current voter's name or number.
         #[arg(long)]
-        from: u64,
-        /// The new voter.
+        from: String,
+        /// The new voter's name or number.
         #[arg(long)]
-        to: u64,
+        to: String,
         /// Do not wait for completion.
         #[arg(long)]
         no_wait: bool,
@@ -315,20 +370,20 @@ pub enum Group {
     /// Exclude a group from automatic rebalancing.
     Pin {
         /// The group's number.
-        #[arg(long)]
+        #[arg(long, value_parser = group_number)]
         group: u32,
     },
     /// Include a group in automatic rebalancing again.
     Unpin {
         /// The group's number.
-        #[arg(long)]
+        #[arg(long, value_parser = group_number)]
         group: u32,
     },
     /// Recover a group from this node's replica after a majority of its voters is permanently lost.
     #[command(group = clap::ArgGroup::new("which").required(true))]
     Recover {
         /// The group's number; 0 is the directory, which must be recovered first.
-        #[arg(long, group = "which")]
+        #[arg(long, group = "which", value_parser = group_number)]
         group: Option<u32>,
         /// Recover every group that has lost its quorum.
         #[arg(long, group = "which")]
@@ -407,7 +462,7 @@ pub enum Domain {
         #[arg(long)]
         dry_run: bool,
         /// Do not ask for confirmation.
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }
@@ -422,8 +477,8 @@ pub enum Account {
         /// The source of the password.
         #[command(flatten)]
         password: Password,
-        /// The storage quota in bytes (default: unlimited).
-        #[arg(long)]
+        /// The storage quota, such as 5GB or 2GiB (default: unlimited). `--quota` is the same option.
+        #[arg(long, alias = "quota", value_name = "SIZE", value_parser = parse_size)]
         quota_bytes: Option<u64>,
         /// The site that stores its mailboxes (default: the site of the contacted node).
         #[arg(long)]
@@ -431,6 +486,11 @@ pub enum Account {
     },
     /// List the accounts.
     List,
+    /// Show an account, with the aliases, lists and forwardings that lead to it.
+    Show {
+        /// The address.
+        address: String,
+    },
     /// Set an account's password.
     Passwd {
         /// The address.
@@ -443,8 +503,8 @@ pub enum Account {
     Quota {
         /// The address.
         address: String,
-        /// The quota in bytes.
-        #[arg(required_unless_present = "unlimited")]
+        /// The quota, such as 5GB or 2GiB. With 0 the account receives no mail.
+        #[arg(required_unless_present = "unlimited", value_name = "SIZE", value_parser = parse_size)]
         bytes: Option<u64>,
         /// Remove the quota.
         #[arg(long, conflicts_with = "bytes")]
@@ -529,7 +589,7 @@ pub enum Alias {
         #[arg(long)]
         dry_run: bool,
         /// Do not ask for confirmation.
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }
@@ -583,7 +643,7 @@ pub enum List {
         #[arg(long)]
         dry_run: bool,
         /// Do not ask for confirmation.
-        #[arg(long)]
+        #[arg(short, long)]
         yes: bool,
     },
 }
@@ -613,140 +673,5 @@ pub enum Recover {
     },
 }
 
-/// Commands that the binary carries out itself.
-#[derive(Debug)]
-pub enum Local {
-    /// `quickstart`
-    Quickstart {
-        /// The quickstart's directory.
-        dir: PathBuf,
-        /// What was asked for.
-        options: Quickstart,
-        /// Print JSON.
-        json: bool,
-    },
-    /// `run`
-    Run {
-        /// The node's configuration file.
-        config: PathBuf,
-    },
-    /// `cluster init`
-    ClusterInit {
-        /// The node's configuration file.
-        config: PathBuf,
-        /// The node's name.
-        name: String,
-        /// The site's name.
-        site: String,
-        /// How many mailbox groups the site has.
-        mailbox_groups: u32,
-    },
-    /// `node join`
-    NodeJoin {
-        /// The token.
-        token: String,
-        /// The node's configuration file.
-        config: PathBuf,
-    },
-    /// `recover mail`
-    RecoverMail {
-        /// The node's data directory.
-        from_blobs: PathBuf,
-        /// Where to write.
-        to: PathBuf,
-    },
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::CommandFactory;
-
-    #[test]
-    fn the_grammar_is_consistent() {
-        Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn the_help_of_setting_set_describes_the_settings() {
-        let help = Cli::try_parse_from(["everpost", "setting", "set", "--help"])
-            .unwrap_err()
-            .to_string();
-        for expected in ["pace.DOMAIN, pace.*", "at least 10, or `never`", "Default: 86400."] {
-            assert!(help.contains(expected), "{help}");
-        }
-    }
-
-    #[test]
-    fn the_commands_of_the_documentation_parse() {
-        for line in [
-            "everpost quickstart --nodes 3 --detach",
-            "everpost quickstart stop --dir x",
-            "everpost quickstart start --dir x --node 2",
-            "everpost status --json",
-            "everpost account add a@b.example --password-file f",
-            "everpost alias set info@b.example a@b.example c@b.example",
-            "everpost alias remove info@b.example --dry-run",
-            "everpost domain remove b.example --yes",
-            "everpost domain set b.example --catch-all a@b.example",
-            "everpost domain set b.example --no-catch-all",
-            "everpost account forward a@b.example --to c@b.example --to d@e.example --keep-copy",
-            "everpost account forward a@b.example --stop",
-            "everpost account forward a@b.example --json",
-            "everpost list add all@b.example --owner a@b.example --post domains c@b.example d@e.example",
-            "everpost list set all@b.example --owner a@b.example --post anyone",
-            "everpost list members all@b.example --add f@b.example --remove c@b.example",
-            "everpost list members all@b.example",
-            "everpost list remove all@b.example --yes",
-            "everpost node join --token t --config c.toml",
-            "everpost quickstart --sites 2",
-            "everpost site add berlin --mailbox-groups 4",
-            "everpost site token berlin node-4",
-            "everpost site remove berlin --dry-run",
-            "everpost site ping berlin --count 3",
-            "everpost site drill --fail dsl --for 60s",
-            "everpost uplink drain dsl --node 1 --for 2h",
-            "everpost uplink drain dsl --node 1 --undo",
-            "everpost node add node-4 --site berlin",
-            "everpost account add a@b.example --site berlin",
-            "everpost account move a@b.example --site berlin --no-wait",
-            "everpost account move a@b.example --group 3",
-            "everpost account move a@b.example --stop",
-            "everpost node drain 2",
-            "everpost node drain 2 --to 4 --no-wait",
-            "everpost node drain 2 --undo",
-            "everpost node replace 2 --with 4 --yes",
-            "everpost node replace 2 --name mx9",
-            "everpost node remove 2 --dry-run --json",
-            "everpost group list",
-            "everpost group move --group 3 --from 1 --to 4",
-            "everpost group unpin --group 3",
-            "everpost group recover --group 3 --dry-run",
-            "everpost group recover --all --yes --json",
-            "everpost cluster recover --dry-run",
-            "everpost setting set replace_after 3600",
-            "everpost setting clear replace_after",
-            "everpost check --json",
-            "everpost recover mail --from-blobs d --to out",
-        ] {
-            assert!(Cli::try_parse_from(line.split(' ')).is_ok(), "{line}");
-        }
-        for line in [
-            "everpost quickstart --nodes 0",
-            "everpost domain set b.example",
-            "everpost domain set b.example --catch-all a@b.example --no-catch-all",
-            "everpost account forward a@b.example --to c@b.example --stop",
-            "everpost account forward a@b.example --keep-copy",
-            "everpost account move a@b.example",
-            "everpost site drill --fail dsl --for soon",
-            "everpost uplink drain dsl",
-            "everpost account move a@b.example --site berlin --stop",
-            "everpost list set all@b.example",
-            "everpost group recover",
-            "everpost group recover --all --group 3",
-            "everpost list add all@b.example --owner a@b.example --post nobody",
-        ] {
-            assert!(Cli::try_parse_from(line.split(' ')).is_err(), "{line}");
-        }
-    }
-}
+mod tests;

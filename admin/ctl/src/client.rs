@@ -60,7 +60,8 @@ impl Client {
         Err(Failure::new(
             Exit::Unreachable,
             format!(
-                "no running node has its admin socket in {}: start the node, or specify its data directory with --dir",
+                "no running node has its admin socket in {}: start the node, or specify its data directory with --dir \
+                 or its configuration file with --config",
                 dir.display()
             ),
         ))
@@ -93,7 +94,12 @@ impl Client {
             self.exchange(endpoint.method.as_str(), &endpoint.path, body),
         )
         .await
-        .unwrap_or_else(|_| Err(Failure::new(Exit::TryAgain, "the node did not answer in time")))
+        .unwrap_or_else(|_| {
+            Err(Failure::new(
+                Exit::TryAgain,
+                "the node did not answer in time: check `everpost status`, and run the command again",
+            ))
+        })
     }
 
     async fn exchange<T: DeserializeOwned>(&self, method: &str, path: &str, body: Vec<u8>) -> Result<T, Failure> {

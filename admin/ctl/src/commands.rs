@@ -1,6 +1,8 @@
 //! Commands that call a node's admin API.
 
+mod accounts;
 mod addresses;
+mod by_group;
 mod drills;
 mod islands;
 mod matrix;
@@ -11,34 +13,60 @@ mod recovery;
 mod relocations;
 mod routes;
 mod sites;
+mod status;
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::{BufRead, IsTerminal};
 use std::time::Duration;
 
+use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
 
-use crate::cli::{Account, Alias, Cli, Cluster, Command, Domain, Local, Node, Password, Recover, Uplink};
+use crate::cli::{Account, Alias, Cli, Cluster, Command, Config, Domain, Local, Node, Recover, Uplink};
 use crate::client::Client;
 use crate::output::{self, octets};
-use crate::{Exit, Failure};
+use crate::{Exit, Failure, password};
 
 pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
-    let Cli { json, dir, command } = cli;
+    let has_dir_of_config = cli.config_for_dir().is_some();
+    let Cli {
+        json,
+        dir,
+        config,
+        command,
+        ..
+    } = cli;
+    let missing = "this command needs the node's configuration file: add --config FILE";
+    let config = config.ok_or_else(|| Failure::new(Exit::Usage, missing));
     let local = match command {
-        Command::Quickstart(options) => Local::Quickstart { dir, options, json },
-        Command::Run { config } => Local::Run { config },
+        Command::Quickstart(options) if !has_dir_of_config => Local::Quickstart { dir, options, json },
+        // The data directories of a quickstart's nodes are in its directory.
+        Command::Quickstart(options) => match dir.parent().filter(|dir| dir.join("quickstart.json").exists()) {
+            Some(dir) => Local::Quickstart {
+                dir: dir.to_owned(),
+                options,
+                json,
+            },
+            None => {
+                let text = format!(
+                    "{} belongs to no quickstart: choose its directory with --dir",
+                    config?.display()
+                );
+                return Err(Failure::new(Exit::Usage, text));
+            }
+        },
+        Command::Run => Local::Run { config: config? },
+        Command::Config(Config::Check) => Local::ConfigCheck { config: config?, json },
         Command::Cluster(Cluster::Init {
-            config,
             name,
             site,
             mailbox_groups,
         }) => Local::ClusterInit {
-            config,
+            config: config?,
             name,
             site,
             mailbox_groups,
         },
-        Command::Node(Node::Join { token, config }) => Local::NodeJoin { token, config },
+        Command::Node(Node::Join { token }) => Local::NodeJoin { token, config: config? },
         Command::Recover(Recover::Mail { from_blobs, to }) => Local::RecoverMail { from_blobs, to },
         command => {
             let ask = Session {
@@ -133,8 +161,8 @@ struct Session {
 impl Session {
     async fn carry_out(&self, command: Command) -> Result<(), Failure> {
         match command {
-            Command::Status { wan: false } => self.status().await,
-            Command::Status { wan: true } => self.ways().await,
+            Command::Status { wan: false, groups } => self.status(groups).await,
+            Command::Status { wan: true, .. } => self.ways().await,
             Command::Uplink(Uplink::List) => self.uplinks().await,
             Command::Uplink(Uplink::Test { domain }) => self.test_uplinks(&domain).await,
             Command::Uplink(Uplink::Drain {
@@ -145,7 +173,8 @@ impl Session {
                 force,
             }) => {
                 let time = if undo { Duration::ZERO } else { time };
-                self.drain_uplink(node, &uplink, time, force).await
+                self.drain_uplink(self.node_id(&node).await?, &uplink, time, force)
+                    .await
             }
             Command::Site(command) => self.site(command).await,
             Command::Mirror(command) => self.mirror(command).await,
@@ -158,15 +187,23 @@ impl Session {
                 force,
                 no_wait,
                 consent,
-            }) => self.drain(node, undo, to, force, no_wait, consent).await,
+            }) => {
+                let (node, to) = (self.node_id(&node).await?, self.optional_node_id(to).await?);
+                self.drain(node, undo, to, force, no_wait, consent).await
+            }
             Command::Node(Node::Replace {
                 node,
                 with,
                 name,
                 force,
                 consent,
-            }) => self.replace(node, with, name, force, consent).await,
-            Command::Node(Node::Remove { node, force, consent }) => self.remove_node(node, force, consent).await,
+            }) => {
+                let (node, with) = (self.node_id(&node).await?, self.optional_node_id(with).await?);
+                self.replace(node, with, name, force, consent).await
+            }
+            Command::Node(Node::Remove { node, force, consent }) => {
+                self.remove_node(self.node_id(&node).await?, force, consent).await
+            }
             Command::Cluster(Cluster::Recover { consent }) => self.recover(None, consent).await,
             Command::Group(command) => self.group(command).await,
             Command::Setting(command) => self.setting(command).await,
@@ -180,83 +217,6 @@ impl Session {
             // The others were handed on before a node was looked for.
             _ => Err(Failure::new(Exit::Usage, "this command does not contact a node")),
         }
-    }
-
-    async fn status(&self) -> Result<(), Failure> {
-        let status = self.client.call(endpoints::STATUS).await?;
-        if self.json {
-            return output::json(&status);
-        }
-        output::line(&format!(
-            "everpost {}: {} (node {}, cluster {})",
-            status.version,
-            word(status.health),
-            status.node,
-            status.cluster.get(..8).unwrap_or(&status.cluster)
-        ));
-        for check in &status.checks {
-            output::line(&format!(
-                "  {} {}: {} {}",
-                word(check.severity),
-                check.code,
-                check.message,
-                check.advice
-            ));
-        }
-        output::line("");
-        self.print_nodes(&status.nodes);
-        output::line("");
-        let group = |group: &api::GroupStatus| {
-            vec![
-                if group.group == 0 {
-                    "directory".to_owned()
-                } else {
-                    group.group.to_string()
-                },
-                group.role.clone(),
-                group.leader.map_or_else(|| "-".to_owned(), |leader| leader.to_string()),
-                group.term.to_string(),
-                group.applied.to_string(),
-                numbers(&group.voters),
-                group
-                    .lag
-                    .iter()
-                    .map(|(node, lag)| format!("{node}:{lag}"))
-                    .collect::<Vec<_>>()
-                    .join(" "),
-                group.digest.get(..8).unwrap_or_default().to_owned(),
-            ]
-        };
-        output::table(
-            &[
-                "GROUP",
-                "ROLE HERE",
-                "LEADER",
-                "TERM",
-                "APPLIED",
-                "VOTERS",
-                "LAG",
-                "DIGEST",
-            ],
-            &status.groups.iter().map(group).collect::<Vec<_>>(),
-            "no groups",
-        );
-        for line in islands::lines(&status.groups, recovery::now()) {
-            output::line(&line);
-        }
-        output::line("");
-        output::line(&format!(
-            "blobs {} ({}), under-replicated {}, corrupt {}, journal {}; index {}; disk free {}",
-            status.blobs.count,
-            octets(status.blobs.bytes),
-            status.blobs.under_replicated,
-            status.blobs.corrupt,
-            status.blobs.journal_backlog,
-            octets(status.disk.index_bytes),
-            octets(status.disk.free_bytes),
-        ));
-        output::line(&queue::in_short(&status));
-        Ok(())
     }
 
     async fn nodes(&self) -> Result<(), Failure> {
@@ -309,7 +269,9 @@ impl Session {
     async fn domain(&self, command: Domain) -> Result<(), Failure> {
         match command {
             Domain::Add { domain } => {
-                let request = api::NewDomain { domain };
+                let request = api::NewDomain {
+                    domain: clean_address(&domain),
+                };
                 let done = format!("domain {} added", request.domain);
                 self.change(endpoints::ADD_DOMAIN, &request, &done).await?;
                 let postmaster_missing = api::HealthCode::PostmasterMissing.entry().code;
@@ -366,7 +328,7 @@ impl Session {
                 quota_bytes,
                 site,
             } => {
-                let password = read_password(password)?;
+                let (address, password) = (clean_address(&address), password::read(password)?);
                 let done = format!("account {address} added");
                 let request = api::NewAccount {
                     address,
@@ -374,11 +336,14 @@ impl Session {
                     quota_bytes,
                     site,
                 };
-                self.change(endpoints::ADD_ACCOUNT, &request, &done).await
+                self.change(endpoints::ADD_ACCOUNT, &request, &done).await?;
+                accounts::warn_of_small_quota(&request.address, quota_bytes);
+                Ok(())
             }
+            Account::Show { address } => self.show_account(&address).await,
             Account::Passwd { address, password } => {
                 let request = api::NewPassword {
-                    password: read_password(password)?,
+                    password: password::read(password)?,
                 };
                 self.change(
                     endpoints::SET_PASSWORD.at(&address),
@@ -394,7 +359,9 @@ impl Session {
                     None => format!("{address} has no quota"),
                 };
                 let request = api::NewQuota { quota_bytes: bytes };
-                self.change(endpoints::SET_QUOTA.at(&address), &request, &done).await
+                self.change(endpoints::SET_QUOTA.at(&address), &request, &done).await?;
+                accounts::warn_of_small_quota(&address, bytes);
+                Ok(())
             }
             Account::Forward {
                 address,
@@ -426,42 +393,17 @@ impl Session {
                         .await
                 }
             },
-            Account::List => {
-                let accounts = self.client.call(endpoints::ACCOUNTS).await?;
-                if self.json {
-                    return output::json(&accounts);
-                }
-                let row = |row: &api::Account| {
-                    vec![
-                        row.address.clone(),
-                        row.messages.to_string(),
-                        octets(row.used_bytes),
-                        row.quota_bytes.map_or_else(|| "-".to_owned(), octets),
-                        row.site.clone(),
-                        row.group.to_string(),
-                        row.state.clone(),
-                    ]
-                };
-                let rows: Vec<_> = accounts.iter().map(row).collect();
-                let empty = "no accounts: add one with `everpost account add`";
-                output::table(
-                    &["ADDRESS", "MESSAGES", "USED", "QUOTA", "SITE", "GROUP", "STATE"],
-                    &rows,
-                    empty,
-                );
-                Ok(())
-            }
+            Account::List => self.list_accounts().await,
         }
     }
 
     /// Shows what will go, asks, and removes it.
     async fn remove<T: Removable>(&self, name: &str, dry_run: bool, yes: bool) -> Result<(), Failure> {
-        let rows = self.client.call(T::LIST).await?;
-        let row = rows
-            .iter()
-            .find(|row| row.name().eq_ignore_ascii_case(name))
-            .ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no {} {name}", T::KIND)))?;
-        let (name, plan) = (row.name(), row.plan());
+        let row = addresses::named(self.client.call(T::LIST).await?, name)?;
+        let (name, mut plan) = (output::visible(row.name()), output::visible(&row.plan()));
+        if row.name().contains('@') {
+            plan += &self.references_to(row.name()).await;
+        }
         if dry_run && self.json {
             return output::json(&serde_json::json!({ "would_remove": row, "plan": plan }));
         }
@@ -469,19 +411,22 @@ impl Session {
         if dry_run {
             return Ok(());
         }
-        if !yes && !confirmed(&format!("Type {name} to continue: "), name)? {
+        if !yes && !confirmed(&format!("Type {name} to continue: "), &name)? {
             return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
         }
         let done = format!("{} {name} removed", T::KIND);
-        self.change(T::REMOVE.at(name), &(), &done).await
+        self.change(T::REMOVE.at(row.name()), &(), &done).await
     }
 
     async fn alias(&self, command: Alias) -> Result<(), Failure> {
         match command {
             Alias::Set { address, targets } => {
+                let address = clean_address(&address);
                 let done = format!("alias {address} set");
-                self.change(endpoints::SET_ALIAS, &api::Alias { address, targets }, &done)
-                    .await
+                let request = api::Alias { address, targets };
+                self.change(endpoints::SET_ALIAS, &request, &done).await?;
+                self.warn_of_unknown(&request.targets).await;
+                Ok(())
             }
             Alias::Remove { address, dry_run, yes } => self.remove::<api::Alias>(&address, dry_run, yes).await,
             Alias::List => {
@@ -515,45 +460,8 @@ impl Session {
     }
 }
 
-fn word(health: api::Health) -> &'static str {
-    match health {
-        api::Health::Ok => "OK",
-        api::Health::Warning => "WARNING",
-        api::Health::Error => "ERROR",
-    }
-}
-
 fn numbers(values: &[u64]) -> String {
     values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
-}
-
-fn read_password(password: Password) -> Result<String, Failure> {
-    let unreadable = |what: &str, error: std::io::Error| Failure::new(Exit::Usage, format!("{what}: {error}"));
-    let text = match (password.password, password.password_file) {
-        (Some(password), _) => return Ok(password),
-        (None, Some(path)) => {
-            std::fs::read_to_string(&path).map_err(|error| unreadable(&path.display().to_string(), error))?
-        }
-        (None, None) => {
-            if std::io::stdin().is_terminal() {
-                prompt("Password (will be echoed): ");
-            }
-            let mut line = String::new();
-            std::io::stdin()
-                .lock()
-                .read_line(&mut line)
-                .map_err(|error| unreadable("standard input", error))?;
-            line
-        }
-    };
-    let first = text.lines().next().unwrap_or_default();
-    if first.is_empty() {
-        return Err(Failure::new(
-            Exit::Usage,
-            "the password is empty: give it on standard input or with --password-file",
-        ));
-    }
-    Ok(first.to_owned())
 }
 
 fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
@@ -563,17 +471,11 @@ fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
             "cannot ask for confirmation without a terminal: use --yes",
         ));
     }
-    prompt(question);
+    output::prompt(question);
     let mut line = String::new();
     std::io::stdin()
         .lock()
         .read_line(&mut line)
         .map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
     Ok(line.trim() == wanted)
-}
-
-fn prompt(text: &str) {
-    let mut stderr = std::io::stderr().lock();
-    let _ = stderr.write_all(text.as_bytes());
-    let _ = stderr.flush();
 }

@@ -11,6 +11,7 @@ pub mod exit;
 pub mod output;
 
 mod commands;
+mod password;
 
 use futures_util::future::BoxFuture;
 

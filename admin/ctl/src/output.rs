@@ -4,6 +4,7 @@
 
 use std::io::Write;
 
+use admin_api::values::is_invisible;
 use serde::Serialize;
 
 use crate::{Exit, Failure};
@@ -28,6 +29,27 @@ pub fn note(text: &str) {
     let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 
+/// Prints a question to standard error, without a line end.
+pub(crate) fn prompt(text: &str) {
+    let mut stderr = std::io::stderr().lock();
+    let _ = stderr.write_all(text.as_bytes());
+    let _ = stderr.flush();
+}
+
+/// Writes control characters, invisible ones and unusual spaces as `\u{feff}`.
+pub(crate) fn visible(text: &str) -> String {
+    let shown = |c: char| match c.is_control() || is_invisible(c) || (c.is_whitespace() && c != ' ') {
+        true => c.escape_unicode().to_string(),
+        false => c.to_string(),
+    };
+    text.chars().map(shown).collect()
+}
+
+/// `1 node`, `2 nodes`.
+pub(crate) fn count(number: u64, noun: &str) -> String {
+    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
+}
+
 /// Prints rows under their headings, aligned. Nothing but `empty` when there are no rows.
 pub fn table(headings: &[&str], rows: &[Vec<String>], empty: &str) {
     if rows.is_empty() {
@@ -42,8 +64,10 @@ pub fn table(headings: &[&str], rows: &[Vec<String>], empty: &str) {
 /// The lines of a table.
 #[must_use]
 pub fn table_lines(headings: &[&str], rows: &[Vec<String>]) -> Vec<String> {
+    let cells = |row: &Vec<String>| row.iter().map(|cell| visible(cell)).collect();
+    let rows: Vec<Vec<String>> = rows.iter().map(cells).collect();
     let mut widths: Vec<usize> = headings.iter().map(|heading| heading.chars().count()).collect();
-    for row in rows {
+    for row in &rows {
         for (width, cell) in widths.iter_mut().zip(row) {
             *width = (*width).max(cell.chars().count());
         }
@@ -85,6 +109,12 @@ mod tests {
     fn columns_align() {
         let lines = table_lines(&["A", "LONG"], &[vec!["xyz".into(), "1".into()]]);
         assert_eq!(lines, ["A    LONG", "xyz  1"]);
+    }
+
+    #[test]
+    fn invisible_characters_are_shown() {
+        let lines = table_lines(&["A"], &[vec!["\u{feff}\u{e4} b\u{a0}\u{202e}".into()]]);
+        assert_eq!(lines, ["A", "\\u{feff}\u{e4} b\\u{a0}\\u{202e}"]);
     }
 
     #[test]

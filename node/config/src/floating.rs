@@ -5,17 +5,7 @@ use crate::{Config, Role};
 /// What is wrong with the address in a configuration.
 pub(crate) fn wrong(config: &Config) -> Option<String> {
     let (at, address) = (&config.listen, config.listen.floating?);
-    let services = [
-        at.smtp,
-        at.submission,
-        at.submissions,
-        at.lmtp,
-        at.imap,
-        at.imaps,
-        at.pop3,
-        at.pop3s,
-    ];
-    let bound = || services.iter().flatten().map(std::net::SocketAddr::ip);
+    let bound = || at.mail().map(|(_, address)| address.ip());
     let why = if address.is_unspecified() || address.is_loopback() || address.is_multicast() || address.is_broadcast() {
         "it must be an unused address on the LAN"
     } else if !config.has_role(Role::Front) {

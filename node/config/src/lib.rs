@@ -4,16 +4,25 @@
 //! value names the file, the line and what is allowed.
 
 mod floating;
+mod listen;
+mod log;
+mod review;
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::io::Read;
+use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
+use admin_api::values;
 use core_types::Domain;
 use core_types::limits::UPLINKS_MAX;
 use directory::PasswordCost;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
+
+pub use self::listen::Listen;
+pub use self::log::Log;
+pub use self::review::Finding;
 
 /// Everything that is this node's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +48,7 @@ pub struct Config {
     #[serde(default)]
     pub log: Log,
     /// The index engine's cache in MiB.
-    #[serde(default = "default_cache_mib")]
+    #[serde(default = "default_cache_mib", deserialize_with = "size::<_, _, 20>")]
     pub index_cache_mib: u64,
     /// What hashing a password costs.
     #[serde(default)]
@@ -79,7 +88,8 @@ pub struct Uplink {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Relay {
-    /// DNS servers as `address:port`; the system's where none is named.
+    /// DNS servers; the system's where none is named.
+    #[serde(deserialize_with = "listen::name_servers")]
     pub dns: Vec<SocketAddr>,
     /// The port of other domains' servers: 25 but for tests.
     pub port: u16,
@@ -111,6 +121,7 @@ impl Default for Relay {
 #[serde(deny_unknown_fields, default)]
 pub struct PasswordHash {
     /// Memory in KiB, 8 to 1,048,576.
+    #[serde(deserialize_with = "size::<_, _, 10>")]
     pub memory_kib: u32,
     /// Passes over it, 1 to 64.
     pub passes: u32,
@@ -131,36 +142,6 @@ pub enum Role {
     Store,
     /// It serves mail programs.
     Front,
-}
-
-/// The sockets that a node listens on. What is not named is not bound.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Listen {
-    /// UDP, for the other nodes.
-    pub cluster: Option<SocketAddr>,
-    /// How the other nodes reach `cluster`, `host:port`, when it is another address.
-    pub cluster_advertised: Option<String>,
-    /// SMTP from the world, port 25.
-    pub smtp: Option<SocketAddr>,
-    /// Submission with STARTTLS, port 587.
-    pub submission: Option<SocketAddr>,
-    /// Submission with TLS, port 465.
-    pub submissions: Option<SocketAddr>,
-    /// LMTP, port 24.
-    pub lmtp: Option<SocketAddr>,
-    /// IMAP with STARTTLS, port 143.
-    pub imap: Option<SocketAddr>,
-    /// IMAP with TLS, port 993.
-    pub imaps: Option<SocketAddr>,
-    /// POP3 with STLS, port 110.
-    pub pop3: Option<SocketAddr>,
-    /// POP3 with TLS, port 995.
-    pub pop3s: Option<SocketAddr>,
-    /// Metrics and health over HTTP.
-    pub metrics: Option<SocketAddr>,
-    /// An address of the LAN that one of the live nodes that name it holds (Linux).
-    pub floating: Option<Ipv4Addr>,
 }
 
 /// A certificate chain and its key, PEM.
@@ -186,30 +167,11 @@ pub enum PlainLogin {
     Always,
 }
 
-/// What the log says.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct Log {
-    /// A filter as `tracing` reads it: `info`, or `info,smtp=debug`.
-    pub filter: String,
-    /// One JSON object a line, in place of text.
-    pub json: bool,
-}
-
-impl Default for Log {
-    fn default() -> Self {
-        Self {
-            filter: "info,openraft=error".to_owned(),
-            json: false,
-        }
-    }
-}
-
 /// What is wrong with a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The file cannot be read.
-    #[error("{path}: {error}")]
+    #[error("cannot read the configuration file {path}: {error}")]
     Read {
         /// The file.
         path: PathBuf,
@@ -247,11 +209,32 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which says where the mistake is.
     pub fn load(path: &Path, environment: impl Iterator<Item = (String, String)>) -> Result<Self, ConfigError> {
-        let text = std::fs::read_to_string(path).map_err(|error| ConfigError::Read {
+        let at = |message: String| ConfigError::Parse {
+            path: path.to_owned(),
+            message,
+        };
+        let mut bytes = Vec::new();
+        let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+        let length = read.map_err(|error| ConfigError::Read {
             path: path.to_owned(),
             error,
         })?;
-        Self::parse(&text, path, environment)
+        if length as u64 > FILE_BYTES_MAX {
+            return Err(at("it is over 1 MiB, too large for a configuration file".to_owned()));
+        }
+        let config = Self::parse(&values::decode_text(&bytes).map_err(at)?, path, environment)?;
+        // A node that already keeps its data under such a name has to start.
+        if config.has_unexpanded_data_dir() && !config.data_dir.exists() {
+            return Err(at(format!(
+                "data_dir: {:?}: `~` and variables are not expanded: write the absolute path",
+                config.data_dir
+            )));
+        }
+        Ok(config)
+    }
+
+    fn has_unexpanded_data_dir(&self) -> bool {
+        self.data_dir.to_string_lossy().starts_with(['~', '$'])
     }
 
     /// The same with the file's text at hand; `path` is for messages.
@@ -263,19 +246,17 @@ impl Config {
         path: &Path,
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
-        let at = |message: String| ConfigError::Parse {
+        let at = |error: toml::de::Error| ConfigError::Parse {
             path: path.to_owned(),
-            message,
+            message: explain(&error, text),
         };
-        let variables: BTreeMap<String, String> = environment
-            .filter(|(name, _)| name.starts_with(ENVIRONMENT_PREFIX))
-            .collect();
+        let variables: BTreeMap<String, String> = environment.filter(|(name, _)| is_setting(name)).collect();
         if variables.is_empty() {
             // The common case keeps the file's own line numbers in the message.
-            let config: Self = toml::from_str(text).map_err(|error| at(error.to_string()))?;
+            let config: Self = toml::from_str(text).map_err(at)?;
             return config.checked(path);
         }
-        let mut table: toml::Table = toml::from_str(text).map_err(|error| at(error.to_string()))?;
+        let mut table: toml::Table = toml::from_str(text).map_err(at)?;
         for (variable, value) in &variables {
             overlay(&mut table, variable, value)?;
         }
@@ -283,7 +264,7 @@ impl Config {
         if let Err(error) = toml::from_str::<Self>(text)
             && !error.message().starts_with("missing field")
         {
-            return Err(at(error.to_string()));
+            return Err(at(error));
         }
         let config: Self =
             toml::Value::Table(table)
@@ -296,11 +277,14 @@ impl Config {
     }
 
     /// Refuses values that are well formed and still of no use.
-    fn checked(self, path: &Path) -> Result<Self, ConfigError> {
+    fn checked(mut self, path: &Path) -> Result<Self, ConfigError> {
+        self.hostname = values::trim(&self.hostname).to_owned();
         let PasswordHash { memory_kib, passes } = self.password;
         let wrong = if !self.has_role(Role::Store) {
             "roles: a node without replicas is not supported: include `store`, as in [\"store\"] or [\"store\", \
              \"front\"]"
+        } else if self.hostname.contains(char::is_control) {
+            "hostname: it contains a line break or control character: write a name such as mx1.example.org"
         } else if !MEMORY_KIB.contains(&memory_kib) {
             "password.memory_kib: must be between 8 and 1048576"
         } else if !PASSES.contains(&passes) {
@@ -394,6 +378,65 @@ fn is_hostname(text: &str) -> bool {
     text.contains('.') && Domain::parse(text).is_ok_and(is_as_written)
 }
 
+/// The parser's message, and the cause if it is a character that word processors and web pages put in.
+fn explain(error: &toml::de::Error, text: &str) -> String {
+    let before = error.span().and_then(|span| text.get(..span.start));
+    let line = before.and_then(|before| text.lines().nth(before.matches('\n').count()));
+    let hint = line.unwrap_or_default().chars().find_map(|c| match c {
+        '\u{2018}'..='\u{201f}' => Some(format!("the line has a typographic quote ({c}): replace it with \"")),
+        _ if !c.is_ascii() && (c.is_whitespace() || values::is_invisible(c)) => Some(format!(
+            "the line has a no-break space or an invisible character (U+{:04X}): type it again",
+            u32::from(c)
+        )),
+        _ => None,
+    });
+    format!("{error}{}", hint.unwrap_or_default()).trim_end().to_owned()
+}
+
+/// Reads a size in units of `1 << SHIFT` bytes: a number of them, or text with a unit of its own.
+fn size<'de, D: Deserializer<'de>, T: TryFrom<u64>, const SHIFT: u32>(deserializer: D) -> Result<T, D::Error> {
+    let text = match toml::Value::deserialize(deserializer)? {
+        toml::Value::String(text) => text,
+        other => other.to_string(),
+    };
+    let units = match values::trim(&text).parse() {
+        Ok(units) => Ok(units),
+        Err(_) => values::parse_size(&text).map(|bytes| bytes.div_ceil(1 << SHIFT)),
+    };
+    let units = units.ok().and_then(|units| T::try_from(units).ok());
+    units.ok_or_else(|| de::Error::custom("expected a whole number, or a size in quotes such as \"64MiB\""))
+}
+
+/// A warning about the `EVERPOST_*` variables that are no settings. Kubernetes sets several for a service of that name.
+#[must_use]
+pub fn ignored_variables(environment: impl Iterator<Item = (String, String)>) -> Option<Finding> {
+    let mut names: Vec<String> = environment
+        .map(|(name, _)| name)
+        .filter(|name| name.starts_with(ENVIRONMENT_PREFIX) && !is_setting(name))
+        .collect();
+    names.sort();
+    let message = "ignored, as there is no such setting; a key in a section is written like EVERPOST_LISTEN__IMAP";
+    (!names.is_empty()).then(|| Finding::warning(&names.join(", "), message))
+}
+
+/// Whether an environment variable names a key. The parser is asked, so that there is no second list of keys.
+fn is_setting(variable: &str) -> bool {
+    let Some(name) = variable.strip_prefix(ENVIRONMENT_PREFIX).map(str::to_lowercase) else {
+        return false;
+    };
+    let is_unknown = |path: &[&str]| {
+        let nest = |value, key: &&str| toml::Value::Table([((*key).to_owned(), value)].into_iter().collect());
+        let table = path.iter().rev().fold(toml::Value::Boolean(true), nest);
+        let parsed = table.try_into::<Config>();
+        parsed.is_err_and(|error| error.message().starts_with("unknown field"))
+    };
+    let is_section = |name| !is_unknown(&[name]) && is_unknown(&[name, "?"]);
+    match name.split_once("__") {
+        None => !is_unknown(&[&name]) && !is_section(&name),
+        Some((section, key)) => is_section(section) && !is_unknown(&[section, key]),
+    }
+}
+
 /// Sets one value of the table from `EVERPOST_LISTEN__IMAP=...`: two underscores between section and key.
 fn overlay(table: &mut toml::Table, variable: &str, value: &str) -> Result<(), ConfigError> {
     let wrong = |message: &str| ConfigError::Environment {
@@ -431,6 +474,7 @@ fn parse_value(text: &str) -> toml::Value {
     }
 }
 
+const FILE_BYTES_MAX: u64 = 1 << 20;
 const ENVIRONMENT_PREFIX: &str = "EVERPOST_";
 /// argon2 needs 8 KiB; more than a gibibyte for each login is a mistake.
 const MEMORY_KIB: RangeInclusive<u32> = 8..=1024 * 1024;
@@ -538,6 +582,7 @@ mod tests {
     fn a_value_of_no_use_is_refused() {
         for (line, key) in [
             ("roles = []", "roles"),
+            ("hostname = \"a\\r\\n250 b\"", "hostname"),
             ("roles = [\"front\"]", "roles"),
             ("password = { memory_kib = 7 }", "memory_kib"),
             ("password = { passes = 0 }", "passes"),
@@ -600,6 +645,61 @@ mod tests {
         }
         let variable = ("EVERPOST_UPLINK", "[{ name = \"x\", listen = \"127.0.0.1:9\" }]");
         assert_eq!(parse(SMALL, &[variable]).unwrap().uplinks[0].name, "x");
+    }
+
+    #[test]
+    fn a_variable_that_is_no_setting_is_ignored_with_a_warning() {
+        let names = [
+            "EVERPOST_HOSTNAME__X",
+            "EVERPOST_LISTEN__IMAPP",
+            "EVERPOST_PASSWORD",
+            "EVERPOST_PORT",
+            "EVERPOST_SERVICE_HOST",
+        ];
+        let mut environment = names.map(|name| (name, "tcp://10.0.0.1:25")).to_vec();
+        assert_eq!(parse(SMALL, &environment).unwrap(), parse(SMALL, &[]).unwrap());
+        environment.extend([("EVERPOST_LISTEN__SMTP", "25"), ("PATH", "/bin")]);
+        assert_eq!(parse(SMALL, &environment).unwrap().listen.addresses("smtp").count(), 2);
+        let owned = environment.iter().map(|(name, _)| ((*name).to_owned(), String::new()));
+        assert_eq!(ignored_variables(owned).unwrap().key, names.join(", "));
+    }
+
+    #[test]
+    fn sizes_take_units_and_name_servers_need_no_port() {
+        let more = "index_cache_mib = '1 GiB'\npassword.memory_kib = '32M'\nrelay.dns = ['192.0.2.53', '::1']";
+        let config = parse(&format!("{more}\n{SMALL}"), &[]).unwrap();
+        assert_eq!((config.index_cache_mib, config.password.memory_kib), (1024, 32_768));
+        assert_eq!(
+            config.relay.dns,
+            ["192.0.2.53:53", "[::1]:53"].map(|text| text.parse().unwrap())
+        );
+        for wrong in ["index_cache_mib = -1", "index_cache_mib = 'much'", "relay.dns = 53"] {
+            assert!(parse(&format!("{wrong}\n{SMALL}"), &[]).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_file_from_any_editor_is_read_or_the_cause_is_named() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let load = |bytes: &[u8]| {
+            std::fs::write(&file, bytes).unwrap();
+            Config::load(file.path(), std::iter::empty()).map_err(|error| error.to_string())
+        };
+        let windows = format!("\u{feff}{}", SMALL.replace('\n', "\r\n"));
+        let utf16: Vec<u8> = windows.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [windows.as_bytes(), &utf16] {
+            assert_eq!(load(bytes).unwrap(), parse(SMALL, &[]).unwrap());
+        }
+        for (bytes, cause) in [
+            (SMALL.replace(" = ", "\u{a0}= ").into_bytes(), "U+00A0"),
+            (SMALL.replace('"', "\u{201d}").into_bytes(), "typographic quote"),
+            (SMALL.replace("/srv", "~").into_bytes(), "not expanded"),
+            (b"\n# B\xfcro".to_vec(), "line 2 is not UTF-8"),
+            (vec![b'#'; 2 << 20], "too large"),
+        ] {
+            let error = load(&bytes).unwrap_err();
+            assert!(error.contains(cause), "{error}");
+        }
     }
 
     #[test]

@@ -29,6 +29,9 @@ pub(crate) fn all(
     of_blobs(cluster, blobs, &mut checks);
     of_disk(cluster, disk, &mut checks);
     of_spool(cluster.store.spool().status(), &mut checks);
+    if let Some(exposed) = cluster.config.listen.exposed_lmtp() {
+        checks.push(HealthCode::LmtpExposed.check(format!("{exposed}.")));
+    }
     checks
 }
 

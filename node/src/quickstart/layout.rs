@@ -347,6 +347,7 @@ impl Layout {
                 imaps: at(993)?,
                 pop3: at(110)?,
                 pop3s: at(995)?,
+                additional: Vec::new(),
                 metrics: at(80)?,
                 floating: None,
             },

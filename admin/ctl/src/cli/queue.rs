@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use admin_api::values::{parse_duration, trim};
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::Consent;
@@ -128,14 +129,12 @@ pub enum Route {
     },
 }
 
-/// Seconds, from a number and its unit.
+/// A duration in seconds. The unit is required: `queue drop --older-than 4` would select nearly everything.
 fn parse_age(text: &str) -> Result<u64, String> {
-    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)];
-    let parsed = units.iter().find_map(|(unit, seconds)| {
-        let count: u64 = text.strip_suffix(*unit)?.parse().ok()?;
-        count.checked_mul(*seconds)
-    });
-    parsed.ok_or_else(|| "expected a number followed by s, m, h or d, such as 4h".to_owned())
+    if trim(text).ends_with(|c: char| c.is_ascii_digit()) {
+        return Err("expected a duration with a unit, such as 4h or 2d".to_owned());
+    }
+    parse_duration(text).map(|age| age.as_secs())
 }
 
 #[cfg(test)]
@@ -149,7 +148,8 @@ mod tests {
         assert_eq!(parse_age("90s"), Ok(90));
         assert_eq!(parse_age("4h"), Ok(4 * 3600));
         assert_eq!(parse_age("2d"), Ok(2 * 86_400));
-        for wrong in ["", "4", "h", "-1h", "4 h", "1w", "999999999999999999d"] {
+        assert_eq!(parse_age("1 week"), Ok(7 * 86_400));
+        for wrong in ["", "4", "h", "-1h", "999999999999999999d"] {
             assert!(parse_age(wrong).is_err(), "{wrong}");
         }
     }

@@ -1,6 +1,8 @@
 //! Who gets mail: forwarding, distribution lists, catch-all addresses.
 
+use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
+use core_types::{Address, Domain};
 
 use super::{Removable, Session};
 use crate::cli::{List, Posting};
@@ -155,10 +157,25 @@ impl Session {
     }
 }
 
-pub(super) fn named<T: Removable>(rows: Vec<T>, name: &str) -> Result<T, Failure> {
-    let mut rows = rows.into_iter();
-    rows.find(|row| row.name().eq_ignore_ascii_case(name))
-        .ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no {} {name}", T::KIND)))
+/// Finds a row by its name as stored or as listed; then by the name without invisible characters.
+pub(super) fn named<T: Removable>(mut rows: Vec<T>, name: &str) -> Result<T, Failure> {
+    let folded = |text: &str| match (Address::parse(text), Domain::parse(text)) {
+        (Ok(address), _) => address.folded().to_string(),
+        (_, Ok(domain)) => domain.to_string(),
+        _ => text.to_owned(),
+    };
+    let (exact, cleaned) = (folded(name), folded(&clean_address(name)));
+    let find = |is_it: &dyn Fn(&str) -> bool| rows.iter().position(|row| is_it(row.name()));
+    let position = find(&|stored| folded(stored) == exact || output::visible(stored) == name)
+        .or_else(|| find(&|stored| folded(stored) == cleaned))
+        .or_else(|| find(&|stored| folded(&clean_address(stored)) == cleaned));
+    position.map(|position| rows.swap_remove(position)).ok_or_else(|| {
+        let (kind, name) = (T::KIND, output::visible(name));
+        Failure::new(
+            Exit::NoSuchObject,
+            format!("there is no {kind} {name}: see `everpost {kind} list`"),
+        )
+    })
 }
 
 fn posting(post: Posting) -> api::Posting {
@@ -166,5 +183,36 @@ fn posting(post: Posting) -> api::Posting {
         Posting::Anyone => api::Posting::Anyone,
         Posting::Members => api::Posting::Members,
         Posting::Domains => api::Posting::Domains,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_with_invisible_characters_is_found_but_hides_no_other() {
+        let stored = [
+            "\u{feff}ann@b.example",
+            "ann@b.example",
+            "bob\u{a0}@b.example",
+            "eve@xn--bcher-kva.example",
+        ];
+        let alias = |address: &str| api::Alias {
+            address: address.to_owned(),
+            targets: Vec::new(),
+        };
+        let find = |typed| named(stored.map(alias).to_vec(), typed).map(|row| row.address);
+        for (typed, position) in [
+            ("\u{feff}ann@b.example", 0),
+            ("\\u{feff}ann@b.example", 0),
+            ("Ann@b.example", 1),
+            ("ann@b.example\r", 1),
+            ("bob@b.example", 2),
+            ("eve@b\u{fc}cher.example", 3),
+        ] {
+            assert_eq!(find(typed).ok().as_deref(), stored.get(position).copied(), "{typed:?}");
+        }
+        assert_eq!(find("joe@b.example").unwrap_err().exit, Exit::NoSuchObject);
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use admin_api::{self as api, MirrorState, endpoints};
 use serde_json::json;
 
+use super::addresses::named;
 use super::queue::duration;
 use super::{Session, confirmed, numbers};
 use crate::cli::{Consent, Mirror, Whose};
@@ -33,7 +34,13 @@ impl Session {
                 if self.json {
                     return output::json(&mirrors);
                 }
-                output::table(&HEADINGS, &rows(&mirrors), "no mirrors: `everpost mirror set --help`");
+                let (mut sites, mut checks) = (0, Vec::new());
+                if mirrors.iter().any(|mirror| mirror.fail_over_seconds.is_some()) {
+                    sites = self.client.call(endpoints::SITES).await?.len();
+                    checks = self.client.call(endpoints::STATUS).await?.checks;
+                }
+                let rows = rows(&mirrors, |mirror| sites < 3 || lacks_witness(mirror, &checks));
+                output::table(&HEADINGS, &rows, "no mirrors: `everpost mirror set --help`");
                 Ok(())
             }
             Mirror::Remove { whose, force, consent } => {
@@ -45,7 +52,10 @@ impl Session {
                 };
                 let mirrors = self.change_mirrors(&request).await?;
                 if mirrors.is_empty() {
-                    return Err(Failure::new(Exit::NoSuchObject, "there is no such mirror"));
+                    return Err(Failure::new(
+                        Exit::NoSuchObject,
+                        "there is no such mirror: see `everpost mirror list`",
+                    ));
                 }
                 let plan = format!("{} will be stored at their home site only", summary(&mirrors));
                 if !self.may_go_on(&plan, consent, "remove")? {
@@ -99,7 +109,7 @@ impl Session {
         }
         let remains = self.client.call(endpoints::REMAINS).await?;
         let is_directory_lost = remains.iter().any(|group| group.group == 0 && !group.has_majority);
-        let mut plan = output::table_lines(&HEADINGS, &rows(&mirrors));
+        let mut plan = output::table_lines(&HEADINGS, &rows(&mirrors, |_| false));
         plan.push(format!(
             "These groups will continue from their mirrors. Changes that only site {site} has are merged when it \
              returns; queued outbound mail may be sent twice."
@@ -195,18 +205,19 @@ impl Session {
     /// Removes an account whose site may be lost.
     pub(super) async fn abandon_account(&self, address: &str, consent: Consent) -> Result<(), Failure> {
         let accounts = self.client.call(endpoints::ACCOUNTS).await?;
-        let account = accounts.iter().find(|row| row.address.eq_ignore_ascii_case(address));
-        let api::Account { address, site, .. } =
-            account.ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no account {address}")))?;
+        let api::Account {
+            address: stored, site, ..
+        } = &named(accounts, address)?;
+        let (address, references) = (&output::visible(stored), self.references_to(stored).await);
         let plan = format!(
             "account {address} will be removed even if site {site} does not answer: its mail becomes permanently \
-             inaccessible, there and at any mirror"
+             inaccessible, there and at any mirror{references}"
         );
         if !self.may_go_on(&plan, consent, address)? {
             return Ok(());
         }
         self.change(
-            endpoints::ABANDON_ACCOUNT.at(address),
+            endpoints::ABANDON_ACCOUNT.at(stored),
             &(),
             &format!("account {address} removed"),
         )
@@ -216,7 +227,12 @@ impl Session {
     async fn site_named(&self, name: &str) -> Result<api::Site, Failure> {
         let sites = self.client.call(endpoints::SITES).await?;
         let site = sites.into_iter().find(|site| site.name == name);
-        site.ok_or_else(|| Failure::new(Exit::NoSuchObject, format!("there is no site {name}")))
+        site.ok_or_else(|| {
+            Failure::new(
+                Exit::NoSuchObject,
+                format!("there is no site {name}: see `everpost site list`"),
+            )
+        })
     }
 
     /// Shows a plan; whether it is to be carried out.
@@ -257,7 +273,16 @@ const HEADINGS: [&str; 8] = [
     "TAKES OVER",
 ];
 
-fn rows(mirrors: &[api::Mirror]) -> Vec<Vec<String>> {
+/// Whether a health check says that this mirror cannot fail over automatically.
+fn lacks_witness(mirror: &api::Mirror, checks: &[api::Check]) -> bool {
+    let sites = format!("to site {} from site {} ", mirror.at, mirror.site);
+    let code = api::HealthCode::WitnessMissing.entry().code;
+    checks
+        .iter()
+        .any(|check| check.code == code && check.message.contains(&sites))
+}
+
+fn rows(mirrors: &[api::Mirror], lacks_witness: impl Fn(&api::Mirror) -> bool) -> Vec<Vec<String>> {
     let time = |seconds: u64| duration(seconds.saturating_mul(1000));
     let row = |mirror: &api::Mirror| {
         vec![
@@ -268,9 +293,11 @@ fn rows(mirrors: &[api::Mirror]) -> Vec<Vec<String>> {
             mirror.state.to_string(),
             mirror.lag_seconds.map_or_else(|| "-".to_owned(), time),
             format!("{} messages", mirror.lacking),
-            mirror
-                .fail_over_seconds
-                .map_or_else(|| "by hand".to_owned(), |seconds| format!("after {}", time(seconds))),
+            match mirror.fail_over_seconds {
+                None => "by hand".to_owned(),
+                Some(_) if lacks_witness(mirror) => "by hand (automatic failover needs a third site)".to_owned(),
+                Some(seconds) => format!("after {}", time(seconds)),
+            },
         ]
     };
     mirrors.iter().map(row).collect()
@@ -278,3 +305,25 @@ fn rows(mirrors: &[api::Mirror]) -> Vec<Vec<String>> {
 
 /// Between two looks.
 const LOOK: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_without_a_witness_takes_over_by_hand() {
+        let mirror = json!([{
+            "group": 1, "site": "a", "at": "b", "failed_over": false, "accounts": 1, "state": "current",
+            "late_nodes": [], "lacking": 0, "fail_over_seconds": 30,
+        }]);
+        let mirrors: Vec<api::Mirror> = serde_json::from_value(mirror).unwrap();
+        for (sites, expected) in [
+            ("to site b from site a", "by hand"),
+            ("to site c from site a", "after 30 s"),
+        ] {
+            let checks = [api::HealthCode::WitnessMissing.check(format!("automatic failover {sites} is not possible"))];
+            let row = rows(&mirrors, |mirror| lacks_witness(mirror, &checks)).concat();
+            assert!(row.last().unwrap().starts_with(expected), "{row:?}");
+        }
+    }
+}

@@ -8,12 +8,34 @@ use admin_api::{self as api, endpoints};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::{Session, confirmed, numbers};
+use super::{Session, by_group, confirmed, numbers};
 use crate::cli::{Consent, Group, Setting};
 use crate::output;
 use crate::{Exit, Failure};
 
 impl Session {
+    /// The id of the node with this number or name. A number is always an id.
+    pub(super) async fn node_id(&self, node: &str) -> Result<u64, Failure> {
+        let node = api::values::trim(node);
+        if let Ok(id) = node.parse() {
+            return Ok(id);
+        }
+        let nodes = self.client.call(endpoints::STATUS).await?.nodes;
+        let found = nodes.iter().find(|row| row.name == node).map(|row| row.node);
+        found.ok_or_else(|| {
+            let names: Vec<_> = nodes.iter().map(|row| row.name.as_str()).collect();
+            let text = format!("there is no node {node}: the nodes are {}", names.join(", "));
+            Failure::new(Exit::NoSuchObject, text)
+        })
+    }
+
+    pub(super) async fn optional_node_id(&self, node: Option<String>) -> Result<Option<u64>, Failure> {
+        match node {
+            Some(node) => self.node_id(&node).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
     pub(super) async fn drain(
         &self,
         node: u64,
@@ -115,10 +137,11 @@ impl Session {
                 return Err(was_removed(node));
             }
             let name = name.unwrap_or_else(|| format!("{}-new", departure.name));
-            output::note(&format!(
-                "Once the new node is running: everpost node replace {node} --with ITS_NUMBER (see `everpost node \
-                 list`)."
-            ));
+            let next = format!("Once the new node is running: everpost node replace {node} --with {name}");
+            if consent.dry_run {
+                let plan = format!("a join token will be created for the new node {name}. {next}");
+                return self.agreed(&departure, &plan, node, consent).map(|_| ());
+            }
             let status = self.client.call(endpoints::STATUS).await?;
             // One that was removed has no site any more that is told: that of the node that is asked.
             let site = status
@@ -126,7 +149,7 @@ impl Session {
                 .iter()
                 .find(|row| row.node == node)
                 .map(|row| row.site.clone());
-            return self.add_node(name, site).await;
+            return self.add_node(name, site).await.map(|()| output::note(&next));
         };
         if is_removed {
             return self.tell_removed(node);
@@ -139,7 +162,7 @@ impl Session {
             ));
         }
         let plan = format!(
-            "node {heir} ({}) will replace node {node} in groups {}. Then: {}",
+            "node {heir} ({}) will replace node {node} in groups {}.\nThen: {}",
             new.name,
             groups(&departure.votes_in),
             removal_plan(&departure, force)
@@ -243,7 +266,10 @@ impl Session {
                 from,
                 to,
                 no_wait,
-            } => self.move_voter(group, from, to, no_wait).await,
+            } => {
+                let (from, to) = (self.node_id(&from).await?, self.node_id(&to).await?);
+                self.move_voter(group, from, to, no_wait).await
+            }
             Group::Pin { group } => self.pin(group, true, &format!("group {group} is pinned")).await,
             Group::Unpin { group } => self.pin(group, false, &format!("group {group} is unpinned")).await,
             Group::Recover { group, consent, .. } => self.recover(group, consent).await,
@@ -429,7 +455,7 @@ fn print_agreement(agreement: &api::Agreement) {
         &agreement.groups.iter().map(row).collect::<Vec<_>>(),
         "no groups",
     );
-    for problem in &agreement.problems {
+    for problem in by_group::merge(&agreement.problems) {
         output::line(&format!("  {problem}"));
     }
     for group in &agreement.groups {
@@ -466,7 +492,7 @@ fn removal_plan(departure: &api::Departure, force: bool) -> String {
     );
     if departure.state != "drained" && !departure.votes_in.is_empty() {
         plan.push_str(&format!(
-            ". Before that, other nodes will replace it in groups {}",
+            ".\nBefore that, other nodes will replace it in groups {}",
             groups(&departure.votes_in)
         ));
     }
@@ -477,8 +503,8 @@ fn removal_plan(departure: &api::Departure, force: bool) -> String {
             "the removal will wait for this"
         };
         plan.push_str(&format!(
-            ". At risk if it were removed now ({how}): {}",
-            departure.would_lose.join("; ")
+            ".\nAt risk if it were removed now ({how}):\n  {}",
+            by_group::merge(&departure.would_lose).join("\n  ")
         ));
     }
     plan
@@ -489,7 +515,7 @@ fn progress(departure: &api::Departure, elapsed: Duration) -> String {
     if !departure.votes_in.is_empty() {
         text.push_str(&format!(": still votes in groups {}", groups(&departure.votes_in)));
     }
-    for why in departure.waits.iter().take(3) {
+    for why in by_group::merge(&departure.waits).iter().take(3) {
         text.push_str(&format!("; {why}"));
     }
     text

@@ -234,7 +234,11 @@ fn all_there(missing: &[&str], unconfirmed: &BTreeSet<u32>) -> Result<(), Failur
 /// One line about the queue, for `everpost status`.
 pub(super) fn in_short(status: &api::Status) -> String {
     let queue = &status.queue_status;
-    let mut text = format!("queue {}", status.queue);
+    let mut text = match status.queue {
+        0 => "empty".to_owned(),
+        1 => "1 entry".to_owned(),
+        entries => format!("{entries} entries"),
+    };
     let counts = [
         (queue.waiting, "waiting"),
         (queue.deferred, "deferred"),
@@ -252,6 +256,12 @@ pub(super) fn in_short(status: &api::Status) -> String {
     }
     if let Some(seconds) = queue.oldest_seconds {
         text.push_str(&format!(", the oldest for {}", duration(seconds.saturating_mul(1000))));
+    }
+    if status.spool > 0 {
+        text.push_str(&format!(
+            "; {} spooled on this node",
+            output::count(status.spool, "message")
+        ));
     }
     text
 }

@@ -2,7 +2,7 @@
 
 use admin_api::{self as api, Endpoint, endpoints};
 
-use super::{Removable, Session, read_password};
+use super::{Removable, Session};
 use crate::cli::{Password, Route};
 use crate::output;
 use crate::{Exit, Failure};
@@ -38,7 +38,7 @@ impl Session {
                 password_file,
             } => {
                 let route = if lacks_password(&route) {
-                    let password = read_password(Password {
+                    let password = crate::password::read(Password {
                         password: None,
                         password_file,
                     })?;

@@ -1,0 +1,69 @@
+//! The examples in the help of the common commands.
+
+use clap::Command;
+
+/// Each is shown in the help of its command and of that command's noun.
+pub(super) const EXAMPLES: &[&str] = &[
+    "quickstart --detach",
+    "quickstart stop",
+    "config check --config /etc/everpost/everpost.toml",
+    "cluster init --config /etc/everpost/everpost.toml --name mx1",
+    "run --config /etc/everpost/everpost.toml",
+    "status --config /etc/everpost/everpost.toml",
+    "status --groups",
+    "domain add example.org",
+    "domain set example.org --catch-all ann@example.org",
+    "account add ann@example.org --password-file ann.txt --quota 5GB",
+    "account show ann@example.org",
+    "account passwd ann@example.org",
+    "account quota ann@example.org 10GiB",
+    "account forward ann@example.org --to ann@example.net --keep-copy",
+    "account remove ann@example.org --dry-run",
+    "alias set info@example.org ann@example.org bob@example.org",
+    "alias remove info@example.org -y",
+    "list add all@example.org --owner ann@example.org ann@example.org bob@example.org",
+    "list members all@example.org --add eve@example.org",
+    "node add mx2",
+    "node join --config /etc/everpost/everpost.toml --token TOKEN",
+    "node drain mx2",
+    "node replace mx2 --with mx4",
+    "node remove mx2 --dry-run",
+    "group move --group 3 --from mx1 --to mx4",
+    "setting set postmaster ann@example.org",
+    "setting set replace_after 12h",
+    "queue list --older-than 4h",
+    "queue retry --destination example.net",
+    "route set example.net smtps://ann@smtp.example.net --password-file relay.txt",
+    "route test bob@example.net",
+    "site add berlin",
+    "site token berlin mx4",
+    "mirror set --site site-1 --at berlin --fail-over-after 10m",
+    "uplink drain dsl --node mx1 --for 2h",
+];
+
+/// The first steps, for `everpost --help`.
+const FIRST_STEPS: &[&str] = &[
+    "quickstart --detach",
+    "status",
+    "domain add example.org",
+    "account add ann@example.org",
+    "setting set postmaster ann@example.org",
+];
+
+/// Adds the examples to the help of a command and of all below it. `path` is the command's words, each with a space.
+pub(super) fn add(command: Command, path: &str) -> Command {
+    let examples = if path.is_empty() { FIRST_STEPS } else { EXAMPLES };
+    let own = examples
+        .iter()
+        .filter(|example| format!("{example} ").starts_with(path));
+    let lines: String = own.map(|example| format!("\n  everpost {example}")).collect();
+    let command = command.mut_subcommands(|verb| {
+        let path = format!("{path}{} ", verb.get_name());
+        add(verb, &path)
+    });
+    if lines.is_empty() {
+        return command;
+    }
+    let rest = command.get_after_help().map(|text| format!("\n\n{text}"));
+    command.after_help(format!("Examples:{lines}{}", rest.unwrap_or_default()))
+}

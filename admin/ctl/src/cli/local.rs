@@ -1,0 +1,56 @@
+//! The commands that do not contact a node.
+
+use std::path::PathBuf;
+
+use super::Quickstart;
+
+/// Commands that the binary carries out itself.
+#[derive(Debug)]
+pub enum Local {
+    /// `quickstart`
+    Quickstart {
+        /// The quickstart's directory.
+        dir: PathBuf,
+        /// What was asked for.
+        options: Quickstart,
+        /// Print JSON.
+        json: bool,
+    },
+    /// `run`
+    Run {
+        /// The node's configuration file.
+        config: PathBuf,
+    },
+    /// `config check`
+    ConfigCheck {
+        /// The node's configuration file.
+        config: PathBuf,
+        /// Print JSON.
+        json: bool,
+    },
+    /// `cluster init`
+    ClusterInit {
+        /// The node's configuration file.
+        config: PathBuf,
+        /// The node's name.
+        name: String,
+        /// The site's name.
+        site: String,
+        /// How many mailbox groups the site has.
+        mailbox_groups: u32,
+    },
+    /// `node join`
+    NodeJoin {
+        /// The token.
+        token: String,
+        /// The node's configuration file.
+        config: PathBuf,
+    },
+    /// `recover mail`
+    RecoverMail {
+        /// The node's data directory.
+        from_blobs: PathBuf,
+        /// Where to write.
+        to: PathBuf,
+    },
+}

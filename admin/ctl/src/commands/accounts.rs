@@ -1,0 +1,130 @@
+//! `everpost account list` and `show`, and the warnings about addresses that lead nowhere.
+
+use admin_api::values::clean_address;
+use admin_api::{self as api, endpoints};
+
+use super::Session;
+use super::addresses::named;
+use crate::Failure;
+use crate::output::{self, count, octets};
+
+impl Session {
+    pub(super) async fn list_accounts(&self) -> Result<(), Failure> {
+        let accounts = self.client.call(endpoints::ACCOUNTS).await?;
+        if self.json {
+            return output::json(&accounts);
+        }
+        let row = |row: &api::Account| {
+            vec![
+                row.address.clone(),
+                row.messages.to_string(),
+                octets(row.used_bytes),
+                row.quota_bytes.map_or_else(|| "-".to_owned(), octets),
+                row.site.clone(),
+                row.group.to_string(),
+                row.state.clone(),
+            ]
+        };
+        output::table(
+            &["ADDRESS", "MESSAGES", "USED", "QUOTA", "SITE", "GROUP", "STATE"],
+            &accounts.iter().map(row).collect::<Vec<_>>(),
+            "no accounts: add one with `everpost account add`",
+        );
+        Ok(())
+    }
+
+    pub(super) async fn show_account(&self, address: &str) -> Result<(), Failure> {
+        let account = named(self.client.call(endpoints::ACCOUNTS).await?, address)?;
+        let references = self.client.call(endpoints::ADDRESS.at(&account.address)).await?;
+        if self.json {
+            let mut shown = serde_json::json!(account);
+            if let Some(members) = shown.as_object_mut() {
+                members.insert("references".to_owned(), serde_json::json!(references));
+            }
+            return output::json(&shown);
+        }
+        let forwarding = account.forwarding.map_or_else(
+            || "none".to_owned(),
+            |to| {
+                format!(
+                    "{}{}",
+                    to.to.join(", "),
+                    if to.keep_copy { " (keeps a copy)" } else { "" }
+                )
+            },
+        );
+        let used = format!(
+            "{} in {}",
+            octets(account.used_bytes),
+            count(account.messages, "message")
+        );
+        let mut rows = vec![
+            ("Address", account.address),
+            ("State", account.state),
+            ("Stored at", format!("site {}, group {}", account.site, account.group)),
+            ("Used", used),
+            (
+                "Quota",
+                account.quota_bytes.map_or_else(|| "unlimited".to_owned(), octets),
+            ),
+            ("Forwarding", forwarding),
+        ];
+        rows.extend(reference_rows(&references));
+        for (label, text) in rows {
+            output::line(&format!("{:<16}{}", format!("{label}:"), output::visible(&text)));
+        }
+        Ok(())
+    }
+
+    /// The lines that a plan to remove an address gets if other addresses lead to it.
+    pub(super) async fn references_to(&self, address: &str) -> String {
+        // A node of an earlier version cannot tell.
+        let references = self.client.call(endpoints::ADDRESS.at(address)).await;
+        let rows = reference_rows(&references.unwrap_or_default());
+        if rows.is_empty() {
+            return String::new();
+        }
+        let line = |(label, text): &(&str, String)| format!("\n  {label}: {}", output::visible(text));
+        format!(
+            "\nThese still refer to it and are not changed; update them, or their mail may be rejected:{}",
+            rows.iter().map(line).collect::<String>()
+        )
+    }
+
+    /// Warns of each address in a local domain that receives no mail.
+    pub(super) async fn warn_of_unknown(&self, addresses: &[String]) {
+        for address in addresses.iter().map(|address| clean_address(address)) {
+            let references = self.client.call(endpoints::ADDRESS.at(&address)).await;
+            if references.is_ok_and(|references| references.unknown) {
+                output::note(&format!(
+                    "warning: no account, alias or list receives mail for {address}: check the spelling, or create it \
+                     with `everpost account add {address}`"
+                ));
+            }
+        }
+    }
+}
+
+fn reference_rows(references: &api::References) -> Vec<(&'static str, String)> {
+    let rows = [
+        ("Aliases", &references.aliases),
+        ("Lists", &references.lists),
+        ("Forwarded from", &references.forwarded_from),
+        ("Catch-all of", &references.catch_all_of),
+        ("Settings", &references.settings),
+    ];
+    let used = rows.into_iter().filter(|(_, names)| !names.is_empty());
+    used.map(|(label, names)| (label, names.join(", "))).collect()
+}
+
+/// A quota of 0 means "unlimited" in Postfix and Dovecot, but not here.
+pub(super) fn warn_of_small_quota(address: &str, bytes: Option<u64>) {
+    if let Some(bytes @ ..100_000) = bytes {
+        output::note(&format!(
+            "warning: with a quota of {}, {address} can receive {} mail. Give a size such as 5GB, or remove the quota: \
+             `everpost account quota {address} --unlimited`",
+            octets(bytes),
+            if bytes == 0 { "no" } else { "hardly any" }
+        ));
+    }
+}

@@ -1,0 +1,82 @@
+//! What `everpost status` says about clusters in several states.
+
+use serde_json::json;
+
+use super::*;
+
+/// Nodes 1 to 3 vote in 16 mailbox groups at site `home`; node 4 is at site `away`.
+fn status(asked: u64, down: &[u64], change: impl Fn(&mut GroupStatus)) -> api::Status {
+    let node = |node: u64| {
+        json!({
+            "node": node, "name": format!("mx{node}"), "site": if node < 4 { "home" } else { "away" }, "address": "",
+            "state": if down.contains(&node) { "unreachable" } else { "connected" }, "duty": "active",
+        })
+    };
+    let mut status: api::Status = serde_json::from_value(json!({
+        "health": "warning", "node": asked, "cluster": "c", "version": "1", "nodes": ([1, 2, 3, 4].map(node)),
+        "groups": [], "blobs": api::BlobStatus::default(), "disk": api::DiskStatus::default(), "queue": 0, "checks": [],
+    }))
+    .unwrap();
+    for number in 1..=16 {
+        let mut group = GroupStatus {
+            group: number,
+            leader: Some(1),
+            voters: vec![1, 2, 3],
+            ..GroupStatus::default()
+        };
+        change(&mut group);
+        if !group.is_served() {
+            let message = format!("group {number} has no leader.");
+            status.checks.push(HealthCode::GroupNoLeader.check(message));
+        }
+        status.groups.push(group);
+    }
+    status
+}
+
+#[track_caller]
+fn says(status: &api::Status, expected: &[&str]) -> String {
+    let report = Report { status, sites: None };
+    let text = [report.summary(), report.problems()].concat().join("\n");
+    for part in expected {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+    text
+}
+
+#[test]
+fn the_summary_says_whether_mail_works_and_how_many_nodes_may_fail() {
+    let works = "): mail works\n";
+    says(
+        &status(1, &[], |_| ()),
+        &[works, "1 more node may fail", "stored on 3 nodes"],
+    );
+    says(
+        &status(1, &[3], |_| ()),
+        &[works, "3 of 4 nodes up; no more nodes may fail"],
+    );
+    let survivor = status(1, &[2, 3], |group| (group.leader, group.through) = (None, Some(1)));
+    says(
+        &survivor,
+        &["mail works, in survivor mode", "quorum is lost", "stored on 1 node\n"],
+    );
+    let partly = status(1, &[], |group| group.leader = group.leader.filter(|_| group.group > 2));
+    says(&partly, &["mail works in part", "2 of 16 mailbox groups"]);
+}
+
+#[test]
+fn a_problem_of_every_group_is_reported_once() {
+    let lost = status(1, &[2, 3], |group| group.leader = None);
+    let text = says(
+        &lost,
+        &["mailboxes are unavailable", "each of groups 1-16 has no leader."],
+    );
+    assert_eq!(text.matches("GROUP_NO_LEADER").count(), 1);
+    assert_eq!(text.matches("group recover").count(), 1);
+}
+
+#[test]
+fn the_mirror_of_a_lost_site_advises_failover() {
+    let lost = status(4, &[1, 2, 3], |group| group.leader = None);
+    assert!(!says(&lost, &["`everpost site fail-over home --dry-run`"]).contains("group recover"));
+}

@@ -1,0 +1,244 @@
+//! Finds values that a node can start with, but that are wrong or unwise.
+
+use std::net::SocketAddr;
+
+use admin_api::Health;
+use admin_api::values::trim;
+use core_types::Domain;
+use serde::Serialize;
+
+use crate::{Config, PlainLogin, Role, is_hostname};
+
+/// A value that needs attention. A node logs it when it starts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Finding {
+    /// `everpost config check` fails on an error, and only prints a warning.
+    pub severity: Health,
+    /// The key or the environment variable.
+    pub key: String,
+    /// What is wrong, and what to do.
+    pub message: String,
+}
+
+impl Finding {
+    /// A value that is wrong.
+    #[must_use]
+    pub fn error(key: &str, message: impl Into<String>) -> Self {
+        Self {
+            severity: Health::Error,
+            key: key.to_owned(),
+            message: message.into(),
+        }
+    }
+
+    pub(crate) fn warning(key: &str, message: impl Into<String>) -> Self {
+        Self {
+            severity: Health::Warning,
+            ..Self::error(key, message)
+        }
+    }
+}
+
+impl Config {
+    /// Checks the values for sense, without looking at any file.
+    #[must_use]
+    pub fn review(&self) -> Vec<Finding> {
+        let mut found = Vec::new();
+        self.review_names(&mut found);
+        self.review_listeners(&mut found);
+        self.review_numbers(&mut found);
+        if let Some(word) = self.log.unknown_level() {
+            let message = format!(
+                "{word:?} is not a log level: use error, warn, info, debug or trace, or {word}=LEVEL for a module"
+            );
+            found.push(Finding::error("log.filter", message));
+        }
+        found
+    }
+
+    /// Whether a mail listener can be reached from another machine.
+    fn is_public(&self) -> bool {
+        self.listen.mail().any(|(_, address)| !address.ip().is_loopback())
+    }
+
+    fn review_names(&self, found: &mut Vec<Finding>) {
+        let data_dir = self.data_dir.to_string_lossy();
+        if data_dir.is_empty() || trim(&data_dir) != data_dir || self.has_unexpanded_data_dir() {
+            let message = format!("{data_dir:?} is taken literally: move the directory, and write its absolute path");
+            found.push(Finding::error("data_dir", message));
+        } else if self.data_dir.is_relative() {
+            let message = format!("{data_dir:?} depends on the working directory: write the absolute path");
+            found.push(Finding::warning("data_dir", message));
+        }
+        let name = &self.hostname;
+        match Domain::parse(name) {
+            Ok(domain) if domain.as_str().eq_ignore_ascii_case(name) => {
+                if !is_hostname(name) && self.is_public() {
+                    let message = format!("other servers may refuse mail from {name:?}: set this node's full DNS name");
+                    found.push(Finding::warning("hostname", message));
+                }
+            }
+            parsed => {
+                let example = parsed.map_or_else(|_| "mx1.example.org".to_owned(), |domain| domain.to_string());
+                let message = format!("{name:?} is not valid in EHLO and greetings: write a name such as {example}");
+                found.push(Finding::error("hostname", message));
+            }
+        }
+        if let Some(text) = &self.listen.cluster_advertised {
+            let is_reachable = match text.parse::<SocketAddr>() {
+                Ok(address) => !address.ip().is_unspecified(),
+                Err(_) => text
+                    .rsplit_once(':')
+                    .is_some_and(|(host, _)| Domain::parse(host).is_ok()),
+            };
+            if !is_reachable {
+                let message = format!("other nodes cannot reach {text:?}: write this machine's `host:port`");
+                found.push(Finding::error("listen.cluster_advertised", message));
+            }
+        }
+    }
+
+    fn review_listeners(&self, found: &mut Vec<Finding>) {
+        let listen = &self.listen;
+        if listen.cluster.is_none() {
+            let message = "it is missing: every node needs a cluster port, such as \"127.0.0.1:7433\" on a single node";
+            found.push(Finding::error("listen.cluster", message));
+        }
+        if let Some(exposed) = listen.exposed_lmtp() {
+            let message = format!("{exposed}: use a loopback or private address, and port 24");
+            found.push(Finding::error("listen.lmtp", message));
+        }
+        let mut bound: Vec<(&str, SocketAddr)> = Vec::new();
+        for (service, address) in listen.mail().chain(listen.metrics.map(|address| ("metrics", address))) {
+            let key = format!("listen.{service}");
+            let covers = |wide: SocketAddr, other: SocketAddr| {
+                let is_dual_stack = wide.is_ipv6() && !listen.is_ipv6_only(wide);
+                wide.ip().is_unspecified() && (wide.is_ipv4() == other.is_ipv4() || is_dual_stack)
+            };
+            let overlaps = |other: SocketAddr| other == address || covers(other, address) || covers(address, other);
+            let on_port = |(_, other): &&(&str, SocketAddr)| other.port() == address.port() && other.port() != 0;
+            if let Some((other, _)) = bound.iter().filter(on_port).find(|(_, other)| overlaps(*other)) {
+                let message = format!("{address} is already used by listen.{other}: choose another port");
+                found.push(Finding::error(&key, message));
+            }
+            bound.push((service, address));
+            let meant = match (service, address.port()) {
+                (_, 0) => {
+                    let message = format!("{address} is a random port at each start: choose a port");
+                    found.push(Finding::error(&key, message));
+                    continue;
+                }
+                ("smtp" | "submission", 465) => "submissions",
+                ("smtp" | "submissions", 587) => "submission",
+                ("imap", 993) => "imaps",
+                ("imaps", 143) => "imap",
+                ("pop3", 995) => "pop3s",
+                ("pop3s", 110) => "pop3",
+                _ => continue,
+            };
+            let message = format!("clients expect {meant} on port {}: use listen.{meant}", address.port());
+            found.push(Finding::error(&key, message));
+        }
+        match (self.has_role(Role::Front), listen.mail().next()) {
+            (true, None) => found.push(Finding::warning(
+                "listen",
+                "no mail service has an address: add one, such as smtp = 25, or set roles = [\"store\"]",
+            )),
+            (false, Some((service, _))) => found.push(Finding::warning(
+                "roles",
+                format!("listen.{service} is not served: add the role `front`"),
+            )),
+            _ => {}
+        }
+        if self.plain_login == PlainLogin::Always && self.is_public() {
+            let message = "passwords may cross the network unencrypted: use \"loopback\" unless a proxy adds TLS";
+            found.push(Finding::warning("plain_login", message));
+        }
+    }
+
+    fn review_numbers(&self, found: &mut Vec<Finding>) {
+        if !(1..=CACHE_MIB_MAX).contains(&self.index_cache_mib) {
+            let message = format!(
+                "{} MiB is not a usable cache size: the default is 64",
+                self.index_cache_mib
+            );
+            found.push(Finding::error("index_cache_mib", message));
+        }
+        match self.relay.port {
+            25 => {}
+            0 => found.push(Finding::error(
+                "relay.port",
+                "no server listens on port 0: remove the key",
+            )),
+            port => found.push(Finding::warning(
+                "relay.port",
+                format!("MX hosts listen on port 25, not {port}; for a smart host, use `everpost route set`"),
+            )),
+        }
+        if let Some(server) = self.relay.dns.iter().find(|server| server.port() == 0) {
+            let message = format!("{server} has no port: name servers listen on port 53");
+            found.push(Finding::error("relay.dns", message));
+        }
+    }
+}
+
+/// A tebibyte. A larger number is a size in bytes.
+const CACHE_MIB_MAX: u64 = 1 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The findings for these top-level keys and this `[listen]` section.
+    fn review(top: &str, listen: &str) -> Vec<(Health, String)> {
+        let mut text = format!("{top}\n");
+        for (key, value) in [("data_dir", "/srv/mail"), ("hostname", "mx1.example.org")] {
+            if !top.contains(key) {
+                text += &format!("{key} = '{value}'\n");
+            }
+        }
+        text += &format!("[listen]\ncluster = '192.0.2.1:7433'\nsmtp = 25\n{listen}");
+        let config = Config::parse(&text, std::path::Path::new("c"), std::iter::empty()).unwrap();
+        let found = config.review().into_iter();
+        found.map(|finding| (finding.severity, finding.key)).collect()
+    }
+
+    #[test]
+    fn a_sensible_file_has_no_findings() {
+        assert_eq!(review("", "imaps = 993\nlmtp = 24\nmetrics = 9080"), []);
+        assert_eq!(review("", "imap = '10.0.0.1:143'\npop3 = '10.0.0.2:143'"), []);
+    }
+
+    #[test]
+    fn each_mistake_is_found_once() {
+        for (top, listen, key) in [
+            ("data_dir = '~/everpost'", "", "data_dir"),
+            ("data_dir = '/srv/mail '", "", "data_dir"),
+            ("hostname = 'my mail server'", "", "hostname"),
+            ("hostname = ''", "", "hostname"),
+            ("hostname = 'b\u{fc}cher.example'", "", "hostname"),
+            ("index_cache_mib = 0", "", "index_cache_mib"),
+            ("index_cache_mib = 67108864", "", "index_cache_mib"),
+            ("relay.port = 0", "", "relay.port"),
+            ("relay.dns = ['192.0.2.1:0']", "", "relay.dns"),
+            ("log.filter = 'loud'", "", "log.filter"),
+            ("", "lmtp = '0.0.0.0:24'", "listen.lmtp"),
+            ("", "imap = '127.0.0.1:993'", "listen.imap"),
+            ("", "imap = '127.0.0.1:0'", "listen.imap"),
+            ("", "metrics = 25", "listen.metrics"),
+            ("", "cluster_advertised = '0.0.0.0:7433'", "listen.cluster_advertised"),
+            ("", "cluster_advertised = 'udp://mx1:7433'", "listen.cluster_advertised"),
+        ] {
+            assert_eq!(review(top, listen), [(Health::Error, key.to_owned())], "{top}{listen}");
+        }
+        for (top, key) in [
+            ("data_dir = 'data'", "data_dir"),
+            ("hostname = 'localhost'", "hostname"),
+            ("plain_login = 'always'", "plain_login"),
+            ("roles = ['store']", "roles"),
+            ("relay.port = 587", "relay.port"),
+        ] {
+            assert_eq!(review(top, ""), [(Health::Warning, key.to_owned())], "{top}");
+        }
+    }
+}
