@@ -5,8 +5,10 @@
 
 mod agreement;
 mod dump;
+mod flags;
 mod ledgers;
 mod local;
+mod records;
 mod reports;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,6 +216,8 @@ pub async fn everything(world: &World, outside: &Outside) -> Answer<()> {
     let reports = reports::failed(world).await?;
     world.book.add("op.reported", reports.len() as u64);
     ledgers::judge(world).await?;
+    flags::judge(world).await?;
+    records::list(world).await?;
     let answers = outside.answers();
     let learnt = |learnt| answers.iter().filter(|answer| answer.learnt == learnt).count() as u64;
     world.book.add("outside.unheard", learnt(Learnt::Unheard));

@@ -12,6 +12,8 @@ use std::sync::{Mutex, PoisonError};
 use core_types::mutants::Mutant;
 
 use crate::child;
+use crate::run::Family;
+use crate::tool::Job;
 
 /// Seeds within which each planted bug has to be found.
 pub const SEEDS_AT_MOST: u64 = 200;
@@ -22,7 +24,17 @@ pub const SEEDS_AT_MOST: u64 = 200;
 pub fn seconds(mutant: Mutant) -> u64 {
     match mutant {
         Mutant::DeleteReferredBlob => 60,
+        Mutant::MergeKeepsTrunkFlags | Mutant::MergeDropsRecord => 45,
         _ => 30,
+    }
+}
+
+/// The family of schedules that reaches a bug.
+#[must_use]
+pub fn family(mutant: Mutant) -> Family {
+    match mutant {
+        Mutant::MergeKeepsTrunkFlags | Mutant::MergeDropsRecord => Family::Survivors,
+        _ => Family::Faults,
     }
 }
 
@@ -90,14 +102,14 @@ impl Hunt {
 
     fn run(&self, mutant: Mutant, seed: u64) -> Option<Finding> {
         let seconds = self.seconds.unwrap_or_else(|| seconds(mutant));
-        let finding = self.fails(seed, seconds, &["--mutant", mutant.name()])?;
-        self.fails(seed, seconds, &[]).is_none().then_some(finding)
+        let job = Job::of_seed(seed, seconds, family(mutant));
+        let finding = self.fails(&job, &["--mutant", mutant.name()])?;
+        self.fails(&job, &[]).is_none().then_some(finding)
     }
 
-    fn fails(&self, seed: u64, seconds: u64, more: &[&str]) -> Option<Finding> {
-        let (seed_text, seconds) = (seed.to_string(), seconds.to_string());
-        let arguments = ["--seed", &seed_text, "--seconds", &seconds];
-        let arguments: Vec<String> = arguments.iter().chain(more).map(|text| (*text).to_owned()).collect();
+    fn fails(&self, job: &Job, more: &[&str]) -> Option<Finding> {
+        let mut arguments = job.arguments.clone();
+        arguments.extend(more.iter().map(|text| (*text).to_owned()));
         let violations = match child::report_of(&self.program, &arguments) {
             Ok(report) => report.violations,
             Err(error) => vec![format!("I34: {error}")],
@@ -106,7 +118,7 @@ impl Hunt {
         let is_id = |id: &String| id.contains(|letter: char| letter.is_ascii_digit());
         let ids: BTreeSet<String> = violations.iter().map(id).filter(is_id).collect();
         ids.iter().any(|id| !LIVENESS.contains(&id.as_str())).then(|| Finding {
-            seed,
+            seed: job.seed,
             ids,
             violations: violations.into_iter().take(SHOWN).collect(),
         })

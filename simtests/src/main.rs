@@ -154,6 +154,10 @@ impl Cli {
         } else if self.outbound {
             Family::Outbound
         } else {
+            #[cfg(feature = "mutants")]
+            if let Some(mutant) = self.mutant.as_deref().and_then(Mutant::named) {
+                return hunt::family(mutant);
+            }
             Family::Faults
         }
     }

@@ -7,11 +7,13 @@
 //! Not here: what is right and wrong (`oracle`).
 
 mod deliver;
+pub(crate) mod flag;
 mod idle;
 pub mod look;
 mod meddle;
 mod pop;
 mod read;
+pub(crate) mod record;
 pub(crate) mod renew;
 mod submit;
 pub mod world;
@@ -158,6 +160,8 @@ impl Client {
                 ClientRole::Submit => self.submit_something().await,
                 ClientRole::Renew => self.renew_something().await,
                 ClientRole::Meddle => self.meddle().await,
+                ClientRole::Flag => self.flag_something().await,
+                ClientRole::Record => self.record_something().await,
             };
             let text = result.as_ref().map_or_else(ToString::to_string, |()| "ok".to_owned());
             let what = format!("node {} {text}", self.node + 1);
@@ -192,6 +196,7 @@ impl Client {
         let longest = match self.plan.role {
             ClientRole::Deliver => 500,
             ClientRole::Read => 400,
+            ClientRole::Record => 600,
             ClientRole::Submit => 1000,
             _ => 300,
         };
@@ -221,6 +226,13 @@ impl Client {
         {
             self.node = *node;
         }
+    }
+
+    /// Any member that runs. Waiting for dead nodes would leave a client little time with the survivor.
+    fn running_node(&self) -> usize {
+        let mut members = self.world.members();
+        members.retain(|node| self.world.hosts[*node].running().is_some());
+        self.pick(&members).copied().unwrap_or(self.node)
     }
 
     /// The session, a new one where there is none.

@@ -114,6 +114,8 @@ pub struct AccountCounts {
     pub name: String,
     /// Octets that it is said to use.
     pub used_bytes: u64,
+    /// Bytes that its records count towards `used_bytes`.
+    pub record_bytes: u64,
     /// Messages that it is said to have.
     pub message_count: u64,
     /// Mailboxes that it is said to have.
@@ -177,7 +179,7 @@ pub fn check_counts(account: &AccountCounts) -> Vec<Violation> {
         &account.name,
         "used_bytes",
         account.used_bytes,
-        all().map(|message| message.size).sum(),
+        all().map(|message| message.size).sum::<u64>() + account.record_bytes,
     );
     equal(
         &account.name,
@@ -326,7 +328,8 @@ mod tests {
         };
         AccountCounts {
             name: "user1".to_owned(),
-            used_bytes: 60,
+            used_bytes: 67,
+            record_bytes: 7,
             message_count: 3,
             mailbox_count: 2,
             mailboxes: vec![inbox, empty],
@@ -337,8 +340,9 @@ mod tests {
     fn counters_that_are_off_are_told() {
         assert_eq!(check_counts(&account()), []);
         type Break = fn(&mut AccountCounts);
-        let breaks: [(&str, Break); 13] = [
+        let breaks: [(&str, Break); 14] = [
             ("I15", |account| account.used_bytes += 1),
+            ("I15", |account| account.record_bytes += 1),
             ("I15", |account| account.message_count -= 1),
             ("I15", |account| account.mailbox_count += 1),
             ("I15", |account| account.mailboxes[0].message_count += 1),

@@ -10,6 +10,7 @@ use crate::mail::{self, FinalMessage};
 use crate::numbering::clients::Clients;
 use crate::numbering::{Announcements, MailboxView};
 use crate::outbound::Outbound;
+use crate::records::{Owner, Records, Writers};
 use crate::time::Time;
 use crate::{mailbox, merged};
 
@@ -20,12 +21,16 @@ pub struct Judge {
     pub history: History,
     /// Mail to other domains, and what became of it.
     pub outbound: Outbound,
+    /// Operations on generic records.
+    pub records: Records,
     announcements: Announcements,
     /// Those that roam, and those that stay at a node; each with the end of its last look.
     clients: BTreeMap<(MailboxKey, Option<u64>), (Time, Clients)>,
     sides: Sides,
     /// See [`Judge::may_change_sides`].
     changes_sides: bool,
+    /// See [`Judge::may_fail_over`].
+    fails_over: bool,
     /// Accounts of which there were several sides.
     parted: BTreeSet<u32>,
     violations: Vec<Violation>,
@@ -87,6 +92,17 @@ impl Judge {
     /// owed everything in the end all the same.
     pub fn may_change_sides(&mut self) {
         self.changes_sides = true;
+    }
+
+    /// Whether [`Judge::may_change_sides`] was called.
+    #[must_use]
+    pub fn changes_sides(&self) -> bool {
+        self.changes_sides
+    }
+
+    /// A mirror may take over while its home site runs, so that a group has two quorums.
+    pub fn may_fail_over(&mut self) {
+        self.fails_over = true;
     }
 
     /// Whether [`Judge::may_part`] was said.
@@ -177,14 +193,25 @@ impl Judge {
         self.found(merged::judge(&parted, &of_parted));
         self.found(self.outbound.judge());
         self.found(judgement.violations);
+        let records = self.records.judge(|owner| self.writers(owner), budget);
+        self.found(records.violations);
         self.found(compare(&last.dumps, 20));
         for account in &last.accounts {
             self.found(check_counts(account));
         }
         Report {
             violations: self.violations,
-            gave_up: judgement.gave_up,
-            decided: judgement.decided,
+            gave_up: [judgement.gave_up, records.gave_up].concat(),
+            decided: judgement.decided + records.decided,
+        }
+    }
+
+    fn writers(&self, owner: Owner) -> Writers {
+        match owner {
+            Owner::Account(user) if self.was_parted(user) && self.fails_over => Writers::Quorums,
+            Owner::Account(user) if self.was_parted(user) => Writers::Islands,
+            // The directory has no islands and no mirror that takes over.
+            Owner::Account(_) | Owner::Cluster | Owner::Domain | Owner::User(_) => Writers::Quorum,
         }
     }
 }

@@ -15,6 +15,8 @@
 //! | [`renewed`] | a name of a mailbox that is given again and again | I01 I05 I08 I09 |
 //! | [`merged`] | sides that went on by themselves and were merged | I17 |
 //! | [`ledger`] | messages that are only counted, where a merge may change everything else | I17 |
+//! | [`flags`] | message flags across merges | I12 |
+//! | [`records`] | generic records: compare-and-set, merge policies | I04 I06 I08 I13 I17 |
 //! | [`session`] | the view of one IMAP session | S01..S06 |
 //! | [`dump`] | equality of nodes, counters against sums, the tree of mailboxes | I07 I09 I10 I12 I15 I16 |
 //! | [`raft`] | Raft's own, and one state per log index | I23 I24 |
@@ -72,6 +74,7 @@
 
 pub mod coverage;
 pub mod dump;
+pub mod flags;
 pub mod history;
 pub mod judge;
 pub mod ledger;
@@ -85,6 +88,7 @@ mod naive;
 pub mod numbering;
 pub mod outbound;
 pub mod raft;
+pub mod records;
 pub mod renewed;
 pub mod rng;
 pub mod schedule;

@@ -94,6 +94,10 @@ pub enum ClientRole {
     Renew,
     /// IMAP: does with the same few mailboxes another thing at each node, so that a merge has to decide.
     Meddle,
+    /// IMAP: sets and clears flags of its own messages at any node, so that a merge has to combine them.
+    Flag,
+    /// Reads, writes and deletes generic records at any node.
+    Record,
 }
 
 impl ClientRole {
@@ -107,6 +111,8 @@ impl ClientRole {
         Self::Submit,
         Self::Renew,
         Self::Meddle,
+        Self::Flag,
+        Self::Record,
     ];
 
     /// The name, as schedules write it.
@@ -121,6 +127,8 @@ impl ClientRole {
             Self::Submit => "submit",
             Self::Renew => "renew",
             Self::Meddle => "meddle",
+            Self::Flag => "flag",
+            Self::Record => "record",
         }
     }
 }

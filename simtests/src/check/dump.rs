@@ -133,10 +133,20 @@ fn counts(view: &dyn KvRead, account: AccountId) -> Result<Option<AccountCounts>
     Ok(Some(AccountCounts {
         name: String::new(),
         used_bytes: row.used_bytes,
+        record_bytes: record_bytes(view, account)?,
         message_count: row.message_count,
         mailbox_count: row.mailbox_count.into(),
         mailboxes,
     }))
+}
+
+/// The records' share of the quota, summed anew.
+fn record_bytes(view: &dyn KvRead, account: AccountId) -> Result<u64, ReadError> {
+    let records = state::records::Reader::new(view, account).all()?;
+    let sizes = records
+        .iter()
+        .map(|(key, record)| (key.kind.len() + key.name.len()) as u64 + record.value.size());
+    Ok(sizes.sum())
 }
 
 fn message_counts(row: &MessageRow) -> MessageCounts {

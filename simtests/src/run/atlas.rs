@@ -49,6 +49,19 @@ impl Family {
     /// The schedule of a seed.
     #[must_use]
     pub fn schedule(self, seed: u64, seconds: u64) -> Schedule {
+        let mut schedule = self.mail_schedule(seed, seconds);
+        // Added last and from their own random stream, so that they change no fault and no other client.
+        let mut rng = Rng::named(seed, "records and flags");
+        add_client(&mut schedule, &mut rng, ClientRole::Record);
+        add_client(&mut schedule, &mut rng, ClientRole::Record);
+        if matches!(self, Self::Survivors | Self::Followers | Self::Mirrors) {
+            add_client(&mut schedule, &mut rng, ClientRole::Flag);
+        }
+        schedule
+    }
+
+    /// The faults of a seed, and the clients that work on the users' mail.
+    fn mail_schedule(self, seed: u64, seconds: u64) -> Schedule {
         match self {
             Self::Faults => schedule(seed, seconds),
             Self::Outbound => {

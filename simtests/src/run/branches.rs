@@ -163,6 +163,9 @@ const OF_SURVIVORS: &[&str] = &[
     "merge.renumbered",
     "merge.expunged",
     "merge.flagged",
+    "flags.decided",
+    "record.island_write",
+    "record.conflict_copy",
     "merge.mailboxes_made",
     "merge.mailboxes_joined",
     "merge.mailboxes_renamed",
@@ -180,6 +183,8 @@ const OF_FOLLOWERS: &[&str] = &[
     "branch.island_merged",
     "branch.served_through",
     "merge.queue_entries",
+    "flags.decided",
+    "record.island_write",
 ];
 
 const OF_SITES: &[&str] = &[
@@ -207,6 +212,8 @@ const OF_MIRRORS: &[&str] = &[
     "branch.failed_over",
     "branch.failed_over_again",
     "admin.fail-back.done",
+    "flags.decided",
+    "record.conflict_copy",
     "branch.snapshot_installed",
     "branch.voters_changed",
     "look.abroad",

@@ -35,6 +35,7 @@ impl Run {
         // A mirror shows an older state whenever it does not reach the home, whether it takes over or not.
         self.book.judge(Judge::may_part);
         self.book.judge(Judge::may_change_sides);
+        self.book.judge(Judge::may_fail_over);
         (1..=groups).for_each(|group| world.part(GroupId(group)));
         // Shrinking halves it.
         let after = self

@@ -278,7 +278,7 @@ pub async fn in_state<T: Send + 'static>(
     group: GroupId,
     read: impl Fn(&dyn KvRead) -> Result<T, ReadError> + Send + Sync + 'static,
 ) -> Option<T> {
-    let seen = at_node(host, |store: MailStore| async move {
+    let seen = at_node(host, STATE_WITHIN, |store: MailStore| async move {
         let mut found = None;
         let mut reader = |view: &dyn KvRead| found = read(view).ok();
         // As the node shows it to its clients, with a majority or without.
@@ -327,15 +327,16 @@ pub async fn in_home<T: Send + 'static>(
 
 /// Whether the replica of a group at a node has everything that was acknowledged by now.
 async fn is_current(host: &Host, group: GroupId) -> bool {
-    let confirmed = at_node(host, |store: MailStore| async move {
+    let confirmed = at_node(host, STATE_WITHIN, |store: MailStore| async move {
         store.groups().read_barrier(group, STATE_WITHIN).await.is_ok()
     });
     confirmed.await == Some(true)
 }
 
 /// Has something done among a node's own tasks, which end with it: what holds a part of a dead node would let go of it in another one's place.
-async fn at_node<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
+pub(super) async fn at_node<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
     host: &Host,
+    within: Duration,
     work: impl FnOnce(MailStore) -> F,
 ) -> Option<T> {
     let running = host.running()?;
@@ -345,7 +346,7 @@ async fn at_node<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         let _ = tell.send(done.await);
     });
     drop(running);
-    timeout(STATE_WITHIN, told).await.ok()?.ok()
+    timeout(within, told).await.ok()?.ok()
 }
 
 /// Groups in which an account is looked for.

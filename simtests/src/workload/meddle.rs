@@ -120,7 +120,7 @@ impl Client {
 }
 
 /// Makes a mailbox, where there is none of this name.
-async fn make(imap: &mut Imap, name: &str) -> Answer<()> {
+pub(super) async fn make(imap: &mut Imap, name: &str) -> Answer<()> {
     match imap.command(&format!("CREATE {name}")).await {
         Ok(_) | Err(Failure::Refused(_)) => Ok(()),
         Err(failure) => Err(failure),

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::{AccountId, GroupId};
+use oracle::flags::FlagLog;
 use oracle::history::{Action, MailboxKey, OpRef, Outcome, Token};
 use oracle::ledger::Ledger;
 use oracle::numbering::MailboxView;
@@ -48,6 +49,8 @@ struct Facts {
     renewed: BTreeMap<u32, Renewed>,
     /// By client: what it put into mailboxes that may become others.
     ledgers: BTreeMap<u32, Ledger>,
+    /// By client: its writes to the flags of its own messages.
+    flags: BTreeMap<u32, FlagLog>,
 }
 
 /// Bytes that several users get, each once: one blob, to which several groups refer, and which some let go before others get it.
@@ -277,6 +280,17 @@ impl World {
     #[must_use]
     pub fn ledgers(&self) -> Vec<Ledger> {
         self.facts().ledgers.values().cloned().collect()
+    }
+
+    /// Reads or extends the flag log of a client.
+    pub fn flags<T>(&self, client: u32, with: impl FnOnce(&mut FlagLog) -> T) -> T {
+        with(self.facts().flags.entry(client).or_default())
+    }
+
+    /// All flag logs, by client.
+    #[must_use]
+    pub fn flag_logs(&self) -> BTreeMap<u32, FlagLog> {
+        self.facts().flags.clone()
     }
 
     /// So many messages were last seen in a mailbox.

@@ -7,6 +7,7 @@ use simtests::run::{Family, Plan, run};
 
 /// Each at least so often in two runs of half a minute without faults.
 const EXPECTED: &[(&str, u64)] = &[
+    ("flags.decided", 20),
     ("linear.decided", 200),
     ("look.dumped-rows", 1000),
     ("look.imap", 30),
@@ -42,6 +43,12 @@ const EXPECTED: &[(&str, u64)] = &[
     ("op.store-by-number", 5),
     ("op.submit", 20),
     ("outside.taken", 15),
+    ("record.blob_write", 10),
+    ("record.conflict", 5),
+    ("record.delete", 1),
+    ("record.directory_write", 5),
+    ("record.listed", 30),
+    ("record.write", 60),
     ("session.begun", 10),
     ("session.exists", 20),
     ("session.expunge", 20),

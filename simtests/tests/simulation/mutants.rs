@@ -67,3 +67,13 @@ fn a_directory_that_was_not_synced_is_found() {
 fn damage_that_is_taken_for_a_torn_tail_is_found() {
     is_found(Mutant::DamageAsTornTail);
 }
+
+#[test]
+fn a_merge_that_keeps_the_trunks_flags_is_found() {
+    is_found(Mutant::MergeKeepsTrunkFlags);
+}
+
+#[test]
+fn a_merge_that_drops_a_record_is_found() {
+    is_found(Mutant::MergeDropsRecord);
+}
