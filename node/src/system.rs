@@ -114,6 +114,13 @@ impl Outbound for Bound {
 /// [`StartError`] when the data directory is held by another process, or the index cannot be opened.
 pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
     let disk = open_data_dir(&config.data_dir).await?;
+    // Without an identity the path may be a typo, and the start fails anyway.
+    if disk.root().join(cluster::files::IDENTITY).exists()
+        && let Err(error) = disk.make_private()
+    {
+        let data_dir = disk.root().display();
+        tracing::warn!(%data_dir, %error, "other users can list the data directory; give the node its own, with mode 0700");
+    }
     let pool = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
     let directory = disk.root().join("index");
     let cache_bytes = config.index_cache_mib.saturating_mul(1024 * 1024);

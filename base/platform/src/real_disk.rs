@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +84,25 @@ impl RealDisk {
         }
     }
 
+    /// Removes the permissions of group and others from a directory that existed before the node did.
+    ///
+    /// # Errors
+    /// The directory belongs to another user, or other users keep files in it, as in `/tmp`. It is left as it is.
+    pub fn make_private(&self) -> io::Result<()> {
+        let metadata = fs::metadata(&self.root)?;
+        let mode = metadata.mode() & 0o7777;
+        if mode & 0o077 == 0 {
+            return Ok(());
+        }
+        let is_foreign = |entry: fs::DirEntry| {
+            entry.file_name() != "lost+found" && entry.metadata().is_ok_and(|of| of.uid() != metadata.uid())
+        };
+        if mode & STICKY != 0 || fs::read_dir(&self.root)?.flatten().any(is_foreign) {
+            return Err(io::Error::other("it is shared with other users"));
+        }
+        fs::set_permissions(&self.root, fs::Permissions::from_mode(mode & !0o077))
+    }
+
     /// Where the directory is.
     #[must_use]
     pub fn root(&self) -> &Path {
@@ -108,6 +127,8 @@ impl RealDisk {
 }
 
 const LOCK_FILE: &str = "lock";
+/// The mode bit of a directory that all users share.
+const STICKY: u32 = 0o1000;
 
 impl Disk for RealDisk {
     fn open(&self, path: &str, mode: OpenMode) -> Result<Arc<dyn File>, DiskError> {
@@ -336,5 +357,18 @@ mod tests {
         assert!(matches!(RealDisk::open(dir.path()), Err(LockError::InUse(_))));
         drop(first);
         assert!(RealDisk::open(dir.path()).is_ok());
+    }
+
+    #[test]
+    fn an_existing_directory_becomes_private_unless_it_is_shared() {
+        let dir = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(dir.path()).unwrap();
+        let after = |mode| {
+            fs::set_permissions(dir.path(), fs::Permissions::from_mode(mode)).unwrap();
+            let is_private = disk.make_private().is_ok();
+            (is_private, fs::metadata(dir.path()).unwrap().mode() & 0o7777)
+        };
+        assert_eq!(after(0o755), (true, 0o700));
+        assert_eq!(after(0o1777), (false, 0o1777));
     }
 }

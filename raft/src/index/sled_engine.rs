@@ -25,7 +25,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -85,6 +85,8 @@ impl SledEngine {
 
     /// Opens, and tells whether the index was closed in order.
     fn open_told(directory: &Path, cache_bytes: u64) -> Result<(Self, bool), KvError> {
+        fs::create_dir_all(directory).map_err(from_io)?;
+        restrict(directory, 0o700);
         let was_closed = is_marked(directory).map_err(from_io)?;
         // sled answers some damage with a panic; it has not touched anything of ours then.
         let opened = catch_unwind(AssertUnwindSafe(|| {
@@ -104,6 +106,7 @@ impl SledEngine {
             .write(true)
             .open(directory.join("db"))
             .map_err(from_io)?;
+        restrict(&directory.join("db"), 0o600);
         let engine = Self {
             db,
             data,
@@ -360,6 +363,13 @@ const ROW_BYTES: usize = 512;
 /// The name of the file that says that the index was closed in order.
 const MARK: &str = "clean";
 
+/// The index holds password hashes and the key of the cluster's authority, and sled creates world-readable files.
+fn restrict(path: &Path, mode: u32) {
+    if let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode)) {
+        tracing::warn!(path = %path.display(), %error, "cannot make the index private; other users may be able to read it");
+    }
+}
+
 /// Whether the index was closed in order, and its files are those that it then had.
 fn is_marked(directory: &Path) -> io::Result<bool> {
     match fs::read(directory.join(MARK)) {
@@ -455,6 +465,20 @@ mod tests {
             batch.delete(*key);
         }
         batch
+    }
+
+    #[test]
+    fn an_index_is_private_even_if_it_was_world_readable() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = [directory.path().join("index"), directory.path().join("index/db")];
+        for _ in 0..2 {
+            drop(SledEngine::open(&paths[0], CACHE).unwrap());
+            let modes = paths.each_ref().map(|path| fs::metadata(path).unwrap().mode() & 0o777);
+            assert_eq!(modes, [0o700, 0o600]);
+            for path in &paths {
+                fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+            }
+        }
     }
 
     #[test]
