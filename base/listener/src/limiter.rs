@@ -1,7 +1,9 @@
-//! How many connections there may be at once: in all, and from one address to one listener.
+//! How many connections there may be at once: in all, and from one client to one listener.
+//!
+//! A client is an IPv4 address or an IPv6 /64, in which a host may use any address (RFC 4291 2.5.1, RFC 8981).
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
@@ -61,7 +63,7 @@ impl Limiter {
     /// Counts a connection; `None` when there are too many.
     #[must_use]
     pub fn admit(&self, address: IpAddr) -> Option<Permit> {
-        let address = address.to_canonical();
+        let address = client(address);
         let mut by_address = lock(&self.counts.by_address);
         let mut total = lock(&self.counts.total);
         let here = by_address.get(&address).copied().unwrap_or(0);
@@ -94,6 +96,17 @@ impl Drop for Permit {
                 by_address.remove(&self.address);
             }
         }
+    }
+}
+
+/// The address under which a connection is counted.
+fn client(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        // A translator puts all IPv4 clients into 64:ff9b::/96 (RFC 6052 2.1).
+        IpAddr::V6(v6) if !v6.is_loopback() && !matches!(v6.segments(), [0x64, 0xff9b, 0, 0, 0, 0, ..]) => {
+            Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into()
+        }
+        other => other,
     }
 }
 
@@ -132,5 +145,20 @@ mod tests {
         assert_eq!((imap.count(), smtp.count()), (3, 3));
         drop(first);
         assert!(smtp.clone().admit(one).is_some());
+    }
+
+    #[test]
+    fn an_ipv6_client_is_its_network_and_an_ipv4_client_its_address() {
+        let is_same_client = |one: &str, other: &str| {
+            let limiter = Limiter::new(10, 1);
+            let _first = limiter.admit(one.parse().unwrap()).unwrap();
+            limiter.admit(other.parse().unwrap()).is_none()
+        };
+        assert!(is_same_client("2001:db8:0:1::1", "2001:db8:0:1:ffff::2"));
+        assert!(!is_same_client("2001:db8:0:1::1", "2001:db8::1"));
+        assert!(is_same_client("::ffff:192.0.2.1", "192.0.2.1"));
+        assert!(!is_same_client("::ffff:192.0.2.1", "::ffff:192.0.2.2"));
+        assert!(!is_same_client("64:ff9b::192.0.2.1", "64:ff9b::192.0.2.2"));
+        assert!(!is_same_client("::1", "::1"), "loopback has no limit");
     }
 }
