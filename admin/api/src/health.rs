@@ -74,6 +74,12 @@ health_codes! {
     BlobsMissing = "BLOBS_MISSING", Error,
         "Bring all nodes back; do not remove any.";
 
+    /// Message files cannot be written. The messages are durable in `blobs.journal/`, which a backup of `blobs/` misses.
+    /// Once the journal is full, this node stores no new mail. See [Disk damaged](../operations/runbook-disk-damaged.md).
+    BlobsNotFiled = "BLOBS_NOT_FILED", Error,
+        "Check the disk's space (`df -h`), inodes (`df -i`) and the permissions of the data directory; the node \
+         retries every second.";
+
     /// Some messages are not known to be on three voters. A node that has just started counts an unreachable voter as
     /// having none.
     BlobsUnderReplicated = "BLOBS_UNDER_REPLICATED", Warning,
@@ -88,9 +94,10 @@ health_codes! {
     CertificateUnusable = "CERTIFICATE_UNUSABLE", Warning,
         "Check the files named under `[tls]` in the node's configuration; they are reloaded every minute.";
 
-    /// Less than 512 MiB is free. When the disk is full, mail is refused with a temporary error.
+    /// Less than 512 MiB is free, or fewer than 32,768 inodes (on a small file system, half of its inodes). Mail is
+    /// refused with a temporary error before either runs out.
     DiskLow = "DISK_LOW", Error,
-        "Free up disk space: mail is temporarily rejected when the disk is full.";
+        "Free up disk space (`df -h`) or inodes (`df -i`): mail is temporarily rejected when the disk is full.";
 
     /// A site that stores mail has fewer than three nodes, and so fewer than three copies. See
     /// [Add a node](../operations/nodes.md#add-a-node).

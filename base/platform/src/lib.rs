@@ -13,5 +13,5 @@ mod system;
 pub use faulty_disk::{
     BitFlip, CallClass, CallEvent, Delay, DiskCall, DiskHook, DiskImage, Effect, FaultRule, FaultyDisk, RuleId,
 };
-pub use real_disk::{FORMAT_VERSION, LockError, RealDisk};
+pub use real_disk::{DISK_LOW_BYTES, FORMAT_VERSION, LockError, RealDisk};
 pub use system::{InlinePool, ManualClock, SeededEntropy, SystemClock, SystemEntropy, TokioPool};

@@ -215,7 +215,25 @@ impl Disk for RealDisk {
 
     fn free_bytes(&self) -> Result<u64, DiskError> {
         let stat = rustix::fs::statvfs(&self.root).map_err(|error| from_io("", &error.into()))?;
-        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+        let bytes = stat.f_bavail.saturating_mul(stat.f_frsize);
+        Ok(usable_bytes(bytes, stat.f_favail, stat.f_files))
+    }
+}
+
+/// Below this much free space a disk is reported as low.
+pub const DISK_LOW_BYTES: u64 = 512 * 1024 * 1024;
+/// Below this many free inodes it is too; on a small file system, below half of its inodes.
+const DISK_LOW_INODES: u64 = 32 * 1024;
+
+/// The free space that new files can use. Each message takes an inode, so the last inodes stand for the last
+/// [`DISK_LOW_BYTES`], and every reserve of space is a reserve of inodes too. A file system without a fixed number of
+/// inodes reports a total of 0.
+fn usable_bytes(bytes: u64, free_inodes: u64, total_inodes: u64) -> u64 {
+    let low = DISK_LOW_INODES.min(total_inodes / 2);
+    if free_inodes < low {
+        bytes.min(DISK_LOW_BYTES * free_inodes / low)
+    } else {
+        bytes
     }
 }
 
@@ -370,5 +388,19 @@ mod tests {
         };
         assert_eq!(after(0o755), (true, 0o700));
         assert_eq!(after(0o1777), (false, 0o1777));
+    }
+
+    #[test]
+    fn a_disk_without_inodes_is_full() {
+        use core_types::limits::PROPOSE_RESERVE_BYTES;
+        let bytes = 1 << 40;
+        assert_eq!(usable_bytes(bytes, 40_000, 60_000_000), bytes);
+        assert_eq!(usable_bytes(bytes, 0, 0), bytes, "btrfs");
+        for (total, low, refused) in [(60_000_000, 30_000, 12_000), (400, 190, 70)] {
+            assert!((PROPOSE_RESERVE_BYTES..DISK_LOW_BYTES).contains(&usable_bytes(bytes, low, total)));
+            assert!(usable_bytes(bytes, refused, total) < PROPOSE_RESERVE_BYTES);
+            assert_eq!(usable_bytes(bytes, 0, total), 0);
+            assert_eq!(usable_bytes(5, low, total), 5);
+        }
     }
 }

@@ -11,6 +11,7 @@ use admin_api::{BlobStatus, Check, DiskStatus, GroupStatus, HealthCode, NodeStat
 use core_types::limits::BLOB_COPIES;
 use core_types::{NodeId, SiteId};
 use mailstore::SpoolStatus;
+use platform::DISK_LOW_BYTES;
 use state::rows::{GroupRow, SiteRow};
 
 use cluster::Cluster;
@@ -168,7 +169,17 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
 
 fn of_disk(cluster: &Cluster, disk: &DiskStatus, checks: &mut Vec<Check>) {
     if disk.free_bytes < DISK_LOW_BYTES {
-        checks.push(HealthCode::DiskLow.check(format!("{} MiB are free on this node's disk.", disk.free_bytes >> 20)));
+        checks.push(HealthCode::DiskLow.check(format!(
+            "this node's disk is low on space or inodes: {} MiB are usable.",
+            disk.free_bytes >> 20
+        )));
+    }
+    let blobs = cluster.store.blobs().status();
+    if let Some(error) = blobs.filing_error.filter(|_| blobs.journal_blobs > 0) {
+        checks.push(HealthCode::BlobsNotFiled.check(format!(
+            "{} messages are only in this node's blob journal because their files cannot be written: {error}.",
+            blobs.journal_blobs
+        )));
     }
     if let Some((segments, groups)) = cluster.groups.holding_log() {
         let groups: Vec<String> = groups.iter().map(ToString::to_string).collect();
@@ -204,6 +215,3 @@ fn of_spool(spool: SpoolStatus, checks: &mut Vec<Check>) {
         )));
     }
 }
-
-/// Below this much free space the status says so.
-const DISK_LOW_BYTES: u64 = 512 * 1024 * 1024;
