@@ -14,6 +14,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use state::Refusal;
 use transport::{Authority, JoinError, JoinToken, Joiner, NodeIdentity, NodeKey, Socket, Validity};
 
+use crate::notify::notify;
 use crate::start::Node;
 use crate::system::SystemNetwork;
 use cluster::StartError;
@@ -246,7 +247,33 @@ pub async fn run(config: Config) -> Result<(), Failure> {
         |kind| tokio::signal::unix::signal(kind).map_err(|error| Failure::new(Exit::Failed, error.to_string()));
     // Who says so while the node starts does not end it.
     let mut hangup = signal(tokio::signal::unix::SignalKind::hangup())?;
-    let node = Node::start(config).await.map_err(|error| {
+    let mut terminate = signal(tokio::signal::unix::SignalKind::terminate())?;
+    let mut interrupt = signal(tokio::signal::unix::SignalKind::interrupt())?;
+    let stop = async {
+        tokio::select! {
+            biased;
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    };
+    notify("STATUS=Starting; this may wait for the other nodes");
+    let start = Node::start(config);
+    tokio::pin!(stop, start);
+    let started = tokio::select! {
+        biased;
+        () = &mut stop => {
+            notify(STOPPING);
+            // An abandoned start is as safe as a crash, but costs a verification of the index.
+            match tokio::time::timeout(START_GRACE, start).await {
+                Ok(Ok(node)) => node.stop().await,
+                Ok(Err(error)) => tracing::warn!(%error, "stopped during a start that failed"),
+                Err(_) => tracing::info!("stopped before the start had finished"),
+            }
+            return Ok(());
+        }
+        started = &mut start => started,
+    };
+    let node = started.map_err(|error| {
         let exit = match &error {
             StartError::Storage(..) | StartError::File(_) => Exit::Failed,
             // Whoever starts nodes may be asleep.
@@ -256,14 +283,12 @@ pub async fn run(config: Config) -> Result<(), Failure> {
         };
         Failure::new(exit, error.to_string())
     })?;
-    let mut terminate = signal(tokio::signal::unix::SignalKind::terminate())?;
-    let mut interrupt = signal(tokio::signal::unix::SignalKind::interrupt())?;
+    notify("READY=1\nSTATUS=Serving");
     let mut removed = None;
     let failure = loop {
         tokio::select! {
             biased;
-            _ = terminate.recv() => break None,
-            _ = interrupt.recv() => break None,
+            () = &mut stop => break None,
             reason = node.failed() => break Some(reason),
             reason = node.removed() => {
                 removed = Some(reason);
@@ -279,6 +304,7 @@ pub async fn run(config: Config) -> Result<(), Failure> {
         tracing::error!(reason, "disk failure; the node stops immediately");
         return Err(Failure::new(Exit::Failed, format!("the disk failed: {reason}")));
     }
+    notify(STOPPING);
     node.stop().await;
     match removed {
         Some(reason) => Err(Failure::new(Exit::NotAllowed, reason)),
@@ -337,6 +363,10 @@ fn address_of(config: &Config) -> Result<String, Failure> {
         .ok_or_else(|| Failure::new(Exit::Configuration, lacking))
 }
 
+/// Tells the service manager that the node has begun to stop.
+const STOPPING: &str = "STOPPING=1\nSTATUS=Stopping";
+/// How long a start may go on after a signal to stop.
+const START_GRACE: Duration = Duration::from_secs(2);
 /// The key of an attempt to join that is not finished.
 const JOIN_KEY: &str = "joining.key";
 /// How long one of the cluster's nodes may take to answer.

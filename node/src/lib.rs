@@ -9,6 +9,7 @@ pub mod commands;
 #[cfg(feature = "failpoints")]
 mod failpoints;
 mod listen;
+mod notify;
 pub mod quickstart;
 mod start;
 pub mod system;
