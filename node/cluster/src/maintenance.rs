@@ -12,7 +12,7 @@ use std::time::Duration;
 use blobstore::RepairReport;
 use core_types::{AccountId, GroupId};
 use mailstore::MailStore;
-use raft::Group;
+use raft::{Group, Groups};
 use state::{MailboxOp, Outcome};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -189,9 +189,12 @@ impl Health {
         self.lock().not_opened.remove(&group);
     }
 
-    /// Groups that could not be opened, and why.
-    pub fn all_not_opened(&self) -> Vec<(GroupId, String)> {
-        self.lock()
+    /// Groups that could not be opened and are not open now, and why. A repair or a failover may have opened them since.
+    pub fn all_not_opened(&self, groups: &Groups) -> Vec<(GroupId, String)> {
+        let open: BTreeSet<GroupId> = groups.list().iter().map(Group::group).collect();
+        let mut found = self.lock();
+        found.not_opened.retain(|group, _| !open.contains(group));
+        found
             .not_opened
             .iter()
             .map(|(group, reason)| (*group, reason.clone()))

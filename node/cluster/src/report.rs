@@ -224,7 +224,7 @@ async fn here(cluster: &Cluster, afresh: bool) -> NodeReport {
         replicas,
         not_opened: cluster
             .health
-            .all_not_opened()
+            .all_not_opened(&cluster.groups)
             .into_iter()
             .chain(cluster.repairs.all())
             .collect(),

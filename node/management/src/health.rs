@@ -102,7 +102,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
     for (account, reason) in cluster.health.all_relocations() {
         checks.push(HealthCode::AccountMoveWaits.check(format!("the move of account {account} is stalled: {reason}.")));
     }
-    for (group, reason) in cluster.health.all_not_opened() {
+    for (group, reason) in cluster.health.all_not_opened(&cluster.groups) {
         checks.push(HealthCode::ReplicaNotOpened.check(format!(
             "the replica of group {group} on this node could not be opened: {reason}."
         )));

@@ -1,5 +1,7 @@
 //! Starting and stopping a single node on a simulated disk.
 
+mod health;
+
 use std::time::Duration;
 
 use blobstore::{Manifest, ManifestLine};

@@ -56,7 +56,11 @@ pub(super) fn look(cluster: &Cluster) {
     let open = cluster.groups.list();
     let closed = open.iter().filter(|group| group.status().closed.is_some());
     let closed = closed.map(raft::Group::group);
-    let not_opened = cluster.health.all_not_opened().into_iter().chain(cluster.repairs.all());
+    let not_opened = cluster
+        .health
+        .all_not_opened(&cluster.groups)
+        .into_iter()
+        .chain(cluster.repairs.all());
     let not_opened = not_opened.map(|(group, _)| group);
     cluster.health.closed.note(&closed.chain(not_opened).collect());
 }
