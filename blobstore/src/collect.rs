@@ -108,54 +108,21 @@ impl BlobStore {
         Ok(removed)
     }
 
-    /// Reads and verifies every blob, at `bytes_per_second` at most (0: without a limit). One that the disk does not read in
-    /// two passes, one after the other, is set aside like a wrong one.
-    ///
-    /// # Errors
-    /// When the directories cannot be read.
-    pub async fn scrub_pass(&self, bytes_per_second: u64) -> Result<ScrubReport, BlobError> {
-        let mut report = ScrubReport::default();
-        let mut unread = BTreeSet::new();
-        let mut walk = self.walk();
-        while let Some(ids) = walk.next().await? {
-            for id in ids {
-                let bytes = match self.verify(id).await {
-                    Ok(bytes) => bytes,
-                    // Collected meanwhile.
-                    Err(BlobError::NotFound(_)) => continue,
-                    Err(BlobError::Corrupt(_)) => {
-                        report.corrupt += 1;
-                        continue;
-                    }
-                    Err(error) => {
-                        tracing::warn!(blob = %id, %error, "a blob could not be read");
-                        report.failed += 1;
-                        if matches!(error, BlobError::Disk(_)) && unread.len() < BLOB_MARKS_MAX {
-                            unread.insert(id);
-                        }
-                        continue;
-                    }
-                };
-                self.health().scrubbed();
-                report.checked += 1;
-                report.bytes += bytes;
-                if let Some(millis) = bytes.saturating_mul(1000).checked_div(bytes_per_second) {
-                    tokio::time::sleep(Duration::from_millis(millis)).await;
-                }
-            }
+    /// Begins a scrub at the directory `from` (0: all blobs), at `bytes_per_second` at most (0: without a limit).
+    #[must_use]
+    pub fn scrub(&self, from: u16, bytes_per_second: u64) -> Scrub {
+        let [first, _] = from.to_be_bytes();
+        Scrub {
+            walk: Walk {
+                next_first: first.into(),
+                from,
+                ..self.walk()
+            },
+            bytes_per_second,
+            is_whole: from == 0,
+            report: ScrubReport::default(),
+            unread: BTreeSet::new(),
         }
-        let before = self.health().replace_unread(unread.clone());
-        // Of a disk that reads hardly anything nothing is believed: it may be its controller.
-        if report.failed < report.checked {
-            for id in unread.intersection(&before) {
-                if self.quarantine_unreadable(*id).await? {
-                    report.failed -= 1;
-                    report.corrupt += 1;
-                }
-            }
-        }
-        self.health().counted(report.checked, Some(report.bytes));
-        Ok(report)
     }
 
     /// All blobs that have a file, by directory.
@@ -163,15 +130,93 @@ impl BlobStore {
     pub fn walk(&self) -> Walk {
         Walk {
             store: self.clone(),
+            from: 0,
+            current: 0,
             next_first: 0,
             seconds: Vec::new(),
         }
     }
 }
 
+/// One pass that reads and verifies blobs. A blob that the disk does not read in two passes, one after the other, is set aside
+/// like a wrong one.
+pub struct Scrub {
+    walk: Walk,
+    bytes_per_second: u64,
+    /// No directory was left out.
+    is_whole: bool,
+    report: ScrubReport,
+    unread: BTreeSet<BlobId>,
+}
+
+impl Scrub {
+    /// Verifies the blobs of the next directory. Returns where [`BlobStore::scrub`] would resume, or `None` at the end.
+    ///
+    /// # Errors
+    /// A directory cannot be listed. The next step goes on behind it.
+    pub async fn step(&mut self) -> Result<Option<u16>, BlobError> {
+        let Some(ids) = self.walk.next().await.inspect_err(|_| self.is_whole = false)? else {
+            return Ok(None);
+        };
+        let (store, report) = (&self.walk.store, &mut self.report);
+        for id in ids {
+            let bytes = match store.verify(id).await {
+                Ok(bytes) => bytes,
+                // Collected meanwhile.
+                Err(BlobError::NotFound(_)) => continue,
+                Err(BlobError::Corrupt(_)) => {
+                    report.corrupt += 1;
+                    continue;
+                }
+                Err(error) => {
+                    tracing::warn!(blob = %id, %error, "a blob could not be read");
+                    report.failed += 1;
+                    if matches!(error, BlobError::Disk(_)) && self.unread.len() < BLOB_MARKS_MAX {
+                        self.unread.insert(id);
+                    }
+                    continue;
+                }
+            };
+            store.health().scrubbed();
+            report.checked += 1;
+            report.bytes += bytes;
+            if let Some(millis) = bytes.saturating_mul(1000).checked_div(self.bytes_per_second) {
+                tokio::time::sleep(Duration::from_millis(millis)).await;
+            }
+        }
+        Ok(Some(self.walk.current.saturating_add(1)))
+    }
+
+    /// Ends the pass after its last step.
+    ///
+    /// # Errors
+    /// An unreadable blob cannot be set aside.
+    pub async fn finish(self) -> Result<ScrubReport, BlobError> {
+        let (store, mut report) = (self.walk.store, self.report);
+        let before = store.health().replace_unread(self.unread.clone());
+        // Of a disk that reads hardly anything nothing is believed: it may be its controller.
+        if report.failed < report.checked {
+            for id in self.unread.intersection(&before) {
+                if store.quarantine_unreadable(*id).await? {
+                    report.failed -= 1;
+                    report.corrupt += 1;
+                }
+            }
+        }
+        if self.is_whole {
+            store.health().counted(report.checked, Some(report.bytes));
+        }
+        Ok(report)
+    }
+}
+
 /// Goes through all blobs that have a file. What comes or goes meanwhile may or may not be seen.
 pub struct Walk {
     store: BlobStore,
+    /// Directories before this one are skipped. A directory's number is the first two octets of its blobs' ids.
+    from: u16,
+    /// The directory that was listed last.
+    current: u16,
     next_first: u16,
     /// What is left of the current first directory, last one first.
     seconds: Vec<(u8, u8)>,
@@ -185,6 +230,10 @@ impl Walk {
     pub async fn next(&mut self) -> Result<Option<Vec<BlobId>>, BlobError> {
         loop {
             if let Some((first, second)) = self.seconds.pop() {
+                self.current = u16::from_be_bytes([first, second]);
+                if self.current < self.from {
+                    continue;
+                }
                 let files = Arc::clone(self.store.files());
                 let ids = run(self.store.pool(), move || files.list(first, second)).await??;
                 if !ids.is_empty() {

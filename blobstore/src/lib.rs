@@ -37,7 +37,7 @@ mod wire;
 mod writer;
 
 pub use audit::Audit;
-pub use collect::{CollectReport, IsReferenced, ScrubReport, Walk};
+pub use collect::{CollectReport, IsReferenced, Scrub, ScrubReport, Walk};
 pub use error::BlobError;
 pub use fetch::Fetcher;
 pub use health::{BlobStatus, CorruptHook};

@@ -174,6 +174,11 @@ health_codes! {
     MirrorLag = "MIRROR_LAG", Warning,
         "`everpost mirror list` shows the lag. The mirror catches up automatically while an unmetered link is up.";
 
+    /// The certificate with which this node authenticates to the others expires within a year. It is valid for 20 years
+    /// from joining and is not renewed. Once it has expired, the other nodes refuse this one, and this is an error.
+    NodeCertificateEnds = "NODE_CERTIFICATE_ENDS", Warning,
+        "Check this machine's clock. If it is right, add a new node (`everpost node add NAME`) and remove this one.";
+
     /// This node cannot reach another node. See [Node down](../operations/runbook-node-down.md).
     NodeUnreachable = "NODE_UNREACHABLE", Warning,
         "Start it, or check the network between the nodes.";
@@ -216,6 +221,11 @@ health_codes! {
     /// `everpost route test ADDRESS` shows where delivery fails.
     RouteUnusable = "ROUTE_UNUSABLE", Error,
         "Set it again with `everpost route set`, or remove it.";
+
+    /// No [scrub](../operations/monitoring.md#scrub) of this node's message files has completed for 14 days, so
+    /// corruption may go unnoticed.
+    ScrubOverdue = "SCRUB_OVERDUE", Warning,
+        "Keep the node running until the scrub completes; if its log reports scrub errors, check the disk.";
 
     /// Uplinks have host names, but none is usable. Outbound mail waits, except through smart hosts.
     SendNoGoodUplink = "SEND_NO_GOOD_UPLINK", Error,

@@ -241,6 +241,7 @@ pub struct NodeIdentity {
     key: NodeKey,
     certificate: CertificateDer<'static>,
     authority: CertificateDer<'static>,
+    expires: UnixMillis,
 }
 
 impl NodeIdentity {
@@ -271,6 +272,7 @@ impl NodeIdentity {
             key,
             certificate,
             authority,
+            expires: presented.not_after,
         })
     }
 
@@ -302,6 +304,12 @@ impl NodeIdentity {
     #[must_use]
     pub fn certificate(&self) -> &[u8] {
         &self.certificate
+    }
+
+    /// When the node's certificate expires.
+    #[must_use]
+    pub fn expires(&self) -> UnixMillis {
+        self.expires
     }
 
     /// The authority's certificate (DER).
@@ -435,6 +443,7 @@ pub(crate) struct Presented {
     /// The Ed25519 key; `None` for another kind of key.
     pub(crate) key: Option<[u8; 32]>,
     pub(crate) not_before: UnixTime,
+    not_after: UnixMillis,
 }
 
 impl Presented {
@@ -446,7 +455,9 @@ impl Presented {
         }
         let key = parsed.public_key().raw.strip_prefix(ED25519_SPKI_PREFIX.as_slice());
         let not_before = u64::try_from(parsed.validity().not_before.timestamp()).unwrap_or(0);
+        let not_after = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
         Ok(Self {
+            not_after: UnixMillis(not_after.saturating_mul(1000)),
             name: single_name(&parsed),
             key: key.and_then(|key| key.try_into().ok()),
             not_before: UnixTime::since_unix_epoch(Duration::from_secs(not_before)),

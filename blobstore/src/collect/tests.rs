@@ -140,6 +140,30 @@ async fn an_answer_that_fails_removes_nothing() {
     assert!(store.has(id).await.unwrap());
 }
 
+impl BlobStore {
+    async fn scrub_pass(&self, bytes_per_second: u64) -> Result<super::ScrubReport, BlobError> {
+        let mut scrub = self.scrub(0, bytes_per_second);
+        while scrub.step().await?.is_some() {}
+        scrub.finish().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scrub_that_is_resumed_after_every_step_reads_each_blob_once() {
+    let store = open(&FaultyDisk::new()).await;
+    for number in 0..100 {
+        put(&store, &message(100, number)).await.unwrap();
+    }
+    store.flush().await.unwrap();
+    let mut from = 0;
+    while let Some(next) = store.scrub(from, 0).step().await.unwrap() {
+        assert!(next > from);
+        from = next;
+    }
+    assert_eq!(store.scrub(from, 0).finish().await.unwrap().checked, 0);
+    assert_eq!((store.status().scrubbed, store.status().blobs), (100, 100));
+}
+
 #[tokio::test(start_paused = true)]
 async fn scrubbing_reads_everything_at_its_rate_and_sets_aside_what_is_wrong() {
     let disk = FaultyDisk::new();

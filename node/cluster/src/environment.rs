@@ -87,7 +87,7 @@ impl Default for Tuning {
 /// The intervals of background maintenance.
 #[derive(Clone, Copy, Debug)]
 pub struct Intervals {
-    /// Between two scrubs of all blobs.
+    /// Between the beginnings of two scrubs of all blobs, by the wall clock.
     pub scrub: Duration,
     /// Between two collections of what nothing refers to.
     pub collect: Duration,

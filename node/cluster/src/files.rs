@@ -81,6 +81,8 @@ pub const RETURNED: &str = "returned";
 
 /// How far the logs of the other nodes were: [`crate::membership::fence`].
 pub(crate) const REMEMBERED: &str = "remembered";
+/// When message files were last scrubbed, and how far: [`crate::maintenance::scrub`].
+pub(crate) const SCRUB: &str = "scrub";
 
 /// Replaces a file atomically and durably.
 pub fn write(disk: &dyn Disk, path: &str, bytes: &[u8]) -> Result<(), DiskError> {

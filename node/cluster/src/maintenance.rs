@@ -4,6 +4,7 @@ pub(crate) mod copies;
 mod islands;
 pub mod manifests;
 mod relocations;
+pub mod scrub;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -37,6 +38,8 @@ pub struct Health {
     pub removal: Removal,
     /// Scans the queues.
     pub queues: queue::Scanner,
+    /// When the message files were last verified.
+    pub scrub: Arc<scrub::LastScrub>,
     /// Of mirrors.
     pub mirrors: crate::sites::Mirrors,
 }
@@ -214,7 +217,7 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(refetch(Arc::clone(cluster)));
     tasks.spawn(islands::run(Arc::clone(cluster)));
     tasks.spawn(relocations::run(Arc::clone(cluster)));
-    tasks.spawn(scrub(Arc::clone(cluster)));
+    tasks.spawn(scrub::Scrubber::of(cluster).run());
     tasks.spawn(collect(Arc::clone(cluster)));
     tasks.spawn(prune(Arc::clone(cluster)));
     tasks.spawn(sync_manifest(Arc::clone(cluster)));
@@ -270,21 +273,6 @@ async fn refetch(cluster: Arc<Cluster>) {
             Err(error) => {
                 run.fail(&error);
                 tracing::error!(%blob, %error, "cannot repair a corrupt blob now");
-            }
-        }
-    }
-}
-
-async fn scrub(cluster: Arc<Cluster>) {
-    let worker = cluster.workers.register("scrub");
-    loop {
-        tokio::time::sleep(cluster.intervals.scrub).await;
-        let run = worker.start();
-        match cluster.store.blobs().scrub_pass(SCRUB_BYTES_PER_SECOND).await {
-            Ok(report) => tracing::info!(checked = report.checked, corrupt = report.corrupt, "scrubbed"),
-            Err(error) => {
-                run.fail(&error);
-                tracing::warn!(%error, "scrub aborted");
             }
         }
     }
@@ -424,8 +412,6 @@ const FAILURE_POLL: Duration = Duration::from_millis(100);
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Damaged blobs that wait to be fetched.
 const REFETCH_WAITING_MAX: usize = 1024;
-/// How fast blobs are scrubbed: a tenth of what an ordinary disk reads.
-const SCRUB_BYTES_PER_SECOND: u64 = 10 * 1024 * 1024;
 /// Rows of one pruning op.
 const PRUNE_ROWS: u32 = 1000;
 /// The pause between two pruning ops.

@@ -6,8 +6,9 @@ pub(crate) mod addresses;
 pub(crate) mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use admin_api::{BlobStatus, Check, DiskStatus, GroupStatus, HealthCode, NodeStatus};
+use admin_api::{BlobStatus, Check, DiskStatus, GroupStatus, Health, HealthCode, NodeStatus};
 use core_types::limits::BLOB_COPIES;
 use core_types::{NodeId, SiteId};
 use mailstore::SpoolStatus;
@@ -26,6 +27,7 @@ pub(crate) fn all(
 ) -> Vec<Check> {
     let mut checks = Vec::new();
     of_nodes(nodes, &mut checks);
+    checks.extend(of_certificate(cluster));
     of_groups(cluster, groups, &mut checks);
     of_blobs(cluster, blobs, &mut checks);
     of_disk(cluster, disk, &mut checks);
@@ -43,6 +45,19 @@ fn of_nodes(nodes: &[NodeStatus], checks: &mut Vec<Check>) {
             node.node, node.name
         )));
     }
+}
+
+fn of_certificate(cluster: &Cluster) -> Option<Check> {
+    let (now, expires) = (cluster.clock.now(), cluster.identity.expires());
+    let time = Duration::from_millis(now.0.abs_diff(expires.0));
+    let check = |when| HealthCode::NodeCertificateEnds.check(format!("this node's cluster certificate {when}."));
+    if now > expires {
+        return Some(Check {
+            severity: Health::Error,
+            ..check(format!("expired {} ago", in_words(time)))
+        });
+    }
+    (time < NODE_CERTIFICATE_WARNING).then(|| check(format!("expires in {}", in_words(time))))
 }
 
 fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>) {
@@ -158,6 +173,13 @@ fn of_blobs(cluster: &Cluster, blobs: &BlobStatus, checks: &mut Vec<Check>) {
             blobs.corrupt
         )));
     }
+    let age = cluster.health.scrub.age(cluster.clock.now());
+    if age > SCRUB_OVERDUE {
+        checks.push(HealthCode::ScrubOverdue.check(format!(
+            "this node has not finished verifying its message files for {}.",
+            in_words(age)
+        )));
+    }
     let gaps = cluster.health.manifest_gaps();
     if !gaps.is_empty() {
         checks.push(HealthCode::ManifestGap.check(format!(
@@ -215,3 +237,16 @@ fn of_spool(spool: SpoolStatus, checks: &mut Vec<Check>) {
         )));
     }
 }
+
+/// A long time, rounded to a unit of which it has at least two.
+fn in_words(time: Duration) -> String {
+    let units = [(24 * 3600, "days"), (3600, "hours"), (60, "minutes")];
+    let unit = units.into_iter().find(|(unit, _)| time.as_secs() >= 2 * unit);
+    let (unit, name) = unit.unwrap_or((1, "seconds"));
+    format!("{} {name}", (time.as_secs() + unit / 2) / unit)
+}
+
+/// A scrub of 10 TB takes eleven days.
+const SCRUB_OVERDUE: Duration = Duration::from_secs(14 * 24 * 3600);
+/// Long enough to replace every node of a cluster, one at a time.
+const NODE_CERTIFICATE_WARNING: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -85,6 +85,7 @@ async fn metrics(State(backend): State<Arc<Backend>>) -> Response {
         wan: cluster::uplinks::metrics(cluster).await,
         mirrors: cluster.health.mirrors.list(),
         workers: cluster.workers.statuses(),
+        scrub_age: cluster.health.scrub.age(cluster.clock.now()),
     };
     match encode::encode(catalog::SECTIONS, snapshot) {
         Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
@@ -104,6 +105,7 @@ struct Snapshot {
     wan: Option<WanMetrics>,
     mirrors: Vec<Mirror>,
     workers: Vec<WorkerStatus>,
+    scrub_age: std::time::Duration,
 }
 
 #[cfg(test)]

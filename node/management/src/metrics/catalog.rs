@@ -103,6 +103,13 @@ const NODE: &[Metric] = &[
         read: |node, out| out.integer(&[], node.status.blobs.corrupt),
     },
     Metric {
+        name: "everpost_scrub_age_seconds",
+        kind: Gauge,
+        labels: &[],
+        help: "Time since the last complete scrub of the message files",
+        read: |node, out| out.integer(&[], node.scrub_age.as_secs()),
+    },
+    Metric {
         name: "everpost_spool_messages",
         kind: Gauge,
         labels: &[],
@@ -113,7 +120,7 @@ const NODE: &[Metric] = &[
         name: "everpost_disk_free_bytes",
         kind: Gauge,
         labels: &[],
-        help: "Free disk space",
+        help: "Free disk space; less if inodes are running out",
         read: |node, out| out.integer(&[], node.status.disk.free_bytes),
     },
     Metric {

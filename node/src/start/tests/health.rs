@@ -69,3 +69,28 @@ async fn a_replica_is_not_reported_as_unopened_once_it_is_open() {
         .unwrap();
     assert_eq!(messages(&node, "REPLICA_NOT_OPENED").await, [""; 0]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overdue_scrub_and_an_expiring_node_certificate_are_reported() {
+    let (disk, clock) = (FaultyDisk::new(), Arc::new(ManualClock::new(SystemClock.now())));
+    found(&disk);
+    let environment = Environment {
+        clock: Arc::<ManualClock>::clone(&clock),
+        ..environment(&disk, &Arc::default())
+    };
+    let node = Node::start_on(alone(), environment).await.unwrap();
+    while !disk.paths().iter().any(|path| path == "scrub") {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    clock.advance(13 * DAY);
+    assert_eq!(messages(&node, "SCRUB_OVERDUE").await, [""; 0]);
+    clock.advance(2 * DAY);
+    reports(&node, "SCRUB_OVERDUE", "15 days").await;
+    assert_eq!(messages(&node, "NODE_CERTIFICATE_ENDS").await, [""; 0]);
+    clock.advance((20 * 365 - 15 - 100) * DAY);
+    reports(&node, "NODE_CERTIFICATE_ENDS", "expires in 100 days").await;
+    clock.advance(110 * DAY);
+    reports(&node, "NODE_CERTIFICATE_ENDS", "expired 10 days ago").await;
+}
+
+const DAY: u64 = 24 * 3600 * 1000;
