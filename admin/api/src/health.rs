@@ -94,6 +94,11 @@ health_codes! {
     CertificateUnusable = "CERTIFICATE_UNUSABLE", Warning,
         "Check the files named under `[tls]` in the node's configuration; they are reloaded every minute.";
 
+    /// Two nodes' clocks differ by more than a minute, or a node refuses another's certificate as not valid yet or
+    /// expired. See [Clocks](../operations/monitoring.md#clocks).
+    ClockSkew = "CLOCK_SKEW", Warning,
+        "Compare `date -u` on the nodes, and enable time synchronization: `timedatectl set-ntp true`.";
+
     /// Less than 512 MiB is free, or fewer than 32,768 inodes (on a small file system, half of its inodes). Mail is
     /// refused with a temporary error before either runs out.
     DiskLow = "DISK_LOW", Error,

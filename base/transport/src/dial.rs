@@ -19,7 +19,7 @@ use crate::paths::{End, Path, Paths};
 use crate::peer::Peer;
 use crate::peers::{PeerLocation, RemoteUplink};
 use crate::port::Port;
-use crate::refusals::{explain, is_given_up};
+use crate::refusals::{ValidityRefusal, explain, is_given_up};
 use crate::serve::run_link;
 use crate::tls;
 use crate::transport::Inner;
@@ -329,6 +329,10 @@ async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Arc<L
                 peer.change_dial(|dial| dial.refused = Some(Instant::now()));
                 inner.refusals.note(address, &reason);
             }
+            Err(Failure::Validity(side, reason)) => {
+                peer.change_dial(|dial| dial.validity_refusal = Some((side, Instant::now())));
+                inner.refusals.note(address, &reason);
+            }
             // Silence and a refused port are daily business; what the peer's certificate or membership says is not.
             Err(Failure::Quiet(reason)) => tracing::debug!(node = %peer.node, %address, reason, "not connected"),
             Err(Failure::Refusal(reason)) => inner.refusals.note(address, &reason),
@@ -345,10 +349,14 @@ enum Failure {
     Refusal(String),
     /// The peer says that this node is no member.
     Stranger(String),
+    Validity(ValidityRefusal, String),
 }
 
 impl From<ConnectionError> for Failure {
     fn from(error: ConnectionError) -> Self {
+        if let Some(side) = ValidityRefusal::of(&error) {
+            return Self::Validity(side, explain(&error));
+        }
         match &error {
             _ if is_given_up(&error) => Self::Quiet(error.to_string()),
             ConnectionError::TransportError(_) | ConnectionError::ConnectionClosed(_) => Self::Refusal(explain(&error)),

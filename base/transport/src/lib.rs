@@ -39,6 +39,7 @@ pub use join::{JoinError, Joiner, join};
 pub use peers::{JoinService, PeerLocation, Peers, RemoteUplink, Resolver, SystemResolver};
 pub use port::Uplink;
 pub use protocol::{Handler, Protocol, RequestError};
+pub use refusals::ValidityRefusal;
 pub use rpc::{CallError, Class, Refused, Rpc, Service, ServiceId};
 pub use seal::SealKey;
 pub use status::{Condition, PathStatus, PeerStatus};

@@ -15,6 +15,7 @@ use tokio::time::Instant;
 
 use crate::link::{CloseCode, Link, PerClass};
 use crate::paths::Path;
+use crate::refusals::ValidityRefusal;
 use crate::rpc::Class;
 use crate::seal::PeerKeys;
 use crate::selection::{self, Candidate, Trust};
@@ -111,12 +112,19 @@ pub(crate) struct Dial {
     pub(crate) dialling: u32,
     /// When the peer said last that this node is no member, if it has not taken a connection since.
     pub(crate) refused: Option<Instant>,
+    /// The same for a certificate that was refused as expired or not yet valid.
+    pub(crate) validity_refusal: Option<(ValidityRefusal, Instant)>,
 }
 
 /// For how long such a word counts: several attempts. Reason: a peer that is gone may have had an old list of members.
 const REFUSAL_COUNTS: Duration = Duration::from_secs(15);
 
 impl Dial {
+    pub(crate) fn recent_validity_refusal(&self) -> Option<ValidityRefusal> {
+        let (side, at) = self.validity_refusal?;
+        (at.elapsed() < REFUSAL_COUNTS).then_some(side)
+    }
+
     /// Whether the peer says that this node is no member.
     pub(crate) fn is_stranger(&self) -> bool {
         self.refused.is_some_and(|refused| refused.elapsed() < REFUSAL_COUNTS)

@@ -63,6 +63,27 @@ pub(crate) fn is_given_up(error: &ConnectionError) -> bool {
     matches!(error, ConnectionError::ConnectionClosed(close) if close.error_code == TransportErrorCode::APPLICATION_ERROR)
 }
 
+/// Which side found a certificate expired or not yet valid by its clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ValidityRefusal {
+    /// This node refused the peer's certificate.
+    ByThisNode,
+    /// The peer refused this node's certificate.
+    ByPeer,
+}
+
+impl ValidityRefusal {
+    pub(crate) fn of(error: &ConnectionError) -> Option<Self> {
+        // rustls sends this alert in both cases.
+        let expired = TransportErrorCode::crypto(AlertDescription::CertificateExpired.into());
+        match error {
+            ConnectionError::TransportError(error) if error.code == expired => Some(Self::ByThisNode),
+            ConnectionError::ConnectionClosed(close) if close.error_code == expired => Some(Self::ByPeer),
+            _ => None,
+        }
+    }
+}
+
 /// Says in an administrator's words why a handshake failed, with what the TLS library said behind it.
 pub(crate) fn explain(error: &ConnectionError) -> String {
     let code = match error {

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::dial::DEAD_AFTER;
 use crate::link::Link;
 use crate::peer::Peer;
+use crate::refusals::ValidityRefusal;
 use crate::transport::Inner;
 
 /// How one other node is reached just now.
@@ -34,6 +35,8 @@ pub struct PeerStatus {
     pub malformed_count: u64,
     /// The peer said last, and a moment ago, that this node is no member of the cluster.
     pub refuses_as_stranger: bool,
+    /// A handshake failed a moment ago because a certificate was expired or not yet valid.
+    pub validity_refusal: Option<ValidityRefusal>,
     /// The connections to a node at another site, one for each path.
     pub paths: Vec<PathStatus>,
     /// The paths to it that are dialled and have no connection: the uplink here, and the one there.
@@ -121,6 +124,7 @@ pub(crate) fn of_peer(inner: &Inner, peer: &Peer) -> PeerStatus {
         observed: link.as_ref().map(|link| link.observed.clone()),
         failures: peer.dial().failures,
         refuses_as_stranger: peer.dial().is_stranger(),
+        validity_refusal: peer.dial().recent_validity_refusal(),
         malformed_count: link
             .as_ref()
             .map_or(0, |link| link.malformed_count.load(Ordering::Acquire)),

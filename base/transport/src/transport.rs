@@ -512,7 +512,7 @@ impl Inner {
             return link.close(CloseCode::Done);
         }
         peer.change_dial(|dial| {
-            dial.refused = None;
+            (dial.refused, dial.validity_refusal) = (None, None);
             if link.far.is_some() {
                 dial.failures = 0;
             }

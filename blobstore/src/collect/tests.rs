@@ -141,7 +141,7 @@ async fn an_answer_that_fails_removes_nothing() {
 }
 
 impl BlobStore {
-    async fn scrub_pass(&self, bytes_per_second: u64) -> Result<super::ScrubReport, BlobError> {
+    async fn scrub_pass(&self, bytes_per_second: u64) -> Result<ScrubReport, BlobError> {
         let mut scrub = self.scrub(0, bytes_per_second);
         while scrub.step().await?.is_some() {}
         scrub.finish().await

@@ -4,6 +4,7 @@
 //! outbound mail, the admin server, signals.
 
 mod bootstrap;
+pub mod clocks;
 mod consistency;
 pub mod environment;
 mod error;
@@ -63,8 +64,10 @@ pub struct Cluster {
     pub survivors: GroupRouter,
     /// The mail store.
     pub store: MailStore,
-    /// The wall clock.
+    /// The wall clock, as [`clocks::Clocks`] corrects it.
     pub clock: Arc<dyn Clock>,
+    /// This node's system clock, compared with those of the other nodes.
+    pub clocks: Arc<clocks::Clocks>,
     /// Randomness.
     pub entropy: Arc<dyn Entropy>,
     /// Sockets.

@@ -17,6 +17,7 @@ use raft::survivor::GroupRouter;
 use tokio::sync::{Semaphore, watch};
 use transport::{NodeIdentity, Rpc, ServiceId, Transport};
 
+use crate::clocks::Clocks;
 use crate::environment::{Environment, Network};
 use crate::files::{self, IDENTITY, PLACES, Places, SEED, Seed};
 use crate::maintenance::manifests::Manifests;
@@ -92,6 +93,8 @@ impl Cluster {
         let groups = open_groups((tuning.raft)(node), raft, &transport, &fence);
         let (blobs, manifest, spool) = open_messages(tuning.blobs, &disk, &pool, &entropy).await?;
 
+        let clocks = Arc::new(Clocks::new(clock));
+        let clock: Arc<dyn Clock> = Arc::<Clocks>::clone(&clocks);
         let survivors = GroupRouter::new(groups.clone(), Arc::clone(&clock), entropy.as_ref());
         let consensus: Arc<dyn Consensus> = Arc::new(survivors.clone());
         let op_ids = OpIds::new(node, entropy.as_ref());
@@ -137,6 +140,7 @@ impl Cluster {
             manifest,
             manifests: Manifests::default(),
             clock,
+            clocks,
             entropy,
             network,
             intervals: tuning.intervals,

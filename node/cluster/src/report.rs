@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{GroupId, Incarnation, NodeId};
+use core_types::{GroupId, Incarnation, NodeId, UnixMillis};
 use raft::{Group, Role};
 use serde::{Deserialize, Serialize};
 use state::digest::{Digest, MailboxDigest};
@@ -47,6 +47,8 @@ enum Request {
     Waiting,
     /// Its version and highest feature level.
     Version,
+    /// The time by its system clock.
+    Time,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -67,6 +69,7 @@ enum Response {
     Links(Vec<Link>),
     Waiting(Option<Waiting>),
     Version(NodeVersion),
+    Time(UnixMillis),
 }
 
 struct ReportProtocol;
@@ -197,6 +200,7 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
         Request::Links => Response::Links(uplinks::links(cluster)),
         Request::Waiting => Response::Waiting(uplinks::waiting(cluster).await),
         Request::Version => Response::Version(NodeVersion::own()),
+        Request::Time => Response::Time(cluster.clocks.system_time()),
     }
 }
 
@@ -375,6 +379,15 @@ pub(crate) async fn version(cluster: &Cluster, node: NodeId) -> Result<NodeVersi
         Err(RequestError::Unknown(_)) => Ok(NodeVersion::first_release()),
         Ok(_) => Err("unexpected response type".to_owned()),
         Err(error) => Err(error.to_string()),
+    }
+}
+
+/// The time by a node's system clock; `None` from a version that does not tell.
+pub(crate) async fn time(cluster: &Cluster, node: NodeId) -> Result<Option<UnixMillis>, RequestError> {
+    match ask(cluster, node, Request::Time, CLOSED_TIMEOUT).await {
+        Ok(Response::Time(time)) => Ok(Some(time)),
+        Ok(_) | Err(RequestError::Unknown(_)) => Ok(None),
+        Err(error) => Err(error),
     }
 }
 

@@ -3,6 +3,7 @@
 //! [`HealthCode`] has the severity and the advice of each.
 
 pub(crate) mod addresses;
+mod clocks;
 pub(crate) mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,6 +28,7 @@ pub(crate) fn all(
 ) -> Vec<Check> {
     let mut checks = Vec::new();
     of_nodes(nodes, &mut checks);
+    checks.extend(clocks::all(cluster, nodes));
     checks.extend(of_certificate(cluster));
     of_groups(cluster, groups, &mut checks);
     of_blobs(cluster, blobs, &mut checks);

@@ -1,6 +1,6 @@
 //! Schedules the scrub of message files by the wall clock, and resumes it after a restart.
 //!
-//! Progress is kept in the file [`SCRUB`]. Without a readable one, the schedule begins anew.
+//! Progress is kept in the file `scrub`. Without a readable one, the schedule begins anew.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

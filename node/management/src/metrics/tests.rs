@@ -94,7 +94,7 @@ fn snapshot() -> Snapshot {
         wan: Some(wan),
         mirrors: vec![mirror(3, Some(12)), mirror(4, None)],
         workers: workers.statuses(),
-        scrub_age: std::time::Duration::from_secs(90),
+        scrub_age: Duration::from_secs(90),
     }
 }
 

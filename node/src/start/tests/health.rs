@@ -1,6 +1,9 @@
 //! What the status says about a node's disk, clock and certificate.
 
+use std::sync::atomic::Ordering;
+
 use admin::Node as _;
+use cluster::environment::Network as _;
 use core_types::{Clock, Incarnation, NodeId, SiteId, UnixMillis};
 use platform::ManualClock;
 use state::{DirectoryOp, MachineKind};
@@ -94,3 +97,137 @@ async fn an_overdue_scrub_and_an_expiring_node_certificate_are_reported() {
 }
 
 const DAY: u64 = 24 * 3600 * 1000;
+
+/// The system's clock, off by a number of days.
+#[derive(Default)]
+struct Skewed(std::sync::atomic::AtomicI64);
+
+impl Skewed {
+    fn set(&self, days: i64) {
+        self.0.store(days * DAY.cast_signed(), Ordering::SeqCst);
+    }
+}
+
+impl Clock for Skewed {
+    fn now(&self) -> UnixMillis {
+        UnixMillis(SystemClock.now().0.saturating_add_signed(self.0.load(Ordering::SeqCst)))
+    }
+}
+
+struct Machine {
+    disk: FaultyDisk,
+    engine: Arc<MemoryEngine>,
+    clock: Arc<Skewed>,
+    address: SocketAddr,
+}
+
+impl Machine {
+    fn new() -> Self {
+        Self {
+            disk: FaultyDisk::new(),
+            engine: Arc::default(),
+            clock: Arc::default(),
+            address: std::net::UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap(),
+        }
+    }
+
+    fn joining(&self) -> JoiningNode<'_> {
+        JoiningNode {
+            disk: &self.disk,
+            clock: Arc::new(SystemClock),
+            entropy: &SystemEntropy,
+            address: self.address.to_string(),
+        }
+    }
+
+    async fn join(&self, member: &Node, name: &str) -> Node {
+        let (token_key, token) = member.backend.new_join_token(SiteId(1)).await.unwrap();
+        let op = DirectoryOp::AddJoinToken {
+            token_key,
+            site: SiteId(1),
+            name: name.to_owned(),
+            expires: SystemClock.now().saturating_add(DAY),
+        };
+        member.store().directory().propose(op).await.unwrap();
+        let socket = || SystemNetwork.cluster_socket(([127, 0, 0, 1], 0).into()).unwrap();
+        let joined = async {
+            // The member accepts the token once it has seen the change of the directory.
+            while self
+                .joining()
+                .join_cluster(&token, socket(), &SystemNetwork)
+                .await
+                .is_err()
+            {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+        };
+        timeout(TIMEOUT, joined).await.unwrap();
+        self.start().await
+    }
+
+    async fn start(&self) -> Node {
+        let mut config = alone();
+        config.listen.cluster = Some(self.address);
+        let environment = Environment {
+            clock: Arc::<Skewed>::clone(&self.clock),
+            ..environment(&self.disk, &self.engine)
+        };
+        timeout(TIMEOUT, Node::start_on(config, environment))
+            .await
+            .unwrap()
+            .unwrap()
+    }
+}
+
+/// Changes the directory 40 times through `node`; returns by how many days its time is ahead then.
+async fn days_gained(node: &Node) -> u64 {
+    let store = node.store();
+    for number in 0..40 {
+        let op = DirectoryOp::SetSetting {
+            name: "pace.*".to_owned(),
+            value: Some((100 + number).to_string()),
+        };
+        store.directory().propose(op).await.unwrap();
+    }
+    store.directory().confirm().await.unwrap();
+    let time = store
+        .groups()
+        .query(GroupId::DIRECTORY, |view| state::group::Reader::new(view).time());
+    time.await.unwrap().unwrap().0.saturating_sub(SystemClock.now().0) / DAY
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wrong_clock_is_named_and_does_not_advance_the_groups_time() {
+    let machines = [Machine::new(), Machine::new(), Machine::new()];
+    machines[0].joining().bootstrap_cluster("a", "site-1", 1).unwrap();
+    let one = machines[0].start().await;
+    let _two = machines[1].join(&one, "b").await;
+    let three = machines[2].join(&one, "c").await;
+    assert_eq!(three.cluster.identity.node(), NodeId(3));
+    assert_eq!(messages(&one, "CLOCK_SKEW").await, [""; 0]);
+    let clock = &machines[2].clock;
+
+    clock.set(-1);
+    reports(&three, "CLOCK_SKEW", "this node, node 3 (c), is 24 hours behind").await;
+    clock.set(60);
+    assert_eq!(days_gained(&three).await, 0, "a jump while it runs");
+    reports(&three, "CLOCK_SKEW", "this node, node 3 (c), is 60 days ahead").await;
+    reports(&one, "CLOCK_SKEW", "node 3 (c) is 60 days ahead").await;
+    three.stop().await;
+    let three = restart(&machines[2]).await;
+    assert_eq!(days_gained(&three).await, 0, "a start with that clock");
+    three.stop().await;
+
+    clock.set(-3);
+    let three = restart(&machines[2]).await;
+    reports(&three, "CLOCK_SKEW", "refuses the certificate of node 1 (a)").await;
+    reports(&one, "CLOCK_SKEW", "node 3 (c) refuses this node's certificate").await;
+}
+
+async fn restart(machine: &Machine) -> Node {
+    // The socket of a stopped node closes with its last task.
+    while std::net::UdpSocket::bind(machine.address).is_err() {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    machine.start().await
+}
