@@ -38,7 +38,7 @@ impl Session {
             mailbox.check_writable()?;
         }
         let mut numbers: Vec<u32> = Vec::new();
-        for number in mailbox.numbers(set, uid)?.into_iter().flatten() {
+        for number in mailbox.numbers_to_change(set, uid)?.into_iter().flatten() {
             match mailbox.view.by_sequence_number(number) {
                 Some(message) if !message.gone => numbers.push(number),
                 // RFC 2180 4.4.1: a copy is of all of them or none.

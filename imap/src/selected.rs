@@ -241,6 +241,13 @@ impl Mailbox {
             .map_err(|_| Answer::bad("There is no message of that number").into())
     }
 
+    /// As [`Self::numbers`] for STORE, COPY and MOVE. With sequence numbers, an `n:*` past the end names nothing: a
+    /// client that deletes "all from 101 on" does not mean the last of 50 messages.
+    pub(crate) fn numbers_to_change(&self, set: &SequenceSet, uid: bool) -> Result<Vec<std::ops::Range<u32>>, Failure> {
+        let largest = if uid { u32::MAX } else { self.view.exists() };
+        self.numbers(&set.without_open_ranges_above(largest), uid)
+    }
+
     /// The messages with these sequence numbers that are not gone.
     pub(crate) fn present<'a>(&'a self, numbers: &'a [u32]) -> impl Iterator<Item = Shown<'a>> {
         let messages = numbers

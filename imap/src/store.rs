@@ -24,7 +24,7 @@ impl Session {
     ) -> Result<Answer, Failure> {
         let (client, mail, mailbox) = self.selected()?;
         mailbox.check_writable()?;
-        let numbers: Vec<u32> = mailbox.numbers(set, uid)?.into_iter().flatten().collect();
+        let numbers: Vec<u32> = mailbox.numbers_to_change(set, uid)?.into_iter().flatten().collect();
         check_keywords(mailbox, &numbers, op, &flags)?;
         let mut some_gone = false;
         let mut steps = Steps::default();

@@ -74,6 +74,15 @@ impl SequenceSet {
             .collect()
     }
 
+    /// The set without each `n:*` whose `n` is above `largest`.
+    #[must_use]
+    pub fn without_open_ranges_above(&self, largest: u32) -> Self {
+        Self {
+            open: self.open.filter(|&(lowest, _)| lowest <= largest),
+            ..self.clone()
+        }
+    }
+
     pub(crate) fn builder() -> SequenceSetBuilder {
         SequenceSetBuilder(Self::default())
     }

@@ -178,6 +178,24 @@ async fn status_counts() {
 }
 
 #[tokio::test]
+async fn an_open_range_past_the_end_changes_nothing() {
+    let server = Server::new().await;
+    server.deliver(b"Subject: one\r\n\r\none\r\n").await;
+    server.deliver(b"Subject: two\r\n\r\ntwo\r\n").await;
+    let mut client = server.select().await;
+    for command in ["STORE 3:* +FLAGS (\\Deleted)", "COPY *:3 Trash", "MOVE 101:* Trash"] {
+        client.fails(command, "BAD").await;
+    }
+    client.ok("STORE 1,3:* +FLAGS (\\Deleted)").await;
+    client.ok("STORE 2:*,9:* +FLAGS (\\Flagged)").await;
+    client.ok("UID STORE 101:* +FLAGS (\\Draft)").await;
+    for (key, found) in [("DELETED", 1), ("FLAGGED", 2), ("DRAFT", 2), ("101:*", 2)] {
+        let answer = client.ok(&format!("SEARCH {key}")).await;
+        assert!(answer.contains(&format!("* SEARCH {found}\n")), "{key}: {answer}");
+    }
+}
+
+#[tokio::test]
 async fn close_expunges_silently_and_unselect_does_not() {
     let server = Server::new().await;
     server.deliver(b"Subject: one\r\n\r\none\r\n").await;
