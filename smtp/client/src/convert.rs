@@ -80,7 +80,7 @@ impl Survey {
         let parts = structure.parts.iter().take(MIME_PARTS_MAX - 1).map(|part| {
             let parent = part.parent.and_then(|parent| structure.parts.get(parent as usize));
             let is_token =
-                |name: &&str| name.len() <= 40 && name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
+                |name: &&str| name.len() <= 40 && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
             let charset = part.charset().and_then(|name| std::str::from_utf8(name).ok());
             SurveyedPart {
                 header: part.header_start..part.body_start,
@@ -126,6 +126,8 @@ impl Survey {
                 _ if !(contents.long_lines || (contents.eight_bit && target.seven_bit)) => Step::Copy,
                 Encoding::QuotedPrintable => Step::RewrapQuotedPrintable,
                 Encoding::Base64 => Step::RewrapBase64,
+                // Encodings do not nest, and without its label the body cannot be decoded.
+                Encoding::Other(_) => Step::Copy,
                 _ => Step::Encode,
             };
             let is_labelled_8bit = matches!(part.encoding, Encoding::EightBit | Encoding::Binary);

@@ -39,7 +39,8 @@ pub(crate) fn parse_disposition(value: &[u8]) -> Disposition {
 /// Reads Content-Transfer-Encoding.
 pub(crate) fn parse_encoding(value: &[u8]) -> Encoding {
     let (head, _) = split_head(value);
-    let lower = head.to_ascii_lowercase();
+    let mut lower = head.to_ascii_lowercase();
+    lower.retain(|byte| *byte != b'"');
     match lower.as_slice() {
         b"" | b"7bit" | b"7-bit" => Encoding::SevenBit,
         b"8bit" | b"8-bit" => Encoding::EightBit,
@@ -369,6 +370,7 @@ mod tests {
     #[test]
     fn encodings_and_languages_are_read() {
         assert_eq!(parse_encoding(b"Base64"), Encoding::Base64);
+        assert_eq!(parse_encoding(b" \"base64\""), Encoding::Base64);
         assert_eq!(parse_encoding(b" quoted-printable (c)"), Encoding::QuotedPrintable);
         assert_eq!(parse_encoding(b"X-Foo"), Encoding::Other("x-foo".to_owned()));
         assert_eq!(parse_encoding(b"\xff"), Encoding::Other("x-unknown".to_owned()));

@@ -20,6 +20,7 @@ pub(super) fn encode_field(name: &[u8], field: &[u8], declared: Option<&str>) ->
     }
     out.push(b' ');
     let value = mime::unfold(value);
+    let value = to_utf8(name, &value, declared).map_or(value, String::into_bytes);
     let charset = match declared {
         _ if std::str::from_utf8(&value).is_ok() => "utf-8",
         None | Some("" | "us-ascii" | "utf-8") => UNKNOWN_CHARSET,
@@ -36,6 +37,20 @@ pub(super) fn encode_field(name: &[u8], field: &[u8], declared: Option<&str>) ->
         out.extend_from_slice(b"\r\n");
     }
     out
+}
+
+/// A value in a legacy charset as UTF-8, if that loses nothing. In charsets such as Big5 the second octet of a
+/// character can look like `\` or `@`, so the value cannot be parsed or split as it is.
+fn to_utf8(name: &[u8], value: &[u8], declared: Option<&str>) -> Option<String> {
+    // A boundary must keep its length to match the delimiter lines.
+    let has_boundary = name == b"content-type" && value.to_ascii_lowercase().starts_with(b"multipart/");
+    if has_boundary || std::str::from_utf8(value).is_ok() {
+        return None;
+    }
+    let charset = mime::Charset::for_label(declared.filter(|label| *label != "us-ascii")?.as_bytes())?;
+    // A header is never in UTF-16, whatever the body is in.
+    let keeps_ascii = charset.decode(b"a") == "a";
+    Some(charset.decode(value)).filter(|text| keeps_ascii && !text.contains(char::REPLACEMENT_CHARACTER))
 }
 
 /// Encodes from the first 8-bit word to the last.

@@ -134,7 +134,7 @@ fn eight_bit_fields_get_their_7_bit_forms() {
         assert_eq!(convert(format!("{field}||x|"), true), format!("{expected}||x|"));
     }
     let latin = convert(b"Subject: \xe9|Content-Type: text/plain; charset=ISO-8859-1||", true);
-    assert!(latin.starts_with("Subject: =?iso-8859-1?Q?=E9?=|"), "{latin}");
+    assert!(latin.starts_with("Subject: =?utf-8?Q?=C3=A9?=|"), "{latin}");
     let subject = "\u{1f600}x".repeat(100);
     let out = convert(format!("Subject: {subject}||"), true);
     assert!(out.split([' ', '|']).all(|word| word.len() <= 75));
@@ -142,6 +142,41 @@ fn eight_bit_fields_get_their_7_bit_forms() {
         mime::decode_header_text(out[8..].replace('|', "\r\n").as_bytes()),
         subject
     );
+}
+
+#[test]
+fn fields_in_legacy_charsets_become_utf8() {
+    let field = |field: &[u8], charset: &str| {
+        let rest = format!("|Content-Type: text/plain; charset={charset}||");
+        let out = convert([field, rest.as_bytes()].concat(), true);
+        out.strip_suffix(&rest).unwrap().to_owned()
+    };
+    let subject = field(&[b"Subject: ".as_slice(), &b"\xbb\xe1".repeat(20)].concat(), "gbk");
+    let words = subject.split(' ').skip(1).map(|word| word.trim_end_matches('|'));
+    let text: String = words.map(|word| mime::decode_header_text(word.as_bytes())).collect();
+    assert_eq!(text, "\u{4f1a}".repeat(20));
+    assert_eq!(
+        field(b"From: \"\x95\x5c\" <a@x>", "shift_jis"),
+        "From: =?utf-8?Q?=E8=A1=A8?= <a@x>"
+    );
+    for charset in ["x-foo", "gbk", "utf-16"] {
+        assert_eq!(field(b"A: a\xe9", charset), format!("A: =?{charset}?Q?a=E9?="));
+    }
+    let multipart = b"Content-Type: multipart/mixed; charset=latin1; boundary=\xe9||--\xe9||x|--\xe9--|";
+    assert!(convert(multipart, true).contains("boundary=\"?\"||--?|"));
+}
+
+#[test]
+fn a_quoted_or_unknown_encoding_is_kept() {
+    let body = "QUJD".repeat(400);
+    let header = "Content-Transfer-Encoding: \"base64\"||";
+    assert!(convert(format!("{header}{body}|"), false).starts_with(header));
+
+    let message = format!("Content-Transfer-Encoding: x-foo\r\n\r\n\u{e9}{body}\r\n").into_bytes();
+    let mut survey = Survey::new(&scan(&message), message.len() as u64);
+    survey.feed(&message);
+    let plan = survey.into_plan(Target { seven_bit: true });
+    assert!(Converter::new(&plan).push(&message) == message);
 }
 
 #[test]
