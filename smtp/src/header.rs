@@ -43,6 +43,8 @@ pub(crate) struct HeaderRepair {
     is_submitted: bool,
     /// Names and values of the fields to add.
     missing: Vec<(&'static str, String)>,
+    /// Those of [`HEADER_ONLY_FIELDS`] that the header has not had yet.
+    unseen: Vec<&'static str>,
     has_field: bool,
     /// The current field is passed on.
     keeps: bool,
@@ -76,6 +78,7 @@ impl HeaderRepair {
             held: Vec::new(),
             is_submitted: missing.is_some(),
             missing: missing.map(fields).unwrap_or_default(),
+            unseen: HEADER_ONLY_FIELDS.to_vec(),
             has_field: false,
             keeps: true,
             is_damaged: false,
@@ -128,7 +131,7 @@ impl HeaderRepair {
             }
             Some(Line::Field(name)) => self.begin_field(name),
             Some(Line::Continuation) if self.has_field => {}
-            Some(Line::Text) if self.is_damaged => {}
+            Some(Line::Text) if self.is_damaged => self.keeps = true,
             Some(Line::Text) if !self.has_field && is_mbox_line(&held) => out.extend_from_slice(b"X-Mailbox-Line: "),
             Some(Line::Continuation | Line::Text) => {
                 self.held = held;
@@ -148,6 +151,7 @@ impl HeaderRepair {
         self.has_field = true;
         self.keeps = !(self.is_submitted && (is("bcc") || is("resent-bcc")));
         self.missing.retain(|(missing, _)| !is(missing));
+        self.unseen.retain(|unseen| !is(unseen));
     }
 
     fn pass(&mut self, piece: &[u8], out: &mut Vec<u8>) {
@@ -162,7 +166,7 @@ impl HeaderRepair {
     }
 
     /// Text begins the body, unless more of the header and an empty line follow: a badly folded field must not turn the
-    /// MIME fields or a Bcc behind it into text.
+    /// MIME fields or a Bcc behind it into text. A field that the header already has is no sign of more header.
     fn look_ahead(&mut self, out: &mut Vec<u8>) {
         if !self.has_field || self.held.len() > LOOKAHEAD_BYTES_MAX {
             return self.begin_body(out);
@@ -170,15 +174,11 @@ impl HeaderRepair {
         if !self.held.ends_with(b"\r\n\r\n") {
             return;
         }
-        let is_header_only = |name: &[u8]| {
-            HEADER_ONLY_FIELDS
-                .iter()
-                .any(|it| name.eq_ignore_ascii_case(it.as_bytes()))
-        };
+        let is_unseen = |name: &[u8]| self.unseen.iter().any(|it| name.eq_ignore_ascii_case(it.as_bytes()));
         self.is_damaged = self
             .held
             .split_inclusive(|byte| *byte == b'\n')
-            .any(|line| matches!(classify(line), Some(Line::Field(name)) if is_header_only(name)));
+            .any(|line| matches!(classify(line), Some(Line::Field(name)) if is_unseen(name)));
         if !self.is_damaged {
             return self.begin_body(out);
         }
@@ -278,7 +278,7 @@ mod tests {
                 "From: F|Date: D|Message-ID: M||disk full|Date: a||",
             ),
             ("From: a|disk full|", "From: a|Date: D|Message-ID: M||disk full|"),
-            ("From: a|b|Bcc: c,|d e||x", "From: a|b|Date: D|Message-ID: M||x"),
+            ("From: a|b|Bcc: c,|d e||x", "From: a|b|d e|Date: D|Message-ID: M||x"),
         ] {
             check(true, text, expected);
         }
@@ -311,6 +311,24 @@ mod tests {
         for text in ["it is full|", "Motion seen|Date: today||more|", "a b|To: c|", &long] {
             check(false, &format!("A: b|{text}"), &format!("A: b||{text}"));
         }
+    }
+
+    #[test]
+    fn a_repeated_field_is_text() {
+        let (header, text) = (
+            "From: pbx@x|To: a@x|Subject: Voicemail|",
+            "New message|FROM: 555-1234||more|",
+        );
+        check(false, &format!("{header}{text}"), &format!("{header}|{text}"));
+    }
+
+    #[test]
+    fn text_behind_bcc_is_kept() {
+        check(
+            true,
+            "From: a|Bcc: b,| c|text| more|To: d||x",
+            "From: a|text| more|To: d|Date: D|Message-ID: M||x",
+        );
     }
 
     #[test]

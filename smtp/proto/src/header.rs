@@ -19,8 +19,8 @@ enum At {
 pub(crate) struct HeaderScan {
     at: At,
     has_field: bool,
-    /// The first line was no field.
-    has_lead: bool,
+    /// The line starts like an mbox `From ` line, quoted or not.
+    may_be_mbox: bool,
     name_bytes: usize,
     name_is_received: bool,
     /// Octets of the header block so far.
@@ -36,7 +36,7 @@ impl HeaderScan {
         Self {
             at: At::LineStart,
             has_field: false,
-            has_lead: false,
+            may_be_mbox: false,
             name_bytes: 0,
             name_is_received: true,
             bytes: 0,
@@ -59,7 +59,10 @@ impl HeaderScan {
         match (self.at, byte) {
             (At::LineStart, b'\r') => self.at = At::Body,
             (At::LineStart, b' ' | b'\t') => self.at = At::Rest,
+            // A byte order mark.
+            (At::LineStart, 0xEF | 0xBB | 0xBF) if !self.has_field => {}
             (At::LineStart, _) => {
+                self.may_be_mbox = matches!(byte, b'F' | b'>');
                 self.at = At::Name;
                 self.name_bytes = 0;
                 self.name_is_received = true;
@@ -94,11 +97,11 @@ impl HeaderScan {
         self.at = At::Rest;
     }
 
-    /// This line is no field, and is passed over. One such line may lead the header: an mbox `From ` line, or a field
-    /// behind a byte order mark. A second one means that there is no header.
+    /// This line is no field. Before the first field that means there is no header, except for mbox lines: the server
+    /// keeps the header open behind any number of those, so the limits must apply there.
     fn no_field(&mut self) {
-        let is_text = !self.has_field && std::mem::replace(&mut self.has_lead, true);
-        self.at = if is_text { At::Body } else { At::Rest };
+        let is_in_header = self.has_field || self.may_be_mbox;
+        self.at = if is_in_header { At::Rest } else { At::Body };
     }
 }
 
@@ -129,10 +132,18 @@ mod tests {
     }
 
     #[test]
-    fn one_line_may_lead_the_header() {
-        for lead in ["From a Mon Jan  5 03:00:00 2026\r\n", "\u{feff}A: b\r\n c\r\n"] {
-            assert_eq!(scan(&format!("{lead}Received: x\r\n")).1, 1, "{lead:?}");
+    fn mbox_lines_and_byte_order_marks_do_not_hide_the_header() {
+        for lead in [
+            "From a Mon Jan  5 03:00:00 2026\r\n",
+            "\u{feff}A: b\r\n c\r\n",
+            "From a\r\n>From b\r\n",
+            "From a\r\n\u{feff}A: b\r\n",
+            "\u{feff}A: b\r\nbadly folded\r\n",
+            "\u{feff}",
+        ] {
+            let header = format!("{lead}Received: x\r\n");
+            assert_eq!(scan(&header), (header.len(), 1), "{lead:?}");
         }
-        assert_eq!(scan("hello\r\nworld\r\nReceived: x\r\n"), (13, 0));
+        assert_eq!(scan("hello\r\nworld\r\nReceived: x\r\n"), (6, 0));
     }
 }
