@@ -12,6 +12,10 @@ use state::rows::MessageRow;
 
 use crate::{AccountMail, MailStore, StoreError};
 
+/// The largest message that is scanned again because an older scanner may have misread it. The result is not stored,
+/// so each listing of the mailbox pays for it.
+const RESCAN_BYTES_MAX: u64 = 256 * 1024;
+
 /// A message's bytes, to be read in pieces.
 pub struct MessageBytes {
     /// Another one after the copy here turned out damaged, or could not be read.
@@ -147,7 +151,8 @@ impl AccountMail {
     }
 
     /// A message's part tree and envelope: from the index, or made from its bytes where the index does not keep it or
-    /// keeps an older version of it.
+    /// keeps an older version of it. One that an older scanner may have misread is made anew if the message is small
+    /// and can be read.
     ///
     /// # Errors
     /// As [`MailStore::open_blob`].
@@ -161,12 +166,14 @@ impl AccountMail {
             None | Some(Err(StoreError::Refused(_))) => self.remote_structure(message).await?,
             Some(kept) => kept?,
         };
-        if let Some(structure) = kept
-            .filter(|bytes| !bytes.is_empty())
-            .and_then(|bytes| Structure::from_bytes(&bytes).ok())
-        {
-            return Ok(structure);
+        match kept.and_then(|bytes| Structure::from_index(&bytes).ok()) {
+            Some((kept, true)) if message.size <= RESCAN_BYTES_MAX => Ok(self.scan(message).await.unwrap_or(kept)),
+            Some((kept, _)) => Ok(kept),
+            None => self.scan(message).await,
         }
+    }
+
+    async fn scan(&self, message: &MessageRow) -> Result<Structure, StoreError> {
         let bytes = self.open(message).await?;
         let mut scanner = mime::Scanner::new();
         let mut start = 0;
@@ -178,5 +185,59 @@ impl AccountMail {
             start += piece.len() as u64;
             scanner.feed(&piece);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core_types::{MailboxName, codec};
+
+    use super::*;
+    use crate::testing::TestStore;
+    use crate::{DeliverTo, EnvelopeFrom};
+
+    /// The subject shown for a message that says "blob", whose index entry of an older scanner says "index".
+    async fn subject(size: u64, is_readable: bool) -> String {
+        let test = TestStore::new(1).await;
+        let account = &test.accounts[0];
+        let mut bytes = b"Subject: blob\r\n\r\n".to_vec();
+        bytes.resize(usize::try_from(size).unwrap(), b'x');
+        let mut message = test.ingest(&bytes).await;
+        let mut scanner = mime::Scanner::new();
+        scanner.feed(b"Subject: index\r\n\r\nx");
+        message.structure = codec::encode(mime::STRUCTURE_VERSION, &scanner.finish(), 4096).unwrap();
+        let to = DeliverTo {
+            address: account.address.clone(),
+            accounts: vec![account.clone()],
+            foreign: Vec::new(),
+            notify: 0,
+            original: None,
+        };
+        let results = test
+            .store
+            .deliver(&message, &EnvelopeFrom::default(), &[to], false)
+            .await;
+        assert!(results.iter().all(Result::is_ok));
+        drop(message);
+        let mail = test.store.account(account);
+        let inbox = mail.select(&MailboxName::inbox()).await.unwrap().unwrap();
+        if !is_readable {
+            for path in test.disk.paths() {
+                test.disk.make_unreadable(&path);
+            }
+        }
+        let structure = mail.structure(&inbox.messages[0]).await.unwrap();
+        String::from_utf8(structure.envelope().unwrap().subject.clone().unwrap()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_doubtful_structure_is_rescanned_only_for_a_small_message() {
+        assert_eq!(subject(RESCAN_BYTES_MAX, true).await, "blob");
+        assert_eq!(subject(RESCAN_BYTES_MAX + 1, true).await, "index");
+    }
+
+    #[tokio::test]
+    async fn a_doubtful_structure_is_used_when_the_blob_cannot_be_read() {
+        assert_eq!(subject(RESCAN_BYTES_MAX, false).await, "index");
     }
 }

@@ -30,19 +30,26 @@ impl Structure {
     /// Decodes what [`Structure::to_bytes`] made.
     ///
     /// # Errors
-    /// [`CodecError`] for other versions, empty and corrupt bytes, and a structure that an older scanner may have got
-    /// wrong: the structure must then be made from the blob.
+    /// [`CodecError`] for other versions, empty and corrupt bytes: the structure must then be made from the blob.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
+        Ok(Self::from_index(bytes)?.0)
+    }
+
+    /// As [`Structure::from_bytes`], and whether an older scanner may have got the structure wrong.
+    ///
+    /// # Errors
+    /// As [`Structure::from_bytes`].
+    pub fn from_index(bytes: &[u8]) -> Result<(Self, bool), CodecError> {
         let mut structure: Self = codec::decode(STRUCTURE_VERSION, bytes, LIMIT)?;
         let last = structure.references.last();
         if let Some(addendum) = last.and_then(|last| last.strip_prefix(ADDENDUM_MARK)) {
             let addendum = codec::decode(ADDENDUM_VERSION, addendum, LIMIT)?;
             structure.references.pop();
             structure.add(addendum);
-        } else if structure.may_be_misread() {
-            return Err(CodecError::Malformed("an older scanner made this structure".to_owned()));
+            return Ok((structure, false));
         }
-        Ok(structure)
+        let is_doubtful = structure.may_be_misread();
+        Ok((structure, is_doubtful))
     }
 
     fn encode(&self) -> Result<Vec<u8>, CodecError> {
@@ -146,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_older_scanner_may_have_misread_is_made_anew() {
+    fn what_an_older_scanner_may_have_misread_is_doubtful() {
         for message in [
             "no header",
             "From: a@x\r\n\r\nx",
@@ -154,8 +161,11 @@ mod tests {
             "From: \"a@x.testb\"@y\r\nSubject: s\r\n\r\nx",
         ] {
             let structure = scan(message);
-            assert!(Structure::from_bytes(&plain_bytes(&structure)).is_err(), "{message}");
-            assert_eq!(Structure::from_bytes(&structure.to_bytes()).unwrap(), structure);
+            assert!(Structure::from_index(&plain_bytes(&structure)).unwrap().1, "{message}");
+            assert_eq!(
+                Structure::from_index(&structure.to_bytes()).unwrap(),
+                (structure, false)
+            );
         }
     }
 }
