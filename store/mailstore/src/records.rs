@@ -192,7 +192,14 @@ impl AccountMail {
         loop {
             let found = if self.is_local() {
                 self.read(|reader| read(&reader.records(account))).await
-            } else if self.store().inner.groups.level().await? >= LEVEL {
+            } else if self
+                .store()
+                .inner
+                .groups
+                .check_level(self.group(), LEVEL)
+                .await?
+                .is_none()
+            {
                 self.query_remote(query.clone()).await
             } else {
                 // The other node may be too old to decode the query, and it has no records.

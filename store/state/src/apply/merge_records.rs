@@ -2,9 +2,9 @@
 //!
 //! Nothing is refused for quota or count.
 
+use core_types::NodeId;
 use core_types::limits::RECORD_NAME_BYTES_MAX;
 use core_types::mutants::{self, Mutant};
-use core_types::{NodeId, OpId};
 
 use crate::apply::blobs;
 use crate::apply::records::Writer;
@@ -46,9 +46,26 @@ fn merge_one(
             return Ok(());
         }
         let is_concurrent = !island.includes(&ours);
-        if is_concurrent && island.shares(theirs.op) && was_applied(tx, theirs.op)? {
-            // The trunk applied the island's last write too, and then went on.
-            return Ok(());
+        if is_concurrent && island.shares(theirs.op) {
+            match tx.load::<OpRow>(&keys::op(theirs.op))? {
+                // The trunk applied the island's last write too, and then went on.
+                Some(row) if !matches!(row.outcome, Outcome::Refused(_)) => return Ok(()),
+                // The op is settled and forgotten. The trunk probably applied it, but may never have seen it.
+                None if group::Reader::new(tx.view()).has_decided(theirs.op)? => {
+                    if theirs.policy == MergePolicy::KeepBoth && theirs.value.is_some() && theirs.value != ours.value {
+                        refer(tx, theirs, &[holder])?;
+                        writer.write(
+                            tx,
+                            &conflict_key(key, theirs),
+                            theirs.value.clone(),
+                            theirs.policy,
+                            None,
+                        )?;
+                    }
+                    return Ok(());
+                }
+                _ => {}
+            }
         }
         if is_concurrent && ours.value != theirs.value {
             match (theirs.policy, &ours.value, &theirs.value) {
@@ -72,16 +89,8 @@ fn refer(tx: &mut Tx<'_>, row: &RecordRow, holders: &[NodeId]) -> Result<(), Hal
     blob.map_or(Ok(()), |blob| blobs::refer(tx, blob, holders, &[]))
 }
 
-/// Whether the trunk applied an op. One whose outcome is settled and forgotten counts as applied.
-fn was_applied(tx: &Tx<'_>, op: OpId) -> Result<bool, Halt> {
-    match tx.load::<OpRow>(&keys::op(op))? {
-        Some(row) => Ok(!matches!(row.outcome, Outcome::Refused(_))),
-        None => Ok(group::Reader::new(tx.view()).has_decided(op)?),
-    }
-}
-
-/// The key under which the trunk's side of a conflict is kept.
-fn conflict_key(key: &RecordKey, ours: &RecordRow) -> RecordKey {
+/// The key under which the losing side of a conflict is kept.
+fn conflict_key(key: &RecordKey, loser: &RecordRow) -> RecordKey {
     let (name, _) = key.name.split_at(key.name.floor_char_boundary(RECORD_NAME_BYTES_MAX));
-    RecordKey::new(&key.kind, &format!("{name}~conflict-{}", ours.version))
+    RecordKey::new(&key.kind, &format!("{name}~conflict-{}", loser.version))
 }

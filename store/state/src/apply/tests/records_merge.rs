@@ -226,7 +226,7 @@ fn an_op_that_both_sides_applied_is_no_conflict() {
             }
             let mut trunk = group();
             let mut island = Island::of(&trunk, 3);
-            let tail = trunk.command(Op::Mailbox(op(vec![set("a", Some("tail"), policy)])));
+            let tail = command_of(9, &mut trunk, op(vec![set("a", Some("tail"), policy)]));
             island.replay(&tail);
             if is_committed {
                 trunk.run(&tail);
@@ -240,6 +240,20 @@ fn an_op_that_both_sides_applied_is_no_conflict() {
             merge(&mut trunk, &island.part());
             assert_eq!(trunk.records().join(" "), expected, "{policy:?} {ours:?} {theirs:?}");
         }
+    }
+}
+
+#[test]
+fn keep_both_keeps_a_write_of_which_the_trunk_has_forgotten_whether_it_applied_it() {
+    let mut trunk = group();
+    let mut island = Island::of(&trunk, 3);
+    island.replay(&trunk.command(Op::Mailbox(op(vec![set("a", Some("in doubt"), KeepBoth)]))));
+    // The same node's next op declares that one settled.
+    write(&mut trunk, Some("trunk"), KeepBoth);
+    for _ in 0..2 {
+        merge(&mut trunk, &island.part());
+        assert_eq!(trunk.records().join(" "), "a=trunk a~conflict=in doubt");
+        island.ops += 1;
     }
 }
 
