@@ -21,6 +21,7 @@ mod settings;
 mod sites;
 #[cfg(test)]
 mod testing;
+mod upgrade;
 
 pub use error::{AdminError, Kind};
 pub use server::{Node, serve};

@@ -12,6 +12,10 @@ use crate::server::Context;
 use crate::{AdminError, Kind};
 use admin_api as api;
 
+pub(crate) async fn workers(State(context): State<Context>) -> Answer<Vec<api::Worker>> {
+    Ok(Json(context.node.workers()))
+}
+
 pub(crate) async fn departure(State(context): State<Context>, Path(node): Path<String>) -> Answer<api::Departure> {
     context.node.departure(number(&node, "node")?).await.map(Json)
 }

@@ -13,12 +13,17 @@ use serde::de::DeserializeOwned;
 
 use crate::handlers::Answer;
 use crate::server::Context;
-use crate::{AdminError, Kind, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites};
+use crate::{
+    AdminError, Kind, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites, upgrade,
+};
 
 pub(crate) fn router(context: Context) -> Router {
     Routes(Router::new())
         .serve(endpoints::STATUS, handlers::status)
         .serve(endpoints::CHECK, nodes::check)
+        .serve(endpoints::VERSIONS, upgrade::versions)
+        .serve(endpoints::UPGRADE, upgrade::upgrade)
+        .serve(endpoints::WORKERS, nodes::workers)
         .serve(endpoints::DOMAINS, handlers::list_domains)
         .serve(endpoints::ADD_DOMAIN, handlers::add_domain)
         .serve(endpoints::REMOVE_DOMAIN, handlers::remove_domain)

@@ -108,6 +108,15 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn agreement(&self) -> Result<api::Agreement, AdminError>;
 
+    /// Asks every member for its version.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn versions(&self) -> Result<api::Versions, AdminError>;
+
+    /// This node's background workers.
+    fn workers(&self) -> Vec<api::Worker>;
+
     /// Who hands messages over to other domains.
     fn relay(&self) -> Arc<dyn Relay>;
 }

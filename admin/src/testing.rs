@@ -27,6 +27,12 @@ impl Node for OnlyRelay {
     async fn test_uplinks(&self, _: Domain) -> Result<Vec<api::UplinkTested>, AdminError> {
         unsupported()
     }
+    async fn versions(&self) -> Result<api::Versions, AdminError> {
+        unsupported()
+    }
+    fn workers(&self) -> Vec<api::Worker> {
+        Vec::new()
+    }
     async fn groups(&self) -> Result<Vec<api::Group>, AdminError> {
         unsupported()
     }

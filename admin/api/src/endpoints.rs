@@ -25,6 +25,12 @@ endpoints! {
     STATUS = Get "/v1/status", (), () => Status;
     /// Compare all replicas (`check`).
     CHECK = Get "/v1/check", (), () => Agreement;
+    /// Ask every member for its version, and show the cluster's feature level (`node list`, `cluster upgrade`).
+    VERSIONS = Get "/v1/versions", (), () => Versions;
+    /// Raise the cluster's feature level, if every member is ready (`cluster upgrade`).
+    UPGRADE = Post "/v1/upgrade", (), () => Versions;
+    /// List this node's background workers (`worker list`).
+    WORKERS = Get "/v1/workers", (), () => Vec<Worker>;
 
     /// List the domains (`domain list`).
     DOMAINS = Get "/v1/domains", (), () => Vec<Domain>;

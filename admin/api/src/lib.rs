@@ -12,7 +12,9 @@ mod relocations;
 mod routes;
 pub mod settings;
 pub mod values;
+mod versions;
 mod ways;
+mod workers;
 
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting, References};
 pub use self::endpoint::{Description, Endpoint, Method};
@@ -25,7 +27,9 @@ pub use self::queue::{
 };
 pub use self::relocations::{NewRelocation, Relocation};
 pub use self::routes::{Inbound, Route, RouteTest, RouteTested, UplinkTested};
+pub use self::versions::{NodeVersion, Versions};
 pub use self::ways::Way;
+pub use self::workers::Worker;
 
 use serde::{Deserialize, Serialize};
 

@@ -104,7 +104,7 @@ pub enum Command {
     /// Check that all replicas agree and report those that do not. Exits with 0 only if every replica was checked and
     /// all agree.
     Check,
-    /// Create or recover a cluster.
+    /// Create, upgrade or recover a cluster.
     #[command(subcommand)]
     Cluster(Cluster),
     /// Manage sites, the locations that nodes run in.
@@ -143,6 +143,9 @@ pub enum Command {
     /// Manage routes for outbound mail.
     #[command(subcommand)]
     Route(Route),
+    /// Show this node's background workers.
+    #[command(subcommand)]
+    Worker(Worker),
     /// Recover mail from a node's disk after the cluster is lost.
     #[command(subcommand)]
     Recover(Recover),
@@ -214,12 +217,26 @@ pub enum Cluster {
         #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
         mailbox_groups: u32,
     },
+    /// Turn on the features and formats of this version, once every node runs it. Afterwards the previous version cannot
+    /// be put back.
+    Upgrade {
+        /// Confirmation options.
+        #[command(flatten)]
+        consent: Consent,
+    },
     /// Recover the directory and then all groups from this node, after most other nodes are permanently lost.
     Recover {
         /// Confirmation options.
         #[command(flatten)]
         consent: Consent,
     },
+}
+
+/// `everpost worker VERB`
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub enum Worker {
+    /// List the workers, each with its last run and last error.
+    List,
 }
 
 /// `everpost uplink VERB`

@@ -14,6 +14,8 @@ mod relocations;
 mod routes;
 mod sites;
 mod status;
+mod upgrade;
+mod workers;
 
 use std::io::{BufRead, IsTerminal};
 use std::time::Duration;
@@ -21,7 +23,7 @@ use std::time::Duration;
 use admin_api::values::clean_address;
 use admin_api::{self as api, Endpoint, endpoints};
 
-use crate::cli::{Account, Alias, Cli, Cluster, Command, Config, Domain, Local, Node, Recover, Uplink};
+use crate::cli::{Account, Alias, Cli, Cluster, Command, Config, Domain, Local, Node, Recover, Uplink, Worker};
 use crate::client::Client;
 use crate::output::{self, octets};
 use crate::{Exit, Failure, password};
@@ -205,6 +207,8 @@ impl Session {
                 self.remove_node(self.node_id(&node).await?, force, consent).await
             }
             Command::Cluster(Cluster::Recover { consent }) => self.recover(None, consent).await,
+            Command::Cluster(Cluster::Upgrade { consent }) => self.upgrade(consent).await,
+            Command::Worker(Worker::List) => self.workers().await,
             Command::Group(command) => self.group(command).await,
             Command::Setting(command) => self.setting(command).await,
             Command::Check => self.check().await,
@@ -217,37 +221,6 @@ impl Session {
             // The others were handed on before a node was looked for.
             _ => Err(Failure::new(Exit::Usage, "this command does not contact a node")),
         }
-    }
-
-    async fn nodes(&self) -> Result<(), Failure> {
-        let status = self.client.call(endpoints::STATUS).await?;
-        if self.json {
-            return output::json(&status.nodes);
-        }
-        self.print_nodes(&status.nodes);
-        Ok(())
-    }
-
-    fn print_nodes(&self, nodes: &[api::NodeStatus]) {
-        let node = |node: &api::NodeStatus| {
-            let rtt = node
-                .rtt_micros
-                .map_or_else(String::new, |micros| format!("{:.1} ms", micros as f64 / 1000.0));
-            vec![
-                node.node.to_string(),
-                node.name.clone(),
-                node.site.clone(),
-                node.address.clone(),
-                node.state.clone(),
-                node.duty.clone(),
-                rtt,
-            ]
-        };
-        output::table(
-            &["NODE", "NAME", "SITE", "ADDRESS", "STATE", "DUTY", "RTT"],
-            &nodes.iter().map(node).collect::<Vec<_>>(),
-            "no nodes",
-        );
     }
 
     async fn add_node(&self, name: String, site: Option<String>) -> Result<(), Failure> {
@@ -478,4 +451,21 @@ fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
         .read_line(&mut line)
         .map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
     Ok(line.trim() == wanted)
+}
+
+const NODE_HEADINGS: [&str; 7] = ["NODE", "NAME", "SITE", "ADDRESS", "STATE", "DUTY", "RTT"];
+
+fn node_row(node: &api::NodeStatus) -> Vec<String> {
+    let rtt = node
+        .rtt_micros
+        .map_or_else(String::new, |micros| format!("{:.1} ms", micros as f64 / 1000.0));
+    vec![
+        node.node.to_string(),
+        node.name.clone(),
+        node.site.clone(),
+        node.address.clone(),
+        node.state.clone(),
+        node.duty.clone(),
+        rtt,
+    ]
 }

@@ -3,11 +3,12 @@
 //! The directory's level is the cluster's. It is raised only while every member answers and supports the new level.
 //! Each node then marks its data directory and refuses older peers, and each leader raises its own group.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{Disk, GroupId, NodeId};
+use admin::AdminError;
+use admin_api as api;
+use core_types::{Disk, GroupId};
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
 use state::{FEATURE_LEVEL, GroupOp};
@@ -20,11 +21,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a node runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeVersion {
+pub(crate) struct NodeVersion {
     /// As `everpost --version` prints it.
-    pub version: String,
+    version: String,
     /// The highest feature level that it supports.
-    pub level: u32,
+    level: u32,
 }
 
 impl NodeVersion {
@@ -44,19 +45,46 @@ impl NodeVersion {
     }
 }
 
-/// Asks these nodes for their versions. Nothing is cached: a node may have been rolled back since it last answered.
-pub async fn versions(cluster: &Cluster, nodes: &[NodeId]) -> BTreeMap<NodeId, Result<NodeVersion, String>> {
-    let asked = nodes
-        .iter()
-        .map(|node| async move { (*node, report::version(cluster, *node).await) });
-    futures_util::future::join_all(asked).await.into_iter().collect()
-}
-
-/// Raises a group's level. For the directory, the caller has checked that every member supports it.
+/// Asks every member for its version. Nothing is cached: a node may have been rolled back since it last answered.
 ///
 /// # Errors
-/// [`StoreError`].
-pub async fn raise_group(cluster: &Cluster, group: GroupId, level: u32) -> Result<(), StoreError> {
+/// [`AdminError`] if the directory cannot be read.
+pub async fn versions(cluster: &Cluster) -> Result<api::Versions, AdminError> {
+    let members = cluster.store.directory().query(|reader| reader.nodes()).await?;
+    let asked = members.into_iter().map(|member| async move {
+        let answer = report::version(cluster, member.node).await;
+        let not_ready = not_ready(&answer);
+        let (version, max_level) = answer.ok().map(|answer| (answer.version, answer.level)).unzip();
+        api::NodeVersion {
+            node: member.node.0,
+            name: member.name,
+            version,
+            max_level,
+            not_ready,
+        }
+    });
+    Ok(api::Versions {
+        nodes: futures_util::future::join_all(asked).await,
+        level: cluster.store.groups().level().await.map_err(StoreError::from)?,
+        target_level: FEATURE_LEVEL,
+    })
+}
+
+fn not_ready(answer: &Result<NodeVersion, String>) -> Option<String> {
+    match answer {
+        Ok(NodeVersion { level, .. }) if *level >= FEATURE_LEVEL => None,
+        Ok(NodeVersion { version, level }) => Some(format!(
+            "runs version {version}, which supports only feature level {level}: install version {} there",
+            NodeVersion::own().version
+        )),
+        Err(error) => Some(format!(
+            "does not answer ({error}): start it, or remove it from the cluster"
+        )),
+    }
+}
+
+/// Raises a group's level, which every member must support.
+pub(crate) async fn raise_group(cluster: &Cluster, group: GroupId, level: u32) -> Result<(), StoreError> {
     let op = GroupOp::FeatureLevel { level };
     cluster.store.propose_group_op(group, op).await.map(drop)
 }
@@ -115,6 +143,13 @@ pub(crate) fn stored_level(disk: &dyn Disk) -> Option<u32> {
 
 #[cfg(test)]
 mod tests {
+    use super::NodeVersion;
+
+    #[test]
+    fn a_new_level_has_a_new_version_number() {
+        assert_ne!(NodeVersion::own().version, NodeVersion::first_release().version);
+    }
+
     #[test]
     fn this_version_reads_the_format_of_its_own_level() {
         assert_eq!(platform::FORMAT_VERSION, state::FEATURE_LEVEL);

@@ -9,7 +9,7 @@ use admin_api::{
 };
 use async_trait::async_trait;
 use cluster::repair::incarnations;
-use cluster::{Cluster, report, survey, uplinks};
+use cluster::{Cluster, report, survey, upgrade, uplinks};
 use core_types::{Domain, GroupId, NodeId, SiteId, UnixMillis};
 use egress::Egress;
 use queue::{Counts, QueueSummary, Routes, Standing};
@@ -125,6 +125,14 @@ impl admin::Node for Backend {
             spool: cluster.store.spool().status().messages,
             checks,
         })
+    }
+
+    async fn versions(&self) -> Result<api::Versions, AdminError> {
+        upgrade::versions(&self.cluster).await
+    }
+
+    fn workers(&self) -> Vec<api::Worker> {
+        self.cluster.workers.statuses().into_iter().map(worker_row).collect()
     }
 
     async fn groups(&self) -> Result<Vec<api::Group>, AdminError> {
@@ -348,6 +356,25 @@ async fn group_status(group: &raft::Group) -> GroupStatus {
         alone: None,
         through: None,
         merged: None,
+    }
+}
+
+fn worker_row(status: worker::WorkerStatus) -> api::Worker {
+    let millis = |age: Duration| u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
+    let state = match status.state {
+        worker::State::Idle => "idle",
+        worker::State::Busy(_) => "busy",
+        worker::State::Stopped => "stopped",
+    };
+    let (error_age, last_error) = status.last_error.unzip();
+    api::Worker {
+        name: status.name,
+        state: state.to_owned(),
+        runs: status.runs,
+        errors: status.errors,
+        last_run_millis: status.last_run.map(millis),
+        last_error,
+        last_error_millis: error_age.map(millis),
     }
 }
 

@@ -8,6 +8,7 @@ libfaketime, one hour after the fixture's time.
 import fcntl
 import imaplib
 import json
+import signal
 import tempfile
 import time
 from pathlib import Path
@@ -178,6 +179,32 @@ def nothing_was_repaired(cluster):
         assert not logged, logged
 
 
+def upgrade(cluster, expected):
+    def read_all():
+        return [cluster.read_mail(1, address, account["password"]) for address, account in expected["accounts"].items()]
+
+    before = read_all()
+    cluster.end(3, signal.SIGTERM)
+    if cluster.json("cluster", "upgrade", "--dry-run")["level"] == 1:
+        code, _, error = cluster.ask(1, "cluster", "upgrade", "--yes", check=False)
+        assert code == 77 and "node 3 (mx3) does not answer" in error, (code, error)
+    cluster.start(3)
+    cluster.wait_clean()
+    versions = cluster.json("cluster", "upgrade", "--yes")
+    assert versions["level"] == versions["target_level"] > 1, versions
+
+    def is_marked(node):
+        return [path.read_text() for path in cluster.files(node, "format")] == [f"{versions['level']}\n"]
+
+    wait_for("marked data directories", lambda: all(map(is_marked, NODES)), 30)
+    cluster.end(1, signal.SIGTERM)
+    cluster.start(1)
+    cluster.wait_for_leaders(1)
+    cluster.wait_clean()
+    assert read_all() == before
+    assert [worker["errors"] for worker in cluster.json("worker", "list") if worker["name"] == "feature-level"] == [0]
+
+
 def main():
     run = Run(__doc__)
     run.parser.add_argument(
@@ -196,6 +223,7 @@ def main():
             ("the queue is there, and is sent", queue_is_sent, cluster, expected),
             ("an alias takes new mail", alias_takes_mail, cluster, expected),
             ("the check is clean, and nothing was quarantined", nothing_was_repaired, cluster),
+            ("`cluster upgrade` needs every node, and changes no mail", upgrade, cluster, expected),
         ]
         run_steps(run, steps)
     run.finish()

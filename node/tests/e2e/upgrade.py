@@ -1,12 +1,16 @@
 """A cluster that the released binary wrote is upgraded node by node under load; one node is rolled back and forward.
 
+`cluster upgrade` is refused until the last node runs the new binary. After it, the released binary is refused.
+
 The load is deliveries, APPENDs, flag changes and relayed mail on every node. While a node restarts, no other node
 refuses anything for more than 3 s. A slow answer has the same bound with `--strict`, and three times as much without,
 for machines under load. With `--sites` there are two sites of three nodes, and the second mirrors the first.
 """
 
 import re
+import shutil
 import signal
+import subprocess
 import threading
 import time
 from pathlib import Path
@@ -129,16 +133,81 @@ class Upgrade:
         cluster.wait_for_leaders(node)
         self.wait_for_successes()
         end = time.monotonic()
+        self.assert_served(begin, end, node)
+        self.check(node)
+
+    def assert_served(self, begin, end, node=None):
+        load = self.load
         others = set(self.nodes) - {node}
         refused = load.longest_refusal(begin, end, others)
         gap, where = load.longest_gap(begin, end, others)
-        own, _ = load.longest_gap(begin, end, [node])
-        print(
-            f"        refused for {refused:.1f} s, longest wait {gap:.1f} s at {where}; node away for {own:.1f} s",
-            flush=True,
-        )
+        away = f"; node away for {load.longest_gap(begin, end, [node])[0]:.1f} s" if node else ""
+        print(f"        refused for {refused:.1f} s, longest wait {gap:.1f} s at {where}{away}", flush=True)
         assert refused <= GAP_MAX and gap <= self.tolerance * GAP_MAX, load.refusals
-        self.check(node)
+
+    def data_dir(self, node):
+        return Path(self.cluster.node(node)["dir"])
+
+    def is_refused_for(self, old_node, asked):
+        cluster = self.cluster
+        cluster.binary = self.new
+        levels = {row["node"]: row["max_level"] for row in cluster.json("node", "list", node=asked)}
+        assert levels == {node: 1 if node == old_node else 2 for node in self.nodes}, levels
+        plan = cluster.json("cluster", "upgrade", "--dry-run", node=asked)
+        assert [row["node"] for row in plan["nodes"] if row["not_ready"]] == [old_node], plan
+        for node, words in ((asked, f"node {old_node} (mx{old_node}) runs version"), (old_node, "previous version")):
+            code, *output = cluster.ask(node, "cluster", "upgrade", "--yes", check=False)
+            assert code == 77 and words in "".join(output), (code, output)
+        assert cluster.json("cluster", "upgrade", "--dry-run", node=asked)["level"] == 1
+        assert not any((self.data_dir(node) / "format").exists() for node in self.nodes)
+
+    def raise_level(self):
+        cluster, last = self.cluster, self.nodes[-1]
+        self.old_identity = (self.data_dir(last) / "identity").read_bytes()
+        assert cluster.json("cluster", "upgrade", "--dry-run")["level"] == 1
+        self.load.go_on()
+        self.wait_for_successes()
+        begin = time.monotonic()
+        assert cluster.json("cluster", "upgrade", "--yes", node=last)["level"] == 2
+        wait_for("marked data directories", lambda: all((self.data_dir(n) / "format").exists() for n in self.nodes), 30)
+        # The leaders raise their groups within a second.
+        time.sleep(3)
+        self.wait_for_successes()
+        self.assert_served(begin, time.monotonic())
+        assert "nothing to upgrade" in cluster.everpost("cluster", "upgrade")
+        self.check()
+
+    def released_binary_is_refused(self):
+        """It does not start on the upgraded data. With only the node's former identity, its peers refuse it."""
+        cluster, last = self.cluster, self.nodes[-1]
+        data, aside = self.data_dir(last), cluster.dir / "aside"
+        cluster.end(last, signal.SIGTERM)
+        command = [self.old, "run", "--config", cluster.config(last)]
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+        assert ended.returncode != 0 and "identity" in ended.stderr and "version 2" in ended.stderr, ended
+
+        data.rename(aside)
+        data.mkdir(mode=0o700)
+        (data / "identity").write_bytes(self.old_identity)
+        for name in ("seed", "places", "seal.keys"):
+            if (aside / name).exists():
+                shutil.copy(aside / name, data)
+        offsets = {node: cluster.log_size(node) for node in (last - 1, last)}
+        cluster.start(last, self.old)
+        for node, offset in offsets.items():
+            wait_for(
+                f"the refusal in the log of node {node}",
+                lambda node=node, offset=offset: f"node {last} is too old" in cluster.log_since(node, offset),
+                30,
+            )
+        cluster.end(last, signal.SIGKILL)
+        shutil.rmtree(data)
+        aside.rename(data)
+        cluster.start(last, self.new)
+        cluster.wait_for_leaders(last)
+        self.check(last)
+        self.load.go_on()
+        self.wait_for_successes()
 
     def check(self, node=1):
         """Pauses the load, and compares what a node shows with all that was acknowledged and seen before."""
@@ -192,7 +261,10 @@ def main():
             (f"node {second} is upgraded", upgrade.replace, second, upgrade.new),
             (f"node {first} is rolled back", upgrade.replace, first, upgrade.old),
             *((f"node {node} is upgraded", upgrade.replace, node, upgrade.new) for node in others),
+            (f"`cluster upgrade` waits for node {first}", upgrade.is_refused_for, first, second),
             (f"node {first} is upgraded again", upgrade.replace, first, upgrade.new),
+            ("`cluster upgrade` raises the level", upgrade.raise_level),
+            ("the released binary is refused", upgrade.released_binary_is_refused),
             ("every node has all that was acknowledged", upgrade.finish),
             ("all mail for other domains is sent once", upgrade.all_is_relayed),
             *([("the mirror is current", upgrade.wait_for_mirrors)] if args.sites else []),

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use admin_api::{self as api, GroupStatus, Health, HealthCode, endpoints};
 
-use super::{Session, by_group, islands, queue, recovery};
+use super::{NODE_HEADINGS, Session, by_group, islands, node_row, queue, recovery};
 use crate::Failure;
 use crate::output::{self, count, octets};
 
@@ -24,7 +24,8 @@ impl Session {
             output::line(line);
         }
         output::line("");
-        self.print_nodes(&status.nodes);
+        let nodes: Vec<_> = status.nodes.iter().map(node_row).collect();
+        output::table(&NODE_HEADINGS, &nodes, "no nodes");
         let mut groups = status.groups;
         if show_groups {
             output::line("");
