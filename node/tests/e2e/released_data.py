@@ -1,6 +1,6 @@
-"""The binary starts on data directories of format version 1, and everything in them is there.
+"""The binary starts on data directories of a released format version, and everything in them is there.
 
-The fixture, node/fixtures/v1/data.tar.xz, is written by released_data_write.py. Node 3 holds an island that is not
+The fixture, node/fixtures/vN/data.tar.xz, is written by released_data_write.py. Node 3 holds an island that is not
 merged, and node 1 holds a spooled message. Queue entries expire and old spooled mail is held, so the nodes run under
 libfaketime, one hour after the fixture's time.
 """
@@ -189,6 +189,7 @@ def upgrade(cluster, expected):
         code, _, error = cluster.ask(1, "cluster", "upgrade", "--yes", check=False)
         assert code == 77 and "node 3 (mx3) does not answer" in error, (code, error)
     cluster.start(3)
+    cluster.wait_for_leaders(3)
     cluster.wait_clean()
     versions = cluster.json("cluster", "upgrade", "--yes")
     assert versions["level"] == versions["target_level"] > 1, versions
