@@ -128,6 +128,8 @@ fn complaints(body: &str, site: &Site, nodes: usize, voters: usize) -> (Vec<Stri
     // A host has one address here, whatever lines lead to it.
     // A mirror that took over stays the home until somebody says otherwise (`run::mirror`).
     let mut ignored = vec!["BLOBS_DAMAGED", "UPLINK_NOT_SEPARATED", "SITE_FAILED_OVER"];
+    // A simulated host can bind only to all interfaces, and the faults set clocks wrong on purpose.
+    ignored.extend(["LMTP_EXPOSED", "CLOCK_SKEW"]);
     // There lines do fail again and again, which is remembered for longer than a run lasts.
     ignored.extend(site.is_wide().then_some("UPLINK_FLAPPING"));
     let checks = status
