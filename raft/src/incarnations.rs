@@ -82,7 +82,11 @@ impl Groups {
         if self.group(group).is_none_or(|open| open.incarnation() <= incarnation) {
             return Err(OpenError::IsOpen(group));
         }
-        // The log goes last: as long as it is there, this is done again.
+        // The log goes last: as long as it is there, this is done again. Without its rows the replica cannot be opened
+        // for another merge, so a note says that it needs none.
+        let disk = Arc::clone(&self.inner.dependencies.disk);
+        let note = move || snapshot::note_merged(&*disk, group, incarnation);
+        blocking::run(&*self.inner.dependencies.pool, note).await?;
         self.inner.clear(group, incarnation).await?;
         let disk = Arc::clone(&self.inner.dependencies.disk);
         let forgotten = blocking::run(&*self.inner.dependencies.pool, move || {
@@ -94,7 +98,17 @@ impl Groups {
         removed.map_err(|error| OpenError::Log {
             group,
             detail: error.to_string(),
-        })
+        })?;
+        let disk = Arc::clone(&self.inner.dependencies.disk);
+        let forget = move || snapshot::forget_merged(&*disk, group, incarnation);
+        Ok(blocking::run(&*self.inner.dependencies.pool, forget).await?)
+    }
+
+    /// Whether [`Groups::forget`] has begun for this replica.
+    pub(crate) async fn is_merged(&self, key: GroupKey) -> Result<bool, OpenError> {
+        let disk = Arc::clone(&self.inner.dependencies.disk);
+        let read = move || snapshot::is_merged(&*disk, key.group, key.incarnation);
+        Ok(blocking::run(&*self.inner.dependencies.pool, read).await?)
     }
 }
 

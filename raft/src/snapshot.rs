@@ -303,6 +303,34 @@ pub(crate) fn marked(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) 
     Ok(Some(String::from_utf8_lossy(&bytes).into_owned()))
 }
 
+/// The note that everything of an ended incarnation's replica is merged, so that its removal has begun.
+fn merged_path(group: GroupId, incarnation: Incarnation) -> String {
+    format!("{DIRECTORY}/{group}-{incarnation}.merged")
+}
+
+/// Writes that note durably.
+pub(crate) fn note_merged(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
+    disk.create_dir_all(DIRECTORY)?;
+    let file = disk.open(&merged_path(group, incarnation), OpenMode::CreateOrOpen)?;
+    file.sync_data()?;
+    disk.sync_dir(DIRECTORY)
+}
+
+/// Whether that note exists.
+pub(crate) fn is_merged(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<bool, DiskError> {
+    match disk.open(&merged_path(group, incarnation), OpenMode::Read) {
+        Ok(_) => Ok(true),
+        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// Removes that note.
+pub(crate) fn forget_merged(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) -> Result<(), DiskError> {
+    disk.remove(&merged_path(group, incarnation))?;
+    disk.sync_dir(DIRECTORY)
+}
+
 /// The note of a replica that begins anew: up to which entry it was taken out of the group.
 fn behind_path(group: GroupId, incarnation: Incarnation) -> String {
     format!("{DIRECTORY}/{group}-{incarnation}.behind")

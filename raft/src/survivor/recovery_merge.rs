@@ -42,6 +42,10 @@ impl GroupRouter {
     pub fn hand_in(&self, key: GroupKey) -> BoxFuture<'_, Result<Vec<QueueEntry>, String>> {
         // Boxed, so that callers in other crates do not compile it again.
         Box::pin(async move {
+            let is_merged = self.inner.groups.is_merged(key).await;
+            if is_merged.map_err(|error| error.to_string())? {
+                return Ok(Vec::new());
+            }
             let trunk = self.inner.groups.group(key.group).ok_or("no replica on this node")?;
             // What is compared with must be what the group has now.
             let timeout = trunk.inner.config.request_timeout;
