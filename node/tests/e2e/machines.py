@@ -94,6 +94,7 @@ class Machines(Site):
         home = self.dir / f"node-{number}"
         config = self.dir / f"node-{number}.toml"
         listen = "".join(f'{service} = "0.0.0.0:{port}"\n' for service, port in PORTS.items())
+        listen = listen.replace('lmtp = "0.0.0.0', f'lmtp = "{self.host(number)}')
         config.write_text(
             f'data_dir = "{home}"\nhostname = "mx{number}.{DOMAIN}"\nplain_login = "always"\n\n[listen]\n'
             f'cluster = "0.0.0.0:7433"\ncluster_advertised = "{self.host(number)}:7433"\n{listen}{self.settings(number)}\n'
