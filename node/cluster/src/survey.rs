@@ -95,10 +95,8 @@ pub async fn agreement(cluster: &Cluster) -> Result<api::Agreement, AdminError> 
     let known = known(cluster).await?;
     let members = decommission::members(&known);
     let mut reports = report::of_all(cluster, &members, true).await;
-    let looks: BTreeMap<NodeId, u64> = reports
-        .iter()
-        .filter_map(|(node, report)| Some((*node, report.as_ref().ok()?.wanted_look)))
-        .collect();
+    let mut looks = BTreeMap::new();
+    note_looks(&mut looks, &reports);
     loop {
         let evidence = Evidence {
             known: &known,
@@ -121,7 +119,23 @@ pub async fn agreement(cluster: &Cluster) -> Result<api::Agreement, AdminError> 
             return Ok(agreement);
         }
         tokio::time::sleep(PAUSE).await;
-        reports = report::of_all(cluster, &members, false).await;
+        // A node that was starting missed the request for a fresh scan.
+        let afresh = reports
+            .iter()
+            .any(|(node, report)| report.is_ok() && !looks.contains_key(node));
+        reports = report::of_all(cluster, &members, afresh).await;
+        if afresh {
+            note_looks(&mut looks, &reports);
+        }
+    }
+}
+
+/// Notes which scan of its blobs each node has to finish, unless that is known.
+fn note_looks(looks: &mut BTreeMap<NodeId, u64>, reports: &BTreeMap<NodeId, Result<report::NodeReport, String>>) {
+    for (node, report) in reports {
+        if let Ok(report) = report {
+            looks.entry(*node).or_insert(report.wanted_look);
+        }
     }
 }
 
