@@ -21,6 +21,7 @@ mod settings;
 mod sites;
 #[cfg(test)]
 mod testing;
+mod trace;
 mod upgrade;
 
 pub use error::{AdminError, Kind};

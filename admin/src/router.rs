@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use crate::handlers::Answer;
 use crate::server::Context;
 use crate::{
-    AdminError, Kind, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites, upgrade,
+    AdminError, Kind, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites, trace, upgrade,
 };
 
 pub(crate) fn router(context: Context) -> Router {
@@ -73,6 +73,7 @@ pub(crate) fn router(context: Context) -> Router {
         .serve(endpoints::SET_SETTING, settings::set)
         .serve(endpoints::SEARCH_QUEUE, queues::search)
         .serve(endpoints::CONTROL_QUEUE, queues::control)
+        .serve(endpoints::TRACE, trace::search)
         .serve(endpoints::ROUTES, routes::list)
         .serve(endpoints::SET_ROUTE, routes::set)
         .serve(endpoints::TEST_ROUTE, routes::test)

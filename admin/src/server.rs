@@ -114,6 +114,12 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn versions(&self) -> Result<api::Versions, AdminError>;
 
+    /// Searches the message trace of every member.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn trace(&self, search: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError>;
+
     /// This node's background workers.
     fn workers(&self) -> Vec<api::Worker>;
 

@@ -30,6 +30,9 @@ impl Node for OnlyRelay {
     async fn versions(&self) -> Result<api::Versions, AdminError> {
         unsupported()
     }
+    async fn trace(&self, _: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError> {
+        unsupported()
+    }
     fn workers(&self) -> Vec<api::Worker> {
         Vec::new()
     }

@@ -1,5 +1,9 @@
 //! The binary. Its code is in the library, so that it is compiled once.
 
+/// The system allocator keeps the peak memory of each of its arenas; this one returns what is freed.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> std::process::ExitCode {
     node::cli::main()
 }

@@ -37,6 +37,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("admin", 5),
     ("ctl", 5),
     ("config", 5),
+    ("trace", 5),
     ("backup", 6),
     ("cluster", 6),
     ("vip", 6),

@@ -141,6 +141,9 @@ endpoints! {
     /// Retry, hold, release or drop queue entries (`queue retry`, `hold`, `release`, `drop`).
     CONTROL_QUEUE = Post "/v1/queue/control", (), QueueControl => QueueControlled;
 
+    /// Search the message trace of all nodes (`trace`).
+    TRACE = Post "/v1/trace", (), trace::TraceSearch => trace::Trace;
+
     /// List the outbound routes, without passwords (`route list`).
     ROUTES = Get "/v1/routes", (), () => Vec<Route>;
     /// Set a route; `problem` is ignored (`route set`).

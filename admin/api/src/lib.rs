@@ -1,6 +1,7 @@
 //! The admin API, version 1: its requests and responses, which `everpost --json` prints as they are, and the registries
 //! of [`endpoints`], [`settings`] and [health codes](HealthCode).
 
+pub mod access;
 mod addresses;
 mod endpoint;
 pub mod endpoints;
@@ -11,6 +12,7 @@ mod queue;
 mod relocations;
 mod routes;
 pub mod settings;
+pub mod trace;
 pub mod values;
 mod versions;
 mod ways;

@@ -4,6 +4,7 @@ mod examples;
 mod local;
 mod queue;
 mod sites;
+mod trace;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use std::time::Duration;
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use sites::{Mirror, Site, Whose};
+pub use trace::Trace;
 
 use admin_api::values::{parse_duration, parse_size};
 use clap::error::ErrorKind;
@@ -140,6 +142,8 @@ pub enum Command {
     /// Inspect and manage the mail queue.
     #[command(subcommand)]
     Queue(Queue),
+    /// Show what happened to messages, on all nodes and sites.
+    Trace(Trace),
     /// Manage routes for outbound mail.
     #[command(subcommand)]
     Route(Route),

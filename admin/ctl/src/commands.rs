@@ -14,6 +14,7 @@ mod relocations;
 mod routes;
 mod sites;
 mod status;
+mod trace;
 mod upgrade;
 mod workers;
 
@@ -209,6 +210,7 @@ impl Session {
             Command::Cluster(Cluster::Recover { consent }) => self.recover(None, consent).await,
             Command::Cluster(Cluster::Upgrade { consent }) => self.upgrade(consent).await,
             Command::Worker(Worker::List) => self.workers().await,
+            Command::Trace(options) => self.trace(options).await,
             Command::Group(command) => self.group(command).await,
             Command::Setting(command) => self.setting(command).await,
             Command::Check => self.check().await,

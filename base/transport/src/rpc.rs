@@ -48,13 +48,17 @@ impl ServiceId {
     pub const EXIT: Self = Self(10);
     /// The crate `node`: mirrors, and sites that end.
     pub const SITES: Self = Self(11);
+    /// Searches in a node's message trace.
+    pub const TRACE: Self = Self(12);
+    /// The login throttle: bans, and the addresses that users have logged in from.
+    pub const LOGINS: Self = Self(13);
 }
 
 impl ServiceId {
     /// Whether a request that was carried out may be asked again, with the same result.
     #[must_use]
     pub fn may_repeat(self) -> bool {
-        matches!(self, Self::STORE | Self::BLOB | Self::REPORT | Self::EXIT)
+        matches!(self, Self::STORE | Self::BLOB | Self::REPORT | Self::EXIT | Self::TRACE)
     }
 }
 

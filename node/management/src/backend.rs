@@ -131,6 +131,10 @@ impl admin::Node for Backend {
         upgrade::versions(&self.cluster).await
     }
 
+    async fn trace(&self, search: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError> {
+        crate::trace::search(self, search).await
+    }
+
     fn workers(&self) -> Vec<api::Worker> {
         self.cluster.workers.statuses().into_iter().map(worker_row).collect()
     }

@@ -5,5 +5,6 @@
 mod backend;
 mod health;
 pub mod metrics;
+pub mod trace;
 
 pub use backend::Backend;

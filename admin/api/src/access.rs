@@ -1,0 +1,1 @@
+//! Who may log in and send: account restrictions, send-as rights and bans.

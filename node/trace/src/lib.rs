@@ -1,0 +1,1 @@
+//! The message trace of a node.
