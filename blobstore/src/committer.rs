@@ -34,6 +34,8 @@ pub(crate) struct Journal {
     poisoned: AtomicBool,
     /// The filing task has work, or the committer a segment: whoever waits looks again.
     pub(crate) filing_wanted: Notify,
+    /// Somebody waits for files to be written, so the filing task does not pause.
+    pub(crate) filing_urgent: Notify,
     pub(crate) progress: Notify,
     pub(crate) poison_noted: Notify,
     files: Arc<Files>,
@@ -177,6 +179,7 @@ impl Journal {
             poison: Mutex::default(),
             poisoned: AtomicBool::new(false),
             filing_wanted: Notify::new(),
+            filing_urgent: Notify::new(),
             progress: Notify::new(),
             poison_noted: Notify::new(),
             files,
@@ -257,6 +260,12 @@ impl Journal {
         self.release_finished();
         self.progress.notify_waiters();
         lost
+    }
+
+    /// Has the filing task write the next batch at once.
+    pub(crate) fn hurry(&self) {
+        self.filing_wanted.notify_one();
+        self.filing_urgent.notify_one();
     }
 
     /// Files cannot be written now.
@@ -403,7 +412,7 @@ impl Journal {
                     return Err(error.clone());
                 }
             }
-            self.filing_wanted.notify_one();
+            self.hurry();
             progress.await;
         };
         let shared = Arc::clone(self);

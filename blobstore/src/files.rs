@@ -6,7 +6,7 @@
 //!
 //! Not here: the journal, which blobs are wanted, async.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -22,12 +22,12 @@ pub(crate) struct Files {
     pub(crate) pool: Arc<dyn BlockingPool>,
     compress: bool,
     next_temp: AtomicU64,
-    /// Directories that are known to be there, by their first two bytes.
+    /// Directories that are known to exist durably, by their first two bytes.
     directories: Mutex<BTreeSet<[u8; 2]>>,
     /// Directories in which every name is durable.
     synced: Mutex<BTreeSet<[u8; 2]>>,
-    /// Held while a file gets its name and while one is verified to be set aside.
-    naming: Mutex<()>,
+    /// Held while a file is renamed into place and while one is verified for quarantine. Counts the renames.
+    naming: Mutex<u64>,
 }
 
 /// A blob's encoded bytes with their table: a file, or memory.
@@ -146,8 +146,8 @@ impl Files {
         Ok(stored.table.frames_len())
     }
 
-    /// Writes an encoded blob to a temporary file and syncs it; with compression off, the message itself and its table.
-    /// The blob's name is not there before [`Files::place`].
+    /// Writes an encoded blob to a temporary file; with compression off, the message itself and its table. It is
+    /// neither synced nor named before [`Files::place`].
     pub(crate) fn prepare(&self, stored: &Stored) -> Result<Prepared, BlobError> {
         if self.compress && stored.table.kind == Kind::Zstd {
             let temp = self.create_temp()?;
@@ -158,7 +158,6 @@ impl Files {
                 offset += bytes.len() as u64;
             }
             temp.file.write_at(offset, &stored.table.encode_skippable())?;
-            temp.file.sync_data()?;
             return Ok(Prepared {
                 id: stored.id,
                 file: Arc::new(temp),
@@ -172,12 +171,10 @@ impl Files {
             temp.file.write_at(offset, &raw)?;
             offset += raw.len() as u64;
         }
-        temp.file.sync_data()?;
         let beside = self.create_temp()?;
         beside
             .file
             .write_at(0, &format::plain_table(&stored.table.outline()).encode())?;
-        beside.file.sync_data()?;
         Ok(Prepared {
             id: stored.id,
             file: Arc::new(temp),
@@ -185,7 +182,7 @@ impl Files {
         })
     }
 
-    /// A temporary file that holds the encoded blob already, verified and synced here; or its plain form.
+    /// A temporary file that holds the encoded blob already, verified here; or its plain form.
     pub(crate) fn prepare_temp(&self, stored: &Stored, temp: &Arc<TempFile>) -> Result<Prepared, BlobError> {
         if !self.compress {
             return self.prepare(stored);
@@ -196,7 +193,6 @@ impl Files {
         if temp.placed.load(Ordering::Acquire) {
             return self.prepare(stored);
         }
-        temp.file.sync_data()?;
         Ok(Prepared {
             id: stored.id,
             file: Arc::clone(temp),
@@ -204,13 +200,20 @@ impl Files {
         })
     }
 
-    /// Gives prepared files their names, durably: one sync for each directory.
+    /// Syncs prepared files and renames them into place, durably: two [`Disk::sync_many`] for all of them.
     pub(crate) fn place(&self, prepared: &[Prepared]) -> Result<(), BlobError> {
-        let mut directories = BTreeMap::new();
+        let keys: BTreeSet<[u8; 2]> = prepared.iter().map(|blob| key(blob.id)).collect();
+        let parents = self.create_directories(&keys)?;
+        let temps = prepared.iter().flat_map(|blob| blob.beside.iter().chain([&*blob.file]));
+        let files: Vec<&dyn File> = temps.map(|temp| &*temp.file).collect();
+        self.disk.sync_many(BLOB_DIR, &files, &parents)?;
+        lock(&self.directories).extend(&keys);
+
+        let renames_before = *lock(&self.naming);
         let mut new = Vec::new();
         for blob in prepared {
-            self.make_directory(blob.id)?;
-            let _naming = lock(&self.naming);
+            let mut renames = lock(&self.naming);
+            *renames += 1;
             lock(&self.synced).remove(&key(blob.id));
             if !self.is_named(blob.id) {
                 new.push(blob.id);
@@ -222,11 +225,9 @@ impl Files {
             } else {
                 blob.file.name(&compressed_path(blob.id))?;
             }
-            directories.insert(key(blob.id), blob.id);
         }
-        let synced = directories
-            .into_values()
-            .try_for_each(|blob| self.sync_directory_of(blob));
+        let directories: Vec<String> = keys.iter().copied().map(directory_of).collect();
+        let synced = self.disk.sync_many(BLOB_DIR, &[], &directories);
         if synced.is_err() {
             // A name that a failed sync gave up on stays in the page cache, where later syncs pass it over: the next process would
             // count what the next power failure takes.
@@ -235,8 +236,14 @@ impl Files {
                     let _not_there = self.disk.remove(&path);
                 }
             }
+            return Ok(synced?);
         }
-        synced
+        // A rename by another thread may have come too late for this sync.
+        let renames = lock(&self.naming);
+        if *renames == renames_before + prepared.len() as u64 {
+            lock(&self.synced).extend(keys);
+        }
+        Ok(())
     }
 
     /// Sets a blob's file aside if it is wrong indeed, or, with `unread_too`, if the disk does not read it; whether it was.
@@ -312,17 +319,29 @@ impl Files {
         Ok(())
     }
 
-    fn make_directory(&self, id: BlobId) -> Result<(), BlobError> {
-        let key = key(id);
-        if !lock(&self.directories).contains(&key) {
-            self.disk.create_dir_all(&directory(id))?;
-            lock(&self.directories).insert(key);
+    /// Creates the directories that are not known to be durable, and returns their parents, which have to be synced.
+    fn create_directories(&self, keys: &BTreeSet<[u8; 2]>) -> Result<Vec<String>, BlobError> {
+        let mut parents = BTreeSet::new();
+        for &key @ [first, _] in keys {
+            let known = lock(&self.directories);
+            if known.contains(&key) {
+                continue;
+            }
+            let has_parent = known.range([first, 0]..=[first, u8::MAX]).next().is_some();
+            drop(known);
+            let parent = format!("{BLOB_DIR}/{first:02x}");
+            if !has_parent {
+                self.disk.create_dir(&parent)?;
+                parents.insert(BLOB_DIR.to_owned());
+            }
+            self.disk.create_dir(&directory_of(key))?;
+            parents.insert(parent);
         }
-        Ok(())
+        Ok(parents.into_iter().collect())
     }
 }
 
-/// Synced temporary files that wait for their names.
+/// Temporary files that wait for their names.
 pub(crate) struct Prepared {
     pub(crate) id: BlobId,
     file: Arc<TempFile>,
@@ -444,7 +463,11 @@ fn key(id: BlobId) -> [u8; 2] {
 }
 
 fn directory(id: BlobId) -> String {
-    format!("{BLOB_DIR}/{:02x}/{:02x}", byte(id, 0), byte(id, 1))
+    directory_of(key(id))
+}
+
+fn directory_of([first, second]: [u8; 2]) -> String {
+    format!("{BLOB_DIR}/{first:02x}/{second:02x}")
 }
 
 /// Where a blob's file is when it is compressed.

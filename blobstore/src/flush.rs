@@ -25,8 +25,11 @@ pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: 
             journal.filing_wanted.notified().await;
             continue;
         }
+        let is_full = batch.len() == BATCH_BLOBS;
         match journal.note(flush_batch(&files, &journal, &health, batch, &mut attempts).await) {
-            Ok(()) => {}
+            Ok(()) if is_full => {}
+            // Lets the next batch grow, since its syncs cost about the same whatever its size.
+            Ok(()) => drop(tokio::time::timeout(PAUSE, journal.filing_urgent.notified()).await),
             Err(BlobError::SyncFailed(_) | BlobError::Closed) => return,
             Err(error) => {
                 tracing::warn!(%error, "cannot write blob files; the blobs remain in the journal");
@@ -60,26 +63,14 @@ async fn flush_batch(
     batch: Records,
     attempts: &mut Attempts,
 ) -> Result<(), BlobError> {
-    // Several at a time: most of the time is spent in each file's sync.
-    let share = batch.len().div_ceil(PARALLEL_JOBS);
-    let jobs = batch.chunks(share).map(|share| {
-        let (files, share) = (Arc::clone(files), share.to_vec());
-        async move { run(&Arc::clone(&files.pool), move || ready(&files, &share)).await }
-    });
-    let mut all = PreparedBatch::default();
-    for result in futures_util::future::join_all(jobs).await {
-        let some = result??;
-        all.prepared.extend(some.prepared);
-        all.damaged.extend(some.damaged);
-        all.unread.extend(some.unread);
-        all.error = all.error.or(some.error);
-    }
+    let bytes = batch.iter().map(|(_, place)| place.length as u64).sum();
+    let job_files = Arc::clone(files);
     let PreparedBatch {
         prepared,
         mut damaged,
         unread,
         error,
-    } = all;
+    } = run(&files.pool, move || ready(&job_files, &batch)).await??;
     let before = std::mem::take(attempts);
     let mut waits = false;
     for (id, place) in unread {
@@ -94,7 +85,6 @@ async fn flush_batch(
         }
     }
     let (place_files, shared) = (Arc::clone(files), Arc::clone(journal));
-    let bytes = batch.iter().map(|(_, place)| place.length as u64).sum();
     let count = prepared.len() as u64;
     let lost = run(&files.pool, move || {
         place_files.place(&prepared)?;
@@ -113,9 +103,9 @@ async fn flush_batch(
 }
 
 /// Temporary files of these blobs, as far as their records can be read and are right.
-fn ready(files: &Files, share: &[(BlobId, Position)]) -> Result<PreparedBatch, BlobError> {
+fn ready(files: &Files, records: &[(BlobId, Position)]) -> Result<PreparedBatch, BlobError> {
     let mut readied = PreparedBatch::default();
-    for (id, place) in share {
+    for (id, place) in records {
         let file = match place.read() {
             Ok(file) => file,
             Err(error @ BlobError::Disk(_)) => {
@@ -133,8 +123,42 @@ fn ready(files: &Files, share: &[(BlobId, Position)]) -> Result<PreparedBatch, B
     Ok(readied)
 }
 
-const BATCH_BLOBS: usize = 64;
-const PARALLEL_JOBS: usize = 4;
+/// Each blob of a batch holds a file open until the batch is synced; two without compression.
+const BATCH_BLOBS: usize = 256;
+/// Between two batches that are not full. The blobs are durable in the journal meanwhile.
+const PAUSE: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(1);
 /// After so many attempts a record that the disk does not read counts as damaged.
 const READ_ATTEMPTS: u32 = 5;
+
+#[cfg(test)]
+mod tests {
+    use platform::{DiskCall, FaultyDisk};
+
+    use super::*;
+    use crate::testing::{message, open, put};
+
+    #[tokio::test(start_paused = true)]
+    async fn blobs_that_arrive_during_the_pause_are_written_as_one_batch() {
+        let disk = FaultyDisk::new();
+        let store = open(&disk).await;
+        put(&store, &message(100, 0)).await.unwrap();
+        tokio::time::sleep(PAUSE / 100).await;
+        assert_eq!(store.status().journal_blobs, 0, "an idle store does not pause");
+
+        disk.start_trace();
+        for seed in 1..=20 {
+            put(&store, &message(100, seed)).await.unwrap();
+            tokio::time::sleep(PAUSE / 100).await;
+        }
+        assert_eq!(store.status().journal_blobs, 20);
+        tokio::time::sleep(PAUSE).await;
+        assert_eq!(store.status().journal_blobs, 0);
+        let steps = disk.trace().into_iter().filter_map(|call| match call {
+            DiskCall::Sync(path) if path.starts_with("tmp/") => Some('s'),
+            DiskCall::Rename(..) => Some('r'),
+            _ => None,
+        });
+        assert_eq!(steps.collect::<String>(), "s".repeat(20) + &"r".repeat(20));
+    }
+}

@@ -12,6 +12,8 @@
 //!
 //! Not here: files, journal, peers.
 
+use std::cell::RefCell;
+
 use blake3::hazmat::{HasherExt, Mode, left_subtree_len, merge_subtrees_non_root, merge_subtrees_root};
 use core_types::BlobId;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_FRAME_BYTES};
@@ -340,19 +342,27 @@ pub fn plain_table(outline: &Outline) -> Table {
 /// [`BlobError::Malformed`] when zstd refuses.
 pub fn compress(raw: &[u8]) -> Result<Vec<u8>, BlobError> {
     let refused = |error: std::io::Error| BlobError::Malformed(format!("zstd: {error}"));
-    let mut compressor = zstd::bulk::Compressor::new(ZSTD_LEVEL).map_err(refused)?;
-    compressor
-        .set_parameter(zstd::zstd_safe::CParameter::ChecksumFlag(true))
-        .map_err(refused)?;
-    compressor.compress(raw).map_err(refused)
+    COMPRESSOR.with_borrow_mut(|compressor| {
+        compressor.set_compression_level(ZSTD_LEVEL).map_err(refused)?;
+        compressor
+            .set_parameter(zstd::zstd_safe::CParameter::ChecksumFlag(true))
+            .map_err(refused)?;
+        compressor.compress(raw).map_err(refused)
+    })
+}
+
+thread_local! {
+    // Setting up a context costs as much as coding a small message. Each call starts a new frame.
+    static COMPRESSOR: RefCell<zstd::bulk::Compressor<'static>> = RefCell::default();
+    static DECOMPRESSOR: RefCell<zstd::bulk::Decompressor<'static>> = RefCell::default();
 }
 
 /// Decompresses into exactly `raw_len` octets; whatever the bytes announce, no more memory is used.
 fn decompress(encoded: &[u8], raw_len: usize) -> Result<Vec<u8>, BlobError> {
     let refused = |error: std::io::Error| BlobError::Malformed(format!("zstd: {error}"));
     let mut raw = vec![0; raw_len];
-    let length = zstd::bulk::Decompressor::new()
-        .and_then(|mut decompressor| decompressor.decompress_to_buffer(encoded, raw.as_mut_slice()))
+    let length = DECOMPRESSOR
+        .with_borrow_mut(|decompressor| decompressor.decompress_to_buffer(encoded, raw.as_mut_slice()))
         .map_err(refused)?;
     if length == raw_len {
         Ok(raw)

@@ -22,3 +22,22 @@ pub async fn run<T: Send + 'static>(
     }));
     receiver.await.map_err(|_| BlobError::Closed)
 }
+
+/// Runs a job that only computes, on `bytes` bytes. A small one runs in place, which is cheaper than two thread switches.
+///
+/// # Errors
+/// As [`run`].
+pub(crate) async fn compute<T: Send + 'static>(
+    pool: &Arc<dyn BlockingPool>,
+    bytes: u64,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, BlobError> {
+    if bytes <= IN_PLACE_BYTES_MAX {
+        Ok(job())
+    } else {
+        run(pool, job).await
+    }
+}
+
+/// Hashing and compressing this much takes about 0.2 ms.
+const IN_PLACE_BYTES_MAX: u64 = 64 * 1024;

@@ -21,7 +21,7 @@ use crate::files::{Stored, lock};
 use crate::format::Outline;
 use crate::receiving::Receiving;
 use crate::repair::{self, ReferencesOf};
-use crate::run::run;
+use crate::run::{compute, run};
 use crate::wire::{BlobProtocol, Request, Response};
 use crate::writer::Sealed;
 
@@ -88,15 +88,19 @@ impl BlobService {
 
     async fn put(&self, id: BlobId, file: Bytes) -> Result<Response, BlobError> {
         let _permit = self.verifies.acquire().await.map_err(|_| BlobError::Closed)?;
-        let sealed = run(self.store.pool(), move || {
-            let wrong = |_| BlobError::WrongHash(id);
-            let stored = Stored::from_memory(id, file.clone()).map_err(wrong)?;
-            for index in 0..stored.table.frames.len() {
-                stored.frame(index).map_err(wrong)?;
-            }
-            let table = Arc::unwrap_or_clone(stored.table);
-            Ok::<_, BlobError>(Sealed::memory(id, table, file))
-        });
+        let wrong = move |_| BlobError::WrongHash(id);
+        let stored = Stored::from_memory(id, file.clone()).map_err(wrong)?;
+        let sealed = compute(
+            self.store.pool(),
+            stored.table.raw_len.max(file.len() as u64),
+            move || {
+                for index in 0..stored.table.frames.len() {
+                    stored.frame(index).map_err(wrong)?;
+                }
+                let table = Arc::unwrap_or_clone(stored.table);
+                Ok::<_, BlobError>(Sealed::memory(id, table, file))
+            },
+        );
         self.store.put(&sealed.await??).await?;
         Ok(Response::Stored)
     }

@@ -277,7 +277,7 @@ impl BlobStore {
             if let Some(error) = self.0.journal.flush_error() {
                 return Err(error);
             }
-            self.0.journal.filing_wanted.notify_one();
+            self.0.journal.hurry();
             progress.await;
         }
     }

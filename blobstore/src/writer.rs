@@ -17,7 +17,7 @@ use crate::files::{Files, Source, Stored, TempFile};
 use crate::format::{self, Encoder, Table};
 use crate::puts::Puts;
 use crate::reader::BlobReader;
-use crate::run::run;
+use crate::run::{compute, run};
 
 /// Takes one message in.
 pub struct BlobWriter {
@@ -132,7 +132,8 @@ impl BlobWriter {
         }
         let buffer = std::mem::take(&mut self.buffer);
         let Some(mut spool) = self.spool.take() else {
-            let (id, table, file) = run(&self.files.pool, move || format::encode(&buffer)).await??;
+            let (id, table, file) =
+                compute(&self.files.pool, buffer.len() as u64, move || format::encode(&buffer)).await??;
             return Ok(Sealed::memory(id, table, file.into()));
         };
         run(&self.files.pool, move || {

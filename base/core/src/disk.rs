@@ -35,6 +35,14 @@ pub trait Disk: Send + Sync + 'static {
     /// As the system reports them.
     fn create_dir_all(&self, path: &str) -> Result<(), DiskError>;
 
+    /// Creates a directory in an existing one; does nothing if it is there. Durable after its parent is synced.
+    ///
+    /// # Errors
+    /// As the system reports them.
+    fn create_dir(&self, path: &str) -> Result<(), DiskError> {
+        self.create_dir_all(path)
+    }
+
     /// Gives a file another name, atomically, in place of what had it. Durable after [`Disk::sync_dir`] of both
     /// directories.
     ///
@@ -59,6 +67,16 @@ pub trait Disk: Send + Sync + 'static {
     /// # Errors
     /// Any error is `SyncFailed`.
     fn sync_dir(&self, path: &str) -> Result<(), DiskError>;
+
+    /// Syncs files and directories, in no particular order and with a single sync where the system has one. All must be
+    /// on the file system that holds the directory `within`.
+    ///
+    /// # Errors
+    /// Any error is `SyncFailed`.
+    fn sync_many(&self, _within: &str, files: &[&dyn File], directories: &[String]) -> Result<(), DiskError> {
+        files.iter().try_for_each(|file| file.sync_data())?;
+        directories.iter().try_for_each(|path| self.sync_dir(path))
+    }
 
     /// Bytes that can still be written.
     ///

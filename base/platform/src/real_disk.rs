@@ -1,5 +1,7 @@
 //! The real disk: a data directory of the file system, held by one process at a time.
 
+mod bulk_sync;
+
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -13,8 +15,9 @@ use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
 #[derive(Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    /// Held until the disk is dropped: an advisory lock, so that no two nodes work on one data directory.
-    _lock: fs::File,
+    /// Held until the disk is dropped: an advisory lock, so that no two nodes work on one data directory. Also
+    /// the descriptor for `syncfs`.
+    lock: fs::File,
 }
 
 /// Why a data directory was not opened.
@@ -78,7 +81,7 @@ impl RealDisk {
             .open(root.join(LOCK_FILE))
             .map_err(at)?;
         match rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Self { root, _lock: lock }),
+            Ok(()) => Ok(Self { root, lock }),
             Err(rustix::io::Errno::WOULDBLOCK) => Err(LockError::InUse(root)),
             Err(error) => Err(LockError::Io(root, error.into())),
         }
@@ -183,6 +186,13 @@ impl Disk for RealDisk {
         Ok(())
     }
 
+    fn create_dir(&self, path: &str) -> Result<(), DiskError> {
+        match fs::DirBuilder::new().mode(0o700).create(self.resolve(path)?) {
+            Err(error) if error.kind() != ErrorKind::AlreadyExists => Err(from_io(path, &error)),
+            _ => Ok(()),
+        }
+    }
+
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         fs::rename(self.resolve(from)?, self.resolve(to)?).map_err(|error| from_io(from, &error))
     }
@@ -211,6 +221,25 @@ impl Disk for RealDisk {
         }
         let synced = opened.and_then(|directory| directory.sync_all());
         synced.map_err(|error| DiskError::new(DiskErrorKind::SyncFailed, path, error.to_string()))
+    }
+
+    fn sync_many(&self, within: &str, files: &[&dyn File], directories: &[String]) -> Result<(), DiskError> {
+        let count = files.len() + directories.len();
+        let sync = |index: usize| match files.get(index) {
+            Some(file) => file.sync_data(),
+            None => directories
+                .get(index - files.len())
+                .map_or(Ok(()), |path| self.sync_dir(path)),
+        };
+        if count < bulk_sync::ITEMS_MIN {
+            return (0..count).try_for_each(sync);
+        }
+        match bulk_sync::file_system(&self.lock, &self.resolve(within)?) {
+            Some(result) => {
+                result.map_err(|error| DiskError::new(DiskErrorKind::SyncFailed, within, error.to_string()))
+            }
+            None => bulk_sync::in_parallel(count, sync),
+        }
     }
 
     fn free_bytes(&self) -> Result<u64, DiskError> {

@@ -84,6 +84,10 @@ impl Disk for WatchedDisk {
         self.watch.note(self.disk.create_dir_all(path))
     }
 
+    fn create_dir(&self, path: &str) -> Result<(), DiskError> {
+        self.watch.note(self.disk.create_dir(path))
+    }
+
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         self.watch.note(self.disk.rename(from, to))
     }
@@ -98,6 +102,10 @@ impl Disk for WatchedDisk {
 
     fn sync_dir(&self, path: &str) -> Result<(), DiskError> {
         self.watch.sync(|| self.disk.sync_dir(path))
+    }
+
+    fn sync_many(&self, within: &str, files: &[&dyn File], directories: &[String]) -> Result<(), DiskError> {
+        self.watch.sync(|| self.disk.sync_many(within, files, directories))
     }
 
     fn free_bytes(&self) -> Result<u64, DiskError> {
