@@ -185,7 +185,8 @@ def upgrade(cluster, expected):
 
     before = read_all()
     cluster.end(3, signal.SIGTERM)
-    if cluster.json("cluster", "upgrade", "--dry-run")["level"] == 1:
+    plan = cluster.json("cluster", "upgrade", "--dry-run")
+    if plan["level"] < plan["target_level"]:
         code, _, error = cluster.ask(1, "cluster", "upgrade", "--yes", check=False)
         assert code == 77 and "node 3 (mx3) does not answer" in error, (code, error)
     cluster.start(3)

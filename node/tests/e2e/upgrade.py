@@ -22,6 +22,13 @@ from testsite import DOMAIN, PASSWORD, Run, message, ok, wait_for
 
 GAP_MAX = 3.0
 OWN_PASSWORD = "not the usual one"
+# The highest feature level of each version.
+LEVELS = {"0.1": 1, "0.2": 2, "0.3": 3}
+
+
+def level_of(binary):
+    version = subprocess.run([binary, "--version"], capture_output=True, text=True, check=True).stdout
+    return LEVELS[re.search(r"\d+\.\d+", version)[0]]
 
 
 class RelayLoad(Load):
@@ -64,6 +71,7 @@ class Upgrade:
     def __init__(self, cluster, new, sites, tolerance):
         self.cluster, self.old, self.new, self.sites = cluster, cluster.binary, new, sites
         self.tolerance = tolerance
+        self.old_level, self.new_level = level_of(self.old), level_of(new)
         self.nodes = range(1, 3 * sites + 1)
         # The load leaves this user's mail alone.
         self.idle_user = Load.users(len(self.nodes)) + 1
@@ -152,24 +160,31 @@ class Upgrade:
         cluster = self.cluster
         cluster.binary = self.new
         levels = {row["node"]: row["max_level"] for row in cluster.json("node", "list", node=asked)}
-        assert levels == {node: 1 if node == old_node else 2 for node in self.nodes}, levels
+        assert levels == {node: self.old_level if node == old_node else self.new_level for node in self.nodes}, levels
         plan = cluster.json("cluster", "upgrade", "--dry-run", node=asked)
         assert [row["node"] for row in plan["nodes"] if row["not_ready"]] == [old_node], plan
-        for node, words in ((asked, f"node {old_node} (mx{old_node}) runs version"), (old_node, "previous version")):
+        refusals = [(asked, f"node {old_node} (mx{old_node}) runs version")]
+        if self.old_level == 1:
+            refusals.append((old_node, "previous version"))
+        for node, words in refusals:
             code, *output = cluster.ask(node, "cluster", "upgrade", "--yes", check=False)
             assert code == 77 and words in "".join(output), (code, output)
-        assert cluster.json("cluster", "upgrade", "--dry-run", node=asked)["level"] == 1
-        assert not any((self.data_dir(node) / "format").exists() for node in self.nodes)
+        assert cluster.json("cluster", "upgrade", "--dry-run", node=asked)["level"] == self.old_level
+        assert self.formats() == {self.old_level}
+
+    def formats(self):
+        files = [self.data_dir(node) / "format" for node in self.nodes]
+        return {int(file.read_text()) if file.exists() else 1 for file in files}
 
     def raise_level(self):
         cluster, last = self.cluster, self.nodes[-1]
         self.old_identity = (self.data_dir(last) / "identity").read_bytes()
-        assert cluster.json("cluster", "upgrade", "--dry-run")["level"] == 1
+        assert cluster.json("cluster", "upgrade", "--dry-run")["level"] == self.old_level
         self.load.go_on()
         self.wait_for_successes()
         begin = time.monotonic()
-        assert cluster.json("cluster", "upgrade", "--yes", node=last)["level"] == 2
-        wait_for("marked data directories", lambda: all((self.data_dir(n) / "format").exists() for n in self.nodes), 30)
+        assert cluster.json("cluster", "upgrade", "--yes", node=last)["level"] == self.new_level
+        wait_for("marked data directories", lambda: self.formats() == {self.new_level}, 30)
         # The leaders raise their groups within a second.
         time.sleep(3)
         self.wait_for_successes()
@@ -184,7 +199,8 @@ class Upgrade:
         cluster.end(last, signal.SIGTERM)
         command = [self.old, "run", "--config", cluster.config(last)]
         ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
-        assert ended.returncode != 0 and "identity" in ended.stderr and "version 2" in ended.stderr, ended
+        words = ["identity", "version 2"] if self.old_level == 1 else [f"has format version {self.new_level}"]
+        assert ended.returncode != 0 and all(word in ended.stderr for word in words), ended
 
         data.rename(aside)
         data.mkdir(mode=0o700)
@@ -247,7 +263,7 @@ class Upgrade:
 
 def main():
     run = Run(__doc__)
-    run.parser.add_argument("--released", type=Path, required=True, help="the binary of the last release")
+    run.parser.add_argument("--released", type=Path, required=True, help="the binary of an earlier release")
     run.parser.add_argument("--sites", action="store_true", help="two sites with a mirror")
     times = tolerance(run)
     args = run.args
