@@ -42,7 +42,7 @@ pub struct ScrubReport {
     pub checked: u64,
     /// Octets that were read.
     pub bytes: u64,
-    /// Blobs that were wrong and set aside.
+    /// Blobs that were wrong and quarantined.
     pub corrupt: u64,
     /// Blobs that could not be read now.
     pub failed: u64,
@@ -138,7 +138,7 @@ impl BlobStore {
     }
 }
 
-/// One pass that reads and verifies blobs. A blob that the disk does not read in two passes, one after the other, is set aside
+/// One pass that reads and verifies blobs. A blob that the disk does not read in two passes, one after the other, is quarantined
 /// like a wrong one.
 pub struct Scrub {
     walk: Walk,
@@ -190,7 +190,7 @@ impl Scrub {
     /// Ends the pass after its last step.
     ///
     /// # Errors
-    /// An unreadable blob cannot be set aside.
+    /// An unreadable blob cannot be quarantined.
     pub async fn finish(self) -> Result<ScrubReport, BlobError> {
         let (store, mut report) = (self.walk.store, self.report);
         let before = store.health().replace_unread(self.unread.clone());

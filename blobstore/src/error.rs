@@ -9,7 +9,7 @@ pub enum BlobError {
     /// It is not here; peers may have it.
     #[error("blob {0} is not on this node")]
     NotFound(BlobId),
-    /// Its bytes here are not what its name says. The file was set aside, and nothing of the wrong part was served.
+    /// Its bytes here are not what its name says. The file was quarantined, and nothing of the wrong part was served.
     #[error("blob {0} is corrupt")]
     Corrupt(BlobId),
     /// Bytes that a peer sent do not give the blob that it named.

@@ -1,7 +1,7 @@
-//! The files of blobs: where they lie, how one gets its place, how one is read, set aside and removed.
+//! The files of blobs: where they lie, how one gets its place, how one is read, quarantined and removed.
 //!
 //! Everything here blocks and runs on the pool. Invariants: a file gets its name only when its bytes are synced, and it
-//! counts only when its directory is; what is set aside was verified to be wrong under the same lock under which files
+//! counts only when its directory is; what is quarantined was verified to be wrong under the same lock under which files
 //! get their names, so that a good file is never moved away.
 //!
 //! Not here: the journal, which blobs are wanted, async.
@@ -246,7 +246,7 @@ impl Files {
         Ok(())
     }
 
-    /// Sets a blob's file aside if it is wrong indeed, or, with `unread_too`, if the disk does not read it; whether it was.
+    /// Quarantines a blob's file if it is wrong indeed, or, with `unread_too`, if the disk does not read it; whether it was.
     pub(crate) fn quarantine(&self, id: BlobId, unread_too: bool) -> Result<bool, BlobError> {
         let _naming = lock(&self.naming);
         match self.verify(id) {

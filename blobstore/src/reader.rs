@@ -1,7 +1,7 @@
 //! Reading a blob, by ranges, verified frame by frame.
 //!
 //! Invariant: no byte is handed out that was not verified against the blob's name. Memory: one frame for each reader.
-//! A frame of a local file that is wrong sets the file aside; the reader then gives [`BlobError::Corrupt`], and whoever
+//! A frame of a local file that is wrong quarantines the file; the reader then gives [`BlobError::Corrupt`], and whoever
 //! knows the replicas reads on from them (see `fetch`).
 
 use std::ops::Range;

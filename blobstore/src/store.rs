@@ -229,13 +229,13 @@ impl BlobStore {
     /// Opens a blob to read it.
     ///
     /// # Errors
-    /// [`BlobError::NotFound`]; [`BlobError::Corrupt`], after which the file is set aside.
+    /// [`BlobError::NotFound`]; [`BlobError::Corrupt`], after which the file is quarantined.
     pub async fn open_blob(&self, id: BlobId) -> Result<BlobReader, BlobError> {
         let stored = self.stored(id).await?;
         Ok(BlobReader::local(self.clone(), stored, None))
     }
 
-    /// Verifies a blob's file to the last octet; octets of its frames on disk. A wrong one is set aside.
+    /// Verifies a blob's file to the last octet; octets of its frames on disk. A wrong one is quarantined.
     ///
     /// # Errors
     /// As [`BlobStore::open_blob`].
@@ -311,12 +311,12 @@ impl BlobStore {
         stored
     }
 
-    /// Sets a blob's file aside, if it is wrong indeed, and has it fetched again.
+    /// Quarantines a blob's file, if it is wrong indeed, and has it fetched again.
     pub(crate) async fn quarantine_if_corrupt(&self, id: BlobId) -> Result<(), BlobError> {
         self.quarantine(id, false).await.map(drop)
     }
 
-    /// The same where the disk did not read it in two looks and does not now; whether it was set aside.
+    /// The same where the disk did not read it in two looks and does not now; whether it was quarantined.
     pub(crate) async fn quarantine_unreadable(&self, id: BlobId) -> Result<bool, BlobError> {
         self.quarantine(id, true).await
     }
@@ -332,7 +332,7 @@ impl BlobStore {
         Ok(was_wrong)
     }
 
-    /// Whether the blob is durable here already, every octet of it. A wrong copy is set aside.
+    /// Whether the blob is durable here already, every octet of it. A wrong copy is quarantined.
     async fn is_whole(&self, id: BlobId) -> Result<bool, BlobError> {
         // What the disk does not read is written once more.
         if let Some(place) = self.0.journal.place(id)

@@ -336,7 +336,7 @@ pub const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 // SMTP to other servers.
 
-/// Octets of one line of a server's reply (RFC 5321 4.5.3.1.5 says 512). What is longer is no mail server.
+/// Octets of one line of a server's reply (RFC 5321 4.5.3.1.5 says 512). A longer line is cut.
 pub const SMTP_REPLY_LINE_BYTES_MAX: usize = 2048;
 /// Octets of one reply over all its lines. Reason: EHLO of real servers takes less than 1 KiB. Cost: this much per connection.
 pub const SMTP_REPLY_BYTES_MAX: usize = 16 * 1024;

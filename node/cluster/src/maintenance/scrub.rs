@@ -1,6 +1,6 @@
 //! Schedules the scrub of message files by the wall clock, and resumes it after a restart.
 //!
-//! Progress is kept in the file `scrub`. Without a readable one, the schedule begins anew.
+//! Progress is kept in the file `scrub`. Without a readable one, the schedule restarts.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -121,7 +121,7 @@ impl Scrubber {
         match files::read_value(self.disk.as_ref(), SCRUB) {
             Ok(Some(progress)) => return progress,
             Ok(None) => {}
-            Err(error) => tracing::warn!(%error, "cannot read the scrub's progress; its schedule begins anew"),
+            Err(error) => tracing::warn!(%error, "cannot read the scrub's progress; its schedule restarts"),
         }
         let now = self.clock.now();
         let progress = Progress {
