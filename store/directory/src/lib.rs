@@ -5,20 +5,29 @@
 //!
 //! Not here: mailboxes, protocols, the group's state machine (crate `state`).
 
+mod access;
 mod json;
+mod known;
 mod login;
+mod networks;
 mod op_ids;
 mod password;
 mod recipients;
 mod records;
+mod sessions;
 mod throttle;
 
+pub use access::{Access, CHECK_FROM_SETTING, SendAs};
 pub use json::{JsonError, RecordType, Typed};
-pub use login::{Account, LoginError};
+pub use known::{KnownLogin, KnownLogins, LoginCursor};
+pub use login::{Account, DEFAULT_DOMAIN_SETTING, Login, LoginError};
+pub use networks::{ALLOWED_NETWORKS_SETTING, ClientNetwork, Networks, TRUSTED_NETWORKS_SETTING};
 pub use op_ids::{OpIds, OpTicket};
 pub use password::{PasswordCost, PasswordError, hash_password};
 pub use recipients::{List, LookupError, Recipient};
 pub use records::RecordError;
+pub use sessions::{Revocation, Revoked};
+pub use throttle::Ban;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +51,8 @@ struct Inner {
     passwords: password::Passwords,
     logins: login::LoginCache,
     throttle: throttle::Throttle,
+    known: KnownLogins,
+    sessions: sessions::Sessions,
 }
 
 /// What a [`Directory`] is made of.
@@ -75,6 +86,7 @@ impl Directory {
         let logins = login::LoginCache::new(entropy.bytes());
         let passwords = password::Passwords::new(cost, Arc::clone(&pool));
         let throttle = throttle::Throttle::default();
+        let known = KnownLogins::new(Arc::clone(&clock), op_ids.boot());
         Self {
             inner: Arc::new(Inner {
                 groups,
@@ -85,6 +97,8 @@ impl Directory {
                 passwords,
                 logins,
                 throttle,
+                known,
+                sessions: sessions::Sessions::new(),
             }),
         }
     }
@@ -105,6 +119,12 @@ impl Directory {
             .groups
             .propose(GroupId::DIRECTORY, command, PROPOSE_TIMEOUT)
             .await
+    }
+
+    /// The networks from which accounts have logged in.
+    #[must_use]
+    pub fn known_logins(&self) -> &KnownLogins {
+        &self.inner.known
     }
 
     /// How many passwords were hashed to verify a login, since the process began. The same for each attempt that is

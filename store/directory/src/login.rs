@@ -10,9 +10,14 @@ use std::time::Duration;
 
 use core_types::limits::PASSWORD_BYTES_MAX;
 use core_types::{AccountId, Address, GroupId};
+use state::records::Record;
 use state::rows::{Credential, DirectoryAccountRow};
 
-use crate::{Directory, LookupError};
+use crate::sessions::{Stamp, access_record};
+use crate::{ALLOWED_NETWORKS_SETTING, Access, ClientNetwork, Directory, Inner, LookupError, Revocation, records};
+
+/// The setting that holds the domain of login names without one.
+pub const DEFAULT_DOMAIN_SETTING: &str = "login.default_domain";
 
 /// Who has logged in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,13 +30,33 @@ pub struct Account {
     pub group: GroupId,
 }
 
+/// The start of a session.
+#[derive(Clone, Debug)]
+pub struct Login {
+    /// Who has logged in.
+    pub account: Account,
+    /// Its restrictions. They hold for the whole session, because a change ends it.
+    pub access: Access,
+    /// When the session has to end.
+    pub revocation: Revocation,
+}
+
+/// An account that a login names, and its [`Access`] record, as of one moment.
+struct Candidate {
+    row: DirectoryAccountRow,
+    access: Option<Record>,
+}
+
 /// Why a login failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginError {
     /// The name or the password is wrong. It is not said which.
     #[error("wrong name or password")]
     Wrong,
-    /// Too many failures from this network lately, and the account has not logged in from that address before.
+    /// The password is right, but the account is disabled.
+    #[error("the account is disabled")]
+    Disabled,
+    /// The network is banned, and the account has not logged in from it before.
     #[error("too many failed logins from your network, try again later")]
     TooMany,
     /// It cannot be decided now.
@@ -39,81 +64,114 @@ pub enum LoginError {
     Unavailable(String),
 }
 
+impl From<LookupError> for LoginError {
+    fn from(LookupError(reason): LookupError) -> Self {
+        Self::Unavailable(reason)
+    }
+}
+
 impl Directory {
-    /// Checks a name and a password. A failure is answered the later the more there were from the peer's network.
+    /// Checks a name and a password, and opens a session. A failure is answered the later the more there were from the
+    /// peer's network.
     ///
     /// # Errors
     /// [`LoginError`].
-    pub async fn authenticate(&self, name: &str, password: &[u8], peer: IpAddr) -> Result<Account, LoginError> {
-        let throttle = &self.inner.throttle;
-        let mut known = None;
-        if !throttle.permits(peer) {
-            let row = self.login_row(Address::parse(name.trim()).ok().as_ref()).await?;
-            known = row
-                .map(|row| row.account)
-                .filter(|account| throttle.permits_known(*account, peer));
-            if known.is_none() {
-                return Err(LoginError::TooMany);
-            }
-        }
+    pub async fn log_in(&self, name: &str, password: &[u8], peer: IpAddr) -> Result<Login, LoginError> {
+        let address = self.login_address(name.trim()).await?;
+        self.pass_ban(address.as_ref(), peer).await?;
         let result = if password.len() > PASSWORD_BYTES_MAX {
             // Refused before it is hashed: length must not buy work.
             Err(LoginError::Wrong)
         } else {
-            let address = Address::parse(name.trim()).ok();
-            let row = self.login_row(address.as_ref()).await?;
-            self.check(address, row, password).await
+            let tried = self.candidate(address.as_ref()).await?;
+            self.check(address.as_ref(), tried, password).await
         };
-        match &result {
-            Ok(account) => throttle.record_success(account.id, peer),
+        let (Candidate { row, access: record }, access) = match result {
+            Ok(accepted) => accepted,
+            // Not a guess: the phone of somebody who has left must not get a network banned.
+            Err(LoginError::Disabled) => return Err(LoginError::Disabled),
             // Also a "no" that nobody confirms tells who guesses what he wants to know.
-            Err(_) => {
-                if let Some(account) = known {
-                    throttle.record_known_failure(account, peer);
-                }
-                let delay = throttle.record_failure(peer);
-                tokio::time::sleep(delay).await;
+            Err(error) => {
+                tokio::time::sleep(self.inner.throttle.record_failure(peer)).await;
+                return Err(error);
             }
+        };
+        if !peer.to_canonical().is_loopback() {
+            self.inner.known.record(row.account, ClientNetwork::of(peer));
         }
-        result
+        Ok(Login {
+            account: account_of(&row),
+            access,
+            revocation: self.register(Stamp::of(&row, record.as_ref())).await?,
+        })
     }
 
-    /// Fails only where the password does not fit `tried`, which is what this replica has.
+    /// [`Directory::log_in`] for a caller that keeps no session.
+    ///
+    /// # Errors
+    /// [`LoginError`].
+    pub async fn authenticate(&self, name: &str, password: &[u8], peer: IpAddr) -> Result<Account, LoginError> {
+        Ok(self.log_in(name, password, peer).await?.account)
+    }
+
+    async fn login_address(&self, name: &str) -> Result<Option<Address>, LookupError> {
+        if name.contains('@') {
+            return Ok(Address::parse(name).ok());
+        }
+        let domain = self.query(|reader| reader.setting(DEFAULT_DOMAIN_SETTING)).await?;
+        Ok(domain.and_then(|domain| Address::parse(&format!("{name}@{domain}")).ok()))
+    }
+
+    /// A ban spares the allow list, and accounts that have logged in from the network before. Those wait for their turn.
+    async fn pass_ban(&self, address: Option<&Address>, peer: IpAddr) -> Result<(), LoginError> {
+        let Inner { throttle, known, .. } = &*self.inner;
+        if !throttle.is_banned(peer) || self.networks(ALLOWED_NETWORKS_SETTING).await?.contains(peer) {
+            return Ok(());
+        }
+        let account = self.candidate(address).await?.map(|candidate| candidate.row.account);
+        let account = account.filter(|account| known.contains(*account, ClientNetwork::of(peer)));
+        let account = account.ok_or(LoginError::TooMany)?;
+        tokio::time::sleep_until(throttle.take_turn(account, peer)).await;
+        Ok(())
+    }
+
+    /// `tried` is what this replica has. Its "no" may be an old one, so it is confirmed.
     async fn check(
         &self,
-        address: Option<Address>,
-        tried: Option<DirectoryAccountRow>,
+        address: Option<&Address>,
+        tried: Option<Candidate>,
         password: &[u8],
-    ) -> Result<Account, LoginError> {
-        if let Some(row) = &tried
-            && self.inner.logins.knows(row, password)
-        {
-            return Ok(account_of(row));
+    ) -> Result<(Candidate, Access), LoginError> {
+        let tried_row = tried.as_ref().map(|candidate| candidate.row.clone());
+        let mut is_right = self.verify(tried_row.as_ref(), password).await;
+        if let Ok(accepted) = accept(tried, is_right) {
+            return Ok(accepted);
         }
-        if self.verify(tried.as_ref(), password).await {
-            return tried.as_ref().map(account_of).ok_or(LoginError::Wrong);
+        self.confirm().await?;
+        let current = self.candidate(address).await?;
+        let current_row = current.as_ref().map(|candidate| &candidate.row);
+        if current_row != tried_row.as_ref() {
+            is_right = self.verify(current_row, password).await;
         }
-        // A "no" from this replica alone may be an old one: the password may have been changed elsewhere just now.
-        self.confirm()
-            .await
-            .map_err(|LookupError(reason)| LoginError::Unavailable(reason))?;
-        let current = self.login_row(address.as_ref()).await?;
-        if current != tried && self.verify(current.as_ref(), password).await {
-            return current.as_ref().map(account_of).ok_or(LoginError::Wrong);
-        }
-        Err(LoginError::Wrong)
+        accept(current, is_right)
     }
 
-    async fn login_row(&self, address: Option<&Address>) -> Result<Option<DirectoryAccountRow>, LoginError> {
+    async fn candidate(&self, address: Option<&Address>) -> Result<Option<Candidate>, LookupError> {
         let Some(address) = address else { return Ok(None) };
-        let row = self
-            .query(|reader| reader.account_by_address(address))
-            .await
-            .map_err(|LookupError(reason)| LoginError::Unavailable(reason))?;
-        Ok(row.filter(|row| row.active))
+        let read = self.query(|reader| {
+            let Some(row) = reader.account_by_address(address)?.filter(|row| row.active) else {
+                return Ok(None);
+            };
+            let access = access_record(reader, row.account)?;
+            Ok(Some(Candidate { row, access }))
+        });
+        read.await
     }
 
     async fn verify(&self, row: Option<&DirectoryAccountRow>, password: &[u8]) -> bool {
+        if row.is_some_and(|row| self.inner.logins.knows(row, password)) {
+            return true;
+        }
         let phc = row.and_then(|row| match &row.credential {
             Credential::Password(phc) => Some(phc.as_str()),
             Credential::None => None,
@@ -124,6 +182,19 @@ impl Directory {
         }
         verified
     }
+}
+
+/// Only who has the password learns that an account is disabled.
+fn accept(candidate: Option<Candidate>, is_password_right: bool) -> Result<(Candidate, Access), LoginError> {
+    let candidate = candidate.filter(|_| is_password_right).ok_or(LoginError::Wrong)?;
+    let record = records::decode::<Access>("", candidate.access.as_ref());
+    let access = record
+        .map_err(|error| LoginError::Unavailable(error.to_string()))?
+        .value;
+    if access.disabled {
+        return Err(LoginError::Disabled);
+    }
+    Ok((candidate, access))
 }
 
 fn account_of(row: &DirectoryAccountRow) -> Account {

@@ -59,11 +59,7 @@ impl Directory {
     /// A typed record, with the default value if it does not exist.
     pub async fn load<T: RecordType>(&self, scope: &Scope, name: &str) -> Result<Typed<T>, RecordError> {
         let record = self.record(scope, &RecordKey::new(T::KIND, name)).await?;
-        let stored = record.as_ref().and_then(|record| match &record.value {
-            Value::Bytes(bytes) => Some((record.version, bytes.as_slice())),
-            Value::Blob { .. } => None,
-        });
-        Ok(Typed::decode(name, stored)?)
+        Ok(decode(name, record.as_ref())?)
     }
 
     /// Stores a typed record, unless it was written since it was loaded ([`Refusal::RecordConflict`]).
@@ -76,4 +72,12 @@ impl Directory {
         };
         self.change_records(vec![change]).await.map(drop)
     }
+}
+
+pub(crate) fn decode<T: RecordType>(name: &str, record: Option<&Record>) -> Result<Typed<T>, JsonError> {
+    let stored = record.and_then(|record| match &record.value {
+        Value::Bytes(bytes) => Some((record.version, bytes.as_slice())),
+        Value::Blob { .. } => None,
+    });
+    Typed::decode(name, stored)
 }

@@ -1,10 +1,9 @@
-//! Failed logins, counted for each network.
+//! Failed logins, counted for each client network in this node's memory.
 //!
-//! The answer to a failure comes the later the more there were from that network; a network beyond
-//! [`FAILURES_MAX`] is turned away, except for accounts at addresses that they have logged in from before: behind one
-//! address there may be an attacker and owners. Such an account is turned away there only after as many failures of its own beyond that.
-//! Nothing locks an account elsewhere. Loopback (a proxy, programs of this machine) is slowed down, never turned away.
-//! Counts halve every [`HALF_LIFE`].
+//! Each failure delays its answer, and a network with [`FAILURES_MAX`] of them is banned. Counts halve every
+//! [`HALF_LIFE`]. Loopback (a proxy, programs of this machine) is delayed but never banned.
+//!
+//! Not here: who may log in despite a ban (`login`).
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,85 +11,79 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::AccountId;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// Counts failures. In memory of this node only.
-#[derive(Debug, Default)]
-pub(crate) struct Throttle {
-    networks: Mutex<BTreeMap<Network, Count>>,
-    known: Mutex<BTreeMap<(AccountId, Source), Known>>,
+use crate::{ALLOWED_NETWORKS_SETTING, ClientNetwork, Directory};
+
+/// A network that this node refuses logins from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ban {
+    /// The network.
+    pub network: ClientNetwork,
+    /// Its failed logins; older ones count less.
+    pub failures: u32,
+    /// When the ban ends, unless more logins fail.
+    pub seconds_left: u64,
 }
 
-/// An account that has logged in from an address.
-#[derive(Clone, Copy, Debug)]
-struct Known {
-    last: Instant,
-    /// Its failures since the network was beyond its own.
-    failures: Count,
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Throttle {
+    networks: Mutex<BTreeMap<ClientNetwork, Count>>,
+    /// When an account may next be tried from a source. Bounded by the open connections.
+    turns: Mutex<BTreeMap<(AccountId, Source), Instant>>,
 }
+
+/// An IPv4 address with its network, or a /64 alone.
+type Source = (ClientNetwork, Option<IpAddr>);
 
 #[derive(Clone, Copy, Debug)]
 struct Count {
     failures: f64,
     at: Instant,
+    banned_until: Instant,
 }
 
-/// A /24 of IPv4 or a /64 of IPv6: what one customer of a provider has.
-type Network = [u8; 8];
+impl Directory {
+    /// This node's bans, those with the most failures first.
+    pub async fn bans(&self) -> Vec<Ban> {
+        let allowed = self.networks(ALLOWED_NETWORKS_SETTING).await.unwrap_or_default();
+        let mut bans = self.inner.throttle.bans();
+        bans.retain(|ban| !allowed.covers(ban.network.to_net()));
+        bans.sort_by_key(|ban| std::cmp::Reverse(ban.failures));
+        bans
+    }
 
-/// An address of IPv4 or a /64 of IPv6: what an owner comes from again.
-type Source = [u8; 8];
+    /// Forgets the failed logins of one network or of all. Returns the bans that this ended.
+    pub async fn clear_bans(&self, network: Option<ClientNetwork>) -> Vec<Ban> {
+        let is_meant = |other: ClientNetwork| network.is_none_or(|network| network == other);
+        let mut bans = self.bans().await;
+        bans.retain(|ban| is_meant(ban.network));
+        lock(&self.inner.throttle.networks).retain(|other, _| !is_meant(*other));
+        bans
+    }
+}
 
 impl Throttle {
-    /// Whether this address may try any account.
-    pub(crate) fn permits(&self, peer: IpAddr) -> bool {
-        peer.to_canonical().is_loopback() || self.failures(peer) < FAILURES_MAX
+    pub(crate) fn is_banned(&self, peer: IpAddr) -> bool {
+        let networks = lock(&self.networks);
+        let count = networks.get(&ClientNetwork::of(peer));
+        count.is_some_and(|count| count.banned_until > Instant::now())
     }
 
-    /// Whether this address, though turned away, may try this account.
-    pub(crate) fn permits_known(&self, account: AccountId, peer: IpAddr) -> bool {
-        let now = Instant::now();
-        lock(&self.known)
-            .get(&(account, source(peer)))
-            .is_some_and(|known| known.is_fresh(now) && known.failures.decayed(now) < FAILURES_MAX)
-    }
-
-    /// Remembers that an account has logged in from there.
-    pub(crate) fn record_success(&self, account: AccountId, peer: IpAddr) {
-        let (now, source) = (Instant::now(), source(peer));
-        let mut known = lock(&self.known);
-        if let Some(known) = known.get_mut(&(account, source)) {
-            // Its failures stay: they may be another's, who guesses beside the owner.
-            known.last = now;
-            return;
-        }
-        // One account that comes from everywhere pushes out only what is its own.
-        let of_account = (account, [0; 8])..=(account, [u8::MAX; 8]);
-        let (mut count, mut oldest) = (0, None);
-        for (key, entry) in known.range(of_account) {
-            count += 1;
-            if oldest.is_none_or(|(_, last)| entry.last < last) {
-                oldest = Some((*key, entry.last));
-            }
-        }
-        if let Some((key, _)) = oldest.filter(|_| count >= KNOWN_PER_ACCOUNT_MAX) {
-            known.remove(&key);
-        }
-        if known.len() >= KNOWN_MAX {
-            known.retain(|_, entry| entry.is_fresh(now));
-            if known.len() >= KNOWN_MAX {
-                known.pop_first();
-            }
-        }
-        let failures = Count { failures: 0.0, at: now };
-        known.insert((account, source), Known { last: now, failures });
-    }
-
-    /// Counts a failure for which [`Throttle::permits_known`] let an account through, beside the network's.
-    pub(crate) fn record_known_failure(&self, account: AccountId, peer: IpAddr) {
-        if let Some(known) = lock(&self.known).get_mut(&(account, source(peer))) {
-            known.failures = known.failures.plus_one(Instant::now());
-        }
+    /// When an attempt that is let through a ban may be checked. Parallel connections get no more guesses than one, and
+    /// those of a neighbour do not hold up the user.
+    pub(crate) fn take_turn(&self, account: AccountId, peer: IpAddr) -> Instant {
+        let (now, mut turns) = (Instant::now(), lock(&self.turns));
+        turns.retain(|_, next| *next > now);
+        let address = Some(peer.to_canonical()).filter(IpAddr::is_ipv4);
+        let next = turns
+            .entry((account, (ClientNetwork::of(peer), address)))
+            .or_insert(now);
+        let turn = *next;
+        *next += TURN_TIME;
+        turn
     }
 
     /// Counts a failure and says how late its answer is to come.
@@ -103,22 +96,33 @@ impl Throttle {
                 networks.pop_first();
             }
         }
-        let count = networks
-            .entry(network(peer))
-            .or_insert(Count { failures: 0.0, at: now });
-        *count = count.plus_one(now);
-        let beyond = count.failures - FAILURES_FREE;
-        if beyond <= 0.0 {
-            Duration::ZERO
-        } else {
-            DELAY_STEP.mul_f64(beyond).min(DELAY_MAX)
+        let network = ClientNetwork::of(peer);
+        let count = networks.entry(network).or_insert(Count {
+            failures: 0.0,
+            at: now,
+            banned_until: now,
+        });
+        (count.failures, count.at) = (count.decayed(now) + 1.0, now);
+        if count.failures >= FAILURES_MAX && !peer.to_canonical().is_loopback() {
+            if count.banned_until <= now {
+                tracing::warn!(%network, "too many failed logins; see `everpost ban list`");
+            }
+            count.banned_until = now + BAN_TIME;
         }
+        DELAY_STEP
+            .mul_f64((count.failures - FAILURES_FREE).max(0.0))
+            .min(DELAY_MAX)
     }
 
-    fn failures(&self, peer: IpAddr) -> f64 {
-        lock(&self.networks)
-            .get(&network(peer))
-            .map_or(0.0, |count| count.decayed(Instant::now()))
+    fn bans(&self) -> Vec<Ban> {
+        let (now, networks) = (Instant::now(), lock(&self.networks));
+        let banned = networks.iter().filter(|(_, count)| count.banned_until > now);
+        let bans = banned.map(|(network, count)| Ban {
+            network: *network,
+            failures: count.decayed(now).round() as u32,
+            seconds_left: count.banned_until.duration_since(now).as_secs(),
+        });
+        bans.collect()
     }
 }
 
@@ -126,52 +130,16 @@ fn lock<T>(counts: &Mutex<T>) -> MutexGuard<'_, T> {
     counts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Known {
-    fn is_fresh(&self, now: Instant) -> bool {
-        now.duration_since(self.last) < KNOWN_TIME
-    }
-}
-
 impl Count {
     fn decayed(&self, now: Instant) -> f64 {
         let half_lives = now.duration_since(self.at).as_secs_f64() / HALF_LIFE.as_secs_f64();
         self.failures * 0.5_f64.powf(half_lives)
     }
-
-    fn plus_one(&self, now: Instant) -> Self {
-        Self {
-            failures: self.decayed(now) + 1.0,
-            at: now,
-        }
-    }
-}
-
-fn source(peer: IpAddr) -> Source {
-    match peer.to_canonical() {
-        IpAddr::V4(address) => {
-            let [a, b, c, d] = address.octets();
-            [0, 0, 0, 4, a, b, c, d]
-        }
-        IpAddr::V6(_) => network(peer),
-    }
-}
-
-fn network(peer: IpAddr) -> Network {
-    match peer.to_canonical() {
-        IpAddr::V4(address) => {
-            let [a, b, c, _] = address.octets();
-            [0, 0, 0, 0, 4, a, b, c]
-        }
-        IpAddr::V6(address) => {
-            let [a, b, c, d, e, f, g, h, ..] = address.octets();
-            [a, b, c, d, e, f, g, h]
-        }
-    }
 }
 
 /// Failures that cost nothing: people mistype.
 const FAILURES_FREE: f64 = 3.0;
-/// Failures beyond which a network is turned away.
+/// Failures at which a network is banned.
 const FAILURES_MAX: f64 = 100.0;
 /// By how much each further failure delays its answer.
 const DELAY_STEP: Duration = Duration::from_millis(500);
@@ -179,85 +147,58 @@ const DELAY_STEP: Duration = Duration::from_millis(500);
 const DELAY_MAX: Duration = Duration::from_secs(10);
 /// After which time a count is worth half.
 const HALF_LIFE: Duration = Duration::from_secs(15 * 60);
-/// Networks that are remembered. Cost: some 64 octets each.
+/// How long a ban lasts.
+const BAN_TIME: Duration = HALF_LIFE;
+/// The time between two attempts at one account from one address of a banned network.
+const TURN_TIME: Duration = Duration::from_secs(1);
+/// Networks that are remembered. Cost: about 80 bytes each.
 const NETWORKS_MAX: usize = 65_536;
-/// How long an account's last login from an address is remembered: longer than a holiday.
-const KNOWN_TIME: Duration = Duration::from_secs(30 * 24 * 3600);
-/// Accounts with an address that are remembered. Cost: some 96 octets each.
-const KNOWN_MAX: usize = 65_536;
-/// Addresses that are remembered for one account.
-const KNOWN_PER_ACCOUNT_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_network_is_slowed_down_then_turned_away_and_others_are_not() {
+    async fn a_network_is_slowed_down_then_banned_and_others_are_not() {
         let throttle = Throttle::default();
         let attacker: IpAddr = "192.0.2.1".parse().unwrap();
         let mut last = Duration::ZERO;
         for _ in 0..100 {
+            assert!(!throttle.is_banned(attacker));
             let delay = throttle.record_failure(attacker);
             assert!(delay >= last && delay <= DELAY_MAX);
             last = delay;
         }
         assert_eq!(last, DELAY_MAX);
-        assert!(!throttle.permits("192.0.2.77".parse().unwrap()), "the same /24");
-        assert!(throttle.permits("192.0.3.1".parse().unwrap()));
-        tokio::time::advance(HALF_LIFE).await;
-        assert!(throttle.permits(attacker));
-    }
-
-    fn turned_away(peer: IpAddr) -> Throttle {
-        let throttle = Throttle::default();
-        for _ in 0..101 {
-            throttle.record_failure(peer);
-        }
-        throttle
+        assert!(throttle.is_banned("192.0.2.77".parse().unwrap()), "the same /24");
+        assert!(!throttle.is_banned("192.0.3.1".parse().unwrap()));
+        tokio::time::advance(BAN_TIME - Duration::from_secs(1)).await;
+        assert!(throttle.is_banned(attacker));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert!(!throttle.is_banned(attacker));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_owner_known_at_an_address_may_still_try_there() {
-        let (owner, other) = (AccountId([1; 16]), AccountId([2; 16]));
-        let peer: IpAddr = "192.0.2.1".parse().unwrap();
-        let throttle = turned_away(peer);
-        throttle.record_success(owner, peer);
-        assert!(!throttle.permits(peer));
-        assert!(throttle.permits_known(owner, peer));
-        assert!(!throttle.permits_known(other, peer));
-        assert!(!throttle.permits_known(owner, "192.0.2.9".parse().unwrap()));
-        // Guessing at a known account has an end too, which a login does not put off.
-        for _ in 0..101 {
-            throttle.record_known_failure(owner, peer);
-        }
-        throttle.record_success(owner, peer);
-        assert!(!throttle.permits_known(owner, peer));
-        tokio::time::advance(HALF_LIFE).await;
-        assert!(throttle.permits_known(owner, peer));
-        tokio::time::advance(KNOWN_TIME).await;
-        assert!(!throttle.permits_known(owner, peer), "long ago");
+    async fn attempts_take_turns_by_account_and_address() {
+        let (throttle, now) = (Throttle::default(), Instant::now());
+        let turn = |account, peer: &str| throttle.take_turn(AccountId([account; 16]), peer.parse().unwrap()) - now;
+        assert_eq!(turn(1, "192.0.2.1"), Duration::ZERO);
+        assert_eq!(turn(1, "::ffff:192.0.2.1"), TURN_TIME);
+        assert_eq!(turn(1, "192.0.2.1"), 2 * TURN_TIME);
+        assert_eq!(turn(1, "192.0.2.2"), Duration::ZERO);
+        assert_eq!(turn(2, "192.0.2.1"), Duration::ZERO);
+        assert_eq!(turn(1, "2001:db8::1"), Duration::ZERO);
+        assert_eq!(turn(1, "2001:db8::2"), TURN_TIME);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn one_account_is_known_at_its_latest_addresses() {
-        let throttle = Throttle::default();
-        let account = AccountId([1; 16]);
-        let peer = |number: usize| IpAddr::from([10, 0, u8::try_from(number).unwrap(), 1]);
-        for number in 0..=KNOWN_PER_ACCOUNT_MAX {
-            tokio::time::advance(Duration::from_secs(1)).await;
-            throttle.record_success(account, peer(number));
-        }
-        assert!(!throttle.permits_known(account, peer(0)));
-        assert!((1..=KNOWN_PER_ACCOUNT_MAX).all(|number| throttle.permits_known(account, peer(number))));
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn loopback_is_slowed_down_and_never_turned_away() {
+    async fn loopback_is_slowed_down_and_never_banned() {
         for peer in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
-            let peer: IpAddr = peer.parse().unwrap();
-            let throttle = turned_away(peer);
-            assert!(throttle.permits(peer));
+            let (throttle, peer) = (Throttle::default(), peer.parse().unwrap());
+            for _ in 0..101 {
+                throttle.record_failure(peer);
+            }
+            assert!(!throttle.is_banned(peer) && throttle.bans().is_empty());
             assert_eq!(throttle.record_failure(peer), DELAY_MAX);
         }
     }

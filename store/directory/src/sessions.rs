@@ -1,0 +1,200 @@
+//! Ends open sessions when their account's password or access changes.
+//!
+//! A session is registered under the [`Stamp`] that its login saw. One task per node looks for a change of the directory,
+//! and then compares the stamps of the accounts that have sessions. Idle sessions cost no work.
+//!
+//! Not here: what the protocols say when they close.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::time::Duration;
+
+use core_types::{AccountId, GroupId};
+use state::ReadError;
+use state::directory::Reader;
+use state::records::{Record, RecordKey, Scope, Version};
+use state::rows::{Credential, DirectoryAccountRow};
+use tokio::sync::broadcast::error::TryRecvError;
+use tokio::sync::watch;
+
+use crate::{Access, Directory, Inner, LookupError, RecordType};
+
+/// Why a session has to end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Revoked {
+    /// The account has a new password.
+    Password,
+    /// The account was kicked, disabled, enabled or restricted.
+    Access,
+    /// The account was removed.
+    Removed,
+}
+
+impl Revoked {
+    /// What the client is told.
+    #[must_use]
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::Password => "The password was changed, log in again",
+            Self::Access => "The administrator ended this session",
+            Self::Removed => "The account was removed",
+        }
+    }
+}
+
+/// Tells a session when it has to end. The default never does.
+#[derive(Clone, Debug, Default)]
+pub struct Revocation(Option<watch::Receiver<Option<Revoked>>>);
+
+impl Revocation {
+    /// Why the session has to end, if it has to.
+    #[must_use]
+    pub fn reason(&self) -> Option<Revoked> {
+        self.0.as_ref().and_then(|receiver| *receiver.borrow())
+    }
+
+    /// Waits until the session has to end.
+    pub async fn revoked(&self) -> Revoked {
+        if let Some(mut receiver) = self.0.clone() {
+            // The value is set once, and then the sender is dropped.
+            let _ = receiver.changed().await;
+        }
+        match self.reason() {
+            Some(reason) => reason,
+            None => std::future::pending().await,
+        }
+    }
+}
+
+/// The state of an account on which a login depends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stamp {
+    account: AccountId,
+    password: Option<[u8; 32]>,
+    access: Option<Version>,
+}
+
+impl Stamp {
+    pub(crate) fn of(row: &DirectoryAccountRow, access: Option<&Record>) -> Self {
+        Self {
+            account: row.account,
+            password: match &row.credential {
+                Credential::Password(phc) => Some(*blake3::hash(phc.as_bytes()).as_bytes()),
+                Credential::None => None,
+            },
+            access: access.map(|record| record.version),
+        }
+    }
+
+    fn check(&self, reader: &Reader<'_>) -> Result<Option<Revoked>, ReadError> {
+        let Some(row) = reader.account(self.account)? else {
+            return Ok(Some(Revoked::Removed));
+        };
+        let current = Self::of(&row, access_record(reader, self.account)?.as_ref());
+        Ok(if current.password != self.password {
+            Some(Revoked::Password)
+        } else {
+            (current.access != self.access).then_some(Revoked::Access)
+        })
+    }
+}
+
+pub(crate) fn access_record(reader: &Reader<'_>, account: AccountId) -> Result<Option<Record>, ReadError> {
+    reader.record(&Scope::Account(account), &RecordKey::new(Access::KIND, ""))
+}
+
+/// The open sessions of this node. Those with the same stamp share an entry.
+pub(crate) struct Sessions {
+    open: Mutex<BTreeMap<Stamp, watch::Sender<Option<Revoked>>>>,
+    watcher: Once,
+}
+
+impl Sessions {
+    pub(crate) const fn new() -> Self {
+        Self {
+            open: Mutex::new(BTreeMap::new()),
+            watcher: Once::new(),
+        }
+    }
+
+    fn revoke(&self, stamp: &Stamp, reason: Revoked) {
+        let Some(sender) = self.lock().remove(stamp) else {
+            return;
+        };
+        let sessions = sender.receiver_count();
+        tracing::info!(account = %stamp.account, sessions, ?reason, "ending sessions");
+        sender.send_replace(Some(reason));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Stamp, watch::Sender<Option<Revoked>>>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Directory {
+    /// Registers a session. If the account has changed since `stamp` was read, it is revoked from the start.
+    pub(crate) async fn register(&self, stamp: Stamp) -> Result<Revocation, LookupError> {
+        let sessions = &self.inner.sessions;
+        sessions.watcher.call_once(|| {
+            tokio::spawn(watch_directory(Arc::downgrade(&self.inner)));
+        });
+        let receiver = sessions.lock().entry(stamp).or_default().subscribe();
+        // The watcher sees every later change. An earlier one may have passed while the password was hashed.
+        if let Some(reason) = self.query(|reader| stamp.check(reader)).await? {
+            sessions.revoke(&stamp, reason);
+        }
+        Ok(Revocation(Some(receiver)))
+    }
+
+    /// Revokes the sessions whose accounts have changed. Returns whether all could be checked; the others stay.
+    async fn check_sessions(&self) -> bool {
+        let sessions = &self.inner.sessions;
+        // Taken before the directory is read, so no stamp is newer than the state that it is compared with.
+        let stamps: Vec<Stamp> = {
+            let mut open = sessions.lock();
+            open.retain(|_, sender| !sender.is_closed());
+            open.keys().copied().collect()
+        };
+        let mut is_complete = true;
+        for page in stamps.chunks(ACCOUNTS_PER_READ) {
+            // A replica that is being rebuilt lacks accounts, and passes through their old passwords.
+            if !self.inner.groups.can_serve(GroupId::DIRECTORY) {
+                return false;
+            }
+            let read = self.query(|reader| Ok(page.iter().map(|stamp| stamp.check(reader)).collect::<Vec<_>>()));
+            let Ok(results) = read.await else { return false };
+            for (stamp, result) in page.iter().zip(results) {
+                match result {
+                    Ok(Some(reason)) => sessions.revoke(stamp, reason),
+                    Ok(None) => {}
+                    Err(_) => is_complete = false,
+                }
+            }
+            tokio::task::yield_now().await;
+        }
+        is_complete
+    }
+}
+
+/// Runs as long as the directory exists.
+async fn watch_directory(directory: Weak<Inner>) {
+    // `None` while a check is due.
+    let mut changes: Option<tokio::sync::broadcast::Receiver<_>> = None;
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(inner) = directory.upgrade() else { return };
+        let next = changes.as_mut().map(|changes| changes.try_recv());
+        if matches!(next, Some(Err(TryRecvError::Empty))) {
+            continue;
+        }
+        changes = inner.groups.effects(GroupId::DIRECTORY).ok();
+        if !(Directory { inner }).check_sessions().await {
+            changes = None;
+        }
+    }
+}
+
+/// The time between two looks for a change. A burst of changes costs one check per interval.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Accounts that are checked before other tasks get their turn.
+const ACCOUNTS_PER_READ: usize = 256;
