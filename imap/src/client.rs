@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use core_types::limits::IMAP_READ_AHEAD_BYTES_MAX;
 use core_types::{Flags, Uid};
+use directory::Revocation;
 use imap_proto::{Code, Encoder, FetchEncoder, Tag};
 use listener::{BoxStream, Output, Shutdown};
 use tokio::io::AsyncReadExt;
@@ -18,6 +19,11 @@ pub(crate) struct Client {
     stream: BoxStream,
     output: Output,
     shutdown: Shutdown,
+    /// Ends reads and pauses, as the shutdown does.
+    pub(crate) revocation: Revocation,
+    framing: Framing,
+    /// Still set after a write that was cancelled, of which an unknown part was sent.
+    is_writing: bool,
     /// Read ahead while a long command ran.
     pending: Vec<u8>,
 }
@@ -36,6 +42,9 @@ impl Client {
             stream,
             output: Output::default(),
             shutdown,
+            revocation: Revocation::default(),
+            framing: Framing::default(),
+            is_writing: false,
             pending: Vec::new(),
         }
     }
@@ -49,6 +58,7 @@ impl Client {
         tokio::select! {
             biased;
             () = self.shutdown.stopped() => Err(End::Bye("The server is going down")),
+            reason = self.revocation.revoked() => Err(End::Revoked(reason)),
             count = self.stream.read(&mut octets) => match count {
                 Ok(0) | Err(_) => Err(End::Gone),
                 Ok(count) => {
@@ -60,13 +70,18 @@ impl Client {
         }
     }
 
-    /// Lets others run; fails at shutdown.
+    /// Lets others run; fails at shutdown, and when the login is revoked.
     pub(crate) async fn yield_now(&mut self) -> Result<(), End> {
         tokio::task::yield_now().await;
         if self.shutdown.is_stopped() {
             return Err(End::Bye("The server is going down"));
         }
-        Ok(())
+        self.check_login()
+    }
+
+    /// Fails when the login is revoked.
+    pub(crate) fn check_login(&self) -> Result<(), End> {
+        self.revocation.reason().map(End::Revoked).map_or(Ok(()), Err)
     }
 
     /// Lets others run, and finds out whether the client is still there, for commands that take long.
@@ -115,7 +130,11 @@ impl Client {
 
     /// Writes octets that are responses, or a part of one.
     pub(crate) async fn send(&mut self, octets: &[u8]) -> Result<(), End> {
-        Ok(self.output.add(&mut self.stream, octets).await?)
+        self.framing.advance(octets);
+        self.is_writing = true;
+        self.output.add(&mut self.stream, octets).await?;
+        self.is_writing = false;
+        Ok(())
     }
 
     /// Writes a command's end.
@@ -129,13 +148,20 @@ impl Client {
         if self.output.is_empty() {
             return Ok(());
         }
-        Ok(self.output.flush(&mut self.stream).await?)
+        self.is_writing = true;
+        self.output.flush(&mut self.stream).await?;
+        self.is_writing = false;
+        Ok(())
     }
 
-    /// The last words, of BYE: not waited for as long as others.
+    /// The last words, of BYE: not waited for as long as others. Inside a response they would pass for its data, and
+    /// are left out.
     pub(crate) async fn close(&mut self, bye: Option<(Option<Code>, &str)>) {
+        if self.is_writing {
+            return;
+        }
         let last = async {
-            if let Some((code, text)) = bye {
+            if let Some((code, text)) = bye.filter(|_| !self.framing.is_in_response) {
                 self.say(|encoder| encoder.untagged(imap_proto::Status::Bye, code.as_ref(), text))
                     .await?;
             }
@@ -163,5 +189,55 @@ impl Client {
     }
 }
 
+/// Where the output stands in the grammar of responses.
+#[derive(Default)]
+struct Framing {
+    is_in_response: bool,
+    literal_left: usize,
+}
+
+impl Framing {
+    /// The announcement of a literal is never split between two calls.
+    fn advance(&mut self, mut octets: &[u8]) {
+        while !octets.is_empty() {
+            self.is_in_response = true;
+            let skipped = self.literal_left.min(octets.len());
+            self.literal_left -= skipped;
+            let text = octets.split_at(skipped).1;
+            let Some(end) = memchr::memchr(b'\n', text) else { return };
+            let line;
+            (line, octets) = text.split_at(end + 1);
+            // RFC 3501 4.3.
+            let digits = line.strip_suffix(b"}\r\n");
+            let digits = digits.and_then(|line| line.rsplit(|octet| *octet == b'{').next());
+            let size = digits.and_then(|digits| str::from_utf8(digits).ok()?.parse::<usize>().ok());
+            self.is_in_response = size.is_some();
+            self.literal_left = size.unwrap_or(0);
+        }
+    }
+}
+
 /// How long the last words may take.
 const LAST_WORDS_TIME: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_ends_at_a_line_end_outside_its_literals() {
+        let mut framing = Framing::default();
+        for (octets, is_in_response) in [
+            ("* 1 EXISTS\r\n", false),
+            ("* 1 FETCH (BODY[1] {3}\r\na\r\n", true),
+            (" BODY[2] {0}\r\n", true),
+            (" BODY[] {11}\r\n", true),
+            ("x {9}\r\n", true),
+            ("yz\r\n", true),
+            (")\r\n", false),
+        ] {
+            framing.advance(octets.as_bytes());
+            assert_eq!(framing.is_in_response, is_in_response, "{octets:?}");
+        }
+    }
+}

@@ -1,7 +1,9 @@
-//! Which command is carried out by what, and what its end tells of other changes.
+//! Which command is carried out by what, whether the account may give it, and what its end tells of other changes.
 
-use imap_proto::command::SearchKey;
-use imap_proto::{Command, CommandBody, Tag};
+use core_types::Flags;
+use directory::Access;
+use imap_proto::command::{Append, SearchKey, StoreOp};
+use imap_proto::{Code, Command, CommandBody, Refusal, Status, Tag};
 
 use crate::errors::{Answer, End, Failure};
 use crate::selected::{Expected, Telling};
@@ -25,6 +27,24 @@ impl Session {
         told
     }
 
+    /// Begins an APPEND, which the reader hands over before its message.
+    pub(crate) async fn handle_append(&mut self, append: Append) -> Result<(), End> {
+        if !self.access().read_only {
+            return self.begin_append(append).await;
+        }
+        self.reader.refuse_append(Refusal {
+            tag: Some(append.tag),
+            status: Status::No,
+            code: Some(Code::NoPerm),
+            text: READ_ONLY,
+        });
+        Ok(())
+    }
+
+    fn access(&self) -> Access {
+        self.login.as_ref().map(|login| login.access).unwrap_or_default()
+    }
+
     /// Tells the client what changed in its mailbox, as far as it may be told now.
     pub(crate) async fn tell_news(&mut self, telling: Telling) -> Result<(), End> {
         let shared = std::sync::Arc::clone(&self.context.shared);
@@ -43,7 +63,19 @@ impl Session {
     }
 
     async fn carry_out(&mut self, tag: &Tag, body: CommandBody, nothing_follows: bool) -> Result<Answer, Failure> {
+        let access = self.access();
+        check_access(access, &body)?;
         match body {
+            // As with EXAMINE, FETCH sets no `\Seen` then, and CLOSE expunges nothing.
+            CommandBody::Select(name) if access.read_only => {
+                self.select(&name, true).await?;
+                Ok(Answer::ok_with(Code::ReadOnly, READ_ONLY))
+            }
+            // RFC 4314 4: without the right to expunge, CLOSE only closes.
+            CommandBody::Close if access.no_delete => {
+                self.unselect()?;
+                Ok(Answer::ok("CLOSE completed"))
+            }
             CommandBody::Capability => {
                 let capabilities = self.capabilities();
                 self.client.say(|encoder| encoder.capability(&capabilities)).await?;
@@ -120,7 +152,7 @@ impl Session {
 
     async fn logout(&mut self, tag: &Tag) -> Result<Answer, Failure> {
         self.client
-            .say(|encoder| encoder.untagged(imap_proto::Status::Bye, None, "Logging out"))
+            .say(|encoder| encoder.untagged(Status::Bye, None, "Logging out"))
             .await?;
         self.client.answer(tag, &Answer::ok("LOGOUT completed")).await?;
         Err(End::Logout.into())
@@ -131,6 +163,28 @@ impl Session {
         Ok(Answer::ok("ID completed"))
     }
 }
+
+/// Refuses a command that the account's restrictions forbid. MOVE loses no message, and so is no deletion.
+fn check_access(access: Access, body: &CommandBody) -> Result<(), Answer> {
+    let deletes = match body {
+        CommandBody::Delete(_) | CommandBody::Expunge | CommandBody::UidExpunge(_) => true,
+        CommandBody::Store { op, flags, .. } => !matches!(op, StoreOp::Remove) && flags.has(Flags::DELETED),
+        CommandBody::Create { .. }
+        | CommandBody::Rename { .. }
+        | CommandBody::Copy { .. }
+        | CommandBody::Move { .. } => false,
+        _ => return Ok(()),
+    };
+    if access.read_only {
+        return Err(Answer::no(Code::NoPerm, READ_ONLY));
+    }
+    if access.no_delete && deletes {
+        return Err(Answer::no(Code::NoPerm, "This account may not delete mail"));
+    }
+    Ok(())
+}
+
+const READ_ONLY: &str = "This account is read-only";
 
 /// What a command's end may tell. RFC 3501 7.4.1: no EXPUNGE in FETCH, STORE and SEARCH, or the client would take its
 /// sequence numbers for others'; their UID forms are other commands. `None`: nothing, since the mailbox is another then.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use directory::LoginError;
+use directory::{LoginError, Revoked};
 use imap_proto::{Code, Status};
 use listener::OutputError;
 use mailstore::StoreError;
@@ -29,6 +29,8 @@ pub(crate) enum End {
     Bye(&'static str),
     /// Say BYE, since the client was silent for too long after login.
     Inactive,
+    /// Say BYE, since the account's password or access has changed.
+    Revoked(Revoked),
     /// Close without a word: what was being said cannot be finished.
     Abort(&'static str),
 }
@@ -51,6 +53,7 @@ impl fmt::Display for End {
             Self::Output(error) => error.fmt(f),
             Self::Logout => f.write_str("over"),
             Self::Inactive => f.write_str("idle for too long"),
+            Self::Revoked(reason) => f.write_str(reason.text()),
             Self::Bye(reason) | Self::Abort(reason) => f.write_str(reason),
         }
     }
@@ -167,6 +170,7 @@ fn refusal_answer(refusal: &Refusal) -> Answer {
 pub(crate) fn login_failure(error: &LoginError) -> Failure {
     match error {
         LoginError::Wrong => Answer::no(Code::AuthenticationFailed, "Wrong name or password").into(),
+        LoginError::Disabled => Answer::no(Code::ContactAdmin, "The account is disabled").into(),
         LoginError::Unavailable(reason) => {
             tracing::info!(reason, "login is temporarily unavailable");
             Answer::no(Code::Unavailable, "Logging in is not possible now, try again later").into()
@@ -216,6 +220,7 @@ mod tests {
             Failure::End(_) | Failure::Done => None,
         };
         assert_eq!(code(LoginError::Wrong), Some(Code::AuthenticationFailed));
+        assert_eq!(code(LoginError::Disabled), Some(Code::ContactAdmin));
         assert_eq!(code(LoginError::Unavailable(String::new())), Some(Code::Unavailable));
         assert!(matches!(login_failure(&LoginError::TooMany), Failure::End(End::Bye(_))));
     }

@@ -131,11 +131,12 @@ impl Session {
         // A name that is not UTF-8 is nobody's; it takes the same way as any other unknown one.
         let name = String::from_utf8_lossy(name);
         let directory = self.context.mail.directory().clone();
-        let account = match Box::pin(directory.authenticate(&name, &password.0, self.peer)).await {
-            Ok(account) => account,
+        let login = match Box::pin(directory.log_in(&name, &password.0, self.peer)).await {
+            Ok(login) => login,
             Err(error) => {
                 let outcome = match error {
                     LoginError::Wrong => "bad_credentials",
+                    LoginError::Disabled => "disabled",
                     LoginError::TooMany => "throttled",
                     LoginError::Unavailable(_) => "unavailable",
                 };
@@ -143,14 +144,17 @@ impl Session {
                 return Err(login_failure(&error));
             }
         };
+        let account = login.account;
         let Some(permit) = self.context.shared.admit(account.id) else {
             log::login_failed(self.peer, &name, "too_many_sessions");
             return Err(Answer::no(Code::Limit, "The account has too many sessions here").into());
         };
         log::login(self.peer, &account);
         self.reader.set_logged_in();
+        self.follow(login.revocation);
         self.login = Some(Login {
             mail: self.context.mail.account(&account),
+            access: login.access,
             mailbox: None,
             _permit: permit,
         });

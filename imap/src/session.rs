@@ -5,11 +5,14 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use core_types::limits::{IMAP_ERRORS_BEFORE_LOGIN_MAX, IMAP_IDLE_TIMEOUT, IMAP_LOGIN_TIME_MAX, IMAP_LOGIN_TIMEOUT};
+use directory::{Access, Revocation};
 use imap_proto::{Code, CommandReader, Event, Status, Tag};
 use listener::{Connection, Permit, ServerTls};
 use mailstore::AccountMail;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::Context;
@@ -38,12 +41,15 @@ pub(crate) struct Session {
     pub(crate) look_again: Option<Instant>,
     /// When it has to be logged in.
     login_deadline: Instant,
+    /// Hands the login's revocation to [`Session::run`].
+    on_login: Option<oneshot::Sender<Revocation>>,
     _permit: Permit,
 }
 
 /// Who is logged in: the state "authenticated", or "selected" with a mailbox.
 pub(crate) struct Login {
     pub(crate) mail: AccountMail,
+    pub(crate) access: Access,
     pub(crate) mailbox: Option<Mailbox>,
     pub(crate) _permit: SessionPermit,
 }
@@ -82,15 +88,24 @@ impl Session {
             deadline: Instant::now() + IMAP_LOGIN_TIMEOUT,
             look_again: None,
             login_deadline: Instant::now() + IMAP_LOGIN_TIME_MAX,
+            on_login: None,
             _permit: permit,
         }
     }
 
     /// Runs until the session ends.
     pub(crate) async fn run(mut self) -> End {
-        let end = match self.work().await {
-            Ok(never) => match never {},
-            Err(end) => end,
+        let (on_login, login) = oneshot::channel();
+        self.on_login = Some(on_login);
+        let overdue = async {
+            let reason = login.await.unwrap_or_default().revoked().await;
+            tokio::time::sleep(REVOCATION_GRACE).await;
+            End::Revoked(reason)
+        };
+        let end = tokio::select! {
+            biased;
+            end = overdue => end,
+            Err(end) = self.work() => end,
         };
         match &end {
             End::Bye(text) => self.client.close(Some((None, text))).await,
@@ -99,10 +114,22 @@ impl Session {
                     .close(Some((Some(Code::Inactive), "Idle for too long")))
                     .await
             }
+            End::Revoked(reason) => {
+                let close = self.client.close(Some((None, reason.text())));
+                let _ = tokio::time::timeout(REVOCATION_GRACE, close).await;
+            }
             End::Logout => self.client.close(None).await,
             End::Gone | End::Output(_) | End::Abort(_) => {}
         }
         end
+    }
+
+    /// From now on the session ends when its login is revoked.
+    pub(crate) fn follow(&mut self, revocation: Revocation) {
+        if let Some(on_login) = self.on_login.take() {
+            let _ = on_login.send(revocation.clone());
+        }
+        self.client.revocation = revocation;
     }
 
     async fn work(&mut self) -> Result<std::convert::Infallible, End> {
@@ -117,6 +144,7 @@ impl Session {
             };
             let mut rest = octets.as_slice();
             while let Some(event) = self.reader.poll(&mut rest) {
+                self.client.check_login()?;
                 // A client that is only asked for more has not done its part yet.
                 let progress = !matches!(event, Event::Continue);
                 // Boxed, so that an idle session holds no room for the largest command.
@@ -186,7 +214,7 @@ impl Session {
                 self.client.say(|encoder| encoder.refusal(&refusal)).await?;
                 self.count_error()
             }
-            Event::AppendStart(append) => self.begin_append(append).await,
+            Event::AppendStart(append) => self.handle_append(append).await,
             Event::AppendData(octets) => self.append_octets(octets).await,
             Event::AppendEnd => self.finish_append().await,
             Event::AuthenticateResponse(message) => {
@@ -253,7 +281,7 @@ impl Session {
         }
     }
 
-    fn timeout(&self) -> std::time::Duration {
+    fn timeout(&self) -> Duration {
         if self.login.is_some() {
             IMAP_IDLE_TIMEOUT
         } else {
@@ -264,5 +292,8 @@ impl Session {
 
 /// Octets that are read at once. Cost: this much for each idle session.
 const READ_BYTES: usize = 1024;
+
+/// How long a revoked session may take to end its command, and again to send its BYE.
+const REVOCATION_GRACE: Duration = Duration::from_millis(1500);
 
 const TOO_SLOW_TO_LOG_IN: End = End::Bye("Too slow to log in");

@@ -9,6 +9,7 @@ use crate::proto::Refusal;
 pub(crate) fn of_login(error: &LoginError) -> Refusal {
     match error {
         LoginError::Wrong => Refusal::Credentials,
+        LoginError::Disabled => Refusal::Disabled,
         LoginError::TooMany => Refusal::TooManyLogins,
         LoginError::Unavailable(_) => Refusal::Temporary,
     }
@@ -42,6 +43,7 @@ mod tests {
     fn each_login_error_has_its_code() {
         for (error, refusal) in [
             (LoginError::Wrong, Refusal::Credentials),
+            (LoginError::Disabled, Refusal::Disabled),
             (LoginError::TooMany, Refusal::TooManyLogins),
             (LoginError::Unavailable("x".to_owned()), Refusal::Temporary),
         ] {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::{DOMAIN_BYTES_MAX, LOCAL_PART_BYTES_MAX, POP3_IDLE_TIMEOUT};
-use directory::{Account, LoginError};
+use directory::{Account, LoginError, Revocation, Revoked};
 use listener::{BoxStream, Connection, Output, OutputError, Permit, ServerTls, Shutdown, TlsError};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
@@ -42,6 +42,7 @@ struct Session {
     shutdown: Shutdown,
     /// Who is logged in.
     account: Option<Account>,
+    revocation: Revocation,
     /// Boxed: `run` holds the session more than once.
     maildrop: Option<Box<MaildropSource>>,
     /// Opened for RETR or TOP, until it is sent.
@@ -61,6 +62,8 @@ enum SessionError {
     Tls(#[from] TlsError),
     #[error("STLS where there is no certificate")]
     NoTls,
+    #[error("{}", .0.text())]
+    Revoked(Revoked),
 }
 
 /// What comes of an action.
@@ -108,6 +111,7 @@ impl Session {
             tls,
             shutdown,
             account: None,
+            revocation: Revocation::default(),
             maildrop: None,
             message: None,
             _permit: permit,
@@ -126,7 +130,7 @@ impl Session {
             let mut answer = None;
             for action in actions.drain(..) {
                 // Boxed, so that an idle session does not carry the futures of the store around.
-                match Box::pin(self.carry_out(action)).await? {
+                match Box::pin(self.carry_out_unless_revoked(action)).await? {
                     Step::Done => {}
                     Step::Answer(input) => answer = Some(input),
                     Step::Close => return self.close().await,
@@ -146,9 +150,22 @@ impl Session {
     }
 
     async fn read<'b>(&mut self, buffer: &'b mut [u8], deadline: Instant) -> Result<Input<'b>, SessionError> {
-        self.output.flush(&mut self.stream).await?;
+        tokio::select! {
+            biased;
+            flushed = self.output.flush(&mut self.stream) => flushed?,
+            reason = self.revocation.revoked() => return Err(SessionError::Revoked(reason)),
+        }
         let count = tokio::select! {
             biased;
+            reason = self.revocation.revoked() => {
+                let last = async {
+                    let line = format!("-ERR [SYS/TEMP] {}\r\n", reason.text());
+                    self.stream.write_all(line.as_bytes()).await?;
+                    self.stream.shutdown().await
+                };
+                let _ = tokio::time::timeout(REVOKED_CLOSE_TIMEOUT, last).await;
+                return Err(SessionError::Revoked(reason));
+            }
             () = self.shutdown.stopped() => return Ok(Input::Timeout),
             read = tokio::time::timeout_at(deadline, self.stream.read(buffer)) => match read {
                 Ok(read) => read.map_err(SessionError::Read)?,
@@ -159,6 +176,19 @@ impl Session {
             Some(bytes) if count > 0 => Input::Bytes(bytes),
             _ => Input::Disconnected,
         })
+    }
+
+    /// A revoked session ends without UPDATE, and within a response without a word. A QUIT under way gets its answer.
+    async fn carry_out_unless_revoked(&mut self, action: Action) -> Result<Step, SessionError> {
+        if matches!(action, Action::Commit { .. }) && self.revocation.reason().is_none() {
+            self.revocation = Revocation::default();
+        }
+        let revocation = self.revocation.clone();
+        tokio::select! {
+            biased;
+            reason = revocation.revoked() => Err(SessionError::Revoked(reason)),
+            step = self.carry_out(action) => step,
+        }
     }
 
     async fn carry_out(&mut self, action: Action) -> Result<Step, SessionError> {
@@ -197,11 +227,14 @@ impl Session {
         let login = tokio::select! {
             biased;
             () = self.shutdown.stopped() => return Step::Answer(Input::Timeout),
-            login = directory.authenticate(identity, password.expose().as_bytes(), self.peer.ip()) => login,
+            login = directory.log_in(identity, password.expose().as_bytes(), self.peer.ip()) => login,
         };
         Step::verdict(match login {
-            Ok(account) => {
-                self.account = Some(account);
+            Ok(login) => {
+                self.machine
+                    .set_may_delete(!login.access.read_only && !login.access.no_delete);
+                self.account = Some(login.account);
+                self.revocation = login.revocation;
                 Ok(Verdict::Accepted)
             }
             Err(error) => {
@@ -242,6 +275,7 @@ impl Session {
     fn log_failed_login(&self, name: &str, refusal: Refusal) {
         let outcome = match refusal {
             Refusal::Credentials => "bad_credentials",
+            Refusal::Disabled => "disabled",
             Refusal::TooManyLogins => "throttled",
             Refusal::InUse => "too_many_sessions",
             Refusal::Gone | Refusal::Temporary | Refusal::Permanent => "unavailable",
@@ -303,3 +337,5 @@ impl Session {
 const READ_BYTES: usize = 1024;
 /// How long a client may take to take note of the end.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a revoked session.
+const REVOKED_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

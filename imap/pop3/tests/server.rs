@@ -405,6 +405,55 @@ async fn a_network_with_too_many_failures_is_turned_away() {
     assert_eq!(rest.lines().count(), 2, "and that is the end");
 }
 
+async fn set_access(test: &TestStore, access: directory::Access) {
+    let scope = state::records::Scope::Account(test.accounts[0].id);
+    let mut record = test.store.directory().load(&scope, "").await.unwrap();
+    record.value = access;
+    test.store.directory().save(&scope, record).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revoked_session_ends_and_deletes_nothing() {
+    let (test, context) = store_with(1).await;
+    test.deliver(&test.accounts[0], &MESSAGE.repeat(10_000)).await;
+    let (mut idle, mut stalled) = (
+        Client::logged_in(&context, 1).await,
+        Client::logged_in(&context, 1).await,
+    );
+    assert!(idle.ask("DELE 1").await.starts_with("+OK"));
+    assert!(stalled.ask("RETR 2\r\nDELE 2\r\nQUIT").await.starts_with("+OK"));
+    set_access(&test, directory::Access::default()).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(context.session_count(), 0);
+    assert_eq!(
+        idle.rest().await,
+        "-ERR [SYS/TEMP] The administrator ended this session\r\n"
+    );
+    let rest = stalled.rest().await;
+    assert!(!rest.contains("-ERR") && !rest.contains("\r\n.\r\n"));
+    let mut client = Client::logged_in(&context, 1).await;
+    assert!(client.ask("STAT").await.starts_with("+OK 2 "));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restricted_account_deletes_nothing() {
+    let (test, context) = store_with(1).await;
+    for read_only in [true, false] {
+        let access = directory::Access {
+            read_only,
+            no_delete: !read_only,
+            ..directory::Access::default()
+        };
+        set_access(&test, access).await;
+        let mut client = Client::logged_in(&context, 1).await;
+        for _ in 0..=core_types::limits::POP3_ERRORS_MAX {
+            assert!(client.ask("DELE 1").await.starts_with("-ERR [SYS/PERM] "));
+        }
+        assert!(client.ask("STAT").await.starts_with("+OK 1 "));
+        assert_eq!(client.quit().await, "+OK\r\n");
+    }
+}
+
 #[tokio::test]
 async fn pop3_apop() {
     let (_test, context) = store(1).await;

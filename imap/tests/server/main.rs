@@ -9,6 +9,7 @@
     reason = "tests"
 )]
 
+mod access;
 mod client;
 mod large;
 mod lenient;

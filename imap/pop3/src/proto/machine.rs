@@ -79,6 +79,8 @@ pub enum Verdict {
 pub enum Refusal {
     /// The name or the password is wrong, which of them is not told: `[AUTH]`.
     Credentials,
+    /// The password is right, but the account is disabled: `[AUTH]` (RFC 3206 5).
+    Disabled,
     /// Too many logins failed lately, from wherever the client is: `[LOGIN-DELAY]`, and the session ends.
     TooManyLogins,
     /// The maildrop has too many sessions: `[IN-USE]`.
@@ -95,6 +97,7 @@ impl Refusal {
     fn reply(self) -> &'static str {
         match self {
             Self::Credentials => "-ERR [AUTH] wrong name or password",
+            Self::Disabled => "-ERR [AUTH] the account is disabled",
             Self::TooManyLogins => "-ERR [LOGIN-DELAY] too many failed logins, try again later",
             Self::InUse => "-ERR [IN-USE] too many sessions have this maildrop open",
             Self::Gone => "-ERR the message was deleted by another session",
@@ -198,6 +201,7 @@ pub struct Machine {
     errors: u32,
     auth_failures: u32,
     junk: u32,
+    may_delete: bool,
 }
 
 #[derive(Debug)]
@@ -244,7 +248,13 @@ impl Machine {
             errors: 0,
             auth_failures: 0,
             junk: 0,
+            may_delete: true,
         }
+    }
+
+    /// Says whether DELE is accepted. At first it is.
+    pub fn set_may_delete(&mut self, may_delete: bool) {
+        self.may_delete = may_delete;
     }
 
     /// Whether the client may be read from: no question is open, and the session goes on.

@@ -35,6 +35,8 @@ impl Machine {
                     .map(|(_, entry)| format!("+OK {number} {}", uidl(entry.guid)));
                 self.reply_or_no_message(reply, actions);
             }
+            // Not counted as an error: clients send DELE after each RETR, and have to get to the last message.
+            Command::Dele(_) if !self.may_delete => self.reply("-ERR [SYS/PERM] this account may not delete mail"),
             Command::Dele(number) => {
                 let found = maildrop.find(*number).map(|(index, _)| index);
                 if let Some(index) = found {
