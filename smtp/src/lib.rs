@@ -4,13 +4,15 @@
 //! directory and the mail store. One function (`finish_data`) writes the 250 after a message; nothing else can
 //! say that mail was taken.
 //!
-//! What people submit may go anywhere (RFC 6409); other mail only to who is here, and to where addresses here lead.
+//! What people submit (RFC 6409) and what trusted networks send may go anywhere; other mail only to who is here, and to
+//! where addresses here lead.
 //!
 //! Not here: the grammar and the order of commands (crate `smtp_proto`), sockets (crate `wire`), retries (crate `queue`),
 //! sending to other servers.
 
 mod envelope;
 mod finish;
+mod from;
 mod header;
 mod log;
 mod message;

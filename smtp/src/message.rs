@@ -8,12 +8,13 @@ use std::net::IpAddr;
 use core_types::{AccountId, Domain, UnixMillis};
 use directory::Account;
 use mailstore::{EnvelopeFrom, Ingest, Ingested, MailStore, StoreError};
-use smtp_proto::{ForwardPath, ReversePath, Transaction};
+use smtp_proto::{ForwardPath, Reply, ReversePath, Role, Transaction};
 
 use crate::Context;
 use crate::envelope::{self, Envelope, Named};
+use crate::from::FromFields;
 use crate::header::{HeaderRepair, Missing};
-use crate::policy::Resolved;
+use crate::policy::{self, Resolved};
 
 /// See the module.
 pub(crate) struct Message {
@@ -25,6 +26,8 @@ pub(crate) struct Message {
     recipients: Vec<Resolved>,
     ingest: Result<Ingest, StoreError>,
     repair: HeaderRepair,
+    /// Collected if there is a submitter.
+    from: Option<FromFields>,
 }
 
 impl Message {
@@ -40,10 +43,11 @@ impl Message {
         let now = store.clock().now();
         let id = store.new_message_guid().to_string();
         let hostname = ascii_hostname(&context.hostname);
-        let repair = HeaderRepair::new(submitter.map(|account| Missing {
-            from: match &transaction.reverse_path {
-                ReversePath::Mailbox(sender) => sender.to_string(),
-                ReversePath::Null => account.address.to_string(),
+        let repair = HeaderRepair::new((context.role == Role::Submission).then(|| Missing {
+            from: match (&transaction.reverse_path, submitter) {
+                (ReversePath::Mailbox(sender), _) => sender.to_string(),
+                (ReversePath::Null, Some(account)) => account.address.to_string(),
+                (ReversePath::Null, None) => format!("MAILER-DAEMON@{hostname}"),
             },
             date: mime::format_date(now),
             message_id: format!("<{id}@{hostname}>"),
@@ -59,6 +63,7 @@ impl Message {
             transaction,
             recipients,
             repair,
+            from: submitter.map(|_| FromFields::default()),
         };
         message.store_bytes(trace.as_bytes()).await;
         message
@@ -72,6 +77,9 @@ impl Message {
     }
 
     async fn store_bytes(&mut self, bytes: &[u8]) {
+        if let Some(from) = &mut self.from {
+            from.push(bytes);
+        }
         if let Ok(ingest) = &mut self.ingest
             && !bytes.is_empty()
             && let Err(error) = ingest.write(bytes).await
@@ -80,11 +88,28 @@ impl Message {
         }
     }
 
-    /// The message is complete.
-    pub(crate) async fn finish(mut self) -> Result<Ingested, StoreError> {
+    /// At the end of data: whether the submitter may send under the addresses in the From field.
+    pub(crate) async fn check_from(&mut self) -> Result<(), Reply> {
+        self.end_header().await;
+        let (Some(from), Some(account)) = (self.from.take(), self.submitter) else {
+            return Ok(());
+        };
+        let refusal = from.refusal(self.store.directory(), account).await;
+        refusal
+            .map_err(|error| policy::lookup_refusal(&error))?
+            .map_or(Ok(()), Err)
+    }
+
+    /// Stores what the header's repair still holds. A second call adds nothing.
+    async fn end_header(&mut self) {
         let mut rest = Vec::new();
         self.repair.finish(&mut rest);
         self.store_bytes(&rest).await;
+    }
+
+    /// The message is complete.
+    pub(crate) async fn finish(mut self) -> Result<Ingested, StoreError> {
+        self.end_header().await;
         self.store.finish_ingest(self.ingest?).await
     }
 
@@ -158,8 +183,6 @@ fn hello_char(c: char) -> char {
 
 #[cfg(test)]
 mod tests {
-    use smtp_proto::Role;
-
     use super::*;
 
     fn transaction(hello: &str) -> Transaction {

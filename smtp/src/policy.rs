@@ -1,13 +1,16 @@
 //! Who may send, who gets mail, and why not: the answers to the machine's questions, and a table of replies for each kind
 //! of error.
 //!
-//! Invariants: only who has logged in names recipients elsewhere; a "no such user" is confirmed at the directory's majority
+//! Invariants: only a login or a trusted network may name recipients elsewhere;
+//! a "no such user" is confirmed at the directory's majority
 //! before it is said (`directory` does), and what cannot be confirmed is "not now". One thing is taken unconfirmed: where a user
 //! writes to a domain that this node does not know, it is not ours, so that a node that is left alone takes their mail on. Not
 //! here: the end of data (`finish`), who may send to lists (`posting`) and to how many (`rate`).
 
+use std::net::IpAddr;
+
 use core_types::Address;
-use directory::{Account, List, LookupError, Recipient};
+use directory::{Account, List, Login, LookupError, Recipient, Revoked};
 use mailstore::StoreError;
 use smtp_proto::{Enhanced, ForwardPath, Reply, ReversePath, Role, Verdict};
 use state::Refusal;
@@ -31,6 +34,13 @@ pub(crate) struct Resolved {
     pub(crate) is_unconfirmed: bool,
 }
 
+impl Resolved {
+    /// Whether the address itself is in another domain, and is not just forwarded there.
+    pub(crate) fn is_external(&self) -> bool {
+        self.foreign.first() == Some(&self.address)
+    }
+}
+
 const NO_SUCH_USER: Reply = Reply::new(550, Enhanced(5, 1, 1), "No such user here");
 const RELAYING_DENIED: Reply = Reply::new(550, Enhanced(5, 7, 1), "Relaying denied");
 const TOO_FAR: Reply = Reply::new(451, Enhanced(4, 3, 5), "This address leads to too many others");
@@ -44,12 +54,30 @@ const DIRECTORY: Reply = Reply::new(
 const MAILBOX_FULL: Reply = Reply::new(452, Enhanced(4, 2, 2), "Mailbox full");
 const NEVER_FITS: Reply = Reply::new(552, Enhanced(5, 2, 2), "Message is larger than the mailbox may be");
 const NOT_YOURS: Reply = Reply::new(553, Enhanced(5, 7, 1), "That is not an address of yours");
+const NO_SENDING: Reply = Reply::new(550, Enhanced(5, 7, 1), "This account may not send mail");
+const LOG_IN_FIRST: Reply = Reply::new(530, Enhanced(5, 7, 0), "Authentication required");
+
+/// The last reply of a session whose login was revoked (RFC 5321 3.8).
+pub(crate) fn revoked(reason: Revoked) -> Reply {
+    Reply::new(421, Enhanced(4, 7, 0), reason.text())
+}
+
+/// Whether the client may relay without a login. Over LMTP nobody may.
+pub(crate) async fn is_trusted(context: &Context, peer: IpAddr) -> Result<bool, Reply> {
+    if context.role == Role::Lmtp {
+        return Ok(false);
+    }
+    let is_trusted = context.store.directory().is_trusted(peer).await;
+    is_trusted.map_err(|error| lookup_refusal(&error))
+}
 
 /// What a failed login is answered (RFC 4954 6).
 pub(crate) fn login_refusal(error: &directory::LoginError) -> Reply {
     use directory::LoginError;
     match error {
         LoginError::Wrong => Reply::new(535, Enhanced(5, 7, 8), "Authentication credentials invalid"),
+        // RFC 5248 2.4; clients know 535 better than its 525.
+        LoginError::Disabled => Reply::new(535, Enhanced(5, 7, 13), "The account is disabled"),
         LoginError::TooMany => Reply::new(421, Enhanced(4, 7, 0), "Too many failed logins, try again later"),
         LoginError::Unavailable(_) => Reply::new(454, Enhanced(4, 7, 0), "Temporary authentication failure"),
     }
@@ -89,20 +117,31 @@ pub(crate) async fn check_room(context: &Context, size: u64) -> Verdict {
     }
 }
 
-/// Whether mail may come from this sender here. On submission it is the sender's own address, one that leads to it, or
-/// `<>` for a report (RFC 8098 3).
-pub(crate) async fn check_sender(context: &Context, account: Option<&Account>, path: &ReversePath) -> Verdict {
+/// Whether mail may come from this sender here. On submission an account may use its own addresses, those that it was
+/// granted, and `<>` for a report (RFC 8098 3). A trusted network may use any.
+pub(crate) async fn check_sender(
+    context: &Context,
+    peer: IpAddr,
+    login: Option<&Login>,
+    path: &ReversePath,
+) -> Verdict {
+    if context.role != Role::Submission {
+        return Verdict::Accepted;
+    }
+    let Some(login) = login else {
+        return match is_trusted(context, peer).await {
+            Ok(true) => Verdict::Accepted,
+            Ok(false) => Verdict::Refused(LOG_IN_FIRST),
+            Err(reply) => Verdict::Refused(reply),
+        };
+    };
+    if login.access.no_send {
+        return Verdict::Refused(NO_SENDING);
+    }
     let ReversePath::Mailbox(address) = path else {
         return Verdict::Accepted;
     };
-    match context.role {
-        Role::Relay | Role::Lmtp => return Verdict::Accepted,
-        Role::Submission => {}
-    }
-    let Some(account) = account else {
-        return Verdict::Refused(NOT_YOURS);
-    };
-    match context.store.directory().owns(account.id, address).await {
+    match context.store.directory().may_send_as(login.account.id, address).await {
         Ok(true) => Verdict::Accepted,
         Ok(false) => Verdict::Refused(NOT_YOURS),
         Err(error) => Verdict::Refused(lookup_refusal(&error)),
@@ -118,19 +157,19 @@ pub(crate) async fn check_recipient(
     accepted: &[Resolved],
 ) -> Result<Resolved, Reply> {
     let user = author.account.filter(|_| context.role == Role::Submission);
-    let (address, found, is_unconfirmed) = match (user, &recipient.forward_path) {
-        (Some(_), ForwardPath::Mailbox(address)) => {
+    let may_relay = user.is_some() || is_trusted(context, author.peer).await?;
+    let (address, found, is_unconfirmed) = match &recipient.forward_path {
+        ForwardPath::Mailbox(address) if may_relay => {
             let (found, is_unconfirmed) = look_up_for_user(context, address, accepted).await?;
             (address.clone(), found, is_unconfirmed)
         }
-        (_, path) => {
+        path => {
             let (address, found) = look_up(context, path).await?;
             (address, found, false)
         }
     };
     let resolved = match found {
-        // RFC 6409 3.1: for people who have logged in, and for nobody else.
-        Recipient::NotLocal if user.is_some() => Resolved {
+        Recipient::NotLocal if may_relay => Resolved {
             foreign: vec![address.clone()],
             address,
             accounts: Vec::new(),
@@ -140,8 +179,8 @@ pub(crate) async fn check_recipient(
         found => check_lists(context, author, known(address, found)?).await?,
     };
     check_quotas(context, &resolved, size).await?;
-    if let Some(account) = user {
-        rate::check_recipient(context, account, accepted.len()).await?;
+    if let Some(account) = user.filter(|_| resolved.is_external()) {
+        rate::check_recipient(context, account, accepted).await?;
     }
     Ok(resolved)
 }
@@ -284,6 +323,7 @@ mod tests {
     fn every_login_error_has_its_reply() {
         let table = [
             (LoginError::Wrong, 535, Enhanced(5, 7, 8)),
+            (LoginError::Disabled, 535, Enhanced(5, 7, 13)),
             (LoginError::TooMany, 421, Enhanced(4, 7, 0)),
             (LoginError::Unavailable("x".to_owned()), 454, Enhanced(4, 7, 0)),
         ];

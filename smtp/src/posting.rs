@@ -1,10 +1,12 @@
 //! Who may send to a distribution list.
 //!
-//! A sender in a domain of ours counts as one only where that is known: people log in to send, and the mail system behind
-//! LMTP is trusted. On port 25 anybody can write anything; a sender elsewhere is taken at their word there. Reports (the
-//! null reverse-path) go to nobody's list: the owner gets those about it.
+//! A sender in a domain of ours counts as one only where that is known: submission needs a login or a trusted network,
+//! and the mail system behind LMTP is trusted. On port 25 anybody can write anything; a sender elsewhere is taken at
+//! their word there. Reports (the null reverse-path) go to nobody's list: the owner gets those about it.
 //!
 //! To `postmaster` and `abuse` everybody may write, and report (RFC 5321 4.5.1, RFC 2142), a list behind them or not.
+
+use std::net::IpAddr;
 
 use core_types::Address;
 use directory::{Account, List, LookupError};
@@ -21,6 +23,8 @@ pub(crate) struct Author<'a> {
     pub(crate) reverse_path: &'a ReversePath,
     /// Who logged in, if anybody.
     pub(crate) account: Option<&'a Account>,
+    /// The client's address.
+    pub(crate) peer: IpAddr,
 }
 
 const NOT_ALLOWED: Reply = Reply::new(550, Enhanced(5, 7, 2), "You may not send to this list");

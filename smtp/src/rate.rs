@@ -1,4 +1,4 @@
-//! To how many recipients an account may send at a time.
+//! To how many external recipients an account may send at a time. Addresses in local domains do not count.
 //!
 //! A transaction's recipients are counted together, right before its data, in the account's own group; so the limit holds
 //! over all nodes. While the group does not answer each node has the limit by itself, and never is it "as many as you like".
@@ -10,32 +10,36 @@ use mailstore::StoreError;
 use smtp_proto::{Enhanced, Reply, Verdict};
 use state::Refusal;
 
+use crate::policy::Resolved;
 use crate::{Context, policy};
 
 const ACCOUNT_GONE: Reply = Reply::new(550, Enhanced(5, 7, 1), "Your account does not exist any more");
 
-/// Whether one more recipient fits into a transaction that has so many. More of them would never be let through together: the
+/// Whether one more external recipient fits into a transaction. More of them would never be let through together: the
 /// client sends to the rest in another transaction (RFC 5321 4.5.3.1.10).
-pub(crate) async fn check_recipient(context: &Context, account: &Account, accepted: usize) -> Result<(), Reply> {
+pub(crate) async fn check_recipient(context: &Context, account: &Account, accepted: &[Resolved]) -> Result<(), Reply> {
     let limit = limit_of(context, account).await?;
-    if u32::try_from(accepted).is_ok_and(|accepted| accepted < limit) {
+    if external_count(accepted) < limit {
         return Ok(());
     }
-    let text = format!("One message may have at most {limit} recipients");
+    let text = format!("One message may have at most {limit} external recipients");
     Err(Reply::with_text(452, Enhanced(4, 5, 3), text))
 }
 
 /// Counts a transaction's recipients, if the account may send to them now.
-pub(crate) async fn count(context: &Context, account: &Account, recipients: usize) -> Verdict {
+pub(crate) async fn count(context: &Context, account: &Account, recipients: &[Resolved]) -> Verdict {
+    let recipients = external_count(recipients);
+    if recipients == 0 {
+        return Verdict::Accepted;
+    }
     match try_count(context, account, recipients).await {
         Ok(()) => Verdict::Accepted,
         Err(reply) => Verdict::Refused(reply),
     }
 }
 
-async fn try_count(context: &Context, account: &Account, recipients: usize) -> Result<(), Reply> {
+async fn try_count(context: &Context, account: &Account, recipients: u32) -> Result<(), Reply> {
     let limit = limit_of(context, account).await?;
-    let recipients = u32::try_from(recipients).unwrap_or(u32::MAX);
     match context.store.count_recipients(account, recipients, limit).await {
         Ok(None) => Ok(()),
         Ok(Some(wait)) => {
@@ -48,6 +52,11 @@ async fn try_count(context: &Context, account: &Account, recipients: usize) -> R
             Err(policy::store_refusal(&error))
         }
     }
+}
+
+fn external_count(recipients: &[Resolved]) -> u32 {
+    let external = recipients.iter().filter(|recipient| recipient.is_external());
+    u32::try_from(external.count()).unwrap_or(u32::MAX)
 }
 
 async fn limit_of(context: &Context, account: &Account) -> Result<u32, Reply> {

@@ -12,7 +12,7 @@ use core_types::limits::{
     MESSAGE_BYTES_MAX, SMTP_COMMAND_TIMEOUT, SMTP_DATA_RATE_MIN, SMTP_DATA_RATE_WINDOW, SMTP_EARLY_TALKER_WAIT,
     SMTP_LINGER, SMTP_READ_BYTES_MAX,
 };
-use directory::Account;
+use directory::{Login, Revocation, Revoked};
 use listener::{BoxStream, Connection, Output, OutputError, ServerTls, Shutdown, TlsError};
 use mailstore::MailStore;
 use smtp_proto::{Action, Config, Input, Machine, Phase, ReversePath, Role, Tls, Verdict};
@@ -68,7 +68,7 @@ struct Session {
     peer: IpAddr,
     tls: Option<Arc<ServerTls>>,
     shutdown: Shutdown,
-    account: Option<Account>,
+    login: Option<Login>,
     /// The sender of the transaction.
     reverse_path: ReversePath,
     /// The accepted recipients of the transaction, in the order in which the machine has them.
@@ -112,7 +112,7 @@ impl Session {
             peer: peer.ip(),
             tls,
             shutdown,
-            account: None,
+            login: None,
             reverse_path: ReversePath::Null,
             recipients: Vec::new(),
             message: None,
@@ -124,6 +124,10 @@ impl Session {
 
     async fn run(&mut self) -> Result<(), SessionError> {
         let first = self.wait_for_early_talker().await;
+        // MAIL asks again, and reports it if the directory cannot answer.
+        if self.context.role == Role::Submission && policy::is_trusted(&self.context, self.peer).await != Ok(false) {
+            self.machine.trust();
+        }
         self.feed(first).await?;
         while self.machine.phase() != Phase::Closed {
             let event = self.read().await;
@@ -167,8 +171,10 @@ impl Session {
         } else {
             self.command_deadline
         };
+        let revocation = self.revocation();
         let event = tokio::select! {
             biased;
+            reason = revocation.revoked() => Event::Revoked(reason),
             () = self.shutdown.stopped() => Event::Shutdown,
             read = tokio::time::timeout_at(deadline, self.stream.read(&mut self.input)) => match read {
                 Err(_) => Event::Timeout,
@@ -193,6 +199,7 @@ impl Session {
             Event::Bytes(count) => Input::Bytes(self.input.get(..count).unwrap_or_default()),
             Event::Timeout => Input::Timeout,
             Event::Shutdown => Input::Shutdown,
+            Event::Revoked(reason) => Input::End(policy::revoked(reason)),
             Event::Gone => Input::Disconnected,
         };
         self.machine.handle(input, &mut actions);
@@ -200,6 +207,11 @@ impl Session {
         while let Some(action) = todo.pop_front() {
             // Each of these futures is large, and most of the time a session is in none of them.
             Box::pin(self.carry_out(action, &mut todo)).await?;
+            if let Some(reason) = self.login.as_ref().and_then(|login| login.revocation.reason()) {
+                // What was done is still answered; what the client has sent ahead is not carried out.
+                todo.retain(|action| matches!(action, Action::Reply(_) | Action::Refused(_)));
+                self.answer(Input::End(policy::revoked(reason)), &mut todo);
+            }
         }
         self.output.flush(&mut self.stream).await?;
         if self.machine.phase() != Phase::Message {
@@ -222,7 +234,7 @@ impl Session {
             Action::Authenticate { identity, password } => {
                 let directory = self.context.store.directory();
                 let login = directory
-                    .authenticate(&identity, password.expose().as_bytes(), self.peer)
+                    .log_in(&identity, password.expose().as_bytes(), self.peer)
                     .await;
                 self.login(login, todo);
             }
@@ -231,7 +243,7 @@ impl Session {
                 // RFC 1870 6.1: without room for the announced size 452 here, and not after the message was sent.
                 let verdict = match policy::check_room(&self.context, size).await {
                     Verdict::Accepted => {
-                        policy::check_sender(&self.context, self.account.as_ref(), &reverse_path).await
+                        policy::check_sender(&self.context, self.peer, self.login.as_ref(), &reverse_path).await
                     }
                     refused => refused,
                 };
@@ -239,9 +251,9 @@ impl Session {
                 self.verdict(verdict, todo);
             }
             Action::CheckRoom { size } => {
-                let verdict = match (policy::check_room(&self.context, size).await, &self.account) {
-                    (Verdict::Accepted, Some(account)) if self.context.role == Role::Submission => {
-                        rate::count(&self.context, account, self.recipients.len()).await
+                let verdict = match (policy::check_room(&self.context, size).await, &self.login) {
+                    (Verdict::Accepted, Some(login)) => {
+                        rate::count(&self.context, &login.account, &self.recipients).await
                     }
                     (verdict, _) => verdict,
                 };
@@ -250,7 +262,8 @@ impl Session {
             Action::CheckRecipient { recipient, size } => {
                 let author = Author {
                     reverse_path: &self.reverse_path,
-                    account: self.account.as_ref(),
+                    account: self.login.as_ref().map(|login| &login.account),
+                    peer: self.peer,
                 };
                 let checked = policy::check_recipient(&self.context, author, &recipient, size, &self.recipients).await;
                 let verdict = match checked {
@@ -264,7 +277,7 @@ impl Session {
             }
             Action::DataBegin(transaction) => {
                 let recipients = std::mem::take(&mut self.recipients);
-                let submitter = self.account.as_ref();
+                let submitter = self.login.as_ref().map(|login| &login.account);
                 self.message = Some(Box::new(
                     Message::begin(&self.context, self.peer, submitter, *transaction, recipients).await,
                 ));
@@ -275,18 +288,17 @@ impl Session {
                 }
             }
             Action::EndOfData => {
-                let replies = match self.message.take() {
-                    Some(message) => finish::finish_data(&self.context, self.peer, *message).await,
-                    None => Vec::new(),
-                };
+                let replies = self.end_data().await;
                 self.verdict(Verdict::Data(replies), todo);
             }
             Action::AbortMessage => self.message = None,
             Action::Delay(delay) => {
                 self.output.flush(&mut self.stream).await?;
+                let revocation = self.revocation();
                 tokio::select! {
                     biased;
                     () = self.shutdown.stopped() => {}
+                    _ = revocation.revoked() => {}
                     () = tokio::time::sleep(delay) => {}
                 }
             }
@@ -296,11 +308,26 @@ impl Session {
         Ok(())
     }
 
-    fn login(&mut self, login: Result<Account, directory::LoginError>, todo: &mut VecDeque<Action>) {
+    async fn end_data(&mut self) -> Vec<smtp_proto::Reply> {
+        let Some(mut message) = self.message.take() else {
+            return Vec::new();
+        };
+        match message.check_from().await {
+            Ok(()) => finish::finish_data(&self.context, self.peer, *message).await,
+            Err(reply) => vec![reply],
+        }
+    }
+
+    fn revocation(&self) -> Revocation {
+        let login = self.login.as_ref();
+        login.map(|login| login.revocation.clone()).unwrap_or_default()
+    }
+
+    fn login(&mut self, login: Result<Login, directory::LoginError>, todo: &mut VecDeque<Action>) {
         let verdict = match login {
-            Ok(account) => {
-                log::logged_in(self.context.role, self.peer, &account);
-                self.account = Some(account);
+            Ok(login) => {
+                log::logged_in(self.context.role, self.peer, &login.account);
+                self.login = Some(login);
                 Verdict::Accepted
             }
             Err(error) => Verdict::Refused(policy::login_refusal(&error)),
@@ -322,7 +349,7 @@ impl Session {
         self.output.flush(&mut self.stream).await?;
         let tls = self.tls.take().ok_or(SessionError::NoTls)?;
         // Whoever had logged in before has to do it again (RFC 3207 4.2).
-        self.account = None;
+        self.login = None;
         self.recipients.clear();
         let clear: BoxStream = std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()));
         self.stream = tls.accept(clear).await?;
@@ -353,6 +380,7 @@ enum Event {
     Bytes(usize),
     Timeout,
     Shutdown,
+    Revoked(Revoked),
     Gone,
 }
 

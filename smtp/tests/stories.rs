@@ -3,6 +3,8 @@
 
 #[path = "stories/abuse.rs"]
 mod abuse;
+#[path = "stories/access.rs"]
+mod access;
 #[path = "stories/delivery.rs"]
 mod delivery;
 #[path = "stories/lmtp.rs"]

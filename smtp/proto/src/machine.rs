@@ -87,6 +87,9 @@ pub enum Input<'a> {
     /// The server goes down. While [`Action::EndOfData`] is open it is better to wait for its verdict: the client would
     /// send a message again that may be delivered already (RFC 1047).
     Shutdown,
+    /// The server ends the session with this reply, a 421. As for [`Input::Shutdown`], an open [`Action::EndOfData`] is
+    /// better answered first.
+    End(Reply),
     /// The client is gone, or the connection broke.
     Disconnected,
 }
@@ -241,6 +244,7 @@ pub struct Machine {
     pending: Vec<u8>,
     /// How much of `pending` was used already.
     pending_used: usize,
+    is_trusted: bool,
 }
 
 const SYNCHRONISATION: Reply = Reply::new(
@@ -267,7 +271,13 @@ impl Machine {
             lines: LineReader::default(),
             pending: Vec::new(),
             pending_used: 0,
+            is_trusted: false,
         }
+    }
+
+    /// Lets this client submit mail without AUTH (RFC 6409 4.3: it is in a protected subnetwork).
+    pub fn trust(&mut self) {
+        self.is_trusted = true;
     }
 
     /// Whether the server shall read from the connection now. While it does not, the client waits.
@@ -329,6 +339,7 @@ impl Machine {
             (Input::Timeout, State::StartTls) | (Input::Disconnected, _) => self.hang_up(out),
             (Input::Timeout, _) => self.leave(&TIMEOUT, out),
             (Input::Shutdown, _) => self.leave(&SHUTDOWN, out),
+            (Input::End(reply), _) => self.leave(&reply, out),
             (Input::Connected | Input::EarlyInput | Input::TlsDone, _) => {}
         }
     }

@@ -17,15 +17,13 @@ async fn set_limit(test: &TestStore, name: &str, value: &str) {
     .await;
 }
 
-/// Names so many recipients, half of them here; the reply to DATA.
+/// Names so many external recipients, and a local one with each; the reply to DATA.
 async fn send(client: &mut Client, recipients: usize) -> String {
     client.script(&[("MAIL FROM:<user1@example.test>", "250")]).await;
     for number in 0..recipients {
-        let recipient = match number % 2 {
-            0 => format!("a{number}@b.example"),
-            _ => format!("user2+{number}@example.test"),
-        };
-        client.script(&[(&format!("RCPT TO:<{recipient}>"), "250")]).await;
+        for recipient in [format!("a{number}@b.example"), format!("user2+{number}@example.test")] {
+            client.script(&[(&format!("RCPT TO:<{recipient}>"), "250")]).await;
+        }
     }
     let reply = client.say("DATA").await;
     if reply.starts_with("354") {
@@ -51,6 +49,10 @@ async fn smtp_submission_flood() {
     assert!(send(&mut one, 1).await.starts_with("450 4.7.1"));
     assert_eq!(outbound(&test).await.len(), 2);
     assert_eq!(inbox(&test, &test.accounts[1]).await.len(), 2);
+    let colleagues: Vec<String> = (0..70).map(|number| format!("user2+{number}@example.test")).collect();
+    let colleagues: Vec<&str> = colleagues.iter().map(String::as_str).collect();
+    let reply = one.message("user1@example.test", &colleagues, MESSAGE).await;
+    assert!(reply.starts_with("250"), "local recipients do not count: {reply}");
     test.clock.advance(310_000);
     assert!(send(&mut one, 1).await.starts_with("250"));
 }
@@ -121,4 +123,5 @@ async fn nobody_sends_uncounted() {
     client.script(&[("DATA", "550 5.7.1")]).await;
     test.directory_op(DirectoryOp::RemoveAccount { account }).await;
     client.script(&[("MAIL FROM:<user1@example.test>", "553 5.7.1")]).await;
+    assert_eq!(client.reply().await, "421 4.7.0 The account was removed");
 }

@@ -109,7 +109,9 @@ impl Machine {
         let refusal = match &self.state {
             _ if self.session.hello.is_none() => HELLO_FIRST,
             // RFC 6409 4.3.
-            _ if self.config.role == Role::Submission && self.session.identity.is_none() => AUTH_FIRST,
+            _ if self.config.role == Role::Submission && self.session.identity.is_none() && !self.is_trusted => {
+                AUTH_FIRST
+            }
             State::Idle => match self.parse_mail(argument) {
                 Ok(transaction) => {
                     let reverse_path = transaction.reverse_path.clone();
