@@ -6,6 +6,7 @@
 //!
 //! Not here: a way around `mailstore` and `directory`; HTTPS and tokens for remote administration.
 
+mod access;
 mod addresses;
 mod error;
 mod handlers;

@@ -14,7 +14,8 @@ use serde::de::DeserializeOwned;
 use crate::handlers::Answer;
 use crate::server::Context;
 use crate::{
-    AdminError, Kind, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites, trace, upgrade,
+    AdminError, Kind, access, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites, trace,
+    upgrade,
 };
 
 pub(crate) fn router(context: Context) -> Router {
@@ -36,6 +37,11 @@ pub(crate) fn router(context: Context) -> Router {
         .serve(endpoints::SET_PASSWORD, handlers::set_password)
         .serve(endpoints::SET_QUOTA, handlers::set_quota)
         .serve(endpoints::SET_FORWARDING, addresses::set_forwarding)
+        .serve(endpoints::ACCESS, access::show)
+        .serve(endpoints::CHANGE_ACCESS, access::change)
+        .serve(endpoints::CHANGE_SEND_AS, access::change_send_as)
+        .serve(endpoints::BANS, access::list_bans)
+        .serve(endpoints::CLEAR_BANS, access::clear_bans)
         .serve(endpoints::ACCOUNT_MOVE, relocations::show)
         .serve(endpoints::START_ACCOUNT_MOVE, relocations::begin)
         .serve(endpoints::STOP_ACCOUNT_MOVE, relocations::stop)

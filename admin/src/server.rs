@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::serve::Listener;
 use core_types::{Domain, GroupId, SiteId};
+use directory::ClientNetwork;
 use mailstore::MailStore;
 use relay::Relay;
 
@@ -113,6 +114,18 @@ pub trait Node: Send + Sync + 'static {
     /// # Errors
     /// [`AdminError`].
     async fn versions(&self) -> Result<api::Versions, AdminError>;
+
+    /// The bans of every member.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn bans(&self) -> Result<api::access::Bans, AdminError>;
+
+    /// Ends the ban of one network, or all bans, on every member. Returns those that it ended.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn clear_bans(&self, network: Option<ClientNetwork>) -> Result<api::access::Bans, AdminError>;
 
     /// Searches the message trace of every member.
     ///

@@ -1,15 +1,16 @@
 //! Requests about cluster settings, which are validated against the registry [`admin_api::settings`].
 
 use admin_api as api;
-use admin_api::settings::{self, Definition, NEVER, Scope, Unset, ValueType};
+use admin_api::settings::{self, Definition, NEVER, OFF, ON, Scope, ValueType};
 use admin_api::values::{clean_address, parse_duration, trim};
 use axum::Json;
 use axum::extract::State;
 use core_types::{Address, Domain};
+use directory::Networks;
 use queue::{ALL_DOMAINS, format_route, parse_route};
 use state::DirectoryOp;
 
-use crate::handlers::{Answer, change};
+use crate::handlers::{Answer, change, parse_domain};
 use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
@@ -32,6 +33,16 @@ pub(crate) async fn set(
 ) -> Answer<()> {
     let value = value.map(|text| stored_form(&name, text));
     validate(&name, value.as_deref())?;
+    if let (Some((setting, _)), Some(text)) = (settings::find(&name), &value)
+        && setting.value == ValueType::LocalDomain
+    {
+        let directory = context.store.directory();
+        directory.confirm().await?;
+        if !directory.is_local(&parse_domain(text)?).await? {
+            let text = format!("{name}: there is no domain {text}: see `everpost domain list`");
+            return Err(AdminError::new(Kind::NoSuchObject, text));
+        }
+    }
     change(&context, DirectoryOp::SetSetting { name, value }).await
 }
 
@@ -43,6 +54,19 @@ fn stored_form(name: &str, text: String) -> String {
         }
         Some(ValueType::Count(_)) => trim(&text).to_owned(),
         Some(ValueType::Address) => clean_address(&text),
+        Some(ValueType::LocalDomain) => match parse_domain(trim(&text).trim_start_matches('@')) {
+            Ok(domain) => domain.to_string(),
+            Err(_) => text,
+        },
+        Some(ValueType::Networks) => match trim(&text).parse::<Networks>() {
+            Ok(networks) => networks.to_string(),
+            Err(_) => text,
+        },
+        Some(ValueType::Switch) => match trim(&text).to_lowercase().as_str() {
+            ON | "yes" | "true" | "1" => ON.to_owned(),
+            OFF | "no" | "false" | "0" => OFF.to_owned(),
+            _ => text,
+        },
         _ => text,
     }
 }
@@ -72,13 +96,15 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
     };
     let must_be = |is_valid: bool| (!is_valid).then(|| format!("{name} must be {}", setting.value));
     let problem = match (value, setting.value) {
-        (None, _) => match setting.default {
-            Unset::Initial(initial) => Some(format!(
+        (None, _) => setting.initial().map(|initial| {
+            format!(
                 "{name} has no default: set it to {initial}, as in a new cluster, or to {}",
                 setting.value
-            )),
-            Unset::Number(_) | Unset::Means(_) => None,
-        },
+            )
+        }),
+        (Some(text), ValueType::LocalDomain) => must_be(parse_domain(text).is_ok()),
+        (Some(text), ValueType::Networks) => text.parse::<Networks>().err().map(|error| format!("{name}: {error}")),
+        (Some(text), ValueType::Switch) => must_be(text == ON || text == OFF),
         (Some(text), ValueType::Seconds { min }) => {
             must_be(text == NEVER || text.parse::<u64>().is_ok_and(|seconds| seconds >= min))
         }
@@ -104,12 +130,17 @@ fn is_canonical(scope: Scope, suffix: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use admin_api::settings::Unset;
     use core_types::limits::SUBMISSION_RECIPIENTS;
     use state::directory::{POSTMASTER_SETTING, SUBMISSION_LIMIT_SETTING};
 
     #[test]
     fn the_registry_agrees_with_the_crates_that_read_settings() {
         assert_eq!(settings::POSTMASTER.name, POSTMASTER_SETTING);
+        assert_eq!(settings::ALLOWED_NETWORKS.name, directory::ALLOWED_NETWORKS_SETTING);
+        assert_eq!(settings::TRUSTED_NETWORKS.name, directory::TRUSTED_NETWORKS_SETTING);
+        assert_eq!(settings::DEFAULT_DOMAIN.name, directory::DEFAULT_DOMAIN_SETTING);
+        assert_eq!(settings::CHECK_FROM.name, directory::CHECK_FROM_SETTING);
         assert_eq!(settings::SUBMISSION_LIMIT.name, SUBMISSION_LIMIT_SETTING);
         assert_eq!(
             settings::SUBMISSION_LIMIT.default,
@@ -138,6 +169,9 @@ mod tests {
             ("replace_after", "3600", "3600"),
             ("survivor_after", "Never", "never"),
             ("pace.*", "60\r", "60"),
+            ("login.default_domain", "@B.example.\r", "b.example"),
+            ("login.allowed_networks", "10.0.0.1/8 ::1", "10.0.0.0/8, ::1/128"),
+            ("submission.check_from", "Yes", "on"),
             ("postmaster", "\u{feff}a@b.example", "a@b.example"),
         ] {
             assert_eq!(stored_form(name, typed.to_owned()), stored);
@@ -150,6 +184,33 @@ mod tests {
         assert_eq!(validate("survivor_after", Some("never")), Ok(()));
         assert_eq!(validate("survivor_after", Some("4")).unwrap_err().kind, Kind::Usage);
         assert_eq!(validate("survivor_after", None).unwrap_err().kind, Kind::Usage);
+    }
+
+    #[tokio::test]
+    async fn access_settings_refuse_what_would_do_harm_or_nothing() {
+        let (_test, context, _) = crate::testing::site().await;
+        for (name, value, expected) in [
+            ("relay.trusted_networks", Some("10.0.0.0/8"), Ok(())),
+            ("relay.trusted_networks", Some("0.0.0.0/0"), Err(Kind::Usage)),
+            ("relay.trusted_networks", None, Ok(())),
+            ("login.default_domain", Some("example.test"), Ok(())),
+            ("login.default_domain", Some("exmaple.test"), Err(Kind::NoSuchObject)),
+            ("login.default_domain", Some("a@example.test"), Err(Kind::Usage)),
+            ("submission.check_from", Some("off"), Ok(())),
+            ("submission.check_from", Some("maybe"), Err(Kind::Usage)),
+            ("submission.check_from", None, Err(Kind::Usage)),
+        ] {
+            let setting = api::Setting {
+                name: name.to_owned(),
+                value: value.map(str::to_owned),
+            };
+            let result = set(State(context.clone()), Body(setting)).await;
+            assert_eq!(
+                result.map(drop).map_err(|error| error.kind),
+                expected,
+                "{name} {value:?}"
+            );
+        }
     }
 
     #[test]

@@ -30,6 +30,12 @@ impl Node for OnlyRelay {
     async fn versions(&self) -> Result<api::Versions, AdminError> {
         unsupported()
     }
+    async fn bans(&self) -> Result<api::access::Bans, AdminError> {
+        unsupported()
+    }
+    async fn clear_bans(&self, _: Option<directory::ClientNetwork>) -> Result<api::access::Bans, AdminError> {
+        unsupported()
+    }
     async fn trace(&self, _: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError> {
         unsupported()
     }

@@ -57,12 +57,23 @@ endpoints! {
     SET_QUOTA = Put "/v1/accounts/{address}/quota", str, NewQuota => ();
     /// Set or stop forwarding (`account forward`).
     SET_FORWARDING = Put "/v1/accounts/{address}/forwarding", str, Forwarding => ();
+    /// Show whether an account is disabled, its restrictions and its send-as rights (`account show`).
+    ACCESS = Get "/v1/accounts/{address}/access", str, () => access::Access;
+    /// Change an account's access and end its sessions (`account disable`, `enable`, `restrict`, `kick`).
+    CHANGE_ACCESS = Put "/v1/accounts/{address}/access", str, access::AccessChange => ();
+    /// Grant or revoke sender addresses (`account send-as`).
+    CHANGE_SEND_AS = Put "/v1/accounts/{address}/send-as", str, access::SendAsChange => ();
     /// Show the progress of a move, or `null` without one (`account move`).
     ACCOUNT_MOVE = Get "/v1/accounts/{address}/move", str, () => Option<Relocation>;
     /// Start a move to either a site or a group (`account move`).
     START_ACCOUNT_MOVE = Post "/v1/accounts/{address}/move", str, NewRelocation => ();
     /// Cancel a move (`account move --stop`).
     STOP_ACCOUNT_MOVE = Delete "/v1/accounts/{address}/move", str, () => ();
+
+    /// List the networks that any node has banned for failed logins (`ban list`).
+    BANS = Get "/v1/bans", (), () => access::Bans;
+    /// End bans on all nodes; returns those that were ended (`ban clear`).
+    CLEAR_BANS = Post "/v1/bans/clear", (), access::ClearBans => access::Bans;
 
     /// Show whether an address receives mail, and what refers to it (`account show`).
     ADDRESS = Get "/v1/addresses/{address}", str, () => References;

@@ -5,7 +5,62 @@ use std::fmt;
 use std::time::Duration;
 
 /// Every setting.
-pub const ALL: &[Definition] = &[PACE, POSTMASTER, REPLACE_AFTER, ROUTE, SUBMISSION_LIMIT, SURVIVOR_AFTER];
+pub const ALL: &[Definition] = &[
+    ALLOWED_NETWORKS,
+    DEFAULT_DOMAIN,
+    PACE,
+    POSTMASTER,
+    TRUSTED_NETWORKS,
+    REPLACE_AFTER,
+    ROUTE,
+    CHECK_FROM,
+    SUBMISSION_LIMIT,
+    SURVIVOR_AFTER,
+];
+
+/// The allow list of the login throttle.
+pub const ALLOWED_NETWORKS: Definition = Definition {
+    name: "login.allowed_networks",
+    scope: Scope::Cluster,
+    value: ValueType::Networks,
+    default: Unset::Means("only loopback"),
+    secret: false,
+    help: "The clients that are never banned for failed logins. Their failures are still delayed.",
+    guide: "guides/access.md#failed-logins",
+};
+
+/// The domain of short login names.
+pub const DEFAULT_DOMAIN: Definition = Definition {
+    name: "login.default_domain",
+    scope: Scope::Cluster,
+    value: ValueType::LocalDomain,
+    default: Unset::Means("none, and the login name is the whole address"),
+    secret: false,
+    help: "The domain that is added to a login name without one.",
+    guide: "guides/domains-and-accounts.md#accounts",
+};
+
+/// Who may relay without a login.
+pub const TRUSTED_NETWORKS: Definition = Definition {
+    name: "relay.trusted_networks",
+    scope: Scope::Cluster,
+    value: ValueType::Networks,
+    default: Unset::Means("none"),
+    secret: false,
+    help: "The clients that may send mail to any address, under any sender, without a login.",
+    guide: "guides/access.md#trusted-networks",
+};
+
+/// The check of the From field.
+pub const CHECK_FROM: Definition = Definition {
+    name: "submission.check_from",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::InitiallyOn,
+    secret: false,
+    help: "Whether submission rejects a `From:` address in a local domain that the account may not send as.",
+    guide: "guides/access.md#sender-addresses",
+};
 
 /// The outbound rate limit.
 pub const PACE: Definition = Definition {
@@ -58,7 +113,7 @@ pub const SUBMISSION_LIMIT: Definition = Definition {
     value: ValueType::Count("recipients"),
     default: Unset::Number(60),
     secret: false,
-    help: "How many recipients an account may send to in five minutes. An account's own value is deleted with it.",
+    help: "How many external recipients an account may send to in five minutes. An account's own value is deleted with it.",
     guide: "guides/domains-and-accounts.md#sending-limits",
 };
 
@@ -119,10 +174,21 @@ pub enum ValueType {
     Address,
     /// An outbound route.
     Route,
+    /// One of the cluster's domains.
+    LocalDomain,
+    /// A list of IP addresses and networks.
+    Networks,
+    /// [`ON`] or [`OFF`].
+    Switch,
 }
 
 /// The value that turns off a setting of type [`ValueType::Seconds`].
 pub const NEVER: &str = "never";
+
+/// A value of a [`ValueType::Switch`].
+pub const ON: &str = "on";
+/// The other one.
+pub const OFF: &str = "off";
 
 /// What applies while a setting is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +199,8 @@ pub enum Unset {
     Means(&'static str),
     /// A new cluster is created with this number, and the setting cannot be cleared. Without a value it is off.
     Initial(u64),
+    /// The same for a switch that is on in a new cluster.
+    InitiallyOn,
 }
 
 /// The setting that `name` belongs to, and the address or domain in `name`, which is not validated.
@@ -158,6 +226,16 @@ impl Definition {
             Scope::Domain => &[".DOMAIN", ".*"],
         };
         suffixes.iter().map(|suffix| format!("{}{suffix}", self.name)).collect()
+    }
+
+    /// The value that a new cluster is created with.
+    #[must_use]
+    pub fn initial(&self) -> Option<String> {
+        match self.default {
+            Unset::Initial(number) => Some(number.to_string()),
+            Unset::InitiallyOn => Some(ON.to_owned()),
+            Unset::Number(_) | Unset::Means(_) => None,
+        }
     }
 
     /// The time that a stored value of type [`ValueType::Seconds`] stands for; `None` is never. A malformed value
@@ -186,6 +264,9 @@ impl fmt::Display for ValueType {
             Self::Count(unit) => write!(f, "a number of {unit}, at least 1"),
             Self::Address => f.write_str("a mail address"),
             Self::Route => f.write_str("a route, as for `everpost route set`"),
+            Self::LocalDomain => f.write_str("a local domain"),
+            Self::Networks => f.write_str("IP addresses and networks such as 192.0.2.0/24, separated by commas"),
+            Self::Switch => write!(f, "`{ON}` or `{OFF}`"),
         }
     }
 }
@@ -196,6 +277,9 @@ impl fmt::Display for Unset {
             Self::Number(number) => write!(f, "{number}"),
             Self::Means(text) => f.write_str(text),
             Self::Initial(number) => write!(f, "{number} in a new cluster; this setting cannot be cleared"),
+            Self::InitiallyOn => {
+                f.write_str("on in a new cluster, off in one from before version 0.3; it cannot be cleared")
+            }
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The grammar of the command line: `everpost NOUN VERB`.
 
+mod accounts;
 mod examples;
 mod local;
 mod queue;
@@ -10,12 +11,13 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use accounts::{Account, Ban, Password};
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use sites::{Mirror, Site, Whose};
 pub use trace::Trace;
 
-use admin_api::values::{parse_duration, parse_size};
+use admin_api::values::parse_duration;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
@@ -133,6 +135,9 @@ pub enum Command {
     /// Manage user accounts.
     #[command(subcommand)]
     Account(Account),
+    /// Show and end the bans of networks with too many failed logins.
+    #[command(subcommand)]
+    Ban(Ban),
     /// Manage aliases, which redirect mail to other addresses.
     #[command(subcommand)]
     Alias(Alias),
@@ -486,107 +491,6 @@ pub enum Domain {
         #[arg(short, long)]
         yes: bool,
     },
-}
-
-/// `everpost account VERB`
-#[derive(Debug, Subcommand)]
-pub enum Account {
-    /// Add an account; its address is its login name.
-    Add {
-        /// The address.
-        address: String,
-        /// The source of the password.
-        #[command(flatten)]
-        password: Password,
-        /// The storage quota, such as 5GB or 2GiB (default: unlimited). `--quota` is the same option.
-        #[arg(long, alias = "quota", value_name = "SIZE", value_parser = parse_size)]
-        quota_bytes: Option<u64>,
-        /// The site that stores its mailboxes (default: the site of the contacted node).
-        #[arg(long)]
-        site: Option<String>,
-    },
-    /// List the accounts.
-    List,
-    /// Show an account, with the aliases, lists and forwardings that lead to it.
-    Show {
-        /// The address.
-        address: String,
-    },
-    /// Set an account's password.
-    Passwd {
-        /// The address.
-        address: String,
-        /// The source of the password.
-        #[command(flatten)]
-        password: Password,
-    },
-    /// Set an account's storage quota. Existing mail is kept even if it exceeds the quota.
-    Quota {
-        /// The address.
-        address: String,
-        /// The quota, such as 5GB or 2GiB. With 0 the account receives no mail.
-        #[arg(required_unless_present = "unlimited", value_name = "SIZE", value_parser = parse_size)]
-        bytes: Option<u64>,
-        /// Remove the quota.
-        #[arg(long, conflicts_with = "bytes")]
-        unlimited: bool,
-    },
-    /// Forward an account's mail, replacing any previous forwarding. Without `--to` or `--stop`, show the current
-    /// forwarding.
-    Forward {
-        /// The account's address.
-        address: String,
-        /// An address to forward to. May be repeated.
-        #[arg(long, value_name = "ADDRESS")]
-        to: Vec<String>,
-        /// Also keep a copy in the account.
-        #[arg(long, requires = "to")]
-        keep_copy: bool,
-        /// Stop forwarding.
-        #[arg(long, conflicts_with = "to")]
-        stop: bool,
-    },
-    /// Move an account to another site or group. The account stays usable during the move.
-    #[command(group = clap::ArgGroup::new("where").required(true))]
-    Move {
-        /// The address.
-        address: String,
-        /// The destination site.
-        #[arg(long, group = "where")]
-        site: Option<String>,
-        /// The destination mailbox group, at this site or another.
-        #[arg(long, group = "where")]
-        group: Option<u32>,
-        /// Cancel the move.
-        #[arg(long, group = "where")]
-        stop: bool,
-        /// Do not wait for completion.
-        #[arg(long)]
-        no_wait: bool,
-    },
-    /// Remove an account with all its mail.
-    Remove {
-        /// The address.
-        address: String,
-        /// Remove the account even if its mailbox group is unreachable: for a permanently lost site without a mirror.
-        #[arg(long)]
-        force: bool,
-        /// Confirmation options.
-        #[command(flatten)]
-        consent: Consent,
-    },
-}
-
-/// The source of a password (default: standard input).
-#[derive(Debug, Args)]
-#[group(multiple = false)]
-pub struct Password {
-    /// The password. Other users of this machine can see it while the command runs.
-    #[arg(long)]
-    pub password: Option<String>,
-    /// A file whose first line is the password.
-    #[arg(long)]
-    pub password_file: Option<PathBuf>,
 }
 
 /// `everpost alias VERB`

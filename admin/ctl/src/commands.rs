@@ -1,5 +1,6 @@
 //! Commands that call a node's admin API.
 
+mod access;
 mod accounts;
 mod addresses;
 mod by_group;
@@ -216,6 +217,7 @@ impl Session {
             Command::Check => self.check().await,
             Command::Domain(command) => self.domain(command).await,
             Command::Account(command) => self.account(command).await,
+            Command::Ban(command) => self.ban(command).await,
             Command::Alias(command) => self.alias(command).await,
             Command::List(command) => self.list(command).await,
             Command::Queue(command) => self.queue(command).await,
@@ -316,6 +318,17 @@ impl Session {
                 Ok(())
             }
             Account::Show { address } => self.show_account(&address).await,
+            Account::Disable { address } => self.set_disabled(&address, true).await,
+            Account::Enable { address } => self.set_disabled(&address, false).await,
+            Account::Kick { address } => self.kick(&address).await,
+            Account::Restrict {
+                address,
+                read_only,
+                no_send,
+                no_delete,
+                ..
+            } => self.restrict(&address, read_only, no_send, no_delete).await,
+            Account::SendAs { address, grant, revoke } => self.send_as(&address, grant, revoke).await,
             Account::Passwd { address, password } => {
                 let request = api::NewPassword {
                     password: password::read(password)?,

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings::{self, Unset};
+use admin_api::settings;
 use core_types::{GroupId, Incarnation};
 use state::{DirectoryOp, FEATURE_LEVEL, MachineKind, Outcome, Refusal};
 use tokio::task::JoinSet;
@@ -52,8 +52,8 @@ impl Cluster {
             self.bootstrap_op(op).await?;
         }
         for setting in settings::ALL {
-            if let Unset::Initial(value) = setting.default {
-                let (name, value) = (setting.name.to_owned(), Some(value.to_string()));
+            if let Some(value) = setting.initial() {
+                let (name, value) = (setting.name.to_owned(), Some(value));
                 self.bootstrap_op(DirectoryOp::SetSetting { name, value }).await?;
             }
         }

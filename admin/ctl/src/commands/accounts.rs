@@ -36,10 +36,13 @@ impl Session {
     pub(super) async fn show_account(&self, address: &str) -> Result<(), Failure> {
         let account = named(self.client.call(endpoints::ACCOUNTS).await?, address)?;
         let references = self.client.call(endpoints::ADDRESS.at(&account.address)).await?;
+        // A node of an earlier version cannot tell.
+        let access = self.client.call(endpoints::ACCESS.at(&account.address)).await.ok();
         if self.json {
             let mut shown = serde_json::json!(account);
             if let Some(members) = shown.as_object_mut() {
                 members.insert("references".to_owned(), serde_json::json!(references));
+                members.insert("access".to_owned(), serde_json::json!(access));
             }
             return output::json(&shown);
         }
@@ -69,6 +72,7 @@ impl Session {
             ),
             ("Forwarding", forwarding),
         ];
+        rows.extend(access.iter().flat_map(super::access::rows));
         rows.extend(reference_rows(&references));
         for (label, text) in rows {
             output::line(&format!("{:<16}{}", format!("{label}:"), output::visible(&text)));

@@ -1,0 +1,169 @@
+//! The grammar of `everpost account` and `everpost ban`.
+
+use std::path::PathBuf;
+
+use admin_api::values::parse_size;
+use clap::{Args, Subcommand};
+
+use super::Consent;
+
+/// `everpost account VERB`
+#[derive(Debug, Subcommand)]
+pub enum Account {
+    /// Add an account; its address is its login name.
+    Add {
+        /// The address.
+        address: String,
+        /// The source of the password.
+        #[command(flatten)]
+        password: Password,
+        /// The storage quota, such as 5GB or 2GiB (default: unlimited). `--quota` is the same option.
+        #[arg(long, alias = "quota", value_name = "SIZE", value_parser = parse_size)]
+        quota_bytes: Option<u64>,
+        /// The site that stores its mailboxes (default: the site of the contacted node).
+        #[arg(long)]
+        site: Option<String>,
+    },
+    /// List the accounts.
+    List,
+    /// Show an account, with its restrictions and the aliases, lists and forwardings that lead to it.
+    Show {
+        /// The address.
+        address: String,
+    },
+    /// Set an account's password, and end its sessions on all nodes.
+    Passwd {
+        /// The address.
+        address: String,
+        /// The source of the password.
+        #[command(flatten)]
+        password: Password,
+    },
+    /// Refuse an account's logins, and end its sessions on all nodes. It still receives mail.
+    Disable {
+        /// The address.
+        address: String,
+    },
+    /// Let a disabled account log in again.
+    Enable {
+        /// The address.
+        address: String,
+    },
+    /// End an account's sessions on all nodes. It can log in again at once.
+    Kick {
+        /// The address.
+        address: String,
+    },
+    /// Restrict an account, replacing any previous restrictions, and end its sessions on all nodes.
+    #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
+    Restrict {
+        /// The address.
+        address: String,
+        /// It cannot change its messages, flags or mailboxes.
+        #[arg(long, group = "what")]
+        read_only: bool,
+        /// It cannot send mail.
+        #[arg(long, group = "what")]
+        no_send: bool,
+        /// It cannot delete messages or mailboxes.
+        #[arg(long, group = "what")]
+        no_delete: bool,
+        /// Remove all restrictions.
+        #[arg(long, group = "what", conflicts_with_all = ["read_only", "no_send", "no_delete"])]
+        none: bool,
+    },
+    /// Show or change the addresses that an account may send as, besides its own and its aliases.
+    SendAs {
+        /// The account's address.
+        address: String,
+        /// An address to allow, or @DOMAIN for every address of a domain. May be repeated.
+        #[arg(long, value_name = "ADDRESS")]
+        grant: Vec<String>,
+        /// An address or @DOMAIN to allow no longer. May be repeated.
+        #[arg(long, value_name = "ADDRESS")]
+        revoke: Vec<String>,
+    },
+    /// Set an account's storage quota. Existing mail is kept even if it exceeds the quota.
+    Quota {
+        /// The address.
+        address: String,
+        /// The quota, such as 5GB or 2GiB. With 0 the account receives no mail.
+        #[arg(required_unless_present = "unlimited", value_name = "SIZE", value_parser = parse_size)]
+        bytes: Option<u64>,
+        /// Remove the quota.
+        #[arg(long, conflicts_with = "bytes")]
+        unlimited: bool,
+    },
+    /// Forward an account's mail, replacing any previous forwarding. Without `--to` or `--stop`, show the current
+    /// forwarding.
+    Forward {
+        /// The account's address.
+        address: String,
+        /// An address to forward to. May be repeated.
+        #[arg(long, value_name = "ADDRESS")]
+        to: Vec<String>,
+        /// Also keep a copy in the account.
+        #[arg(long, requires = "to")]
+        keep_copy: bool,
+        /// Stop forwarding.
+        #[arg(long, conflicts_with = "to")]
+        stop: bool,
+    },
+    /// Move an account to another site or group. The account stays usable during the move.
+    #[command(group = clap::ArgGroup::new("where").required(true))]
+    Move {
+        /// The address.
+        address: String,
+        /// The destination site.
+        #[arg(long, group = "where")]
+        site: Option<String>,
+        /// The destination mailbox group, at this site or another.
+        #[arg(long, group = "where")]
+        group: Option<u32>,
+        /// Cancel the move.
+        #[arg(long, group = "where")]
+        stop: bool,
+        /// Do not wait for completion.
+        #[arg(long)]
+        no_wait: bool,
+    },
+    /// Remove an account with all its mail.
+    Remove {
+        /// The address.
+        address: String,
+        /// Remove the account even if its mailbox group is unreachable: for a permanently lost site without a mirror.
+        #[arg(long)]
+        force: bool,
+        /// Confirmation options.
+        #[command(flatten)]
+        consent: Consent,
+    },
+}
+
+/// The source of a password (default: standard input).
+#[derive(Debug, Args)]
+#[group(multiple = false)]
+pub struct Password {
+    /// The password. Other users of this machine can see it while the command runs.
+    #[arg(long)]
+    pub password: Option<String>,
+    /// A file whose first line is the password.
+    #[arg(long)]
+    pub password_file: Option<PathBuf>,
+}
+
+/// `everpost ban VERB`
+#[derive(Debug, Subcommand)]
+pub enum Ban {
+    /// List the networks that any node has banned for failed logins.
+    List,
+    /// End a ban on all nodes, and forget the network's failed logins.
+    Clear {
+        /// The network, or an address in it.
+        #[arg(required_unless_present = "all")]
+        network: Option<String>,
+        /// End all bans.
+        #[arg(long, conflicts_with = "network")]
+        all: bool,
+    },
+}

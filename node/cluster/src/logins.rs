@@ -1,0 +1,287 @@
+//! The login throttle across nodes: lists and clears bans, and shares the networks that accounts have logged in from.
+//!
+//! Each node keeps that table in a file and asks other nodes for their changes. None of it needs a quorum, and no login
+//! waits for it. Nodes pass on what they learn, so one node of each other site is enough to ask.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::AdminError;
+use admin_api::access as api;
+use core_types::{Disk, DiskErrorKind, NodeId, OpenMode, codec};
+pub use directory::ClientNetwork;
+use directory::{Ban, Directory, KnownLogin, LoginCursor};
+use futures_util::future::{join, join_all};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use transport::{Class, Handler, Protocol, Refused, RequestError, Rpc as _, ServiceId};
+
+use crate::{Cluster, files};
+
+struct LoginsProtocol;
+
+impl Protocol for LoginsProtocol {
+    type Request = Request;
+    type Response = Response;
+    const SERVICE: ServiceId = ServiceId::LOGINS;
+    const VERSION: u8 = VERSION;
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+enum Request {
+    Changes(LoginCursor),
+    Bans,
+    ClearBans(Option<ClientNetwork>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Response {
+    Changes(Vec<KnownLogin>, LoginCursor),
+    Bans(Vec<Ban>),
+}
+
+struct LoginsService(Directory);
+
+impl Handler<LoginsProtocol> for LoginsService {
+    async fn handle(&self, _: NodeId, request: Request) -> Result<Response, Refused> {
+        Ok(answer(&self.0, request).await)
+    }
+}
+
+transport::impl_service!(LoginsService, LoginsProtocol);
+
+async fn answer(directory: &Directory, request: Request) -> Response {
+    let mut bans = match request {
+        Request::Changes(after) => {
+            let (logins, next) = directory.known_logins().changes(after, PAGE_ENTRIES);
+            return Response::Changes(logins, next);
+        }
+        Request::Bans => directory.bans().await,
+        Request::ClearBans(network) => directory.clear_bans(network).await,
+    };
+    bans.truncate(PAGE_ENTRIES);
+    Response::Bans(bans)
+}
+
+/// The bans of every member.
+///
+/// # Errors
+/// The directory cannot be read.
+pub async fn bans(cluster: &Cluster) -> Result<api::Bans, AdminError> {
+    ask_all(cluster, Request::Bans).await
+}
+
+/// Ends the ban of one network, or all bans, on every member. Returns those that it ended.
+///
+/// # Errors
+/// The directory cannot be read.
+pub async fn clear_bans(cluster: &Cluster, network: Option<ClientNetwork>) -> Result<api::Bans, AdminError> {
+    ask_all(cluster, Request::ClearBans(network)).await
+}
+
+async fn ask_all(cluster: &Cluster, request: Request) -> Result<api::Bans, AdminError> {
+    let directory = cluster.store.directory();
+    let nodes = directory.query(|reader| reader.nodes()).await?;
+    let ids: Vec<NodeId> = nodes.iter().map(|row| row.node).collect();
+    let asked = ids.into_iter().map(|node| async move {
+        if node == cluster.identity.node() {
+            return Ok(answer(directory, request).await);
+        }
+        LoginsProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await
+    });
+    let responses = join_all(asked).await;
+    let mut all = api::Bans::default();
+    for (row, response) in nodes.iter().zip(responses) {
+        let reason = match response {
+            Ok(Response::Bans(bans)) => {
+                all.bans.extend(bans.iter().map(|ban| api::Ban {
+                    network: ban.network.to_string(),
+                    node: row.name.clone(),
+                    failures: ban.failures,
+                    seconds_left: ban.seconds_left,
+                }));
+                continue;
+            }
+            Ok(Response::Changes(..)) => "unexpected response".to_owned(),
+            Err(RequestError::Starting(_) | RequestError::Unknown(_)) => {
+                "it is starting, or runs a version before 0.3".to_owned()
+            }
+            Err(error) => error.to_string(),
+        };
+        all.unanswered.push(format!("{}: {reason}", row.name));
+    }
+    all.bans.sort_by(|one, other| one.network.cmp(&other.network));
+    Ok(all)
+}
+
+/// Loads the table of known networks, and keeps it shared and saved.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let directory = cluster.store.directory();
+    match on_disk(&cluster, read).await {
+        Ok(logins) => directory.known_logins().merge(&logins),
+        Err(error) => tracing::warn!(
+            error,
+            "cannot read the file `{FILE}`; it is learned again from the other nodes"
+        ),
+    }
+    let service = Arc::new(LoginsService(directory.clone()));
+    cluster.transport.register(ServiceId::LOGINS, service);
+    join(keep_saved(&cluster), keep_fetching(&cluster)).await;
+}
+
+async fn keep_saved(cluster: &Cluster) -> Infallible {
+    let worker = cluster.workers.register("known-logins");
+    let known = cluster.store.directory().known_logins();
+    let mut saved = known.cursor();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let run = worker.start();
+        if known.cursor() == saved {
+            continue;
+        }
+        let (logins, cursor) = known.changes(LoginCursor::default(), usize::MAX);
+        let pause = Duration::from_millis(logins.len() as u64);
+        match on_disk(cluster, move |disk| write(disk, &logins)).await {
+            Ok(()) => saved = cursor,
+            Err(error) => run.fail(&error),
+        }
+        run.finish();
+        // The file is written whole. A millisecond for each entry keeps that below 40 kB a second.
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn keep_fetching(cluster: &Cluster) -> Infallible {
+    let mut cursors: BTreeMap<NodeId, LoginCursor> = BTreeMap::new();
+    let mut remote_due = Instant::now();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if !cluster.store.groups().level().await.is_ok_and(|level| level >= LEVEL) {
+            continue;
+        }
+        let (mut peers, mut remote) = (Vec::new(), BTreeMap::new());
+        for (node, ..) in cluster.members.seed().nodes {
+            if node == cluster.identity.node() || !cluster.transport.is_reachable(node) {
+                continue;
+            }
+            match cluster.transport.remote_site(node) {
+                Some(site) => remote.extend([(site, node)]),
+                None => peers.push(node),
+            }
+        }
+        if remote_due <= Instant::now() {
+            remote_due = Instant::now() + REMOTE_INTERVAL;
+            peers.extend(remote.into_values());
+        }
+        let mut fetches = Vec::new();
+        for node in peers {
+            fetches.push(fetch(cluster, node, cursors.get(&node).copied().unwrap_or_default()));
+        }
+        cursors.extend(join_all(fetches).await);
+    }
+}
+
+/// Merges a node's changes; returns how far it got. After an error the next round goes on from there.
+async fn fetch(cluster: &Cluster, node: NodeId, mut cursor: LoginCursor) -> (NodeId, LoginCursor) {
+    let class = match cluster.transport.is_remote(node) {
+        true => Class::Bulk,
+        false => Class::Store,
+    };
+    loop {
+        let request = Request::Changes(cursor);
+        let response = LoginsProtocol::call(cluster.transport.as_ref(), node, class, &request, TIMEOUT).await;
+        let Ok(Response::Changes(logins, next)) = response else {
+            return (node, cursor);
+        };
+        cluster.store.directory().known_logins().merge(&logins);
+        cursor = next;
+        if logins.len() < PAGE_ENTRIES {
+            return (node, cursor);
+        }
+    }
+}
+
+async fn on_disk<T: Send + 'static>(
+    cluster: &Cluster,
+    job: impl FnOnce(&dyn Disk) -> Result<T, FileError> + Send + 'static,
+) -> Result<T, String> {
+    let (disk, (done, result)) = (Arc::clone(&cluster.disk), tokio::sync::oneshot::channel());
+    cluster.log.pool().execute(Box::new(move || {
+        let _ = done.send(job(disk.as_ref()).map_err(|error| error.to_string()));
+    }));
+    result.await.map_err(|_| "the node is stopping".to_owned())?
+}
+
+type FileError = Box<dyn std::error::Error>;
+
+/// The table is larger than [`files`] allows: its codec form, then the CRC-32C of that.
+fn write(disk: &dyn Disk, logins: &[KnownLogin]) -> Result<(), FileError> {
+    let mut bytes = codec::encode(VERSION, logins, FILE_BYTES_MAX)?;
+    bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
+    Ok(files::write(disk, FILE, &bytes)?)
+}
+
+fn read(disk: &dyn Disk) -> Result<Vec<KnownLogin>, FileError> {
+    let file = match disk.open(FILE, OpenMode::Read) {
+        Err(error) if error.kind == DiskErrorKind::NotFound => return Ok(Vec::new()),
+        file => file?,
+    };
+    let mut bytes = vec![0; usize::try_from(file.len()?.min(FILE_BYTES_MAX))?];
+    file.read_exact_at(0, &mut bytes)?;
+    match bytes.split_last_chunk() {
+        Some((value, checksum)) if crc32c::crc32c(value).to_le_bytes() == *checksum => {
+            Ok(codec::decode(VERSION, value, FILE_BYTES_MAX)?)
+        }
+        _ => Err("checksum mismatch".into()),
+    }
+}
+
+/// The table's file in the data directory. Earlier versions ignore it.
+const FILE: &str = "logins";
+/// A full table has less than 10 MB.
+const FILE_BYTES_MAX: u64 = 16 << 20;
+/// Of the messages and the file.
+const VERSION: u8 = 1;
+/// The feature level from which every node has the service.
+const LEVEL: u32 = 3;
+/// Entries or bans in one response.
+const PAGE_ENTRIES: usize = 4096;
+/// How often the nodes of this site are asked, and the table is looked at for saving.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How often other sites are asked.
+const REMOTE_INTERVAL: Duration = Duration::from_secs(30);
+/// How long a node may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use core_types::{AccountId, UnixMillis};
+    use platform::FaultyDisk;
+
+    use super::*;
+
+    #[test]
+    fn the_formats_are_stable() {
+        fixtures::v3!().check::<Request>("logins-request", VERSION);
+        fixtures::v3!().check::<Response>("logins-response", VERSION);
+        fixtures::v3!().check::<Vec<KnownLogin>>("logins-file", VERSION);
+    }
+
+    #[test]
+    fn the_file_survives_a_crash_and_damage_is_noticed() {
+        let disk = FaultyDisk::new();
+        assert_eq!(read(&disk).unwrap(), []);
+        let logins = [KnownLogin {
+            account: AccountId([1; 16]),
+            network: ClientNetwork::V4([192, 0, 2]),
+            time: UnixMillis(7),
+        }];
+        write(&disk, &logins).unwrap();
+        disk.crash(1);
+        assert_eq!(read(&disk).unwrap(), logins);
+        disk.flip_bit(FILE, 20, 3);
+        assert!(read(&disk).is_err());
+    }
+}

@@ -1,0 +1,152 @@
+"""Locking someone out, restrictions, sender checks and bans, on three nodes.
+
+Loopback is never banned, so the program runs in a network namespace of its own, where clients have other addresses.
+"""
+
+import concurrent.futures
+import contextlib
+import json
+import smtplib
+import socket
+import ssl
+import time
+
+from machines import own_network
+from testsite import DOMAIN, PASSWORD, Run, message, ok, run_program, wait_for
+
+OFFICE, NEIGHBOUR, SCANNER = "192.0.2.1", "192.0.2.2", "198.51.100.1"
+
+
+def sessions(site, user):
+    """An IMAP session in IDLE, a POP3 and a submission session, each on another node, with its last words."""
+    imap = site.imap(1, user, select="INBOX")
+    imap.send(b"i IDLE\r\n")
+    assert imap.readline().startswith(b"+")
+    pop = socket.create_connection(site.address(2, "pop3"), timeout=30).makefile("rwb")
+    pop.write(f"USER user{user}\r\nPASS {PASSWORD}\r\n".encode())
+    pop.flush()
+    assert all(pop.readline().startswith(b"+OK") for _ in range(3))
+    smtp = site.smtp(3, "submission")
+    smtp.login(f"user{user}", PASSWORD)
+    return [(imap.sock.makefile("rb"), b"* BYE "), (pop, b"-ERR "), (smtp.sock.makefile("rb"), b"421 4.7.0 ")], smtp
+
+
+def ends_sessions(site, user, verb, *options):
+    streams, _keep_open = sessions(site, user)
+    site.ask(2, "account", verb, site.user(user), *options)
+    begin = time.monotonic()
+    for stream, words in streams:
+        rest = stream.read()
+        assert rest.startswith(words), rest
+    assert time.monotonic() - begin < 5
+
+
+def submit(site, user, sender, author):
+    """The code of the reply that ends the attempt."""
+    with contextlib.closing(site.smtp(2, "submission")) as client:
+        try:
+            client.login(site.user(user), PASSWORD)
+            client.sendmail(sender, [site.user(6)], f"From: {author}\r\n\r\ntext\r\n")
+        except smtplib.SMTPResponseException as error:
+            return error.smtp_code
+    return 250
+
+
+def disabling(site):
+    user = site.user(3)
+    ends_sessions(site, 3, "disable")
+    assert submit(site, 3, user, user) == 535
+    site.deliver(1, [3], message("while-disabled"))
+    shown = json.loads(site.ask(3, "--json", "account", "show", user))
+    assert shown["state"] == "disabled" and shown["access"]["disabled"], shown
+    site.ask(1, "account", "enable", user)
+    assert ok(site.imap(3, 3).select("INBOX")) == [b"1"]
+
+
+def restrictions(site):
+    user = site.user(4)
+    ends_sessions(site, 4, "restrict", "--read-only", "--no-send")
+    assert "read-only, no send" in site.ask(1, "account", "show", user)
+    assert site.imap(3, 4).create("box")[0] == "NO"
+    assert submit(site, 4, user, user) == 550
+    site.ask(2, "account", "restrict", user, "--none")
+    assert submit(site, 4, user, user) == 250
+
+
+def senders(site):
+    user, boss = site.user(4), site.user(6)
+    assert (submit(site, 4, boss, user), submit(site, 4, user, boss)) == (553, 550)
+    assert boss in site.ask(1, "account", "send-as", user, "--grant", boss)
+    assert submit(site, 4, boss, boss) == 250
+    site.ask(2, "account", "send-as", user, "--revoke", boss)
+    assert submit(site, 4, user, boss) == 550
+
+
+def trusted_networks(site):
+    def rcpt(service, source):
+        with smtplib.SMTP(*site.address(1, service), timeout=30, source_address=(source, 0)) as client:
+            client.ehlo()
+            code = client.mail("scanner@" + DOMAIN)[0]
+            return client.rcpt("somebody@outside.test")[0] if code == 250 else code
+
+    assert site.ask(1, "setting", "set", "relay.trusted_networks", "0.0.0.0/0", check=False)[0] == 2
+    site.ask(1, "setting", "set", "relay.trusted_networks", SCANNER)
+    codes = [rcpt(service, source) for source in (SCANNER, OFFICE) for service in ("smtp", "submission")]
+    assert codes == [250, 250, 550, 530], codes
+
+
+def log_in(site, node, source, user, password=PASSWORD):
+    """The first line of the answer to an IMAP login."""
+    context = ssl.create_default_context(cafile=site.ca)
+    context.check_hostname = False
+    plain = socket.create_connection(site.address(node, "imaps"), timeout=120, source_address=(source, 0))
+    with context.wrap_socket(plain) as client, client.makefile("rb") as lines:
+        lines.readline()
+        client.sendall(f"a LOGIN {site.user(user)} {password}\r\n".encode())
+        return lines.readline().decode()
+
+
+def bans(site):
+    def banned():
+        return [(ban["network"], ban["node"]) for ban in json.loads(site.ask(3, "--json", "ban", "list"))["bans"]]
+
+    assert log_in(site, 1, OFFICE, 6).startswith("a OK")
+    wait_for("node 2 to save the login", (site.blob_dir(2).parent / "logins").exists, 30)
+    # Only node 2 can still know of it, and only from its disk.
+    site.kill(1, 2, 3)
+    for node in (1, 3):
+        (site.blob_dir(node).parent / "logins").unlink(missing_ok=True)
+    site.restart_all()
+    with concurrent.futures.ThreadPoolExecutor(120) as pool:
+        list(pool.map(lambda source: log_in(site, 1, source, 6, "wrong"), [OFFICE, NEIGHBOUR] * 55))
+    assert banned() == [("192.0.2.0/24", "node-1")]
+    assert log_in(site, 1, NEIGHBOUR, 6).startswith("a OK")
+    assert log_in(site, 1, OFFICE, 4).startswith("* BYE Too many")
+    site.ask(1, "setting", "set", "login.allowed_networks", OFFICE)
+    assert log_in(site, 1, OFFICE, 4).startswith("a OK")
+    assert log_in(site, 1, NEIGHBOUR, 3).startswith("* BYE Too many")
+    assert "192.0.2.0/24" in site.ask(2, "ban", "clear", NEIGHBOUR)
+    assert not banned()
+    assert log_in(site, 1, NEIGHBOUR, 3).startswith("a OK")
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    own_network()
+    run_program("ip", "link", "set", "lo", "up")
+    for address in (OFFICE, NEIGHBOUR, SCANNER):
+        run_program("ip", "address", "add", address, "dev", "lo")
+    with run.site(users=6) as site:
+        if site:
+            site.ask(1, "setting", "set", "login.default_domain", DOMAIN)
+            run.case("a new password ends sessions", ends_sessions, site, 1, "passwd", "--password", "new")
+            run.case("a kick ends sessions", ends_sessions, site, 2, "kick")
+            run.case("a removal ends sessions", ends_sessions, site, 5, "remove", "--yes")
+            for case in (disabling, restrictions, senders, trusted_networks, bans):
+                run.case(case.__name__.replace("_", " "), case, site)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
