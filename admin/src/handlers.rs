@@ -95,7 +95,7 @@ pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<
             quota_bytes: quota.map_or(row.quota_bytes, |quota| quota.limit_bytes),
             used_bytes: quota.map_or(0, |quota| quota.used_bytes),
             messages: quota.map_or(0, |quota| quota.message_count),
-            state: if row.active { "active" } else { "pending" }.to_owned(),
+            state: crate::access::state_of(&context, &row).await.to_owned(),
             forwarding: forwarding.map(|forwarding| api::Forwarding {
                 to: forwarding.targets.iter().map(ToString::to_string).collect(),
                 keep_copy: forwarding.keep_copy,

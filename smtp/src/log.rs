@@ -27,6 +27,7 @@ pub(crate) fn refused(role: Role, peer: IpAddr, refused: &Refused) {
         return;
     }
     let outcome = match code {
+        535 if refused.reply.enhanced == Some(smtp_proto::Enhanced(5, 7, 13)) => "disabled",
         535 => "bad_credentials",
         421 => "throttled",
         454 => "unavailable",

@@ -10,6 +10,7 @@ pub mod environment;
 mod error;
 pub mod files;
 mod lifecycle;
+pub mod logins;
 pub mod maintenance;
 pub mod membership;
 mod open;

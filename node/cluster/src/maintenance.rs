@@ -223,6 +223,7 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(sync_manifest(Arc::clone(cluster)));
     tasks.spawn(release_log(Arc::clone(cluster)));
     tasks.spawn(keep_connections(Arc::clone(cluster)));
+    tasks.spawn(crate::logins::run(Arc::clone(cluster)));
     let store = cluster.store.clone();
     tasks.spawn(async move { store.run_spool().await });
 }

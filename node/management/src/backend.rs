@@ -127,6 +127,17 @@ impl admin::Node for Backend {
         })
     }
 
+    async fn bans(&self) -> Result<api::access::Bans, AdminError> {
+        cluster::logins::bans(&self.cluster).await
+    }
+
+    async fn clear_bans(
+        &self,
+        network: Option<cluster::logins::ClientNetwork>,
+    ) -> Result<api::access::Bans, AdminError> {
+        cluster::logins::clear_bans(&self.cluster, network).await
+    }
+
     async fn versions(&self) -> Result<api::Versions, AdminError> {
         upgrade::versions(&self.cluster).await
     }
