@@ -97,6 +97,12 @@ async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, pending:
         {
             welcome(inner, port, node, connection, pending).await;
         }
+        CertificateName::Node { node, .. } if inner.peers_source.member_key(node).is_none() => {
+            close(&connection, CloseCode::NotMember);
+            inner
+                .refusals
+                .note_stranger(node, address, &format!("{name} is not a member"));
+        }
         CertificateName::Node { .. } | CertificateName::Authority { .. } => {
             close(&connection, CloseCode::NotMember);
             refused(&format!("{name} is not a member"));

@@ -327,7 +327,7 @@ async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Arc<L
             Ok(link) => return Some(link),
             Err(Failure::Stranger(reason)) => {
                 peer.change_dial(|dial| dial.refused = Some(Instant::now()));
-                inner.refusals.note(address, &reason);
+                inner.refusals.note_stranger(peer.node, address, &reason);
             }
             Err(Failure::Validity(side, reason)) => {
                 peer.change_dial(|dial| dial.validity_refusal = Some((side, Instant::now())));

@@ -5,14 +5,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use core_types::NodeId;
 use quinn::{ConnectionError, TransportErrorCode};
 use rustls::AlertDescription;
 use tokio::time::Instant;
 
-/// Remembers which addresses were written about lately. Memory: [`ADDRESSES_MAX`] entries.
+/// Remembers which addresses were written about lately. Memory: [`ADDRESSES_MAX`] entries in each map.
 #[derive(Default)]
 pub(crate) struct Refusals {
     addresses: Mutex<BTreeMap<IpAddr, Entry>>,
+    /// The first and the latest refusal for lack of membership, by the other node.
+    strangers: Mutex<BTreeMap<NodeId, (Instant, Instant)>>,
 }
 
 struct Entry {
@@ -27,6 +30,34 @@ impl Refusals {
             // A peer's words are escaped: they go to somebody's terminal.
             tracing::warn!(%address, reason = %reason.escape_debug(), suppressed, "peer refused");
         }
+    }
+
+    /// Logs that this node or `node` does not know the other as a member. That is normal just after a join, until
+    /// the change of the directory has reached every node, so it becomes a warning only if it lasts.
+    pub(crate) fn note_stranger(&self, node: NodeId, address: SocketAddr, reason: &str) {
+        match self.stranger_since(node, Instant::now()) {
+            None => {
+                let reason = reason.escape_debug();
+                tracing::info!(%node, %address, %reason, "membership not confirmed; normal just after a join");
+            }
+            Some(time) if time < JOIN_GRACE => {}
+            Some(_) => self.note(address, reason),
+        }
+    }
+
+    /// For how long such refusals have gone on; `None` for the first.
+    fn stranger_since(&self, node: NodeId, now: Instant) -> Option<Duration> {
+        let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
+        strangers.retain(|_, (_, latest)| now.duration_since(*latest) < STRANGER_MEMORY);
+        if let Some((first, latest)) = strangers.get_mut(&node) {
+            *latest = now;
+            return Some(now.duration_since(*first));
+        }
+        if strangers.len() >= ADDRESSES_MAX {
+            return Some(JOIN_GRACE);
+        }
+        strangers.insert(node, (now, now));
+        None
     }
 
     /// How many went unwritten since the last line, when one is due now.
@@ -108,6 +139,10 @@ pub(crate) fn explain(error: &ConnectionError) -> String {
 }
 
 const QUIET: Duration = Duration::from_secs(10);
+/// How long the news of a join may take to reach a node.
+const JOIN_GRACE: Duration = Duration::from_secs(5);
+/// Longer than the pause between two attempts to connect.
+const STRANGER_MEMORY: Duration = Duration::from_secs(600);
 const ADDRESSES_MAX: usize = 1024;
 
 #[cfg(test)]
@@ -130,6 +165,21 @@ mod tests {
         );
         assert_eq!(refusals.count(address(2), start), Some(0));
         assert_eq!(refusals.count(address(1), start + QUIET), Some(2));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_node_is_a_warning_only_if_it_stays_unknown() {
+        let refusals = Refusals::default();
+        let has_warned = |node| {
+            refusals.note_stranger(NodeId(node), (address(1), 1).into(), "not a member");
+            refusals.addresses.lock().unwrap().remove(&address(1)).is_some()
+        };
+        assert!(!has_warned(4) && !has_warned(4));
+        tokio::time::advance(JOIN_GRACE).await;
+        assert!(has_warned(4) && !has_warned(5));
+        tokio::time::advance(STRANGER_MEMORY).await;
+        assert!(!has_warned(4), "it has joined again");
+        assert!((10..5000).map(has_warned).filter(|warned| !warned).count() < ADDRESSES_MAX);
     }
 
     #[tokio::test]
