@@ -179,10 +179,11 @@ health_codes! {
     MirrorLag = "MIRROR_LAG", Warning,
         "`everpost mirror list` shows the lag. The mirror catches up automatically while an unmetered link is up.";
 
-    /// The certificate with which this node authenticates to the others expires within a year. It is valid for 20 years
-    /// from joining and is not renewed. Once it has expired, the other nodes refuse this one, and this is an error.
+    /// The certificate with which this node authenticates to the others expires within ten years, and its
+    /// [renewal](../start/dns-and-tls.md#node-certificates) fails. Once it has expired, the other nodes refuse this
+    /// one, and this is an error.
     NodeCertificateEnds = "NODE_CERTIFICATE_ENDS", Warning,
-        "Check this machine's clock. If it is right, add a new node (`everpost node add NAME`) and remove this one.";
+        "The node retries. Check its disk and clock; if the error persists, replace it: `everpost node replace NODE`.";
 
     /// This node cannot reach another node. See [Node down](../operations/runbook-node-down.md).
     NodeUnreachable = "NODE_UNREACHABLE", Warning,

@@ -4,6 +4,8 @@
 //! A certificate alone makes nobody a member: the transport asks the directory for the key too, so certificates live
 //! long and a removed node is refused although its certificate is good.
 //!
+//! The authority is a trust anchor: no node of any version reads the dates in its certificate, so it needs no renewal.
+//!
 //! Not here: files (the caller stores the bytes), the TLS rules (`tls`), join tokens (`token`).
 
 use std::fmt;
@@ -54,7 +56,7 @@ impl Validity {
     /// Twenty years: membership in the directory, not time, ends a node's right to talk to the others.
     #[must_use]
     pub fn usual(now: UnixMillis) -> Self {
-        Self::starting(now, Duration::from_secs(20 * 365 * 24 * 3600))
+        Self::starting(now, LIFETIME)
     }
 }
 
@@ -241,7 +243,7 @@ pub struct NodeIdentity {
     key: NodeKey,
     certificate: CertificateDer<'static>,
     authority: CertificateDer<'static>,
-    expires: UnixMillis,
+    validity: Validity,
 }
 
 impl NodeIdentity {
@@ -272,8 +274,39 @@ impl NodeIdentity {
             key,
             certificate,
             authority,
-            expires: presented.not_after,
+            validity: Validity {
+                not_before: UnixMillis(presented.not_before.as_secs().saturating_mul(1000)),
+                not_after: presented.not_after,
+            },
         })
+    }
+
+    /// Whether less than half of a new certificate's lifetime is left.
+    #[must_use]
+    pub fn is_due_for_renewal(&self, now: UnixMillis) -> bool {
+        Duration::from_millis(self.expires().0.saturating_sub(now.0)) < LIFETIME / 2
+    }
+
+    /// The same node and key with a certificate that lasts a lifetime from `now`.
+    ///
+    /// It is valid at every moment at which the present one is. However wrong `now` is, a peer that accepts the present
+    /// certificate therefore accepts the new one.
+    ///
+    /// # Errors
+    /// [`IdentityError::WrongAuthority`] for another cluster's authority.
+    pub fn renewed(
+        &self,
+        authority: &Authority,
+        now: UnixMillis,
+        entropy: &dyn Entropy,
+    ) -> Result<Self, IdentityError> {
+        let validity = Validity {
+            not_before: self.validity.not_before,
+            not_after: self.expires().max(Validity::usual(now).not_after),
+        };
+        let certificate =
+            authority.issue_node_certificate(&self.key.public(), self.site, self.node, validity, entropy)?;
+        Self::new(self.key.clone(), &certificate, &self.authority)
     }
 
     /// The cluster's id.
@@ -309,7 +342,7 @@ impl NodeIdentity {
     /// When the node's certificate expires.
     #[must_use]
     pub fn expires(&self) -> UnixMillis {
-        self.expires
+        self.validity.not_after
     }
 
     /// The authority's certificate (DER).
@@ -530,6 +563,7 @@ impl From<rcgen::Error> for IdentityError {
     }
 }
 
+const LIFETIME: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 const NAME_SUFFIX: &str = "everpost.internal";
 const IDENTITY_VERSION: u8 = 1;
 const UPGRADED_IDENTITY_VERSION: u8 = 2;
@@ -611,6 +645,27 @@ mod tests {
             NodeIdentity::from_bytes(&[1, 2, 3]),
             Err(IdentityError::Malformed(_))
         ));
+    }
+
+    #[test]
+    fn a_renewal_only_extends_the_validity_whatever_the_clock_shows() {
+        let year = |count: u64| UnixMillis(1_790_000_000_000 + count * 365 * 24 * 3_600_000);
+        let (ours, entropy) = (authority(1, 77), Seeded::new(5));
+        let old = identity(&ours, 1);
+        assert!(!old.is_due_for_renewal(year(9)) && old.is_due_for_renewal(year(11)));
+        assert!(old.is_due_for_renewal(year(30)));
+        for (now, end) in [(UnixMillis(0), 20), (year(11), 31), (year(30), 50), (year(500), 520)] {
+            let new = old.renewed(&ours, now, &entropy).unwrap();
+            assert_eq!((new.key.public(), new.expires()), (old.key.public(), year(end)));
+            let is_accepted = |at: UnixMillis| {
+                let at = UnixTime::since_unix_epoch(Duration::from_millis(at.0));
+                // As in a handshake, with the authority's certificate, which ends in year 20.
+                crate::tls::verify_chain(&new.certificate, &new.chain()[1..], &old.authority, at).is_ok()
+            };
+            assert!(is_accepted(year(0)) && is_accepted(year(end)) && !is_accepted(year(end + 1)));
+        }
+        let foreign = old.renewed(&authority(2, 77), year(11), &entropy);
+        assert!(matches!(foreign, Err(IdentityError::WrongAuthority(_))));
     }
 
     #[test]

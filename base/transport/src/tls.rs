@@ -5,16 +5,17 @@
 //! a self-signed certificate of the token's key. Membership of a node is asked after the handshake, in `accept`.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use core_types::{Clock, NodeId};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::{ResolvesClientCert, Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::time_provider::TimeProvider;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig,
@@ -39,12 +40,54 @@ pub(crate) enum TlsError {
     Identity(#[from] IdentityError),
 }
 
+/// The identity that a node presents in handshakes. It can be replaced while the node runs.
+#[derive(Debug)]
+pub(crate) struct Credentials(RwLock<(Arc<NodeIdentity>, Arc<CertifiedKey>)>);
+
+impl Credentials {
+    pub(crate) fn new(identity: NodeIdentity) -> Result<Self, TlsError> {
+        let key = certified(identity.chain(), identity.key())?;
+        Ok(Self(RwLock::new((Arc::new(identity), key))))
+    }
+
+    pub(crate) fn replace(&self, identity: NodeIdentity) -> Result<(), TlsError> {
+        let key = certified(identity.chain(), identity.key())?;
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = (Arc::new(identity), key);
+        Ok(())
+    }
+
+    pub(crate) fn identity(&self) -> Arc<NodeIdentity> {
+        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).0)
+    }
+
+    fn key(&self) -> Arc<CertifiedKey> {
+        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).1)
+    }
+}
+
+impl ResolvesServerCert for Credentials {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.key())
+    }
+}
+
+impl ResolvesClientCert for Credentials {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        Some(self.key())
+    }
+
+    fn has_certs(&self) -> bool {
+        true
+    }
+}
+
 /// What a node presents and accepts as a server.
 pub(crate) fn server_config(
-    identity: &NodeIdentity,
+    credentials: Arc<Credentials>,
     peers: Arc<dyn Peers>,
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<QuicServerConfig>, TlsError> {
+    let identity = credentials.identity();
     let roots = Arc::new(roots(identity.authority_der())?);
     let nodes = WebPkiClientVerifier::builder_with_provider(roots, provider())
         .build()
@@ -57,7 +100,7 @@ pub(crate) fn server_config(
     let mut config = ServerConfig::builder_with_details(provider(), Arc::new(ClockTime(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(identity.chain(), private_key(identity.key()))?;
+        .with_cert_resolver(credentials);
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
@@ -67,12 +110,16 @@ pub(crate) fn server_config(
 }
 
 /// What a node presents and accepts as a client.
-pub(crate) fn client_config(identity: &NodeIdentity, clock: Arc<dyn Clock>) -> Result<Arc<QuicClientConfig>, TlsError> {
+pub(crate) fn client_config(
+    credentials: Arc<Credentials>,
+    clock: Arc<dyn Clock>,
+) -> Result<Arc<QuicClientConfig>, TlsError> {
+    let identity = credentials.identity();
     let verifier = Arc::new(ExpectedNode {
         authority: identity.authority_der().clone(),
         cluster: identity.cluster(),
     });
-    client(verifier, identity.chain(), identity.key(), clock)
+    client(verifier, credentials, clock)
 }
 
 /// What the holder of a join token presents and accepts.
@@ -85,8 +132,7 @@ pub(crate) fn join_config(
     let certificate = key.self_signed(&CertificateName::Join { cluster })?;
     client(
         Arc::new(FingerprintedCluster { cluster, fingerprint }),
-        vec![certificate],
-        key,
+        Arc::new(SingleCertAndKey::from(certified(vec![certificate], key)?)),
         clock,
     )
 }
@@ -114,15 +160,14 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 
 fn client(
     verifier: Arc<dyn ServerCertVerifier>,
-    chain: Vec<CertificateDer<'static>>,
-    key: &NodeKey,
+    credentials: Arc<dyn ResolvesClientCert>,
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<QuicClientConfig>, TlsError> {
     let mut config = ClientConfig::builder_with_details(provider(), Arc::new(ClockTime(clock)))
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(verifier)
-        .with_client_auth_cert(chain, private_key(key))?;
+        .with_client_cert_resolver(credentials);
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
@@ -137,8 +182,9 @@ fn roots(authority: &CertificateDer<'_>) -> Result<RootCertStore, Error> {
     Ok(roots)
 }
 
-fn private_key(key: &NodeKey) -> PrivateKeyDer<'static> {
-    PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.pkcs8().to_vec()))
+fn certified(chain: Vec<CertificateDer<'static>>, key: &NodeKey) -> Result<Arc<CertifiedKey>, Error> {
+    let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.pkcs8().to_vec()));
+    CertifiedKey::from_der(chain, key, &provider()).map(Arc::new)
 }
 
 fn presented(certificate: &CertificateDer<'_>) -> Result<Presented, Error> {

@@ -71,6 +71,7 @@ pub struct Transport {
 
 /// What a socket needs to speak QUIC as this node.
 struct Tls {
+    credentials: Arc<tls::Credentials>,
     server: Arc<QuicServerConfig>,
     client: Arc<QuicClientConfig>,
     tuning: Tuning,
@@ -134,12 +135,20 @@ impl Transport {
             tuning,
         } = config;
         let identity_error = |error: tls::TlsError| StartError::Identity(error.to_string());
-        let server = tls::server_config(&identity, Arc::clone(&peers), Arc::clone(&clock)).map_err(identity_error)?;
-        let client = tls::client_config(&identity, Arc::clone(&clock)).map_err(identity_error)?;
-        let tls = Tls { server, client, tuning };
+        let node = identity.node();
+        let credentials = Arc::new(tls::Credentials::new(identity).map_err(identity_error)?);
+        let server = tls::server_config(Arc::clone(&credentials), Arc::clone(&peers), Arc::clone(&clock))
+            .map_err(identity_error)?;
+        let client = tls::client_config(Arc::clone(&credentials), Arc::clone(&clock)).map_err(identity_error)?;
+        let tls = Tls {
+            credentials,
+            server,
+            client,
+            tuning,
+        };
         let own = tls.open("", false, socket, IdleLimit::Near)?;
         let inner = Arc::new(Inner {
-            node: identity.node(),
+            node,
             boot: u128::from_le_bytes(entropy.bytes()),
             own: Arc::clone(&own),
             uplinks: RwLock::default(),
@@ -167,6 +176,21 @@ impl Transport {
             }
         }
         Ok(transport)
+    }
+
+    /// This node's identity, with the certificate that it presents now.
+    #[must_use]
+    pub fn identity(&self) -> Arc<NodeIdentity> {
+        self.inner.tls.credentials.identity()
+    }
+
+    /// Presents a [renewed](NodeIdentity::renewed) certificate in new connections. Open ones are not affected.
+    ///
+    /// # Errors
+    /// [`StartError::Identity`]; the previous certificate stays in use.
+    pub fn set_identity(&self, identity: NodeIdentity) -> Result<(), StartError> {
+        let replaced = self.inner.tls.credentials.replace(identity);
+        replaced.map_err(|error| StartError::Identity(error.to_string()))
     }
 
     /// Uses one more way to other sites from now on, until its socket fails.

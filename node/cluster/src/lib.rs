@@ -4,6 +4,7 @@
 //! outbound mail, the admin server, signals.
 
 mod bootstrap;
+pub mod certificate;
 pub mod clocks;
 mod consistency;
 pub mod environment;
@@ -49,7 +50,7 @@ pub use open::ShutdownGuard;
 pub struct Cluster {
     /// The node's configuration.
     pub config: Config,
-    /// Its id, site and keys.
+    /// Its id, site and keys, as of the start. [`Transport::identity`] has the current certificate.
     pub identity: NodeIdentity,
     /// The data directory.
     pub disk: Arc<dyn Disk>,

@@ -15,7 +15,7 @@ use transport::{Rpc as _, ServiceId};
 use crate::maintenance::{self, manifests};
 use crate::membership::{fence, join, watch};
 use crate::repair::{self, incarnations};
-use crate::{Cluster, StartError, clocks, placement, report, survival, upgrade, uplinks};
+use crate::{Cluster, StartError, certificate, clocks, placement, report, survival, upgrade, uplinks};
 
 impl Cluster {
     /// Opens this node's replicas and spawns the background tasks into `tasks`. May wait for other nodes indefinitely.
@@ -30,6 +30,8 @@ impl Cluster {
             // Before the first op, which would carry a wrong clock's time.
             clocks::compare(self).await;
             tasks.spawn(clocks::run(Arc::clone(self)));
+            // Before anything that waits for a peer, which would refuse an expired certificate.
+            tasks.spawn(certificate::run(Arc::clone(self)));
             self.open_directory(tasks).await?;
             self.bootstrap(tasks).await?;
             tasks.spawn(repair::run(Arc::clone(self)));

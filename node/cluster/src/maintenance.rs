@@ -40,6 +40,8 @@ pub struct Health {
     pub queues: queue::Scanner,
     /// When the message files were last verified.
     pub scrub: Arc<scrub::LastScrub>,
+    /// The renewal of this node's cluster certificate.
+    pub certificate: crate::certificate::Renewal,
     /// Of mirrors.
     pub mirrors: crate::sites::Mirrors,
 }

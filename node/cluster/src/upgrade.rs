@@ -13,8 +13,8 @@ use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
 use state::{FEATURE_LEVEL, GroupOp};
 
-use crate::files::{self, FORMAT, IDENTITY};
-use crate::{Cluster, report};
+use crate::files::{self, FORMAT};
+use crate::{Cluster, certificate, report};
 
 /// How often a node compares its data directory and the groups that it leads with the cluster's level.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -127,11 +127,7 @@ fn mark_data_directory(cluster: &Cluster, level: u32) -> Result<(), Box<dyn std:
         files::write(disk, FORMAT, format!("{level}\n").as_bytes())?;
         tracing::info!(level, "the cluster's feature level applies to this node");
     }
-    let identity = cluster.identity.to_upgraded_bytes()?;
-    if files::read_sealed(disk, IDENTITY).ok().flatten().as_ref() != Some(&identity) {
-        files::write_sealed(disk, IDENTITY, &identity)?;
-    }
-    Ok(())
+    certificate::rewrite_identity(cluster)
 }
 
 /// The level that the data directory is marked with.

@@ -50,16 +50,20 @@ fn of_nodes(nodes: &[NodeStatus], checks: &mut Vec<Check>) {
 }
 
 fn of_certificate(cluster: &Cluster) -> Option<Check> {
-    let (now, expires) = (cluster.clock.now(), cluster.identity.expires());
+    let (now, expires) = (cluster.clock.now(), cluster.transport.identity().expires());
     let time = Duration::from_millis(now.0.abs_diff(expires.0));
-    let check = |when| HealthCode::NodeCertificateEnds.check(format!("this node's cluster certificate {when}."));
+    let error = cluster.health.certificate.error()?;
+    let check = |when| {
+        let message = format!("this node's cluster certificate {when} and cannot be renewed: {error}.");
+        HealthCode::NodeCertificateEnds.check(message)
+    };
     if now > expires {
         return Some(Check {
             severity: Health::Error,
             ..check(format!("expired {} ago", in_words(time)))
         });
     }
-    (time < NODE_CERTIFICATE_WARNING).then(|| check(format!("expires in {}", in_words(time))))
+    Some(check(format!("expires in {}", in_words(time))))
 }
 
 fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>) {
@@ -250,5 +254,3 @@ fn in_words(time: Duration) -> String {
 
 /// A scrub of 10 TB takes eleven days.
 const SCRUB_OVERDUE: Duration = Duration::from_secs(14 * 24 * 3600);
-/// Long enough to replace every node of a cluster, one at a time.
-const NODE_CERTIFICATE_WARNING: Duration = Duration::from_secs(365 * 24 * 3600);

@@ -90,10 +90,61 @@ async fn an_overdue_scrub_and_an_expiring_node_certificate_are_reported() {
     clock.advance(2 * DAY);
     reports(&node, "SCRUB_OVERDUE", "15 days").await;
     assert_eq!(messages(&node, "NODE_CERTIFICATE_ENDS").await, [""; 0]);
+    let rule = disk.add_rule(
+        FaultRule::always(Fault::Eio)
+            .under("identity.new")
+            .on(&[CallClass::Write]),
+    );
     clock.advance((20 * 365 - 15 - 100) * DAY);
-    reports(&node, "NODE_CERTIFICATE_ENDS", "expires in 100 days").await;
+    reports(
+        &node,
+        "NODE_CERTIFICATE_ENDS",
+        "expires in 100 days and cannot be renewed",
+    )
+    .await;
     clock.advance(110 * DAY);
     reports(&node, "NODE_CERTIFICATE_ENDS", "expired 10 days ago").await;
+    disk.remove_rule(rule);
+    renews(&node, clock.now().saturating_add(19 * 365 * DAY)).await;
+    assert_eq!(messages(&node, "NODE_CERTIFICATE_ENDS").await, [""; 0]);
+    let in_use = node.cluster.transport.identity();
+    drop(node);
+    disk.crash(1);
+    let stored = cluster::files::read_sealed(&disk, cluster::files::IDENTITY)
+        .unwrap()
+        .unwrap();
+    assert_eq!(stored, in_use.to_upgraded_bytes().unwrap());
+}
+
+/// Waits until the node's certificate lasts beyond `time`.
+async fn renews(node: &Node, time: UnixMillis) {
+    let renewed = async {
+        while node.cluster.transport.identity().expires() < time || node.cluster.health.certificate.error().is_some() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(TIMEOUT, renewed).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_was_off_until_its_certificate_expired_comes_back() {
+    let machines = [Machine::new(), Machine::new()];
+    machines[0].joining().bootstrap_cluster("a", "site-1", 1).unwrap();
+    let one = machines[0].start().await;
+    let two = machines[1].join(&one, "b").await;
+    two.store().directory().confirm().await.unwrap();
+    two.stop().await;
+    // The authority's own certificate has expired too.
+    machines.iter().for_each(|machine| machine.clock.set(25 * 365));
+    renews(&one, SystemClock.now().saturating_add(44 * 365 * DAY)).await;
+    let two = restart(&machines[1]).await;
+    let confirmed = async {
+        while two.store().directory().confirm().await.is_err() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(TIMEOUT, confirmed).await.unwrap();
+    assert_eq!(messages(&one, "NODE_UNREACHABLE").await, [""; 0]);
 }
 
 const DAY: u64 = 24 * 3600 * 1000;
