@@ -2,12 +2,12 @@
 //!
 //! Who renews certificates writes the chain and the key one after the other. Until they fit, the old certificate stays.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use admin_api::{Check, Health, HealthCode};
+use admin_api::{CertificateStatus, Check, Health, HealthCode};
 use core_types::UnixMillis;
-use listener::ServerTls;
+use listener::{CertificateInfo, ServerTls};
 use tokio::sync::Notify;
 use worker::Worker;
 
@@ -17,6 +17,8 @@ use config::TlsFiles;
 /// What was found last.
 #[derive(Debug, Default)]
 pub(crate) struct Certificate {
+    /// Unset on a node that serves no clients.
+    tls: OnceLock<Arc<ServerTls>>,
     found: Mutex<Found>,
     /// Somebody says that there is a new one.
     renewed: Notify,
@@ -35,6 +37,21 @@ impl Certificate {
         self.found.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Notes the certificate that the listeners use.
+    pub(crate) fn serve(&self, tls: &Arc<ServerTls>) {
+        self.tls.get_or_init(|| Arc::clone(tls));
+    }
+
+    /// The certificate in use, for `everpost status`.
+    pub(crate) fn status(&self) -> Option<CertificateStatus> {
+        let info = self.tls.get()?.info();
+        Some(CertificateStatus {
+            self_signed: info.is_self_signed,
+            expires: info.not_after.0,
+            expiry_date: info.expiry_date,
+        })
+    }
+
     /// Reads the files now instead of within a minute.
     pub(crate) fn reload(&self) {
         self.renewed.notify_one();
@@ -45,9 +62,9 @@ impl Certificate {
         let found = self.lock();
         let mut checks = Vec::new();
         if let Some(trouble) = &found.trouble {
-            checks.push(HealthCode::CertificateUnusable.check(format!(
-                "the TLS certificate files cannot be loaded: {trouble}. The previous certificate is still in use."
-            )));
+            checks.push(
+                HealthCode::CertificateUnusable.check(format!("{trouble}. The previous certificate is still in use.")),
+            );
         }
         if let Some((_, ends)) = found.ends.filter(|(soon, _)| now >= *soon) {
             let days = ends.0.saturating_sub(now.0) / millis(Duration::from_secs(24 * 3600));
@@ -68,8 +85,8 @@ impl Certificate {
 
     /// Reads the files, and uses what is new in them; `last` is what was read before.
     async fn look(&self, files: &TlsFiles, tls: &ServerTls, last: &mut Option<(Vec<u8>, Vec<u8>)>) {
-        let files = files.clone();
-        let Ok(read) = tokio::task::spawn_blocking(move || read(&files)).await else {
+        let paths = files.clone();
+        let Ok(read) = tokio::task::spawn_blocking(move || read(&paths)).await else {
             // The node is stopping.
             return;
         };
@@ -78,8 +95,9 @@ impl Certificate {
                 .as_ref()
                 .is_none_or(|(old, of_old)| (old, of_old) != (&chain, &key));
             if is_new {
-                tls.renew(&chain, &key)?;
-                self.lock().ends = end_of(&chain);
+                tls.renew(&chain, &key)
+                    .map_err(|error| CertificateError::of(files, error))?;
+                self.lock().ends = Some(end_of(&tls.info()));
                 let is_renewed = last.replace((chain, key)).is_some();
                 if is_renewed {
                     tracing::info!("renewed TLS certificate loaded for mail clients");
@@ -114,19 +132,12 @@ pub(crate) async fn follow(certificate: Arc<Certificate>, files: TlsFiles, tls: 
     }
 }
 
-/// From when on somebody should know that the first certificate of a chain ends, and when that is.
-fn end_of(chain: &[u8]) -> Option<(UnixMillis, UnixMillis)> {
-    let (_, pem) = x509_parser::pem::parse_x509_pem(chain).ok()?;
-    let certificate = pem.parse_x509().ok()?;
-    let validity = certificate.validity();
-    let millis_of = |seconds: i64| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000);
-    let (begin, end) = (
-        millis_of(validity.not_before.timestamp()),
-        millis_of(validity.not_after.timestamp()),
-    );
+/// From when on somebody should know that a certificate ends, and when that is.
+fn end_of(info: &CertificateInfo) -> (UnixMillis, UnixMillis) {
+    let (begin, end) = (info.not_before.0, info.not_after.0);
     // Some live for days only, and are renewed in the last third.
     let notice = millis(ENDS_SOON).min(end.saturating_sub(begin) / 4);
-    Some((UnixMillis(end.saturating_sub(notice)), UnixMillis(end)))
+    (UnixMillis(end.saturating_sub(notice)), UnixMillis(end))
 }
 
 fn millis(time: Duration) -> u64 {
@@ -163,8 +174,12 @@ mod tests {
         let (chain, key) = made();
         std::fs::write(&files.certificate, &chain).unwrap();
         std::fs::write(&files.key, &key).unwrap();
-        let tls = ServerTls::from_pem(chain.as_bytes(), key.as_bytes()).unwrap();
+        let tls = Arc::new(crate::tls::load(&files).unwrap());
         let (certificate, mut last) = (Certificate::default(), None);
+        assert_eq!(certificate.status(), None);
+        certificate.serve(&tls);
+        let status = certificate.status().unwrap();
+        assert_eq!((status.self_signed, status.expiry_date.as_str()), (true, "2031-01-01"));
         certificate.look(&files, &tls, &mut last).await;
         let end = UnixMillis(1_924_992_000_000);
         let codes = |now: u64| {
@@ -180,6 +195,11 @@ mod tests {
         std::fs::write(&files.certificate, &renewed).unwrap();
         certificate.look(&files, &tls, &mut last).await;
         assert_eq!(codes(0), [("CERTIFICATE_UNUSABLE".to_owned(), Health::Warning)]);
+        let message = certificate.checks(UnixMillis(0)).remove(0).message;
+        assert!(
+            message.contains("key.pem is not the key of the first certificate in /"),
+            "{message}"
+        );
         assert_eq!(last.as_ref().unwrap().0, chain.as_bytes());
         std::fs::write(&files.key, &its_key).unwrap();
         certificate.look(&files, &tls, &mut last).await;

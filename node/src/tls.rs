@@ -1,9 +1,11 @@
 //! The certificate for mail programs: the administrator's files, or one that the node makes for itself.
 
+use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use core_types::{Disk, DiskError};
-use listener::ServerTls;
+use listener::{LoadError, ServerTls};
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
 
 use cluster::files;
@@ -12,12 +14,20 @@ use config::{Config, TlsFiles};
 /// Why there is no certificate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CertificateError {
-    /// A file cannot be read.
-    #[error("{0}: {1}")]
-    Read(std::path::PathBuf, std::io::Error),
-    /// It cannot be used.
-    #[error(transparent)]
-    Tls(#[from] listener::TlsError),
+    /// A file cannot be used; the text has the cause and the cure.
+    #[error("cannot use {0}: {1}")]
+    File(PathBuf, String),
+    /// The key in the first file is not that of the certificate in the second.
+    #[error(
+        "{0} is not the key of the first certificate in {1}: use the files of one issuance, with the node's \
+         certificate first"
+    )]
+    Mismatch(PathBuf, PathBuf),
+    /// The node's own certificate cannot be used.
+    #[error(
+        "the self-signed certificate is corrupt: delete {CERTIFICATE} and {KEY} in {0}, and the node creates a new one"
+    )]
+    SelfSigned(PathBuf),
     /// The node's own disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -26,28 +36,58 @@ pub(crate) enum CertificateError {
     Make(#[from] rcgen::Error),
 }
 
-/// The certificate that the configuration names, or a self-signed one, made once and kept in the data directory.
-pub(crate) fn server_tls(config: &Config, disk: &dyn Disk) -> Result<Arc<ServerTls>, CertificateError> {
-    let (chain, key) = match &config.tls {
-        Some(tls) => read(tls)?,
-        None => match (files::read(disk, CERTIFICATE)?, files::read(disk, KEY)?) {
-            (Some(chain), Some(key)) => (chain, key),
-            _ => {
-                let (chain, key) = self_signed(&config.hostname)?;
-                files::write(disk, KEY, key.as_bytes())?;
-                files::write(disk, CERTIFICATE, chain.as_bytes())?;
-                (chain.into_bytes(), key.into_bytes())
-            }
-        },
-    };
-    Ok(Arc::new(ServerTls::from_pem(&chain, &key)?))
+impl CertificateError {
+    /// Names the file that is at fault.
+    pub(crate) fn of(files: &TlsFiles, error: LoadError) -> Self {
+        let TlsFiles { certificate, key } = files.clone();
+        match error {
+            LoadError::Chain(text) => Self::File(certificate, text),
+            LoadError::Key(text) => Self::File(key, text),
+            LoadError::Mismatch => Self::Mismatch(key, certificate),
+        }
+    }
 }
 
-/// The administrator's files: the chain and the key, PEM. Makes system calls.
+/// The certificate that the configuration names, or a self-signed one, made once and kept in the data directory.
+pub(crate) fn server_tls(config: &Config, disk: &dyn Disk) -> Result<Arc<ServerTls>, CertificateError> {
+    if let Some(files) = &config.tls {
+        return load(files).map(Arc::new);
+    }
+    let (chain, key) = match (files::read(disk, CERTIFICATE)?, files::read(disk, KEY)?) {
+        (Some(chain), Some(key)) => (chain, key),
+        _ => {
+            let (chain, key) = self_signed(&config.hostname)?;
+            files::write(disk, KEY, key.as_bytes())?;
+            files::write(disk, CERTIFICATE, chain.as_bytes())?;
+            (chain.into_bytes(), key.into_bytes())
+        }
+    };
+    let tls = ServerTls::from_pem(&chain, &key).map_err(|_| CertificateError::SelfSigned(config.data_dir.clone()))?;
+    Ok(Arc::new(tls))
+}
+
+/// Loads the administrator's files. Makes system calls.
+pub(crate) fn load(files: &TlsFiles) -> Result<ServerTls, CertificateError> {
+    let (chain, key) = read(files)?;
+    ServerTls::from_pem(&chain, &key).map_err(|error| CertificateError::of(files, error))
+}
+
+/// The contents of the administrator's files: the chain and the key. Makes system calls.
 pub(crate) fn read(files: &TlsFiles) -> Result<(Vec<u8>, Vec<u8>), CertificateError> {
-    let read =
-        |path: &std::path::PathBuf| std::fs::read(path).map_err(|error| CertificateError::Read(path.clone(), error));
-    Ok((read(&files.certificate)?, read(&files.key)?))
+    Ok((read_file(&files.certificate)?, read_file(&files.key)?))
+}
+
+/// The contents of a file of certificates or keys. Makes system calls.
+pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, CertificateError> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    let problem = match read {
+        Ok(length) if length as u64 <= FILE_BYTES_MAX => return Ok(bytes),
+        Ok(_) => "it is over 4 MiB, too large for a certificate or key: check the path".to_owned(),
+        Err(_) if path.as_os_str().is_empty() => "the path is empty: name a file".to_owned(),
+        Err(error) => format!("{error}: check the path, and that the node's user may read it"),
+    };
+    Err(CertificateError::File(path.to_owned(), problem))
 }
 
 /// A self-signed certificate and its key, PEM. ECDSA P-256: some mail programs know no Ed25519 certificates.
@@ -93,3 +133,5 @@ fn names(hostname: &str) -> Vec<String> {
 
 const CERTIFICATE: &str = "mail.pem";
 const KEY: &str = "mail.key";
+/// Several times the size of a system's list of authorities.
+const FILE_BYTES_MAX: u64 = 4 << 20;

@@ -62,8 +62,22 @@ pub struct Status {
     /// Messages that this node has spooled, since no group could take them.
     #[serde(default)]
     pub spool: u64,
+    /// The certificate that mail clients get. The key is absent on a node that serves none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<CertificateStatus>,
     /// What is not as it should be.
     pub checks: Vec<Check>,
+}
+
+/// The TLS certificate of the answering node's mail services.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateStatus {
+    /// Whether its issuer is its subject.
+    pub self_signed: bool,
+    /// When it expires, in milliseconds since 1970.
+    pub expires: u64,
+    /// The same day in UTC, as `2031-01-31`.
+    pub expiry_date: String,
 }
 
 /// How things stand.

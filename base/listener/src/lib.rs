@@ -4,16 +4,19 @@
 //!
 //! Not here: any protocol; the addresses to listen on (`node` binds them and hands in [`Listener`]s).
 
+mod fingerprint;
 mod limiter;
 mod listener;
 mod output;
+pub mod pem;
 mod shutdown;
 mod stream;
 mod tls;
 
+pub use fingerprint::Fingerprint;
 pub use limiter::{Limiter, Permit};
 pub use listener::{Listener, serve_listener};
 pub use output::{Output, OutputError};
 pub use shutdown::{Shutdown, Stopper};
 pub use stream::{BoxStream, Connection, Listening, PlainLogin, Stream};
-pub use tls::{ServerTls, TlsError};
+pub use tls::{CertificateInfo, LoadError, ServerTls, TlsError};

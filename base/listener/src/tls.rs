@@ -3,24 +3,57 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use core_types::UnixMillis;
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::TlsAcceptor;
+use x509_parser::prelude::{X509Certificate, parse_x509_certificate};
+use x509_parser::public_key::PublicKey;
+use x509_parser::time::ASN1Time;
 
-use crate::BoxStream;
+use crate::{BoxStream, Fingerprint, pem};
 
 /// A certificate with its key, ready to accept. It may be renewed while connections come.
 pub struct ServerTls {
-    acceptor: RwLock<TlsAcceptor>,
+    loaded: RwLock<(TlsAcceptor, CertificateInfo)>,
+}
+
+/// What a server's certificate says of itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateInfo {
+    /// When it becomes valid.
+    pub not_before: UnixMillis,
+    /// When it expires.
+    pub not_after: UnixMillis,
+    /// The day of `not_after` in UTC, as `2031-01-31`.
+    pub expiry_date: String,
+    /// Whether its issuer is its subject.
+    pub is_self_signed: bool,
+}
+
+/// Why a chain and a key cannot be used. Each text has the cause and the cure.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LoadError {
+    /// The chain is at fault.
+    #[error("{0}")]
+    Chain(String),
+    /// The key is at fault.
+    #[error("{0}")]
+    Key(String),
+    /// They do not belong together.
+    #[error("the key is not that of the first certificate")]
+    Mismatch,
 }
 
 /// Why TLS failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     /// The certificate or the key cannot be used.
-    #[error("certificate or key: {0}")]
+    #[error("{0}")]
     Certificate(String),
+    /// The server's certificate, which has this fingerprint, is not the pinned one.
+    #[error("the certificate is not the pinned one: its SHA-256 fingerprint is {0}")]
+    NotPinned(Fingerprint),
     /// The handshake failed.
     #[error("handshake: {0}")]
     Handshake(#[from] std::io::Error),
@@ -30,28 +63,34 @@ pub enum TlsError {
 }
 
 impl ServerTls {
-    /// Of a chain (the server's certificate first) and its key, both PEM.
+    /// Of a chain (the server's certificate first) and its key, in PEM or DER.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`].
-    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, TlsError> {
-        acceptor(chain, key).map(|acceptor| Self {
-            acceptor: RwLock::new(acceptor),
+    /// [`LoadError`].
+    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, LoadError> {
+        load(chain, key).map(|loaded| Self {
+            loaded: RwLock::new(loaded),
         })
     }
 
     /// New connections get this certificate from now on; those that are open keep theirs.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`]; the old one stays.
-    pub fn renew(&self, chain: &[u8], key: &[u8]) -> Result<(), TlsError> {
-        let renewed = acceptor(chain, key)?;
-        *self.acceptor.write().unwrap_or_else(PoisonError::into_inner) = renewed;
+    /// [`LoadError`]; the old one stays.
+    pub fn renew(&self, chain: &[u8], key: &[u8]) -> Result<(), LoadError> {
+        let renewed = load(chain, key)?;
+        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = renewed;
         Ok(())
     }
 
+    /// Describes the certificate that new connections get.
+    #[must_use]
+    pub fn info(&self) -> CertificateInfo {
+        self.loaded.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+    }
+
     fn current(&self) -> TlsAcceptor {
-        self.acceptor.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.loaded.read().unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
     /// Shakes hands.
@@ -69,29 +108,91 @@ impl ServerTls {
     }
 }
 
-fn acceptor(chain: &[u8], key: &[u8]) -> Result<TlsAcceptor, TlsError> {
-    let wrong = |error: &dyn std::fmt::Display| TlsError::Certificate(error.to_string());
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(chain)
-        .collect::<Result<_, _>>()
-        .map_err(|error| wrong(&error))?;
-    if chain.is_empty() {
-        return Err(TlsError::Certificate("there is no certificate in the file".to_owned()));
-    }
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| wrong(&error))?;
+fn load(chain: &[u8], key: &[u8]) -> Result<(TlsAcceptor, CertificateInfo), LoadError> {
+    let chain = pem::certificates(chain).map_err(LoadError::Chain)?;
+    let key = pem::private_key(key).map_err(LoadError::Key)?;
+    let Some(Ok((_, leaf))) = chain.first().map(|first| parse_x509_certificate(first)) else {
+        let text = "the first certificate is corrupt: copy the whole file again";
+        return Err(LoadError::Chain(text.to_owned()));
+    };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let key = provider
+        .key_provider
+        .load_private_key(key)
+        .map_err(|_| unsupported(&leaf))?;
+    // The check of rustls would also refuse an X.509 v1 certificate, which most clients accept.
+    if key
+        .public_key()
+        .is_some_and(|public| public.as_ref() != leaf.public_key().raw)
+    {
+        return Err(LoadError::Mismatch);
+    }
+    let millis = |time: ASN1Time| UnixMillis(u64::try_from(time.timestamp()).unwrap_or(0).saturating_mul(1000));
+    let validity = leaf.validity();
+    let info = CertificateInfo {
+        not_before: millis(validity.not_before),
+        not_after: millis(validity.not_after),
+        expiry_date: validity.not_after.to_datetime().date().to_string(),
+        is_self_signed: leaf.issuer().as_raw() == leaf.subject().as_raw(),
+    };
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
-        .map_err(|error| wrong(&error))?
+        .map_err(|error| LoadError::Key(error.to_string()))?
         .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(|error| wrong(&error))?;
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain.clone(), key))));
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
-    Ok(TlsAcceptor::from(Arc::new(config)))
+    Ok((TlsAcceptor::from(Arc::new(config)), info))
+}
+
+/// rustls does not say why it refuses a key, but the certificate shows its type.
+fn unsupported(certificate: &X509Certificate<'_>) -> LoadError {
+    let cause = match certificate.public_key().parsed() {
+        Ok(PublicKey::RSA(key)) if !(2048..=4096).contains(&key.key_size()) => {
+            format!("RSA keys of {} bits are not supported", key.key_size())
+        }
+        Ok(PublicKey::EC(point)) if point.key_size() > 512 => "P-521 keys are not supported".to_owned(),
+        _ => "the key is corrupt or of an unsupported type".to_owned(),
+    };
+    LoadError::Key(format!(
+        "{cause}: get a certificate for an RSA key of 2048, 3072 or 4096 bits, or a P-256, P-384 or Ed25519 key"
+    ))
 }
 
 impl std::fmt::Debug for ServerTls {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("ServerTls")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_read_as_tools_and_editors_save_them() {
+        let made = rcgen::generate_simple_self_signed(["mx.example".to_owned()]).unwrap();
+        let (chain, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+        let forms: [fn(&str) -> Vec<u8>; 5] = [
+            |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into_bytes(),
+            |text| {
+                format!("\u{feff}{text}")
+                    .encode_utf16()
+                    .flat_map(u16::to_le_bytes)
+                    .collect()
+            },
+            |text| format!("Bag Attributes: \u{e4}\n  {}", text.replace('\n', "\u{a0}\n  ")).into_bytes(),
+            |text| text.replace('\n', "\r").into_bytes(),
+            |text| text.trim_end().repeat(2).into_bytes(),
+        ];
+        for form in forms {
+            let info = ServerTls::from_pem(&form(&chain), &form(&key)).unwrap().info();
+            assert_eq!((info.is_self_signed, info.expiry_date.as_str()), (true, "4096-01-01"));
+        }
+        ServerTls::from_pem(made.cert.der(), &made.signing_key.serialize_der()).unwrap();
+        let both = key + &chain;
+        ServerTls::from_pem(both.as_bytes(), both.as_bytes()).unwrap();
+        // A byte order mark must not hide the second certificate of a chain.
+        assert_eq!(pem::certificates(&forms[0](&chain).repeat(2)).unwrap().len(), 2);
     }
 }

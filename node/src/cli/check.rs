@@ -3,11 +3,12 @@
 use std::path::Path;
 
 use admin_api::Health;
-use config::{Config, Finding, Role, TlsFiles};
+use config::{Config, Finding, Role};
 use ctl::{Exit, Failure, output};
-use listener::ServerTls;
+use relay::ClientTls;
 
-use crate::{commands, tls};
+use crate::commands;
+use crate::tls::{self, CertificateError};
 
 /// Checks a configuration file and the files that it names. Nothing is created or bound.
 pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
@@ -15,9 +16,7 @@ pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
     super::log_filter(&config, path)?;
     let mut found = findings(&config);
     found.extend(unusable_certificate(&config));
-    if let Some(ca) = &config.relay.ca {
-        found.extend(unusable_pem("relay.ca", ca, "CERTIFICATE"));
-    }
+    found.extend(config.relay.ca.as_deref().and_then(unusable_authorities));
     if config.data_dir.exists() && !config.data_dir.is_dir() {
         let message = format!("{} is not a directory: choose another path", config.data_dir.display());
         found.push(Finding::error("data_dir", message));
@@ -53,45 +52,22 @@ fn line(finding: &Finding) -> String {
 /// Why the node cannot serve clients with the files of `[tls]`.
 pub(super) fn unusable_certificate(config: &Config) -> Option<Finding> {
     let files = config.tls.as_ref().filter(|_| config.has_role(Role::Front))?;
-    let loaded = tls::read(files).and_then(|(chain, key)| Ok(ServerTls::from_pem(&chain, &key)?));
-    let error = loaded.err()?.to_string();
-    let TlsFiles { certificate, key } = files;
-    unusable_pem("tls.certificate", certificate, "CERTIFICATE")
-        .or_else(|| unusable_pem("tls.key", key, "PRIVATE KEY"))
-        .or_else(|| {
-            let (certificate, key) = (certificate.display(), key.display());
-            let message = if error.contains("KeyMismatch") {
-                format!(
-                    "{key} is not the key of the first certificate in {certificate}: use the files of one issuance, \
-                     with the node's certificate first"
-                )
-            } else {
-                format!(
-                    "cannot use {certificate} with {key} ({error}): use an X.509 v3 certificate with an RSA key of \
-                     2048 to 4096 bits, or a P-256, P-384 or Ed25519 key"
-                )
-            };
-            Some(Finding::error("tls", message))
-        })
+    let error = tls::load(files).err()?;
+    let key = match &error {
+        CertificateError::File(path, _) if *path == files.certificate => "tls.certificate",
+        CertificateError::File(..) => "tls.key",
+        _ => "tls",
+    };
+    Some(Finding::error(key, error.to_string()))
 }
 
-/// Why a file has no usable PEM block whose label ends with `label`.
-fn unusable_pem(key: &str, path: &Path, label: &str) -> Option<Finding> {
-    let problem = match std::fs::read(path).as_deref().map(String::from_utf8_lossy) {
-        Err(error) => format!("{error}: check the path, and that the node's user may read it"),
-        Ok(text) if text.starts_with('\u{feff}') && text.matches("-----BEGIN").count() == 1 => {
-            "it begins with a byte order mark: save it as plain ASCII".to_owned()
-        }
-        Ok(text) if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") => {
-            "it is encrypted: decrypt it with `openssl pkey`".to_owned()
-        }
-        Ok(text) if text.contains(&format!("{label}-----")) => return None,
-        Ok(_) => format!(
-            "it has no `BEGIN {label}` line: check that certificate and key are not swapped, and convert other \
-             formats to PEM with `openssl`"
-        ),
+/// Why the file of `relay.ca` cannot be used.
+fn unusable_authorities(path: &Path) -> Option<Finding> {
+    let error = match tls::read_file(path) {
+        Ok(bytes) => CertificateError::File(path.to_owned(), ClientTls::new(Some(&bytes)).err()?.to_string()),
+        Err(error) => error,
     };
-    Some(Finding::error(key, format!("cannot use {}: {problem}", path.display())))
+    Some(Finding::error("relay.ca", error.to_string()))
 }
 
 #[cfg(test)]
@@ -104,7 +80,14 @@ mod tests {
         let (_, chain, key) = tls::private_authority("localhost").unwrap();
         let (_, _, other) = tls::private_authority("localhost").unwrap();
         let encrypted = key.replace("PRIVATE KEY", "ENCRYPTED PRIVATE KEY");
-        for (name, text) in [("chain", chain), ("key", key), ("other", other), ("locked", encrypted)] {
+        let cut = chain[..200].to_owned();
+        for (name, text) in [
+            ("cut", cut),
+            ("chain", chain),
+            ("key", key),
+            ("other", other),
+            ("locked", encrypted),
+        ] {
             std::fs::write(directory.path().join(name), text).unwrap();
         }
         let check = |certificate: &str, key: &str| {
@@ -115,9 +98,20 @@ mod tests {
             unusable_certificate(&config).map(|finding| line(&finding))
         };
         assert_eq!(check("chain", "key"), None);
+        let empty = unusable_authorities(Path::new("")).unwrap();
+        assert!(empty.message.contains("the path is empty"), "{}", empty.message);
         for (certificate, key, expected) in [
-            ("key", "chain", "/key: it has no `BEGIN CERTIFICATE` line"),
-            ("chain", "chain", "/chain: it has no `BEGIN PRIVATE KEY` line"),
+            (
+                "key",
+                "chain",
+                "/key: there is no certificate in the file: it has a private key",
+            ),
+            (
+                "chain",
+                "chain",
+                "/chain: there is no private key in the file: it has a certificate",
+            ),
+            ("cut", "key", "/cut: an `END` line is missing"),
             ("chain", "locked", "/locked: it is encrypted"),
             ("chain", "other", "/other is not the key of the first certificate"),
             ("chain", "missing", "/missing: No such file"),

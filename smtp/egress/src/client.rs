@@ -27,7 +27,10 @@ pub fn relay_client(
         }
         None => None,
     };
-    let tls = ClientTls::new(authorities.as_deref()).map_err(|error| wrong("ca", &error))?;
+    let tls = ClientTls::new(authorities.as_deref()).map_err(|error| {
+        let path = relay.ca.clone().unwrap_or_default();
+        wrong("ca", &format!("{}: {error}", path.display()))
+    })?;
     let dns = network.dns(&relay.dns).map_err(|error| wrong("dns", &error))?;
     let settings = Settings {
         hostname: config.hostname.clone(),

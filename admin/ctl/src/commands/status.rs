@@ -71,7 +71,7 @@ impl Report<'_> {
             ("Accounts:", accounts),
             ("Storage:", self.storage()),
             ("Queue:", queue::in_short(status)),
-            ("Certificate:", self.certificate().to_owned()),
+            ("Certificate:", self.certificate()),
         ]);
         lines.extend(rows.map(|(label, text)| format!("{label:<13}{text}")));
         lines
@@ -182,14 +182,21 @@ impl Report<'_> {
         text
     }
 
-    fn certificate(&self) -> &'static str {
-        let unusable = self.severity(HealthCode::CertificateUnusable);
-        match (self.severity(HealthCode::CertificateEnds), unusable) {
-            (Some(Health::Error), _) => "expired",
-            (Some(_), _) => "expires soon",
-            (None, Some(_)) => "the new files cannot be loaded",
-            (None, None) => "no problem reported",
+    fn certificate(&self) -> String {
+        let Some(certificate) = &self.status.certificate else {
+            return "none reported by this node".to_owned();
+        };
+        let date = &certificate.expiry_date;
+        let mut text = match (self.severity(HealthCode::CertificateEnds), certificate.self_signed) {
+            (Some(Health::Error), _) => format!("expired on {date}"),
+            (Some(_), _) => format!("expires soon, on {date}"),
+            (None, true) => "self-signed, so mail clients show a warning; set [tls] in the configuration".to_owned(),
+            (None, false) => format!("valid until {date}"),
+        };
+        if self.severity(HealthCode::CertificateUnusable).is_some() {
+            text += "; the new files cannot be loaded";
         }
+        text
     }
 
     /// Errors first. Checks with the same code and advice are one problem.

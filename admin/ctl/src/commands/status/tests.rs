@@ -80,3 +80,26 @@ fn the_mirror_of_a_lost_site_advises_failover() {
     let lost = status(4, &[1, 2, 3], |group| group.leader = None);
     assert!(!says(&lost, &["`everpost site fail-over home --dry-run`"]).contains("group recover"));
 }
+
+#[test]
+fn the_certificate_is_shown_as_self_signed_or_with_its_end() {
+    let mut status = status(1, &[], |_| ());
+    says(&status, &["Certificate: none reported"]);
+    for (self_signed, text) in [
+        (true, "Certificate: self-signed"),
+        (false, "Certificate: valid until 2031-01-01"),
+    ] {
+        status.certificate = Some(api::CertificateStatus {
+            self_signed,
+            expires: 1_924_992_000_000,
+            expiry_date: "2031-01-01".to_owned(),
+        });
+        says(&status, &[text]);
+    }
+    status.checks.push(HealthCode::CertificateEnds.check(String::new()));
+    status.checks.push(HealthCode::CertificateUnusable.check(String::new()));
+    says(
+        &status,
+        &["expires soon, on 2031-01-01; the new files cannot be loaded"],
+    );
+}
