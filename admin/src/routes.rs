@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
+use core_types::GroupId;
+use mailstore::StoreError;
 use queue::{ALL_DOMAINS, Probe, ROUTE_PREFIX, Routes, SavedRoute, format_route, parse_route};
+use relay::{Route, SmartHost};
 use state::DirectoryOp;
 use tokio::time::Instant;
 
@@ -27,7 +30,20 @@ pub(crate) async fn set(State(context): State<Context>, Body(request): Body<api:
     let name = setting_of(&request.domain)?;
     parse_route(&request.route).map_err(|error| AdminError::new(Kind::Usage, error.to_string()))?;
     let value = Some(request.route);
+    check_level(&context, &name, value.as_deref()).await?;
     change(&context, DirectoryOp::SetSetting { name, value }).await
+}
+
+/// Refuses a pinned route while the cluster may have nodes that cannot read it, and would defer its mail.
+pub(crate) async fn check_level(context: &Context, name: &str, value: Option<&str>) -> Result<(), AdminError> {
+    let route = value.filter(|_| name.starts_with(ROUTE_PREFIX)).map(parse_route);
+    let Some(Ok(Route::SmartHost(SmartHost { pin: Some(_), .. }))) = route else {
+        return Ok(());
+    };
+    let refusal = context.store.groups().check_level(GroupId::DIRECTORY, PIN_LEVEL).await;
+    refusal
+        .map_err(StoreError::from)?
+        .map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 pub(crate) async fn remove(State(context): State<Context>, Path(domain): Path<String>) -> Answer<()> {
@@ -83,5 +99,40 @@ fn setting_of(domain: &str) -> Result<String, AdminError> {
     Ok(format!("{ROUTE_PREFIX}{}", parse_domain(domain)?))
 }
 
+/// The feature level of pinned certificates.
+const PIN_LEVEL: u32 = 3;
 /// How long a test may take: less than the command line waits.
 const TEST_TIME: Duration = Duration::from_secs(50);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::site;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pinned_route_needs_the_upgraded_cluster() {
+        let (test, context, _) = site().await;
+        let pinned = format!("smtps://h:465?sha256={}", relay::Fingerprint::of(b"certificate"));
+        let set_route = |route: &str| {
+            let request = api::Route {
+                domain: ALL_DOMAINS.to_owned(),
+                route: route.to_owned(),
+                problem: None,
+            };
+            set(State(context.clone()), Body(request))
+        };
+        test.groups.set_level(2);
+        let Json(()) = set_route("smtps://h").await.unwrap();
+        let refused = set_route(&pinned).await.unwrap_err();
+        assert!(refused.message.contains("everpost cluster upgrade"), "{refused}");
+        let setting = api::Setting {
+            name: "route.*".to_owned(),
+            value: Some(pinned.clone()),
+        };
+        let as_setting = crate::settings::set(State(context.clone()), Body(setting)).await;
+        assert_eq!(as_setting.unwrap_err().message, refused.message);
+        test.groups.set_level(3);
+        let Json(()) = set_route(&pinned).await.unwrap();
+        assert_eq!(list(State(context.clone())).await.unwrap().0[0].route, pinned);
+    }
+}

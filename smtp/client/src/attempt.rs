@@ -89,6 +89,7 @@ impl Attempt<'_> {
             address: target.address,
             host: server.host.clone(),
             security: server.security,
+            pin: server.pin,
             user: server.login.as_ref().map(|login| login.user.clone()),
         };
         let mut kept = self.client.idle.take(&key);

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::limits::{RELAY_IDLE, RELAY_IDLE_CONNECTIONS_MAX, RELAY_MESSAGES_PER_CONNECTION_MAX};
 
+use crate::Fingerprint;
 use crate::servers::Security;
 use crate::session::Session;
 
@@ -19,6 +20,7 @@ pub(crate) struct Key {
     /// The name that its certificate was checked for.
     pub(crate) host: String,
     pub(crate) security: Security,
+    pub(crate) pin: Option<Fingerprint>,
     /// Who has logged in.
     pub(crate) user: Option<String>,
 }

@@ -19,6 +19,7 @@ mod tls;
 
 pub use client::{RelayClient, Settings, Way};
 pub use dns::{Addresses, Dns, DnsError, MailExchanger};
+pub use listener::Fingerprint;
 pub use network::Outbound;
 pub use reach::is_public;
 pub use task::{Body, Envelope, Fate, Login, Outcome, Permission, Recipient, Route, RouteTls, SmartHost, Status, Task};

@@ -6,7 +6,7 @@ use core_types::limits::{RELAY_ADDRESSES_MAX, RELAY_DNS_TIMEOUT};
 use core_types::{Domain, Entropy};
 
 use crate::client::Settings;
-use crate::{Addresses, Dns, DnsError, Login, Outcome, Route, RouteTls, SmartHost, Status, mx, reach};
+use crate::{Addresses, Dns, DnsError, Fingerprint, Login, Outcome, Route, RouteTls, SmartHost, Status, mx, reach};
 
 /// A server that may take the message.
 #[derive(Clone, Debug)]
@@ -16,6 +16,7 @@ pub(crate) struct Server {
     pub(crate) port: u16,
     pub(crate) security: Security,
     pub(crate) login: Option<Login>,
+    pub(crate) pin: Option<Fingerprint>,
     /// The operator has named it: it may be anywhere.
     pub(crate) is_chosen: bool,
 }
@@ -59,6 +60,7 @@ impl Finder<'_> {
                     port: self.settings.port,
                     security,
                     login: None,
+                    pin: None,
                     is_chosen: false,
                 };
                 Ok(self.hosts(domain).await?.into_iter().map(server).collect())
@@ -154,6 +156,7 @@ fn smart_host(chosen: &SmartHost, at_least: Security) -> Server {
     let security = match chosen.tls {
         RouteTls::Implicit => Security::Implicit,
         RouteTls::StartTls => Security::StartTls,
+        RouteTls::Opportunistic if chosen.pin.is_some() => Security::StartTls,
         RouteTls::Opportunistic => at_least,
     };
     Server {
@@ -161,6 +164,7 @@ fn smart_host(chosen: &SmartHost, at_least: Security) -> Server {
         port: chosen.port,
         security,
         login: chosen.login.clone(),
+        pin: chosen.pin,
         is_chosen: true,
     }
 }

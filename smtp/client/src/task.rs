@@ -5,6 +5,7 @@ use std::ops::Range;
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Address, Domain};
+use listener::Fingerprint;
 use tokio::time::Instant;
 
 /// One message for one destination.
@@ -108,6 +109,8 @@ pub struct SmartHost {
     pub tls: RouteTls,
     /// How to log in there; needs TLS.
     pub login: Option<Login>,
+    /// The only certificate that it may present, whatever its name, issuer and dates. With it, TLS is mandatory.
+    pub pin: Option<Fingerprint>,
 }
 
 /// TLS towards a smart host.

@@ -1,4 +1,4 @@
-//! TLS towards other servers (rustls with ring; TLS 1.2 and 1.3), with a good certificate or with any.
+//! TLS towards other servers (rustls with ring; TLS 1.2 and 1.3), with a good certificate, a pinned one, or any.
 //!
 //! Not here: who needs which (`RelayClient`).
 
@@ -6,19 +6,21 @@ use std::io;
 use std::sync::Arc;
 
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
-use listener::{BoxStream, TlsError};
+use listener::{BoxStream, Fingerprint, TlsError, pem};
+use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
+use x509_parser::prelude::{SubjectPublicKeyInfo, parse_x509_certificate};
 
 /// Shakes hands with other servers. Clones share what they know of earlier sessions.
 #[derive(Clone)]
 pub struct ClientTls {
     good: TlsConnector,
     any: TlsConnector,
+    pinned: TlsConnector,
 }
 
 /// Whose certificate will do.
@@ -28,6 +30,8 @@ pub(crate) enum Certificate {
     Any,
     /// One of the server's name, from an authority that is trusted.
     Good,
+    /// The one with this fingerprint.
+    Pinned(Fingerprint),
 }
 
 impl ClientTls {
@@ -40,15 +44,12 @@ impl ClientTls {
         let mut roots = RootCertStore::empty();
         match authorities {
             None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-            Some(pem) => {
-                for certificate in CertificateDer::pem_slice_iter(pem) {
-                    let certificate = certificate.map_err(|error| wrong(&error))?;
-                    roots.add(certificate).map_err(|error| wrong(&error))?;
+            Some(file) => {
+                for (number, certificate) in (1..).zip(pem::certificates(file).map_err(TlsError::Certificate)?) {
+                    let added = roots.add(certificate);
+                    added.map_err(|_| wrong(&format!("certificate {number} is corrupt: copy or remove it")))?;
                 }
             }
-        }
-        if roots.is_empty() {
-            return Err(TlsError::Certificate("there is no certificate in the file".to_owned()));
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = || {
@@ -61,7 +62,14 @@ impl ClientTls {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(AnyCertificate(Arc::clone(&provider))))
             .with_no_client_auth();
+        let mut pinned = builder()?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(KeyHolder(provider.signature_verification_algorithms)))
+            .with_no_client_auth();
+        // A resumed session would not show that the server's certificate has changed.
+        pinned.resumption = Resumption::disabled();
         Ok(Self {
+            pinned: TlsConnector::from(Arc::new(pinned)),
             good: TlsConnector::from(Arc::new(good)),
             any: TlsConnector::from(Arc::new(any)),
         })
@@ -82,12 +90,19 @@ impl ClientTls {
         let connector = match certificate {
             Certificate::Any => &self.any,
             Certificate::Good => &self.good,
+            Certificate::Pinned(_) => &self.pinned,
         };
-        match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, connector.connect(name, stream)).await {
-            Ok(Ok(stream)) => Ok(Box::new(stream)),
-            Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(TlsError::Timeout),
+        let connecting = tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, connector.connect(name, stream));
+        let stream = connecting.await.map_err(|_| TlsError::Timeout)??;
+        if let Certificate::Pinned(pin) = certificate {
+            let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+            let presented = presented.ok_or_else(|| io::Error::other("the server presented no certificate"))?;
+            let seen = Fingerprint::of(presented);
+            if seen != pin {
+                return Err(TlsError::NotPinned(seen));
+            }
         }
+        Ok(Box::new(stream))
     }
 }
 
@@ -134,5 +149,94 @@ impl ServerCertVerifier for AnyCertificate {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.0.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+/// Verifies only that the server has the key of the certificate that it presents. [`ClientTls::connect`] then compares
+/// that certificate with the pin.
+///
+/// The key is read without webpki, which refuses the X.509 v1 certificates that appliances make for themselves.
+#[derive(Debug)]
+struct KeyHolder(WebPkiSupportedAlgorithms);
+
+fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfo<'_>, CertificateError> {
+    let (_, parsed) = parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(parsed.tbs_certificate.subject_pki)
+}
+
+impl ServerCertVerifier for KeyHolder {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        let key = public_key(certificate)?.subject_public_key.data;
+        // In TLS 1.2 a scheme names no curve, so it stands for several algorithms (RFC 8446 4.2.3).
+        let of_scheme = self.0.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let mut algorithms = of_scheme.flat_map(|(_, algorithms)| algorithms.iter());
+        if algorithms.any(|algorithm| algorithm.verify_signature(&key, message, signed.signature()).is_ok()) {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        Err(CertificateError::BadSignature.into())
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature_with_raw_key(message, &public_key(certificate)?.raw.into(), signed, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::pki_types::PrivateKeyDer;
+    use rustls::sign::{CertifiedKey, SingleCertAndKey};
+    use rustls::version::{TLS12, TLS13};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_copy_of_the_pinned_certificate_is_useless_without_its_key() {
+        let made = rcgen::generate_simple_self_signed(["other.example".to_owned()]).unwrap();
+        let (other, pin) = (rcgen::KeyPair::generate().unwrap(), Fingerprint::of(made.cert.der()));
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        for version in [&TLS12, &TLS13] {
+            for (key, is_accepted) in [(&made.signing_key, true), (&other, false)] {
+                let key = PrivateKeyDer::Pkcs8(key.serialize_der().into());
+                let key = provider.key_provider.load_private_key(key).unwrap();
+                let certified = SingleCertAndKey::from(CertifiedKey::new(vec![made.cert.der().clone()], key));
+                let config = rustls::ServerConfig::builder_with_provider(Arc::clone(&provider))
+                    .with_protocol_versions(&[version])
+                    .unwrap()
+                    .with_no_client_auth()
+                    .with_cert_resolver(Arc::new(certified));
+                let (near, far) = tokio::io::duplex(1 << 16);
+                let client = ClientTls::new(None).unwrap();
+                let (connected, _server) = tokio::join!(
+                    client.connect(Box::new(near), "mx.example", Certificate::Pinned(pin)),
+                    tokio_rustls::TlsAcceptor::from(Arc::new(config)).accept(far)
+                );
+                assert_eq!(connected.is_ok(), is_accepted, "{version:?}");
+            }
+        }
     }
 }

@@ -10,12 +10,15 @@
 //! | `mx:` | the MX records: an exception from `route.*` |
 //!
 //! The ports are those that stand here when none is given. In user and password `%40` is `@`, and so on (RFC 3986 2.1).
+//!
+//! `?sha256=FINGERPRINT` at the end pins the smart host's certificate and makes TLS mandatory. Versions before 0.3 find
+//! such a route malformed, and defer its mail.
 
 use std::net::Ipv6Addr;
 
 use core_types::Domain;
 use directory::{Directory, LookupError};
-use relay::{Login, Route, RouteTls, SmartHost};
+use relay::{Fingerprint, Login, Route, RouteTls, SmartHost};
 
 /// What the names of all routes begin with.
 pub const ROUTE_PREFIX: &str = "route.";
@@ -38,6 +41,9 @@ pub enum RouteError {
     /// The password could be read on the way.
     #[error("a route with a password needs TLS: smtps:// or smtp+starttls://")]
     LoginWithoutTls,
+    /// What follows `?` is no fingerprint.
+    #[error("the route's pin is malformed: it is written ?sha256=FINGERPRINT, with 64 hexadecimal digits")]
+    Pin,
 }
 
 /// Parses a route.
@@ -59,17 +65,38 @@ pub fn parse_route(text: &str) -> Result<Route, RouteError> {
         Some((login, place)) => (Some(parse_login(login)?), place),
         None => (None, rest),
     };
+    let (place, pin) = match place.split_once('?') {
+        Some((place, query)) => (place, Some(parse_pin(query)?)),
+        None => (place, None),
+    };
+    let tls = match (tls, pin) {
+        (RouteTls::Opportunistic, Some(_)) => RouteTls::StartTls,
+        _ => tls,
+    };
     if login.is_some() && tls == RouteTls::Opportunistic {
         return Err(RouteError::LoginWithoutTls);
     }
     let (host, port) = parse_place(place.strip_suffix('/').unwrap_or(place), port)?;
-    Ok(Route::SmartHost(SmartHost { host, port, tls, login }))
+    Ok(Route::SmartHost(SmartHost {
+        host,
+        port,
+        tls,
+        login,
+        pin,
+    }))
 }
 
 /// A route as it is written, with `***` for its password.
 #[must_use]
 pub fn format_route(route: &Route) -> String {
-    let Route::SmartHost(SmartHost { host, port, tls, login }) = route else {
+    let Route::SmartHost(SmartHost {
+        host,
+        port,
+        tls,
+        login,
+        pin,
+    }) = route
+    else {
         return "mx:".to_owned();
     };
     let scheme = match tls {
@@ -85,7 +112,8 @@ pub fn format_route(route: &Route) -> String {
     } else {
         host.clone()
     };
-    format!("{scheme}://{login}{host}:{port}")
+    let pin = pin.map_or_else(String::new, |pin| format!("?sha256={pin}"));
+    format!("{scheme}://{login}{host}:{port}{pin}")
 }
 
 /// How mail for a domain leaves now. A setting that is no route is an error, lest mail take another way than was wanted.
@@ -104,6 +132,11 @@ pub(crate) async fn route_to(directory: &Directory, domain: &Domain) -> Result<R
         Ok(None) => Ok(Route::Mx),
         Err(error @ LookupError(_)) => Err(error.to_string()),
     }
+}
+
+fn parse_pin(query: &str) -> Result<Fingerprint, RouteError> {
+    let digits = query.strip_prefix("sha256=").ok_or(RouteError::Pin)?;
+    digits.parse().map_err(|_| RouteError::Pin)
 }
 
 fn parse_login(text: &str) -> Result<Login, RouteError> {
@@ -216,9 +249,23 @@ mod tests {
             ("smtps://u:%4@h", RouteError::Login),
             ("smtps://u:%0d@h", RouteError::Login),
             ("smtp://u:p@h", RouteError::LoginWithoutTls),
+            ("smtps://h?sha256=AB:CD", RouteError::Pin),
+            ("smtps://h?verify=no", RouteError::Pin),
         ] {
             assert_eq!(parse_route(text), Err(error), "{text}");
         }
+    }
+
+    #[test]
+    fn a_pin_makes_tls_mandatory_and_is_shown() {
+        let pin = Fingerprint::of(b"certificate");
+        let digits = pin.to_string().replace(':', "").to_lowercase();
+        let route = parse_route(&format!("smtp://me:why?@h/?sha256={digits}")).unwrap();
+        let shown = format_route(&route);
+        assert_eq!(shown, format!("smtp+starttls://me:***@h:25?sha256={pin}"));
+        assert_eq!(host(&shown).pin, Some(pin));
+        assert_eq!(host(&format!("smtps://[::1]?sha256={pin}")).tls, RouteTls::Implicit);
+        assert_eq!(host(&format!("smtps://me:a?sha256={digits}@h")).pin, None);
     }
 
     #[test]

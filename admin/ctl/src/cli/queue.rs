@@ -108,6 +108,12 @@ pub enum Route {
         /// A file whose first line is the password.
         #[arg(long)]
         password_file: Option<PathBuf>,
+        /// Accept only the certificate with this SHA-256 fingerprint, and require TLS.
+        #[arg(long, value_name = "SHA256")]
+        fingerprint: Option<listener::Fingerprint>,
+        /// The same for the first certificate in this PEM file.
+        #[arg(long, value_name = "FILE", conflicts_with = "fingerprint")]
+        certificate: Option<PathBuf>,
     },
     /// List the routes, without their passwords.
     List,
@@ -168,6 +174,7 @@ mod tests {
             "everpost queue drop 01234567 --yes",
             "everpost route set b.example smtps://me@relay.example --password-file f",
             "everpost route set * mx:",
+            "everpost route set * smtps://relay.example --certificate relay.pem",
             "everpost route list",
             "everpost route remove b.example --yes",
             "everpost route test a@b.example --from c@d.example",
@@ -178,6 +185,7 @@ mod tests {
             "everpost queue list --limit 0",
             "everpost queue list --state stuck",
             "everpost queue show",
+            "everpost route set * smtps://relay.example --fingerprint AB:CD",
             "everpost queue retry 01234567 --all",
         ] {
             assert!(Cli::try_parse_from(line.split(' ')).is_err(), "{line}");

@@ -1,6 +1,10 @@
 //! `everpost route`: how mail for other domains leaves.
 
+use std::io::Read;
+use std::path::Path;
+
 use admin_api::{self as api, Endpoint, endpoints};
+use listener::{Fingerprint, pem};
 
 use super::{Removable, Session};
 use crate::cli::{Password, Route};
@@ -36,7 +40,13 @@ impl Session {
                 domain,
                 route,
                 password_file,
+                fingerprint,
+                certificate,
             } => {
+                let route = match certificate.as_deref().map(fingerprint_of).transpose()?.or(fingerprint) {
+                    Some(pin) => with_pin(&route, pin)?,
+                    None => route,
+                };
                 let route = if lacks_password(&route) {
                     let password = crate::password::read(Password {
                         password: None,
@@ -100,6 +110,30 @@ impl Session {
     }
 }
 
+/// The fingerprint of the first certificate in a file.
+fn fingerprint_of(path: &Path) -> Result<Fingerprint, Failure> {
+    let unusable = |why: String| Failure::new(Exit::Usage, format!("cannot use {}: {why}", path.display()));
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(CERTIFICATE_BYTES_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| unusable(error.to_string()))?;
+    let chain = pem::certificates(&bytes).map_err(unusable)?;
+    let first = chain.first().ok_or_else(|| unusable("it is empty".to_owned()))?;
+    Ok(Fingerprint::of(first))
+}
+
+/// Bytes of a certificate file that are read at most.
+const CERTIFICATE_BYTES_MAX: u64 = 1 << 20;
+
+/// Appends a pin, in place of one that was copied with the route from `route list`.
+fn with_pin(route: &str, pin: Fingerprint) -> Result<String, Failure> {
+    if route == "mx:" {
+        let text = "only the certificate of a smart host can be pinned: give a route such as smtps://HOST";
+        return Err(Failure::new(Exit::Usage, text));
+    }
+    let unpinned = route.rsplit_once("?sha256=").filter(|(_, old)| !old.contains('@'));
+    Ok(format!("{}?sha256={pin}", unpinned.map_or(route, |(route, _)| route)))
+}
+
 /// Whether there is a user in a route, and no password.
 fn lacks_password(route: &str) -> bool {
     let login = route.split_once("://").and_then(|(_, rest)| rest.rsplit_once('@'));
@@ -124,6 +158,17 @@ fn with_password(route: &str, password: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_pin_replaces_an_earlier_one() {
+        let pin = Fingerprint::of(b"certificate");
+        for route in ["smtps://me@h", "smtps://me@h?sha256=AB:CD"] {
+            let pinned = with_pin(route, pin).unwrap();
+            assert_eq!(pinned, format!("smtps://me@h?sha256={pin}"));
+            assert!(lacks_password(&pinned));
+        }
+        assert!(with_pin("mx:", pin).is_err());
+    }
 
     #[test]
     fn a_password_is_asked_for_where_a_user_has_none() {

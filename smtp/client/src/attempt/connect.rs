@@ -55,7 +55,7 @@ impl Attempt<'_> {
             .and_then(|connected| connected.map_err(|error| error.to_string()));
         let mut stream = connected.map_err(|reason| Closed::Broken(Broken::NotConnected(reason)))?;
         let certificate = match server.security {
-            Security::Implicit | Security::StartTls => Certificate::Good,
+            Security::Implicit | Security::StartTls => server.pin.map_or(Certificate::Good, Certificate::Pinned),
             Security::Opportunistic => Certificate::Any,
         };
         if tls == Tls::Active {
@@ -110,6 +110,13 @@ impl Attempt<'_> {
                 Outcome::unreached(Status(4, 4, 1), format!("no connection to the server: {reason}"))
             }
             Closed::Broken(Broken::Io(reason)) => Outcome::later(Status(4, 4, 2), reason),
+            Closed::Broken(Broken::Handshake(error @ TlsError::NotPinned(_))) => Outcome::later(
+                Status(4, 7, 5),
+                format!("{error}; if the server has a new certificate, pin that with `everpost route set`"),
+            ),
+            Closed::Broken(Broken::Handshake(error)) if server.pin.is_some() => {
+                Outcome::later(Status(4, 7, 5), format!("TLS with {} failed: {error}", server.host))
+            }
             Closed::Broken(Broken::Handshake(error)) if require_tls && is_answer(&error) => {
                 Outcome::without_require_tls(&format!("the server's TLS is not good ({error})"))
             }
@@ -127,7 +134,7 @@ impl Attempt<'_> {
 /// Whether TLS itself said no, rather than the network.
 fn is_answer(error: &TlsError) -> bool {
     match error {
-        TlsError::Certificate(_) => true,
+        TlsError::Certificate(_) | TlsError::NotPinned(_) => true,
         TlsError::Handshake(error) => matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Other),
         TlsError::Timeout => false,
     }

@@ -159,6 +159,7 @@ async fn a_smart_host_takes_mail_for_every_domain_wherever_it_stands() {
             host: host.to_owned(),
             port: 2525,
             tls: RouteTls::Opportunistic,
+            pin: None,
             login: None,
         })
     };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use listener::ServerTls;
-use relay::{ClientTls, Fate, Login, Outcome, RelayClient, Route, RouteTls, SmartHost, Status};
+use relay::{ClientTls, Fate, Fingerprint, Login, Outcome, RelayClient, Route, RouteTls, SmartHost, Status};
 
 use super::support::{SENT, Server, World, envelope, expect, send_by, settings};
 
@@ -20,6 +20,7 @@ fn smart_host(tls: RouteTls, login: bool) -> Route {
         host: "mx.x.example".to_owned(),
         port: 25,
         tls,
+        pin: None,
         login: login.then(|| Login {
             user: "ann".to_owned(),
             password: "secret".to_owned(),
@@ -269,4 +270,43 @@ async fn a_fallback_to_clear_text_is_logged() {
     let log = std::fs::read_to_string(file.path()).unwrap();
     assert_eq!(log.matches("falling back to clear text queue_id=1").count(), 2, "{log}");
     assert!(log.contains("reason=\"454 not now\""), "{log}");
+}
+
+fn pinned(tls: RouteTls, pin: Fingerprint) -> Route {
+    let mut route = smart_host(tls, false);
+    if let Route::SmartHost(host) = &mut route {
+        host.pin = Some(pin);
+    }
+    route
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_pinned_certificate_gets_mail() {
+    let made = rcgen::generate_simple_self_signed(vec!["mx.x.example".to_owned()]).unwrap();
+    let server = Arc::new(ServerTls::from_pem(made.cert.der(), &made.signing_key.serialize_der()).unwrap());
+    let pin = Fingerprint::of(made.cert.der());
+    for tls in [RouteTls::Implicit, RouteTls::StartTls, RouteTls::Opportunistic] {
+        let offering = Server::default().offers("STARTTLS, REQUIRETLS");
+        let world = World::with(offering.with_tls(Arc::clone(&server), tls == RouteTls::Implicit));
+        assert_eq!(send(&world.client(), &pinned(tls, pin), false).await.fate, SENT);
+        // Neither a trusted issuer nor an open connection stands in for the pin.
+        let client = world.client_with(settings(), ClientTls::new(Some(made.cert.der())).unwrap());
+        assert_eq!(send(&client, &pinned(tls, pin), true).await.fate, SENT);
+        for require_tls in [false, true] {
+            let outcome = send(&client, &pinned(tls, Fingerprint::of(b"another")), require_tls).await;
+            expect(&outcome, Fate::Later, Status(4, 7, 5), &pin.to_string());
+        }
+        assert_eq!(world.was_told("MAIL"), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pinned_route_never_falls_back_to_clear_text() {
+    let failing = || Server::default().offers("STARTTLS");
+    for server in [Server::default(), failing(), failing().says("STARTTLS", "454 not now")] {
+        let world = World::with(server);
+        let route = pinned(RouteTls::Opportunistic, Fingerprint::of(b"any"));
+        assert_eq!(send(&world.client(), &route, false).await.fate, Fate::Later);
+        assert_eq!(world.was_told("MAIL"), 0);
+    }
 }
