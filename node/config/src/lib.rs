@@ -20,7 +20,7 @@ use core_types::limits::UPLINKS_MAX;
 use directory::PasswordCost;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
-pub use self::listen::Listen;
+pub use self::listen::{Listen, Selector};
 pub use self::log::Log;
 pub use self::review::Finding;
 
@@ -383,6 +383,9 @@ fn explain(error: &toml::de::Error, text: &str) -> String {
     let before = error.span().and_then(|span| text.get(..span.start));
     let line = before.and_then(|before| text.lines().nth(before.matches('\n').count()));
     let hint = line.unwrap_or_default().chars().find_map(|c| match c {
+        '`' if line.is_some_and(|line| line.trim_start().starts_with(c)) => {
+            Some("the line is a Markdown code fence: remove it".to_owned())
+        }
         '\u{2018}'..='\u{201f}' => Some(format!("the line has a typographic quote ({c}): replace it with \"")),
         _ if !c.is_ascii() && (c.is_whitespace() || values::is_invisible(c)) => Some(format!(
             "the line has a no-break space or an invisible character (U+{:04X}): type it again",
@@ -693,6 +696,7 @@ mod tests {
         for (bytes, cause) in [
             (SMALL.replace(" = ", "\u{a0}= ").into_bytes(), "U+00A0"),
             (SMALL.replace('"', "\u{201d}").into_bytes(), "typographic quote"),
+            (format!("```toml\n{SMALL}```\n").into_bytes(), "code fence"),
             (SMALL.replace("/srv", "~").into_bytes(), "not expanded"),
             (b"\n# B\xfcro".to_vec(), "line 2 is not UTF-8"),
             (vec![b'#'; 2 << 20], "too large"),

@@ -37,6 +37,72 @@ pub struct Listen {
     pub metrics: Option<SocketAddr>,
     /// An address of the LAN that one of the live nodes that name it holds (Linux).
     pub floating: Option<Ipv4Addr>,
+    /// The listeners that do not offer STARTTLS.
+    pub no_starttls: Vec<Selector>,
+}
+
+/// Selects among the listeners that can offer STARTTLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Selector {
+    /// Those of the service with this key.
+    Service(&'static str),
+    /// Those on this port.
+    Port(u16),
+    /// The one with this address.
+    Address(SocketAddr),
+}
+
+const STARTTLS_SERVICES: [&str; 5] = ["smtp", "submission", "lmtp", "imap", "pop3"];
+
+impl Selector {
+    pub(crate) fn matches(self, service: &str, address: SocketAddr) -> bool {
+        let is_selected = match self {
+            Self::Service(key) => key == service,
+            Self::Port(port) => port == address.port(),
+            Self::Address(own) => own == address,
+        };
+        is_selected && STARTTLS_SERVICES.contains(&service)
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let service = STARTTLS_SERVICES.into_iter().find(|key| key.eq_ignore_ascii_case(text));
+        match Entry::parse(text) {
+            Some(Entry::Port(port) | Entry::Everywhere(port)) => Some(Self::Port(port)),
+            Some(Entry::Address(address)) => Some(Self::Address(address)),
+            Some(Entry::Host(_)) | None => service.map(Self::Service),
+        }
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Service(key) => formatter.write_str(key),
+            Self::Port(port) => write!(formatter, "{port}"),
+            Self::Address(address) => write!(formatter, "{address}"),
+        }
+    }
+}
+
+impl Serialize for Selector {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+/// Reads a selector, a list of them, or a string of them with commas between.
+fn selectors<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Selector>, D::Error> {
+    let values = match toml::Value::deserialize(deserializer)? {
+        toml::Value::Array(values) => values,
+        value => vec![value],
+    };
+    let text = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let texts: Vec<String> = values.iter().map(text).collect();
+    let parse = |text: &str| {
+        let expected = &"smtp, submission, lmtp, imap or pop3, the port or address of such a listener, or a list";
+        Selector::parse(trim(text)).ok_or_else(|| de::Error::invalid_value(de::Unexpected::Str(text), expected))
+    };
+    texts.iter().flat_map(|text| text.split(',')).map(parse).collect()
 }
 
 impl Listen {
@@ -60,6 +126,14 @@ impl Listen {
     pub fn addresses(&self, service: &str) -> impl Iterator<Item = SocketAddr> {
         self.mail()
             .filter_map(move |(key, address)| (key == service).then_some(address))
+    }
+
+    /// Whether `no_starttls` selects this listener. It never selects one with implicit TLS.
+    #[must_use]
+    pub fn is_starttls_off(&self, service: &str, address: SocketAddr) -> bool {
+        self.no_starttls
+            .iter()
+            .any(|selector| selector.matches(service, address))
     }
 
     /// Whether `address` is `[::]` and has to leave IPv4 to another mail listener on its port. Otherwise the operating
@@ -113,6 +187,8 @@ struct Section {
     #[serde(deserialize_with = "single")]
     metrics: Entries,
     floating: Option<Ipv4Addr>,
+    #[serde(deserialize_with = "selectors", skip_serializing_if = "Vec::is_empty")]
+    no_starttls: Vec<Selector>,
 }
 
 const EVERYWHERE: &[IpAddr] = &[IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
@@ -142,6 +218,7 @@ impl From<Section> for Listen {
             additional,
             metrics: section.metrics.addresses(LOOPBACK).first().copied(),
             floating: section.floating,
+            no_starttls: section.no_starttls,
         }
     }
 }
@@ -163,6 +240,7 @@ impl From<Listen> for Section {
             pop3s: mail("pop3s"),
             metrics: single(listen.metrics),
             floating: listen.floating,
+            no_starttls: listen.no_starttls.clone(),
         }
     }
 }
@@ -335,6 +413,31 @@ mod tests {
             assert!(error.message().contains("\"[::1]:25\""), "{error}");
         }
         assert!(toml::from_str::<Listen>("cluster = [1, 2]").is_err());
+    }
+
+    #[test]
+    fn starttls_is_switched_off_by_service_port_or_address() {
+        let services = "smtp = '192.0.2.1:25'\nsubmission = ['192.0.2.1:587', '[::1]:2587']\nimaps = 993";
+        for (value, expected) in [
+            ("[]", vec![]),
+            ("'smtp'", vec![25]),
+            ("['SMTP', 2587]", vec![25, 2587]),
+            ("'submission, imap'", vec![587, 2587]),
+            ("['[::1]:2587', '[::1]:587', 993]", vec![2587]),
+        ] {
+            let read = listen(&format!("{services}\nno_starttls = {value}"));
+            let off = read
+                .mail()
+                .filter(|(service, address)| read.is_starttls_off(service, *address));
+            assert_eq!(off.map(|(_, address)| address.port()).collect::<Vec<_>>(), expected);
+            assert_eq!(listen(&toml::to_string(&read).unwrap()), read);
+        }
+        for value in ["true", "'imaps'", "[0]"] {
+            let error = toml::from_str::<Listen>(&format!("no_starttls = {value}")).unwrap_err();
+            assert!(error.message().contains("imap or pop3"), "{error}");
+        }
+        // Earlier versions refuse the key.
+        assert!(!toml::to_string(&listen(services)).unwrap().contains("no_starttls"));
     }
 
     #[test]

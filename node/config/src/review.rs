@@ -46,6 +46,7 @@ impl Config {
         let mut found = Vec::new();
         self.review_names(&mut found);
         self.review_listeners(&mut found);
+        self.review_starttls(&mut found);
         self.review_numbers(&mut found);
         if let Some(word) = self.log.unknown_level() {
             let message = format!(
@@ -156,6 +157,38 @@ impl Config {
         }
     }
 
+    fn review_starttls(&self, found: &mut Vec<Finding>) {
+        let (listen, key) = (&self.listen, "listen.no_starttls");
+        for selector in &listen.no_starttls {
+            if !listen
+                .mail()
+                .any(|(service, address)| selector.matches(service, address))
+            {
+                let message = format!("{selector} is not a listener that offers STARTTLS: correct or remove it");
+                found.push(Finding::warning(key, message));
+            }
+        }
+        for service in ["submission", "imap", "pop3"] {
+            let mut off = listen
+                .addresses(service)
+                .filter(|address| listen.is_starttls_off(service, *address));
+            let (address, who) = match self.plain_login {
+                PlainLogin::Never => (off.next(), "nobody"),
+                PlainLogin::Loopback => (off.find(|address| !address.ip().is_loopback()), "no other machine"),
+                PlainLogin::Always => continue,
+            };
+            let Some(address) = address else { continue };
+            let message = format!(
+                "{who} can log in to {service} on {address}, which has no TLS: offer STARTTLS there, or change \
+                 plain_login"
+            );
+            found.push(match self.plain_login {
+                PlainLogin::Never => Finding::error(key, message),
+                _ => Finding::warning(key, message),
+            });
+        }
+    }
+
     fn review_numbers(&self, found: &mut Vec<Finding>) {
         if !(1..=CACHE_MIB_MAX).contains(&self.index_cache_mib) {
             let message = format!(
@@ -207,6 +240,21 @@ mod tests {
     fn a_sensible_file_has_no_findings() {
         assert_eq!(review("", "imaps = 993\nlmtp = 24\nmetrics = 9080"), []);
         assert_eq!(review("", "imap = '10.0.0.1:143'\npop3 = '10.0.0.2:143'"), []);
+    }
+
+    #[test]
+    fn a_listener_without_a_way_to_log_in_is_found() {
+        let (never, local) = ("plain_login = 'never'", "imap = '127.0.0.1:143'\nno_starttls = 'imap'");
+        for (top, listen, severity) in [
+            (never, "no_starttls = 'smtp'", None),
+            ("", local, None),
+            (never, local, Some(Health::Error)),
+            ("", "submission = 587\nno_starttls = 587", Some(Health::Warning)),
+            ("", "imaps = 993\nno_starttls = 993", Some(Health::Warning)),
+        ] {
+            let expected = severity.map(|severity| (severity, "listen.no_starttls".to_owned()));
+            assert_eq!(review(top, listen), Vec::from_iter(expected), "{top} {listen}");
+        }
     }
 
     #[test]

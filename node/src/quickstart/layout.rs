@@ -350,6 +350,7 @@ impl Layout {
                 additional: Vec::new(),
                 metrics: at(80)?,
                 floating: None,
+                no_starttls: Vec::new(),
             },
             tls: Some(TlsFiles {
                 certificate: self.dir.join("tls").join("mail.pem"),
