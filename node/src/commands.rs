@@ -1,5 +1,6 @@
 //! Commands that work on this machine: making a node, joining a cluster, running.
 
+use std::io::{BufRead as _, Read as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -66,11 +67,24 @@ pub struct Joined {
 }
 
 /// Makes this machine a node of a cluster; one that was removed from it comes back with what it has. Can be repeated with the same token
-/// until it succeeds.
+/// until it succeeds. The token `-` is read from standard input, where the list of processes does not show it.
 ///
 /// # Errors
 /// [`Failure`].
 pub async fn node_join(config: &Config, token: &str) -> Result<Joined, Failure> {
+    let mut line = String::new();
+    let token = if token == "-" {
+        let read = std::io::stdin().lock().take(JOIN_MESSAGE_BYTES).read_line(&mut line);
+        read.map_err(|error| {
+            Failure::new(
+                Exit::Usage,
+                format!("cannot read the token from standard input: {error}"),
+            )
+        })?;
+        line.as_str()
+    } else {
+        token
+    };
     let parsed = parse_token(token)?;
     let disk = open(config)?;
     let is_back = former(&disk, &parsed).is_some();

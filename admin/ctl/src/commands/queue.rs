@@ -314,7 +314,9 @@ fn plan(pages: &[(api::QueueSearch, api::QueuePage)], total: u64) -> String {
          notified"
     )];
     let entries = pages.iter().flat_map(|(_, page)| &page.entries).take(PLAN_ENTRIES);
-    lines.extend(entries.map(|entry| format!("  {}  <{}> to {}", entry.id, entry.from, recipients(entry))));
+    lines.extend(
+        entries.map(|entry| output::visible(&format!("  {}  <{}> to {}", entry.id, entry.from, recipients(entry)))),
+    );
     if total > PLAN_ENTRIES as u64 {
         lines.push(format!("  and {} more", total - PLAN_ENTRIES as u64));
     }
@@ -398,14 +400,17 @@ fn print_entry(entry: &api::QueueEntry, now: u64) {
         facts.push(("sender", "was notified of the delay".to_owned()));
     }
     for (name, value) in facts {
-        output::line(&format!("  {name:<13} {value}"));
+        output::line(&output::visible(&format!("  {name:<13} {value}")));
     }
     for recipient in &entry.recipients {
         let reply = recipient
             .reply
             .as_ref()
             .map_or_else(String::new, |reply| format!(": {reply}"));
-        output::line(&format!("  {} {}{reply}", recipient.address, recipient.state));
+        output::line(&output::visible(&format!(
+            "  {} {}{reply}",
+            recipient.address, recipient.state
+        )));
     }
     output::line("");
 }
