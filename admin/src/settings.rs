@@ -43,6 +43,7 @@ pub(crate) async fn set(
             return Err(AdminError::new(Kind::NoSuchObject, text));
         }
     }
+    crate::routes::check_level(&context, &name, value.as_deref()).await?;
     change(&context, DirectoryOp::SetSetting { name, value }).await
 }
 

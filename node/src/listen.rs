@@ -105,8 +105,9 @@ impl Binding {
                 continue;
             };
             tracing::debug!(service, %address, "listening");
+            let has_tls = !self.cluster.config.listen.is_starttls_off(service, address);
             let listening = Listening {
-                tls: Some(Arc::clone(&self.tls)),
+                tls: has_tls.then(|| Arc::clone(&self.tls)),
                 implicit_tls,
                 plain_login,
             };

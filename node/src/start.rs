@@ -153,11 +153,13 @@ impl Node {
             let (certificate, floating) = (Arc::clone(&certificate), Arc::clone(&floating));
             move |now| certificate.checks(now).into_iter().chain(floating.check()).collect()
         };
+        let served = Arc::clone(&certificate);
         let backend = Arc::new(Backend {
             cluster: Arc::clone(&cluster),
             egress: Arc::new(Egress::new(&cluster)?),
             queue_counters: Arc::default(),
             host_checks: Box::new(host_checks),
+            certificate: Box::new(move || served.status()),
         });
         Ok(Self {
             cluster,
@@ -190,6 +192,7 @@ impl Node {
         if cluster.config.has_role(Role::Front) {
             let tls = tls::server_tls(&cluster.config, cluster.disk.as_ref())
                 .map_err(|error| StartError::Certificate(error.to_string()))?;
+            self.certificate.serve(&tls);
             listen::bind_all(cluster, &tls, &mut self.listeners).await?;
             if let Some(files) = cluster.config.tls.clone() {
                 let worker = cluster.workers.register("certificate");

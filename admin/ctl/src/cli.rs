@@ -306,7 +306,7 @@ pub enum Node {
     ///
     /// A removed node can rejoin with its data directory to merge data that only it has. It must then be removed again.
     Join {
-        /// The token printed by `everpost node add`.
+        /// The token printed by `everpost node add`, or `-` to read it from standard input.
         #[arg(long)]
         token: String,
     },

@@ -34,6 +34,8 @@ pub struct Backend {
     pub queue_counters: Arc<queue::Counters>,
     /// Health checks of what only the binary runs: the certificate for clients and the floating address.
     pub host_checks: Box<dyn Fn(UnixMillis) -> Vec<Check> + Send + Sync>,
+    /// The certificate that clients get.
+    pub certificate: Box<dyn Fn() -> Option<api::CertificateStatus> + Send + Sync>,
 }
 
 #[async_trait]
@@ -123,6 +125,7 @@ impl admin::Node for Backend {
             queue: queue.entries(),
             queue_status: queue_status(&queue, self.queue_counters.counts(), now),
             spool: cluster.store.spool().status().messages,
+            certificate: (self.certificate)(),
             checks,
         })
     }

@@ -48,6 +48,7 @@ fn status() -> Status {
             ..QueueStatus::default()
         },
         spool: 0,
+        certificate: None,
         checks: Vec::new(),
     }
 }
