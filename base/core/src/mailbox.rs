@@ -197,8 +197,8 @@ pub enum MailboxNameError {
     /// A level of `.` or `..`, which some clients would take for a path.
     #[error("a level of a mailbox name must not be \".\" or \"..\"")]
     DotLevel,
-    /// A control character, or `*` or `%`, which no pattern could name.
-    #[error("a mailbox name must not hold control characters, \"*\" or \"%\"")]
+    /// A control character, a line or paragraph separator, or a byte order mark.
+    #[error("a mailbox name must not hold control characters")]
     BadCharacter,
 }
 
@@ -219,7 +219,7 @@ impl MailboxName {
         }
         if text
             .chars()
-            .any(|c| c.is_control() || matches!(c, '*' | '%' | '\u{2028}' | '\u{2029}' | '\u{FEFF}'))
+            .any(|c| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{FEFF}'))
         {
             return Err(MailboxNameError::BadCharacter);
         }
@@ -252,6 +252,12 @@ impl MailboxName {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// The feature level that a node needs to decode this name. Below level 3 it refuses `%` and `*`.
+    #[must_use]
+    pub fn feature_level(&self) -> u32 {
+        if self.0.contains(['%', '*']) { 3 } else { 1 }
     }
 
     /// The name one level up; `None` at the top.
@@ -314,11 +320,18 @@ mod tests {
     }
 
     #[test]
-    fn names_that_look_like_paths_or_patterns_are_refused() {
+    fn names_that_look_like_paths_or_hold_control_characters_are_refused() {
         for name in [
-            "", "/", "a//b", "/a", "a/", "..", "a/../b", "./a", "a\0b", "a\r\nb", "a*", "%", "\u{7f}",
+            "", "/", "a//b", "/a", "a/", "..", "a/../b", "./a", "a\0b", "a\r\nb", "\u{7f}",
         ] {
             assert!(MailboxName::parse(name).is_err(), "{name:?}");
+        }
+    }
+
+    #[test]
+    fn names_with_wildcards_need_level_3() {
+        for (name, level) in [("50% off", 3), ("a/*", 3), ("%", 3), ("50 off", 1)] {
+            assert_eq!(MailboxName::parse(name).unwrap().feature_level(), level, "{name}");
         }
     }
 

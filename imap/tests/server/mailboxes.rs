@@ -296,3 +296,43 @@ async fn recursivematch_lists_a_parent_only_for_children_that_are_not_listed() {
         assert_eq!(answer, format!("* LIST {listed}\nTAG OK LIST completed\n"));
     }
 }
+
+#[tokio::test]
+async fn imap_mailbox_wildcard() {
+    let server = Server::new().await;
+    let mut client = server.login().await;
+    server.store.groups.set_level(2);
+    for command in [r#"CREATE "50% off""#, r#"RENAME Junk "*""#, r#"SUBSCRIBE "%""#] {
+        let answer = client.command(command).await;
+        assert!(
+            answer.starts_with("TAG NO") && answer.contains("everpost cluster upgrade"),
+            "{answer}"
+        );
+    }
+    client.fails(r#"SELECT "50% off""#, "NO [NONEXISTENT]").await;
+
+    server.store.groups.set_level(3);
+    client.ok(r#"CREATE "50% off/* Urgent""#).await;
+    client.ok(r#"CREATE "500 off/other""#).await;
+    client.ok(r#"SUBSCRIBE "50% off/* Urgent""#).await;
+    client.append(r#""50% off/* Urgent""#, b"x").await;
+    // The reference is literal. In the pattern they are wildcards, which match themselves too.
+    assert_eq!(
+        client.ok(r#"LIST "50% off/" % RETURN (STATUS (MESSAGES))"#).await,
+        "* LIST (\\HasNoChildren) \"/\" \"50% off/* Urgent\"\n* STATUS \"50% off/* Urgent\" (MESSAGES 1)\n\
+         TAG OK LIST completed\n"
+    );
+    let answer = client.ok(r#"LIST "" "50% off""#).await;
+    assert!(
+        answer.contains("\"50% off\"\n") && answer.contains("\"500 off\"\n"),
+        "{answer}"
+    );
+    let answer = client.ok(r#"LSUB "" "5*""#).await;
+    assert!(answer.starts_with("* LSUB () \"/\" \"50% off/* Urgent\"\n"), "{answer}");
+    // In other commands they are no wildcards.
+    client.fails(r#"DELETE "*""#, "NO [NONEXISTENT]").await;
+    client.ok(r#"RENAME "50% off" "*""#).await;
+    client.ok(r#"DELETE "*""#).await;
+    assert!(client.ok(r#"SELECT "*/* Urgent""#).await.contains("* 1 EXISTS"));
+    client.ok(r#"SELECT "500 off/other""#).await;
+}

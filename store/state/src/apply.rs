@@ -13,6 +13,7 @@ mod expunge;
 mod flags;
 mod group;
 mod idempotency;
+mod keywords;
 mod mailboxes;
 mod merge;
 mod merge_queue;
@@ -357,6 +358,12 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         MailboxOp::Relocate(step) => relocation::apply(tx, step),
         MailboxOp::TakeOver { island, revision } => take_over::apply(tx, island, *revision),
         MailboxOp::ChangeRecords(batch) => records::apply(tx, batch),
+        MailboxOp::DropKeywords {
+            account,
+            mailbox,
+            keywords,
+            since,
+        } => keywords::apply_drop(tx, *account, *mailbox, keywords, *since),
     }
 }
 

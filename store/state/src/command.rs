@@ -7,8 +7,8 @@ pub use properties::Properties;
 pub use sites::SiteOp;
 
 use core_types::{
-    AccountId, Address, BlobId, Domain, EmailId, Flags, GroupId, Incarnation, MailboxGuid, MailboxName, MessageGuid,
-    ModSeq, NodeId, OpId, QueueId, SiteId, UnixMillis,
+    AccountId, Address, BlobId, Domain, EmailId, Flags, GroupId, Incarnation, Keyword, MailboxGuid, MailboxName,
+    MessageGuid, ModSeq, NodeId, OpId, QueueId, SiteId, UnixMillis,
 };
 use serde::{Deserialize, Serialize};
 
@@ -339,6 +339,19 @@ pub enum MailboxOp {
     },
     /// Writes and deletes records of an account, all or none.
     ChangeRecords(RecordBatch),
+    /// Removes keywords that no message has from a mailbox's list. The proposer has read the messages. Only the later
+    /// changes are checked here, and the op is refused if they are more than
+    /// [`core_types::limits::MESSAGES_PER_OP_MAX`].
+    DropKeywords {
+        /// The account.
+        account: AccountId,
+        /// The mailbox.
+        mailbox: MailboxGuid,
+        /// The keywords. Those that a message changed after `since` has stay.
+        keywords: Vec<Keyword>,
+        /// The mailbox's HIGHESTMODSEQ before the proposer read the messages.
+        since: ModSeq,
+    },
 }
 
 /// What to do with flags.

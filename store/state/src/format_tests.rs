@@ -226,3 +226,13 @@ fn logs_of_records_replay_to_their_digests() {
     ];
     assert!(expected.iter().all(|space| spaces.contains(&(*space as u8))));
 }
+
+#[test]
+fn the_log_of_level_3_replays_to_its_digests() {
+    let (path, mut spaces) = (
+        format!("{}/logs/mailbox/keywords.txt", fixtures::v3!().0),
+        BTreeSet::new(),
+    );
+    replay(Path::new(&path), MachineKind::Mailbox, &mut spaces);
+    assert!(spaces.contains(&(Space::IslandFlags as u8)));
+}

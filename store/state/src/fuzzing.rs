@@ -122,6 +122,12 @@ mod tests {
                 to: name("d"),
                 new_guid: MailboxGuid([4; 16]),
             },
+            MailboxOp::DropKeywords {
+                account,
+                mailbox: MailboxGuid([1; 16]),
+                keywords: Vec::from_iter(Keyword::parse("Work")),
+                since: ModSeq(2),
+            },
         ]
     }
 

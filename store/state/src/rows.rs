@@ -86,7 +86,7 @@ pub struct MailboxRow {
     pub deleted_count: u32,
     /// Octets of its messages.
     pub size_bytes: u64,
-    /// Every keyword that one of its messages ever had, in order.
+    /// The keywords of its messages, and unused ones until [`crate::MailboxOp::DropKeywords`], in order.
     pub keywords: Vec<Keyword>,
     /// The greatest MODSEQ at which a message vanished that is not remembered any more; 0 when all are. Who asks for the
     /// changes since an older one has to take every UID that is not there for vanished.

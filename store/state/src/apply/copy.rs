@@ -39,6 +39,7 @@ pub(crate) fn apply_copy(
             return refuse(Refusal::AlreadyExists);
         }
         let copy = messages::enter(tx, account, to, &Entering::again(original, guid))?;
+        messages::note_first_flags(tx, account, &copy)?;
         blobs::refer(tx, original.blob, &[], &[])?;
         uids.push((original.uid, copy.uid));
     }

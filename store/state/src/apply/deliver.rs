@@ -73,6 +73,7 @@ fn deliver_to(tx: &mut Tx<'_>, delivery: &Delivery, target: &DeliveryTarget) -> 
         flags,
     };
     let row = messages::enter(tx, *account, mailbox, &entering)?;
+    messages::note_first_flags(tx, *account, &row)?;
     blobs::refer(tx, message.blob, &delivery.receipts.nodes, &message.structure)?;
     let uid_validity = tx.mailbox(*account, mailbox)?.uid_validity;
     Ok(Placed {

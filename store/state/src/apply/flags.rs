@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use core_types::{AccountId, Flags, MailboxGuid, MessageGuid, ModSeq};
 
-use crate::apply::messages;
 use crate::apply::tx::{Halt, Tx};
+use crate::apply::{keywords, messages};
 use crate::command::FlagChange;
 use crate::outcome::Outcome;
 use crate::{island, keys};
@@ -27,9 +27,9 @@ pub(crate) fn apply(
     let row = tx.mailbox(account, mailbox)?;
     let keywords = match change {
         FlagChange::Remove => row.keywords.clone(),
-        FlagChange::Replace | FlagChange::Add => messages::keywords_with(row, flags)?,
+        FlagChange::Replace | FlagChange::Add => keywords::with(row, flags)?,
     };
-    let flags = messages::spelled(&keywords, flags);
+    let flags = keywords::spelled(&keywords, flags);
 
     let (mut modified, mut missing) = (Vec::new(), Vec::new());
     let mut seen = BTreeSet::new();

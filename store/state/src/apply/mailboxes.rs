@@ -2,7 +2,7 @@
 //!
 //! A deleted mailbox's row becomes a tombstone, and its messages stay where they stand until `Prune` lets go of both, so
 //! that deleting costs the same however many there are. Renaming INBOX does move its messages, and is refused beyond
-//! `MESSAGES_PER_OP_MAX` of them.
+//! `MESSAGES_PER_OP_MAX` of them; the IMAP server then moves them in steps.
 
 use core_types::limits::{DELIVERY_MEMORY, MAILBOXES_PER_ACCOUNT_MAX, MESSAGES_PER_OP_MAX, RETENTION};
 use core_types::{AccountId, MailboxGuid, MailboxName, ModSeq, Uid};

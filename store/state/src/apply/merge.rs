@@ -13,7 +13,9 @@ use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid, ModSeq
 
 use crate::apply::messages::Entering;
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{account, blobs, expunge, mailboxes, merge_records, messages, millis, recovery, relocation};
+use crate::apply::{
+    account, blobs, expunge, keywords, mailboxes, merge_records, messages, millis, recovery, relocation,
+};
 use crate::group;
 use crate::island::{IslandAccount, IslandId, IslandMailbox, IslandMessage, Place, place};
 use crate::keys::{self, Space};
@@ -466,7 +468,7 @@ impl Merge<'_> {
             true => row.flags.clone(),
             false => merged(&theirs.fork_flags, &row.flags, &theirs.row.flags),
         };
-        let flags = known_flags(tx, account, mailbox, &flags)?;
+        let flags = keywords::merge(tx, account, mailbox, &flags)?;
         // Also where they come out as they were: somebody may have been told otherwise.
         messages::set_flags(tx, account, mailbox, &row, flags)
     }
@@ -580,25 +582,6 @@ fn merged(fork: &Flags, ours: &Flags, theirs: &Flags) -> Flags {
     flags
 }
 
-/// The flags as a mailbox can hold them: keywords beyond its limit are left out.
-fn known_flags(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, flags: &Flags) -> Result<Flags, Halt> {
-    let row = tx.mailbox(account, mailbox)?;
-    match messages::keywords_with(row, flags) {
-        Ok(keywords) => {
-            let flags = messages::spelled(&keywords, flags);
-            row.keywords = keywords;
-            Ok(flags)
-        }
-        Err(_) => {
-            let mut known = flags.clone();
-            known
-                .keywords
-                .retain(|keyword| row.keywords.binary_search(keyword).is_ok());
-            Ok(messages::spelled(&row.keywords.clone(), &known))
-        }
-    }
-}
-
 /// Puts a message into a mailbox, under a UID that it has or the next one. Where there is none left, it is retained.
 fn put(
     tx: &mut Tx<'_>,
@@ -607,7 +590,7 @@ fn put(
     row: &MessageRow,
     uid: Option<Uid>,
 ) -> Result<(), Halt> {
-    let flags = known_flags(tx, account, mailbox, &row.flags)?;
+    let flags = keywords::merge(tx, account, mailbox, &row.flags)?;
     let row = MessageRow { flags, ..row.clone() };
     let entering = Entering::again(&row, row.guid);
     let entered = match uid {

@@ -3,12 +3,13 @@
 //!
 //! Not here: the blob's references, the memory of GUIDs that went, what is retained.
 
-use core_types::limits::{DELIVERY_MEMORY, KEYWORDS_PER_MAILBOX_MAX, MESSAGES_PER_OP_MAX};
-use core_types::{AccountId, BlobId, EmailId, Flags, Keyword, MailboxGuid, MessageGuid, Uid, UnixMillis};
+use core_types::limits::{DELIVERY_MEMORY, MESSAGES_PER_OP_MAX};
+use core_types::{AccountId, BlobId, EmailId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
 
-use crate::apply::millis;
 use crate::apply::tx::{self, Halt, Tx, refuse};
+use crate::apply::{keywords, millis};
 use crate::digest;
+use crate::island::SharedFlagsRow;
 use crate::keys;
 use crate::lanes;
 use crate::manifest;
@@ -82,8 +83,8 @@ pub(crate) fn enter_at(
     let save_date = tx.time;
     tx.account(account)?;
     let row = tx.mailbox(account, mailbox)?;
-    let keywords = keywords_with(row, message.flags)?;
-    let flags = spelled(&keywords, message.flags);
+    let keywords = keywords::with(row, message.flags)?;
+    let flags = keywords::spelled(&keywords, message.flags);
     row.keywords = keywords;
     row.uid_next = row.uid_next.max(Uid(uid.0.saturating_add(1)));
     let name = row.name.clone();
@@ -182,32 +183,17 @@ pub(crate) fn set_flags(
     Ok(())
 }
 
-/// The mailbox's keywords once it has these flags too.
-pub(crate) fn keywords_with(row: &MailboxRow, flags: &Flags) -> Result<Vec<Keyword>, Refusal> {
-    let mut keywords = row.keywords.clone();
-    for keyword in &flags.keywords {
-        if let Err(place) = keywords.binary_search(keyword) {
-            keywords.insert(place, keyword.clone());
-        }
+/// On an island, for a new message that the trunk may add by the same op: notes its first flags. The merge would take
+/// them for a change by the trunk, and restore those that a client has cleared on the island.
+pub(crate) fn note_first_flags(tx: &mut Tx<'_>, account: AccountId, message: &MessageRow) -> Result<(), Halt> {
+    if let Some(op) = tx.shared.filter(|_| tx.level >= 3 && !message.flags.is_empty()) {
+        let (touched, set) = (message.flags.clone(), message.flags.clone());
+        tx.put(
+            keys::island_flags(account, message.guid),
+            &SharedFlagsRow { op, touched, set },
+        )?;
     }
-    if keywords.len() > KEYWORDS_PER_MAILBOX_MAX {
-        return Err(Refusal::Limit("KEYWORDS_PER_MAILBOX_MAX".to_owned()));
-    }
-    Ok(keywords)
-}
-
-/// The flags with keywords spelled as the mailbox first had them.
-pub(crate) fn spelled(keywords: &[Keyword], flags: &Flags) -> Flags {
-    let spell = |keyword: &Keyword| {
-        let known = keywords
-            .binary_search(keyword)
-            .ok()
-            .and_then(|place| keywords.get(place));
-        known.unwrap_or(keyword).clone()
-    };
-    let mut spelled = Flags::system(flags.system);
-    spelled.keywords = flags.keywords.iter().map(spell).collect();
-    spelled
+    Ok(())
 }
 
 #[derive(Clone, Copy)]

@@ -5,6 +5,7 @@ mod directory_nodes;
 mod edges;
 mod group;
 mod histories;
+mod keywords;
 mod model;
 mod queue;
 mod queue_islands;
@@ -65,6 +66,11 @@ impl Group {
             quota_bytes: None,
         });
         group
+    }
+
+    pub(super) fn at_level(mut self, level: u32) -> Self {
+        self.applied(Op::Group(GroupOp::FeatureLevel { level }));
+        self
     }
 
     pub(super) fn run(&mut self, command: &Command) -> Applied {
@@ -506,6 +512,55 @@ fn who_names_a_mailbox_means_the_one_that_has_the_name() {
     }
     assert_eq!(group.names(), ["INBOX", "b"]);
     group.done(delete("b"));
+}
+
+#[test]
+fn every_op_that_carries_a_name_with_a_wildcard_needs_level_3() {
+    let (account, mailbox, guid) = (ANN, INBOX, mailbox(2));
+    for (text, level) in [("a", 1), ("50% off", 3), ("a/*", 3)] {
+        let name = || name_of(text);
+        let rename = |name, to| MailboxOp::RenameNamed {
+            account,
+            mailbox,
+            name,
+            to,
+            new_guid: guid,
+        };
+        for op in [
+            MailboxOp::CreateAccount {
+                account,
+                inbox: mailbox,
+                mailboxes: vec![(name(), guid, None)],
+                quota_bytes: None,
+            },
+            MailboxOp::CreateMailbox {
+                account,
+                name: name(),
+                guid,
+                special_use: None,
+            },
+            MailboxOp::RenameMailbox {
+                account,
+                mailbox,
+                to: name(),
+                new_guid: guid,
+            },
+            rename(name(), name_of("b")),
+            rename(name_of("b"), name()),
+            MailboxOp::DeleteNamed {
+                account,
+                mailbox,
+                name: name(),
+            },
+            MailboxOp::Subscribe {
+                account,
+                name: name(),
+                subscribed: false,
+            },
+        ] {
+            assert_eq!(Op::Mailbox(op.clone()).level(), level, "{op:?}");
+        }
+    }
 }
 
 #[test]

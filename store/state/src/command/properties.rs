@@ -2,7 +2,7 @@
 //!
 //! No match here has a wildcard arm, so a new op does not compile until it is classified.
 
-use core_types::Flags;
+use core_types::{Flags, MailboxName};
 
 use super::{DirectoryOp, GroupOp, MailboxOp, Op, Receipts};
 use crate::records::{self, MergePolicy};
@@ -38,6 +38,12 @@ const PLAIN: Properties<'static> = Properties {
     may_take_long: false,
     receipts: None,
 };
+
+impl Properties<'_> {
+    const fn at_level(self, level: u32) -> Self {
+        Self { level, ..self }
+    }
+}
 
 impl Op {
     /// The feature level that the cluster must have before this op is proposed.
@@ -117,6 +123,9 @@ impl DirectoryOp {
 }
 
 impl MailboxOp {
+    /// The feature level of [`Self::DropKeywords`].
+    pub const DROP_KEYWORDS_LEVEL: u32 = 3;
+
     fn properties(&self) -> Properties<'_> {
         let quorum = PLAIN;
         let island = Properties {
@@ -128,7 +137,8 @@ impl MailboxOp {
             | Self::CountRecipients { .. }
             | Self::StageIsland { .. }
             | Self::MergeQueue { .. } => quorum,
-            Self::CreateAccount { .. } => Properties {
+            Self::CreateAccount { mailboxes, .. } => Properties {
+                level: level_of(mailboxes.iter().map(|(name, ..)| name)),
                 brings_account: true,
                 ..quorum
             },
@@ -140,19 +150,21 @@ impl MailboxOp {
                 may_take_long: true,
                 ..quorum
             },
-            Self::Copy { .. }
-            | Self::Move { .. }
-            | Self::CreateMailbox { .. }
-            | Self::RenameMailbox { .. }
-            | Self::RenameNamed { .. }
-            | Self::Subscribe { .. }
-            | Self::Show { .. }
-            | Self::ShareQueue
-            | Self::TakeOver { .. } => island,
+            Self::Copy { .. } | Self::Move { .. } | Self::Show { .. } | Self::ShareQueue | Self::TakeOver { .. } => {
+                island
+            }
+            Self::CreateMailbox { name, .. } | Self::RenameMailbox { to: name, .. } | Self::Subscribe { name, .. } => {
+                island.at_level(name.feature_level())
+            }
+            Self::RenameNamed { name, to, .. } => island.at_level(level_of([name, to])),
+            Self::DeleteNamed { name, .. } => Properties {
+                allowed_on_full_disk: true,
+                ..island.at_level(name.feature_level())
+            },
+            Self::DropKeywords { .. } => island.at_level(Self::DROP_KEYWORDS_LEVEL),
             // Mail that leaves the queue frees space, too.
             Self::Expunge { .. }
             | Self::DeleteMailbox { .. }
-            | Self::DeleteNamed { .. }
             | Self::AttemptStarted { .. }
             | Self::AttemptFinished { .. }
             | Self::Postpone { .. }
@@ -207,4 +219,10 @@ impl MailboxOp {
             },
         }
     }
+}
+
+/// The feature level that a node needs to decode these names. Ops that carry encoded rows, for a merge or an account
+/// move, need no such check: a name is in a row only after the cluster has reached its level.
+fn level_of<'a>(names: impl IntoIterator<Item = &'a MailboxName>) -> u32 {
+    names.into_iter().map(MailboxName::feature_level).max().unwrap_or(1)
 }

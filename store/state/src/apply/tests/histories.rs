@@ -58,7 +58,7 @@ fn flags(bits: u8) -> Flags {
 }
 
 const NAMES: [&str; 12] = [
-    "INBOX", "a", "b", "c", "a/b", "a/b/c", "b/a", "INBOX/x", "ab", "c/d/e", "a/x", "b/a/b/c",
+    "INBOX", "a", "b", "c", "a/b", "a/b/c", "b/a", "INBOX/x", "ab", "c/50%/*", "a/x", "b/a/b/c",
 ];
 
 impl Draft {
@@ -113,7 +113,8 @@ impl Draft {
         };
         let name = name_of(NAMES[usize::from(self.name)]);
         match self.kind {
-            0..36 => self.deliver(from),
+            0..32 => self.deliver(from),
+            32..36 => self.drop_keywords(model, from),
             36..54 => MailboxOp::StoreFlags {
                 account,
                 mailbox: from,
@@ -178,6 +179,23 @@ impl Draft {
             },
             _ if self.choice < 80 => MailboxOp::RemoveAccount { account },
             _ => self.deliver(to),
+        }
+    }
+
+    /// As proposed after a read of the messages at an earlier MODSEQ.
+    fn drop_keywords(&self, model: &Model, mailbox: MailboxGuid) -> MailboxOp {
+        let mut boxes = model.accounts.values().flat_map(|owner| &owner.boxes);
+        let (mut unused, mut since) = (flags(u8::MAX), ModSeq(0));
+        if let Some(each) = boxes.find(|each| each.guid == mailbox) {
+            since = ModSeq(each.modseq.saturating_sub(u64::from(self.choice % 8)));
+            let read = each.messages.iter().filter(|row| row.modseq <= since);
+            read.for_each(|row| unused.remove(&row.flags));
+        }
+        MailboxOp::DropKeywords {
+            account: self.account(),
+            mailbox,
+            keywords: unused.keywords.into_iter().collect(),
+            since,
         }
     }
 
@@ -310,6 +328,7 @@ fn compare_mailbox(reader: &Reader<'_>, row: &MailboxRow, expected: &Box_) -> Re
             .iter()
             .all(|message| message.flags.keywords.iter().all(|word| row.keywords.contains(word)))
     );
+    prop_assert!(row.keywords.iter().eq(&expected.keywords), "{:?}", row.keywords);
     let mut sum = digest::Digest::default();
     for message in &wanted {
         digest::add(
@@ -491,7 +510,7 @@ proptest! {
 
     #[test]
     fn random_histories_show_what_the_model_shows(drafts in prop::collection::vec(draft(), 100..300)) {
-        let mut group = Group::with_ann();
+        let mut group = Group::with_ann().at_level(FEATURE_LEVEL);
         let mut model = Model { time: START.0, ..Model::default() };
         model.apply(&MailboxOp::CreateAccount { account: ANN, inbox: INBOX, mailboxes: vec![], quota_bytes: None });
         let mut watch = Watch::default();

@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity, UnixMillis};
+use core_types::{
+    AccountId, Flags, Keyword, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity, UnixMillis,
+};
 
 use crate::command::{Delivery, FlagChange, MailboxOp};
 use crate::outcome::{Outcome, Placed, Refusal};
@@ -18,6 +20,7 @@ pub(super) struct Box_ {
     pub(super) uid_next: u32,
     pub(super) modseq: u64,
     pub(super) messages: Vec<MessageRow>,
+    pub(super) keywords: BTreeSet<Keyword>,
     /// (MODSEQ, UID, GUID) of each that left.
     pub(super) vanished: Vec<(u64, u32, MessageGuid)>,
 }
@@ -52,6 +55,7 @@ impl Box_ {
         row.uid = Uid(uid);
         row.modseq = ModSeq(self.modseq);
         row.save_date = UnixMillis(time);
+        self.keywords.extend(row.flags.keywords.clone());
         self.messages.push(row);
         Uid(uid)
     }
@@ -84,6 +88,23 @@ impl Account {
             .ok_or(Refusal::NoSuchMailbox)
     }
 
+    fn drop_keywords(&mut self, mailbox: MailboxGuid, dropped: &[Keyword]) -> Answer {
+        let place = self.place(mailbox)?;
+        let Box_ { keywords, messages, .. } = &mut self.boxes[place];
+        let is_used = |word: &Keyword| messages.iter().any(|row| row.flags.keywords.contains(word));
+        keywords.retain(|word| is_used(word) || !dropped.contains(word));
+        Ok(Outcome::Done)
+    }
+
+    fn subscribe(&mut self, name: &MailboxName, subscribed: bool) -> Outcome {
+        if subscribed {
+            self.subscriptions.insert(name.to_string());
+        } else {
+            self.subscriptions.remove(name.as_str());
+        }
+        Outcome::Done
+    }
+
     fn has_name(&self, name: &str) -> bool {
         self.boxes.iter().any(|each| each.name == name)
     }
@@ -103,6 +124,7 @@ impl Account {
             uid_next: 1,
             modseq: 1,
             messages: vec![],
+            keywords: BTreeSet::new(),
             vanished: vec![],
         });
     }
@@ -218,15 +240,13 @@ impl Model {
                 account,
                 name,
                 subscribed,
-            } => {
-                let owner = self.account(*account)?;
-                if *subscribed {
-                    owner.subscriptions.insert(name.to_string());
-                } else {
-                    owner.subscriptions.remove(name.as_str());
-                }
-                Ok(Outcome::Done)
-            }
+            } => Ok(self.account(*account)?.subscribe(name, *subscribed)),
+            MailboxOp::DropKeywords {
+                account,
+                mailbox,
+                keywords,
+                ..
+            } => self.account(*account)?.drop_keywords(*mailbox, keywords),
             other => panic!("not modelled: {other:?}"),
         }
     }
@@ -488,6 +508,7 @@ fn store(
             FlagChange::Remove => wanted.remove(flags),
         }
         if wanted != row.flags {
+            each.keywords.extend(wanted.keywords.clone());
             row.flags = wanted;
             row.modseq = ModSeq(next);
             each.modseq = next;

@@ -93,6 +93,43 @@ fn a_flag_that_was_taken_back_on_the_island_is_gone() {
 }
 
 #[test]
+fn a_first_flag_of_a_new_message_that_was_cleared_on_the_island_is_gone_from_level_3() {
+    let both = Flags::SEEN | Flags::FLAGGED;
+    let MailboxOp::Deliver(mut append) = delivery(2, INBOX) else {
+        panic!()
+    };
+    append.targets[0].flags = Flags::system(both);
+    let seed = [7; 16];
+    let copy = MailboxOp::Copy {
+        account: ANN,
+        from: INBOX,
+        to: INBOX,
+        messages: vec![message(1)],
+        seed,
+    };
+    for (op, guid) in [
+        (MailboxOp::Deliver(append), message(2)),
+        (copy, message(1).derive(&seed)),
+    ] {
+        let clear = Op::Mailbox(MailboxOp::StoreFlags {
+            account: ANN,
+            mailbox: INBOX,
+            messages: vec![guid],
+            change: FlagChange::Remove,
+            flags: Flags::system(Flags::SEEN),
+            unchanged_since: None,
+        });
+        let (tail, own) = ([Op::Mailbox(op)], [clear]);
+        // Level 2 must keep its result.
+        for (level, committed, expected) in [(3, 0, Flags::FLAGGED), (3, 1, Flags::FLAGGED), (2, 1, both)] {
+            let (trunk, _) = merged(&with_flags(both).at_level(level), &tail, committed, &own);
+            let (_, row) = trunk.reader().message_by_guid(ANN, guid).unwrap().unwrap();
+            assert_eq!(row.flags.system, expected, "{level} {committed} {tail:?}");
+        }
+    }
+}
+
+#[test]
 fn a_flag_that_the_island_alone_set_stays_when_its_maker_goes_on_with_the_trunk() {
     let fork = with_flags(0);
     let (mut trunk, mut alone) = (copy_of(&fork), copy_of(&fork));
