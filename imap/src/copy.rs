@@ -136,14 +136,19 @@ impl Session {
     }
 }
 
-/// COPYUID for all steps; `None` if the target's UIDVALIDITY changed between them.
+/// COPYUID for all steps; `None` if the target's UIDVALIDITY changed between them, or if it would be too long.
 fn copy_uid(steps: Vec<Copied>) -> Option<Code> {
     let validity = steps.first()?.uid_validity;
     if steps.iter().any(|step| step.uid_validity != validity) {
         return None;
     }
-    let (from, to) = steps.into_iter().flat_map(|step| step.uids).unzip();
-    Some(Code::CopyUid(validity, from, to))
+    let (from, to): (Vec<Uid>, Vec<Uid>) = steps.into_iter().flat_map(|step| step.uids).unzip();
+    let fits = range_count(&from) + range_count(&to) <= COPYUID_RANGES_MAX;
+    fits.then_some(Code::CopyUid(validity, from, to))
+}
+
+fn range_count(uids: &[Uid]) -> usize {
+    uids.chunk_by(|one, next| one.0.checked_add(1) == Some(next.0)).count()
 }
 
 /// RFC 3501 6.4.7: a failed COPY restores the target mailbox.
@@ -184,3 +189,26 @@ async fn expunge_copies(mail: &AccountMail, target: MailboxGuid, step: &Copied) 
 /// What failed the COPY may fail the undo too; these attempts outlast a change of leader.
 const UNDO_ATTEMPTS: u32 = 5;
 const UNDO_PAUSE: Duration = Duration::from_secs(2);
+/// UID ranges in both sets of a COPYUID, up to 22 bytes each. Reason: Python's imaplib drops the connection at a line of
+/// 1,000,000 bytes, after the command has succeeded. Clients cope without the code (RFC 4315 3).
+const COPYUID_RANGES_MAX: usize = 45_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copyuid_is_left_out_above_its_limit_of_ranges() {
+        let code = |count: usize, stride: u32| {
+            let uids = (1..).take(count).map(|uid| (Uid(uid * stride), Uid(uid))).collect();
+            copy_uid(vec![Copied {
+                uid_validity: UidValidity(1),
+                uids,
+            }])
+        };
+        assert!(code(2 * COPYUID_RANGES_MAX, 1).is_some());
+        // The target's UIDs are one range.
+        assert!(code(COPYUID_RANGES_MAX - 1, 2).is_some());
+        assert!(code(COPYUID_RANGES_MAX, 2).is_none());
+    }
+}

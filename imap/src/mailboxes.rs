@@ -1,14 +1,17 @@
 //! CREATE, DELETE, RENAME, SUBSCRIBE, UNSUBSCRIBE (RFC 3501 6.3.3 to 6.3.7; RFC 6154).
 
-use core_types::MailboxName;
+use core_types::limits::IMAP_STEP_MESSAGES_MAX;
+use core_types::{MailboxGuid, MailboxName, Uid};
 use imap_proto::Code;
 use imap_proto::command::SpecialUse;
 use mailstore::StoreError;
-use state::rows;
+use state::Refusal;
+use state::rows::{self, MailboxRow};
 
 use crate::errors::{Answer, Failure};
 use crate::log;
 use crate::session::Session;
+use crate::steps::Steps;
 
 impl Session {
     pub(crate) async fn create(&mut self, name: MailboxName, special_use: &[SpecialUse]) -> Result<Answer, Failure> {
@@ -43,8 +46,30 @@ impl Session {
     pub(crate) async fn rename(&mut self, from: &MailboxName, to: MailboxName) -> Result<Answer, Failure> {
         let mail = self.mail()?;
         let row = self.find(from).await?.ok_or_else(missing)?;
-        mail.rename(&row, to).await?;
+        match mail.rename(&row, to.clone()).await {
+            // Too many messages for one op. If it is the limit on mailboxes, the first step meets it again.
+            Err(StoreError::Refused(Refusal::Limit(_))) if from.is_inbox() => {
+                let target = mail.create(to, None).await?;
+                self.move_all(&row, target).await.map_err(partly_renamed)?;
+            }
+            renamed => renamed?,
+        }
         Ok(Answer::ok("RENAME completed"))
+    }
+
+    /// Moves the messages of a mailbox in steps. Those that arrived after `source` was read stay.
+    async fn move_all(&mut self, source: &MailboxRow, target: MailboxGuid) -> Result<(), Failure> {
+        let mail = self.mail()?;
+        let (mut steps, mut from) = (Steps::default(), Uid(1));
+        loop {
+            steps.next(&mut self.client).await?;
+            let mut page = mail.messages(source.guid, from, IMAP_STEP_MESSAGES_MAX).await?;
+            page.retain(|message| message.uid < source.uid_next);
+            let Some(last) = page.last() else { return Ok(()) };
+            from = Uid(last.uid.0.saturating_add(1));
+            let messages = page.iter().map(|message| message.guid).collect();
+            mail.move_messages(source.guid, target, messages).await?;
+        }
     }
 
     pub(crate) async fn subscribe(&mut self, name: MailboxName, subscribed: bool) -> Result<Answer, Failure> {
@@ -55,6 +80,13 @@ impl Session {
 
 fn missing() -> Answer {
     Answer::no(Code::NonExistent, "No such mailbox")
+}
+
+fn partly_renamed(mut failure: Failure) -> Failure {
+    if let Failure::Answer(answer) = &mut failure {
+        answer.text = "RENAME was interrupted; move the messages that are still in INBOX to the new mailbox";
+    }
+    failure
 }
 
 fn no_such_use() -> Answer {

@@ -91,3 +91,36 @@ async fn a_large_copy_that_fails_is_undone_and_a_move_reports_how_far_it_came() 
     assert_eq!(answer.matches(" EXPUNGE\n").count(), moved);
     assert_eq!(count(&mut other, "INBOX").await, COUNT - moved);
 }
+
+#[tokio::test]
+async fn a_large_inbox_is_renamed_in_steps_and_keeps_the_mail_that_arrives_meanwhile() {
+    let server = Server::new().await;
+    let (mut client, mut other) = (server.login().await, server.login().await);
+    fill(&mut client).await;
+    client.fails("RENAME INBOX Trash", "NO [ALREADYEXISTS]").await;
+    let deliver = async {
+        while !other.ok("LIST \"\" Old").await.contains("* LIST") {}
+        server.deliver(b"y").await;
+        count(&mut other, "Old").await
+    };
+    let (answer, seen) = tokio::join!(client.ok("RENAME INBOX Old"), deliver);
+    assert!(seen < COUNT, "another session is served between the steps");
+    assert_eq!(answer.matches(" EXPUNGE\n").count(), COUNT);
+    assert_eq!(count(&mut other, "Old").await, COUNT);
+    assert_eq!(count(&mut other, "INBOX").await, 1);
+
+    other.ok("SELECT Old").await;
+    other.ok("MOVE 1:* INBOX").await;
+    let fail = async {
+        while !other.ok("LIST \"\" New").await.contains("* LIST") {}
+        server.store.groups.refuse_next(server.store.accounts[0].group);
+    };
+    tokio::join!(
+        client.fails("RENAME INBOX New", "NO [UNAVAILABLE] RENAME was interrupted"),
+        fail
+    );
+    assert_eq!(
+        count(&mut other, "New").await + count(&mut other, "INBOX").await,
+        COUNT + 1
+    );
+}
