@@ -11,6 +11,7 @@
 
 mod access;
 mod client;
+mod keywords;
 mod large;
 mod lenient;
 mod log;

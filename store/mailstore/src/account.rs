@@ -123,6 +123,10 @@ impl AccountMail {
 
     /// The mailbox of a name.
     pub async fn mailbox_by_name(&self, name: &MailboxName) -> Result<Option<MailboxRow>, StoreError> {
+        // No mailbox has such a name yet, and an older node could not decode the request.
+        if !self.store.has_level(self.group(), name.feature_level()).await? {
+            return Ok(None);
+        }
         let look = Query::MailboxByName(name.clone());
         self.look(look, |reader| reader.mailbox_by_name(self.account.id, name))
             .await
@@ -342,6 +346,16 @@ impl AccountMail {
             enforce_quota: true,
             timeout: APPEND_TIMEOUT,
         };
+        self.with_keyword_room(mailbox, || self.deliver(message, &target, terms))
+            .await
+    }
+
+    async fn deliver(
+        &self,
+        message: &Ingested,
+        target: &DeliveryTarget,
+        terms: DeliveryOptions,
+    ) -> Result<Placed, StoreError> {
         let mut following = Redirects::default();
         loop {
             let targets = vec![target.clone()];
@@ -376,7 +390,7 @@ impl AccountMail {
                 flags: flags.clone(),
                 unchanged_since: None,
             };
-            match self.propose(op).await? {
+            match self.with_keyword_room(mailbox, || self.propose(op.clone())).await? {
                 Outcome::Stored {
                     highest_modseq,
                     missing,
@@ -399,13 +413,16 @@ impl AccountMail {
         messages: Vec<MessageGuid>,
     ) -> Result<Copied, StoreError> {
         let seed = self.store.inner.entropy.bytes();
-        self.transfer(MailboxOp::Copy {
-            account: self.account.id,
-            from,
+        self.transfer(
             to,
-            messages,
-            seed,
-        })
+            MailboxOp::Copy {
+                account: self.account.id,
+                from,
+                to,
+                messages,
+                seed,
+            },
+        )
         .await
     }
 
@@ -416,17 +433,20 @@ impl AccountMail {
         to: MailboxGuid,
         messages: Vec<MessageGuid>,
     ) -> Result<Copied, StoreError> {
-        self.transfer(MailboxOp::Move {
-            account: self.account.id,
-            from,
+        self.transfer(
             to,
-            messages,
-        })
+            MailboxOp::Move {
+                account: self.account.id,
+                from,
+                to,
+                messages,
+            },
+        )
         .await
     }
 
-    async fn transfer(&self, op: MailboxOp) -> Result<Copied, StoreError> {
-        match self.propose(op).await? {
+    async fn transfer(&self, to: MailboxGuid, op: MailboxOp) -> Result<Copied, StoreError> {
+        match self.with_keyword_room(to, || self.propose(op.clone())).await? {
             Outcome::Copied { uid_validity, uids, .. } => Ok(Copied { uid_validity, uids }),
             outcome => Err(StoreError::unexpected(&outcome)),
         }

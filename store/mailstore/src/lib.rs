@@ -12,6 +12,7 @@ mod enqueue;
 mod error;
 mod ingest;
 mod intake;
+mod keywords;
 mod message;
 mod plan;
 mod records;
@@ -231,6 +232,11 @@ impl MailStore {
     /// [`StoreError`].
     pub async fn propose(&self, group: GroupId, op: MailboxOp) -> Result<Outcome, StoreError> {
         self.propose_at(group, Op::Mailbox(op), self.inner.clock.now()).await
+    }
+
+    /// Whether the cluster has been upgraded to a feature level.
+    pub(crate) async fn has_level(&self, group: GroupId, level: u32) -> Result<bool, StoreError> {
+        Ok(self.inner.groups.check_level(group, level).await?.is_none())
     }
 
     /// Writes an entry that a group makes about itself.

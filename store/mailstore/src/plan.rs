@@ -218,7 +218,8 @@ impl MailStore {
             return Verdict::unevaluated();
         };
         if stored::fits(&verdict) {
-            return verdict;
+            let verdict = self.without_newer_names(verdict).await;
+            return verdict.unwrap_or_else(|_| Verdict::unevaluated());
         }
         tracing::error!(%account, %blob, "the delivery plan is too large and is replaced by a safe one");
         match verdict {
@@ -228,6 +229,19 @@ impl MailStore {
             }),
             Verdict::Deferred { .. } => Verdict::unevaluated(),
         }
+    }
+
+    /// Replaces with INBOX each name that the cluster's feature level does not allow. Such a mailbox cannot exist or be
+    /// created, and an older node could not decode the plan.
+    async fn without_newer_names(&self, mut verdict: Verdict) -> Result<Verdict, StoreError> {
+        if let Verdict::Ready(plan) = &mut verdict {
+            for filing in &mut plan.copies {
+                if !self.has_level(GroupId::DIRECTORY, filing.name.feature_level()).await? {
+                    (filing.name, filing.create) = (MailboxName::inbox(), false);
+                }
+            }
+        }
+        Ok(verdict)
     }
 
     /// Whether a plan may be written to a queue or a spool. The error is temporary, so the client keeps the message.

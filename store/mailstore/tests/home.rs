@@ -501,3 +501,24 @@ async fn below_level_2_nothing_about_records_is_sent_to_another_node() {
         ));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn below_level_3_no_name_with_a_wildcard_is_sent_to_another_node() {
+    let sites = Sites::new().await;
+    let (mail, name) = (
+        sites.here.store.account(&sites.eva),
+        MailboxName::parse("50% off").unwrap(),
+    );
+    mail.create(name.clone(), None).await.unwrap();
+    assert_eq!(mail.mailbox_by_name(&name).await.unwrap().unwrap().name, name);
+    sites.here.groups.set_level(2);
+    for node in [FIRST, SECOND] {
+        sites.here.answer(node, ServiceId::STORE, Arc::new(Still));
+    }
+    assert_eq!(mail.mailbox_by_name(&name).await.unwrap(), None);
+    let created = mail.create(name, None).await;
+    assert!(matches!(
+        created,
+        Err(StoreError::Refused(state::Refusal::NeedsLevel(3)))
+    ));
+}

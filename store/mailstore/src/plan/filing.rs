@@ -10,6 +10,7 @@ use directory::Account;
 use futures_util::future::join_all;
 use state::Refusal;
 use state::command::DeliveryTarget;
+use state::outcome::Placed;
 
 use super::{DeliveryPlan, Filing, HeaderEdit, Plans, derive};
 use crate::deliver::{DELIVER_TIMEOUT, DeliveryOptions};
@@ -98,15 +99,13 @@ impl MailStore {
                     refused = None;
                     break;
                 }
-                let targets = vec![DeliveryTarget {
+                let target = DeliveryTarget {
                     account: account.id,
                     guid,
                     mailbox,
                     flags,
-                }];
-                let placed =
-                    self.deliver_with_redirects(mail.group(), message, targets, options, stage == Stage::Queued);
-                match placed.await?.pop().unwrap_or(Err(Refusal::NoSuchAccount)) {
+                };
+                match self.store_copy(&mail, message, target, options, stage).await? {
                     Ok(placed) => {
                         served.insert(placed.mailbox);
                         refused = None;
@@ -121,6 +120,38 @@ impl MailStore {
             }
         }
         Ok(())
+    }
+
+    /// Stores one copy. If its mailbox has too many keywords, drops the unused ones and tries once more.
+    async fn store_copy(
+        &self,
+        mail: &AccountMail,
+        message: &Ingested,
+        target: DeliveryTarget,
+        options: DeliveryOptions,
+        stage: Stage,
+    ) -> Result<Result<Placed, Refusal>, StoreError> {
+        let deliver = || {
+            self.deliver_with_redirects(
+                mail.group(),
+                message,
+                vec![target.clone()],
+                options,
+                stage == Stage::Queued,
+            )
+        };
+        let mut placed = deliver().await?.pop();
+        if matches!(&placed, Some(Err(refusal)) if refusal.may_be_keyword_limit()) {
+            let mailbox = match target.mailbox {
+                None => mail.mailbox_by_name(&MailboxName::inbox()).await?.map(|row| row.guid),
+                named => named,
+            };
+            if let Some(mailbox) = mailbox {
+                mail.drop_unused_keywords(mailbox).await?;
+                placed = deliver().await?.pop();
+            }
+        }
+        Ok(placed.unwrap_or(Err(Refusal::NoSuchAccount)))
     }
 }
 
