@@ -1,8 +1,12 @@
-//! Values as people type, paste and save them: sizes, durations, addresses, passwords and text files.
+//! Values as people type, paste and save them: sizes, durations, times, addresses, passwords and text files.
 //!
 //! The command line, the admin API and the configuration file all parse them here.
 
+mod time;
+
 use std::time::Duration;
+
+pub use time::{format_time, parse_time};
 
 /// Parses a size in bytes: `5000`, `5GB` (powers of 1000), `2 GiB` or `1.5G` (powers of 1024).
 ///
