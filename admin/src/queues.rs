@@ -176,16 +176,18 @@ pub(crate) async fn control(
         async move {
             let read = store.groups().query(group, |view| Reader::new(view).queue_entry(entry));
             // To apply anything to it would close the replica.
-            if let Err(QueryError::State(error @ ReadError::Corrupt(_))) = read.await {
+            let read = read.await;
+            if let Err(QueryError::State(error @ ReadError::Corrupt(_))) = &read {
                 return (
                     entry,
                     Err(StoreError::Internal(format!("the entry is corrupt: {error}"))),
                 );
             }
-            (
-                entry,
-                store.propose(group, MailboxOp::QueueControl { entry, action }).await,
-            )
+            let result = store.propose(group, MailboxOp::QueueControl { entry, action }).await;
+            if let (Ok(_), Ok(Some(before))) = (&result, &read) {
+                log_action(action, before);
+            }
+            (entry, result)
         }
     });
     let mut told = stream::iter(told).buffered(TOLD_AT_ONCE);
@@ -200,6 +202,22 @@ pub(crate) async fn control(
     }
     tracing::info!(action = ?request.action, done = answer.done, gone = answer.gone, failed = answer.failed.len(), "queue action applied");
     Ok(Json(answer))
+}
+
+/// One line for each waiting recipient, for the message trace. A retry shows as its attempt.
+fn log_action(action: QueueAction, entry: &QueueEntry) {
+    let event = match action {
+        QueueAction::Hold => "held",
+        QueueAction::Release => "released",
+        QueueAction::Drop => "dropped",
+        QueueAction::Retry => return,
+    };
+    let (queue_id, blob, reason) = (entry.id, entry.blob, "by an administrator");
+    let sender = entry.reverse_path.as_ref().map(ToString::to_string).unwrap_or_default();
+    for recipient in entry.recipients.iter().filter(|recipient| recipient.is_waiting()) {
+        let recipient = recipient.address.to_string();
+        tracing::info!(event, %queue_id, sender, recipient, reason, %blob, "queue entry changed");
+    }
 }
 
 /// The groups of these entries that do not answer now, and what is to be said of it.

@@ -20,8 +20,10 @@ use smtp_proto::{Enhanced, Reply, Role};
 use state::Refusal;
 use state::directory::is_reserved;
 use state::rows::QueuedRecipient;
+use tokio::time::Instant;
 
 use crate::envelope::{Envelope, Named, Purpose};
+use crate::log::{self, MessageLog};
 use crate::message::Message;
 use crate::{Context, policy};
 
@@ -32,25 +34,19 @@ pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Messag
     let recipients = message.recipients();
     let from = message.envelope_from();
     let envelopes = message.envelopes(&from);
-    let id = message.id().to_owned();
-    let (size, results) = match message.finish().await {
-        Ok(ingested) => {
-            let results = deliver(context, &ingested, &envelopes, recipients.len()).await;
-            report_success(context, &ingested, &from, &recipients, &results).await;
-            (ingested.size(), results)
+    let (id, began) = (message.id().to_owned(), Instant::now());
+    let ingested = match message.finish().await {
+        Ok(ingested) => ingested,
+        Err(error) => {
+            tracing::warn!(%peer, %id, error = error.to_string(), "message not accepted");
+            return replies(context.role, &vec![Err(error); recipients.len()]);
         }
-        Err(error) => (0, vec![Err(error); recipients.len()]),
     };
-    for (recipient, result) in recipients.iter().zip(&results) {
-        match result {
-            Ok(delivered) => {
-                tracing::info!(%peer, %id, size, recipient = ?recipient.address.to_string(), outcome = %name(delivered), "message taken");
-            }
-            Err(error) => {
-                tracing::warn!(%peer, %id, size, recipient = ?recipient.address.to_string(), %error, "message not accepted");
-            }
-        }
-    }
+    let lines = MessageLog::new(context, peer, &id, &from, &ingested).await;
+    lines.expanded(&recipients, &envelopes);
+    let results = deliver(context, &ingested, &envelopes, recipients.len()).await;
+    report_success(context, &ingested, &from, &recipients, &results).await;
+    lines.finished(&recipients, &results, began.elapsed());
     replies(context.role, &results)
 }
 
@@ -167,6 +163,7 @@ async fn deliver_to_list(context: &Context, message: &Ingested, envelope: &Envel
         })
         .collect();
     report(context, message, &envelope.from, &reported, Elsewhere::Send).await?;
+    log::members_bounced(message, &envelope.from, &reported);
     let [taken] = all;
     taken.unwrap_or(Ok(Delivered::Placed(Vec::new())))
 }
@@ -248,7 +245,7 @@ fn replies(role: Role, results: &[Result<Delivered, StoreError>]) -> Vec<Reply> 
     }
 }
 
-fn name(delivered: &Delivered) -> String {
+pub(crate) fn name(delivered: &Delivered) -> String {
     match delivered {
         Delivered::Placed(guids) => guids
             .first()

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use core_types::limits::{QUEUE_ATTEMPT_TIME, QUEUE_FIRST_RETRY, QUEUE_REPLY_CHARS_MAX};
 use core_types::{BlobId, UnixMillis};
-use mailstore::{StoreError, ToQueue};
+use mailstore::{HeaderKeys, StoreError, ToQueue};
 use relay::{Fate, Outcome, Status};
 use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
@@ -153,7 +153,7 @@ impl Attempt<'_> {
         if let Some(reason) = &finished.put_off {
             self.defer(&mut outcomes, reason);
         }
-        self.log(&outcomes, message_id.as_deref());
+        self.log(&outcomes, message_id).await;
         let untold = told.err().map(|error| {
             tracing::warn!(queue_id = %self.entry.id, %error, "the result of a delivery attempt is not committed yet");
             UncommittedResult::finished(finished, self.deadline)
@@ -286,13 +286,15 @@ impl Attempt<'_> {
     }
 
     /// One line for each recipient, by which a message is followed from its end of data to the other side's reply.
-    fn log(&self, outcomes: &[Outcome], message_id: Option<&str>) {
+    async fn log(&self, outcomes: &[Outcome], message_id: Option<String>) {
         let (entry, counters) = (self.entry, &self.worker.counters);
         let destination = match &entry.destination {
             Destination::Local => "local",
             Destination::Remote(domain) => domain.as_str(),
         };
         let delay_ms = self.worker.store.clock().now().0.saturating_sub(entry.created.0);
+        let message_id = message_id.unwrap_or_else(|| HeaderKeys::of(&entry.structure).message_id);
+        let sender = entry.reverse_path.as_ref().map(ToString::to_string).unwrap_or_default();
         for ((_, recipient), outcome) in self.waiting.iter().zip(outcomes) {
             let (name, counter): (&str, &AtomicU64) = match outcome.fate {
                 Fate::Sent { .. } => ("sent", &counters.sent),
@@ -302,16 +304,29 @@ impl Attempt<'_> {
             };
             counter.fetch_add(1, Ordering::Relaxed);
             let Status(class, subject, detail) = outcome.status;
+            let event = match outcome.fate {
+                Fate::Sent { .. } if self.is_here => "delivered",
+                Fate::Sent { .. } => "relayed",
+                Fate::Later | Fate::Never => name,
+            };
+            let account = match recipient.account {
+                Some(account) => self.worker.store.account_address(account).await,
+                None => String::new(),
+            };
             tracing::info!(
+                event,
                 group = %self.start.entry.group,
                 queue_id = %entry.id,
-                message_id = ?message_id.unwrap_or_default(),
+                sender,
+                message_id,
                 blob = %entry.blob,
-                recipient = ?recipient.address.to_string(),
+                recipient = recipient.address.to_string(),
+                account,
                 destination,
-                remote = ?outcome.remote.as_deref().unwrap_or_default(),
+                remote = outcome.remote.as_deref().unwrap_or_default(),
+                tls = outcome.used_tls.map_or("", |used| if used { "yes" } else { "no" }),
                 status = %format_args!("{class}.{subject}.{detail}"),
-                reply = ?outcome.reply,
+                reply = outcome.reply,
                 outcome = name,
                 attempt = self.entry.attempts,
                 delay_ms,

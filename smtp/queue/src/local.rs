@@ -199,6 +199,7 @@ fn settled(status: Status, reply: &str) -> Outcome {
         status,
         reply: reply.to_owned(),
         remote: None,
+        used_tls: None,
         is_unreached: false,
         is_busy: false,
     }

@@ -4,6 +4,9 @@
 //! another (RFC 5321 4.5.5). Not here: in which order a report and what it is about are written down
 //! ([`crate::finish`]).
 
+use std::collections::BTreeSet;
+
+use core_types::Address;
 use core_types::limits::{QUEUE_RETURN_BYTES_MAX, QUEUE_RETURN_HEADER_BYTES_MAX};
 use directory::Recipient;
 use mailstore::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError, ToQueue};
@@ -87,7 +90,8 @@ impl Reporter<'_> {
             Ok(Recipient::Known { accounts, foreign, .. }) => (accounts, foreign),
             Ok(Recipient::NotLocal) => (Vec::new(), vec![sender.clone()]),
             Ok(Recipient::Unknown | Recipient::Unattended | Recipient::TooMany) => {
-                tracing::warn!(blob = %origin.blob, "the sender does not exist; no DSN sent");
+                let (recipient, reason) = (sender.to_string(), "the sender does not exist");
+                tracing::warn!(event = "unreported", recipient, reason, blob = %origin.blob, "the sender does not exist; no DSN sent");
                 return Ok(None);
             }
             Err(error) => return Err(StoreError::Unavailable(error.to_string())),
@@ -105,8 +109,10 @@ impl Reporter<'_> {
             return_full: origin.return_full && !accounts.is_empty(),
             ..*origin
         };
+        let message = self.write(&origin, recipients).await?;
+        log_created(&message, &origin, sender, recipients);
         Ok(Some(Report {
-            message: self.write(&origin, recipients).await?,
+            message,
             from: EnvelopeFrom {
                 smtputf8: origin.smtputf8,
                 require_tls: origin.require_tls,
@@ -165,6 +171,21 @@ impl Reporter<'_> {
         }
         bytes
     }
+}
+
+/// Links a report to its message in the trace.
+fn log_created(report: &Ingested, origin: &Origin<'_>, recipient: &Address, reported: &[Reported<'_>]) {
+    let actions: BTreeSet<String> = reported.iter().map(|each| format!("{:?}", each.action)).collect();
+    tracing::info!(
+        event = "created",
+        sender = "",
+        message_id = report.header_keys().message_id,
+        recipient = recipient.to_string(),
+        action = Vec::from_iter(actions).join(", ").to_lowercase(),
+        blob = %report.blob(),
+        parent = %origin.blob,
+        "DSN created"
+    );
 }
 
 /// Octets of the header block without its empty line; of one that is cut, whole lines.

@@ -335,19 +335,32 @@ async fn postpone(worker: Worker, times: Arc<Times>, postponed: Postponed) -> En
     };
     let done = worker.store.propose_queue_op(postponed.group, op, now).await;
     if done.is_ok() {
-        let (outcome, wait_seconds) = (&postponed.silence.outcome, left.as_secs());
-        for queue_id in &postponed.entries {
-            tracing::info!(
-                group = %postponed.group, %queue_id, destination = %postponed.lane, reason = ?outcome.reply, wait_seconds,
-                "deferred with all mail for its destination, which is unreachable"
-            );
-        }
+        log_postponed(&worker, &postponed, left.as_secs()).await;
     }
     if let Err(error) = &done {
         tracing::warn!(group = %postponed.group, %error, "cannot defer the entries of an unresponsive domain");
         tokio::time::sleep(PAUSE_AFTER_ERROR).await;
     }
     Ended::Postponed(postponed, done.is_ok())
+}
+
+/// These entries get no attempt, so only these lines tell the message trace why they wait.
+async fn log_postponed(worker: &Worker, postponed: &Postponed, wait_seconds: u64) {
+    let (group, reason) = (postponed.group, &postponed.silence.outcome.reply);
+    for &queue_id in &postponed.entries {
+        let read = worker
+            .store
+            .groups()
+            .query(group, |view| Reader::new(view).queue_entry(queue_id));
+        let Ok(Some(entry)) = read.await else { continue };
+        for recipient in entry.recipients.iter().filter(|recipient| recipient.is_waiting()) {
+            tracing::info!(
+                event = "deferred", %group, %queue_id, recipient = recipient.address.to_string(),
+                destination = %postponed.lane, reason, wait_seconds, blob = %entry.blob,
+                "deferred with all mail for its destination, which is unreachable"
+            );
+        }
+    }
 }
 
 /// Says which of a node's attempts are not gone on with: all but those under way; whether that is done.

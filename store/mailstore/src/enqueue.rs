@@ -24,7 +24,7 @@ use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 use crate::deliver::queued_recipient;
 use crate::plan::{Plans, StoredPlan};
 use crate::spool::{Part, Record};
-use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
+use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError, log};
 use tokio::time::Instant;
 
 /// What of a transaction goes into the queue.
@@ -274,6 +274,7 @@ impl MailStore {
         let entries: Vec<QueueEntry> = step.iter().map(|pending| pending.entry.clone()).collect();
         let homes = step.iter().filter_map(|pending| pending.home).collect();
         let Err(NotQueued { error, doubted }) = self.enqueue_all(message, &entries, &homes, deadline).await else {
+            log::queued(message, "queued", &entries);
             return Ok(());
         };
         // What a group says of the entries themselves it would say later, too.
@@ -284,7 +285,9 @@ impl MailStore {
             return Err(error);
         };
         tracing::warn!(queue_id = %record.id, blob = %record.blob, %error, "no group can accept a message; spooling it");
-        self.spool_record(message, &record).await
+        self.spool_record(message, &record).await?;
+        log::queued(message, "spooled", &entries);
+        Ok(())
     }
 
     /// Puts all entries of a message, whose receipts are made here, into the queue of one group: of the first one that has a

@@ -36,6 +36,7 @@ fn silence(until: Instant) -> Silence {
         status: Status(4, 4, 1),
         reply: "no server answers".to_owned(),
         remote: None,
+        used_tls: None,
         is_unreached: true,
         is_busy: false,
     };

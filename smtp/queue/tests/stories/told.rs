@@ -111,6 +111,8 @@ async fn a_message_is_followed_through_the_log_to_the_other_sides_reply() {
             format!("reply=\"{reply}\""),
             format!("outcome=\"{outcome}\""),
             "attempt=1 ".to_owned(),
+            "sender=\"user1@example.test\"".to_owned(),
+            "tls=\"yes\"".to_owned(),
         ] {
             assert!(lines[0].contains(&field), "{field}: {}", lines[0]);
         }

@@ -155,13 +155,14 @@ impl MailStore {
             if Duration::from_millis(age) >= SPOOL_AGE_MAX {
                 let recipients = part.entries.iter().flat_map(|entry| &entry.recipients);
                 let recipients: Vec<String> = recipients.map(|recipient| recipient.address.to_string()).collect();
-                tracing::error!(queue_id = %id, blob = %record.blob, ?recipients, "a spooled message is too old to be queued automatically and is held");
+                let reason = "it was spooled for too long";
+                tracing::error!(event = "held", queue_id = %id, blob = %record.blob, ?recipients, reason, "a spooled message is too old to be queued automatically and is held");
                 spool.hold(id, group);
                 return Ok(());
             }
             let message = self.take_again(record.blob).await?;
             self.enqueue_in(group, &message, &part.entries, true).await?;
-            tracing::info!(queue_id = %id, %group, owner = %record.owner, "a spooled message was moved to the queue");
+            tracing::info!(event = "unspooled", queue_id = %id, blob = %record.blob, %group, owner = %record.owner, "a spooled message was moved to the queue");
         }
         if spool.is_done_with(id, group) {
             spool.remove(id).await?;
