@@ -8,7 +8,9 @@ use std::process::ExitCode;
 use backup::recover;
 use config::{Config, Finding};
 use ctl::{Cli, Exit, Failure, Local, output};
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{EnvFilter, Layer};
 
 use crate::{commands, quickstart};
 
@@ -120,15 +122,16 @@ fn log_filter(config: &Config, path: &Path) -> Result<EnvFilter, Failure> {
 
 fn start_log(config: &Config, path: &Path) -> Result<(), Failure> {
     let filter = log_filter(config, path)?;
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(std::io::stderr)
-        .with_target(true);
-    if config.log.json {
-        builder.json().init()
+    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = if config.log.json {
+        lines.json().boxed()
     } else {
-        builder.with_ansi(false).init()
-    }
+        lines.with_ansi(false).boxed()
+    };
+    tracing_subscriber::registry()
+        .with(lines.with_filter(filter))
+        .with(trace::Recorder::default().layer())
+        .init();
     Ok(())
 }
 

@@ -19,17 +19,21 @@ use config::PlainLogin;
 
 const POP3_BUSY: &[u8] = b"-ERR [SYS/TEMP] Too many connections, try again later\r\n";
 
+/// The service and the limiter of each listener.
+type Limiters = Vec<(&'static str, Limiter)>;
+
 /// Binds everything that the configuration names.
 pub(crate) fn bind_all<'a>(
     cluster: &'a Arc<Cluster>,
     tls: &'a Arc<ServerTls>,
     listeners: &'a mut JoinSet<()>,
-) -> BoxFuture<'a, Result<(), StartError>> {
+) -> BoxFuture<'a, Result<Limiters, StartError>> {
     Box::pin(async move {
-        let bind = Binding {
+        let mut bind = Binding {
             cluster: Arc::clone(cluster),
             tls: Arc::clone(tls),
             limiter: Limiter::new(connections_max(), CONNECTIONS_PER_ADDRESS_MAX),
+            bound: Vec::new(),
         };
         let hostname: Arc<str> = cluster.config.hostname.as_str().into();
         let roles = [
@@ -59,7 +63,7 @@ pub(crate) fn bind_all<'a>(
             let serve = move |connection: Connection| pop3::serve(connection, context.clone());
             bind.serve(service, implicit_tls, POP3_BUSY, serve, listeners).await?;
         }
-        Ok(())
+        Ok(bind.bound)
     })
 }
 
@@ -78,11 +82,12 @@ struct Binding {
     cluster: Arc<Cluster>,
     tls: Arc<ServerTls>,
     limiter: Limiter,
+    bound: Limiters,
 }
 
 impl Binding {
     async fn serve<F: Future<Output = ()> + Send + 'static>(
-        &self,
+        &mut self,
         service: &'static str,
         implicit_tls: bool,
         busy: &'static [u8],
@@ -111,10 +116,12 @@ impl Binding {
                 implicit_tls,
                 plain_login,
             };
+            let limiter = self.limiter.listener();
+            self.bound.push((service, limiter.clone()));
             listeners.spawn(serve_listener(
                 listener,
                 listening,
-                self.limiter.listener(),
+                limiter,
                 busy,
                 self.cluster.shutdown.clone(),
                 serve.clone(),

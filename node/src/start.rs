@@ -1,7 +1,7 @@
 //! Starts a node's components in order, and stops them in reverse.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use cluster::environment::Environment;
 use cluster::{Cluster, ShutdownGuard, StartError, leads, maintenance};
@@ -13,6 +13,8 @@ use management::Backend;
 use raft::Groups;
 use raft::survivor::GroupRouter;
 use tokio::task::JoinSet;
+use trace::Recorder;
+use transport::ServiceId;
 
 use crate::certificate::{self, Certificate};
 use crate::{admin_listeners, listen, system, tls};
@@ -132,6 +134,7 @@ impl Node {
         let queue = async { while self.queue.join_next().await.is_some() {} };
         let listeners = async { while self.listeners.join_next().await.is_some() {} };
         tokio::join!(queue, listeners);
+        self.backend.trace.close().await;
         self.cluster.stop(&mut self.tasks).await;
     }
 
@@ -147,7 +150,13 @@ impl Node {
 
     /// Opens the data directory and builds the components. Nothing runs yet.
     async fn open(config: Config, environment: Environment) -> Result<Self, StartError> {
+        let pool = Arc::clone(&environment.pool);
         let (cluster, guard) = Cluster::open(config, environment).await?;
+        let (recorder, disk) = (Recorder::installed().unwrap_or_default(), Arc::clone(&cluster.disk));
+        let trace = Arc::new(trace::Store::new(recorder, disk, pool, Arc::clone(&cluster.clock)));
+        cluster
+            .transport
+            .register(ServiceId::TRACE, Arc::<trace::Store>::clone(&trace));
         let (certificate, floating) = (Arc::<Certificate>::default(), Arc::<vip::Trouble>::default());
         let host_checks = {
             let (certificate, floating) = (Arc::clone(&certificate), Arc::clone(&floating));
@@ -158,6 +167,8 @@ impl Node {
             cluster: Arc::clone(&cluster),
             egress: Arc::new(Egress::new(&cluster)?),
             queue_counters: Arc::default(),
+            trace,
+            listeners: OnceLock::new(),
             host_checks: Box::new(host_checks),
             certificate: Box::new(move || served.status()),
         });
@@ -177,6 +188,11 @@ impl Node {
     async fn run(&mut self) -> Result<(), StartError> {
         let cluster = &self.cluster;
         cluster.start(&mut self.tasks).await?;
+        // The nodes of a simulation share one log, and record no trace.
+        if Recorder::installed().is_some() {
+            let worker = cluster.workers.register("trace");
+            self.tasks.spawn(Arc::clone(&self.backend.trace).run(worker));
+        }
         egress::offer(&self.backend.egress, &mut self.tasks, &mut self.queue);
         let groups = cluster.groups.clone();
         let worker = queue::Worker {
@@ -193,7 +209,8 @@ impl Node {
             let tls = tls::server_tls(&cluster.config, cluster.disk.as_ref())
                 .map_err(|error| StartError::Certificate(error.to_string()))?;
             self.certificate.serve(&tls);
-            listen::bind_all(cluster, &tls, &mut self.listeners).await?;
+            let limiters = listen::bind_all(cluster, &tls, &mut self.listeners).await?;
+            self.backend.listeners.get_or_init(|| limiters);
             if let Some(files) = cluster.config.tls.clone() {
                 let worker = cluster.workers.register("certificate");
                 self.tasks

@@ -1,15 +1,82 @@
-//! The message trace.
+//! The message trace: searches and their results.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::TRACE`]
+/// For [`crate::endpoints::TRACE`]. A message must match every value that is given.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct TraceSearch {
-    /// The envelope sender.
+    /// The envelope sender, the header's From, or the user who logged in: an address, a domain, a local part, or `<>`.
     pub from: Option<String>,
+    /// A recipient, before or after expansion: an address, a domain or a local part.
+    pub to: Option<String>,
+    /// The Message-ID, with or without angle brackets.
+    pub message_id: Option<String>,
+    /// An ID from a `250` reply, a `Received` field, the queue or the log; at least its first 8 digits.
+    pub queue_id: Option<String>,
+    /// A duration such as `2h`, or a date with an optional time.
+    pub since: Option<String>,
+    /// The most messages to return.
+    pub limit: Option<usize>,
 }
 
 /// The answer to a [`TraceSearch`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Trace {}
+pub struct Trace {
+    /// The message with the latest matching event comes first.
+    pub messages: Vec<TracedMessage>,
+    /// Whether more messages match than the limit allows.
+    pub truncated: bool,
+    /// The nodes whose events are missing, in whole or in part.
+    pub incomplete: Vec<IncompleteNode>,
+}
+
+/// A node that did not contribute all its events.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IncompleteNode {
+    /// Its name.
+    pub node: String,
+    /// Why, as a sentence.
+    pub reason: String,
+}
+
+/// One message, or one refusal of a message that never arrived.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TracedMessage {
+    /// The envelope sender; empty for the null sender, and `None` if no event names it.
+    pub sender: Option<String>,
+    /// Its Message-ID.
+    pub message_id: Option<String>,
+    /// What happened, in order.
+    pub events: Vec<TraceEvent>,
+    /// The messages that it caused, such as bounces.
+    pub derived: Vec<Self>,
+}
+
+/// One step of a message. A node stores it as one line of JSON, without `node` and `site`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TraceEvent {
+    /// Milliseconds since 1970, by the node's clock.
+    pub time: u64,
+    /// What happened, such as `accepted` or `relayed`. Later versions add kinds.
+    pub event: String,
+    /// The name of the node on which it happened.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub node: String,
+    /// The name of that node's site.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub site: String,
+    /// The fields of the event's log line. Empty ones are left out, except `sender`.
+    #[serde(flatten)]
+    pub fields: BTreeMap<String, String>,
+}
+
+impl TraceEvent {
+    /// The value of a field.
+    #[must_use]
+    pub fn field(&self, name: &str) -> Option<&str> {
+        self.fields.get(name).map(String::as_str)
+    }
+}

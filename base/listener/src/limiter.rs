@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
@@ -21,6 +22,8 @@ pub struct Limiter {
 struct Counts {
     by_address: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
     total: Arc<Mutex<usize>>,
+    admitted: Arc<AtomicU64>,
+    refused: Arc<AtomicU64>,
 }
 
 /// One counted connection, until it is dropped.
@@ -53,8 +56,8 @@ impl Limiter {
     pub fn listener(&self) -> Self {
         Self {
             counts: Counts {
-                by_address: Arc::default(),
                 total: Arc::clone(&self.counts.total),
+                ..Counts::default()
             },
             ..*self
         }
@@ -68,8 +71,10 @@ impl Limiter {
         let mut total = lock(&self.counts.total);
         let here = by_address.get(&address).copied().unwrap_or(0);
         if *total >= self.total_max || (here >= self.per_address_max && !address.is_loopback()) {
+            self.counts.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         }
+        self.counts.admitted.fetch_add(1, Ordering::Relaxed);
         *total += 1;
         by_address.insert(address, here + 1);
         Some(Permit {
@@ -82,6 +87,24 @@ impl Limiter {
     #[must_use]
     pub fn count(&self) -> usize {
         *lock(&self.counts.total)
+    }
+
+    /// The open connections of this listener.
+    #[must_use]
+    pub fn open(&self) -> u64 {
+        lock(&self.counts.by_address).values().sum::<usize>() as u64
+    }
+
+    /// The connections that this listener has admitted.
+    #[must_use]
+    pub fn admitted(&self) -> u64 {
+        self.counts.admitted.load(Ordering::Relaxed)
+    }
+
+    /// The connections that this listener has refused.
+    #[must_use]
+    pub fn refused(&self) -> u64 {
+        self.counts.refused.load(Ordering::Relaxed)
     }
 }
 
@@ -145,6 +168,8 @@ mod tests {
         assert_eq!((imap.count(), smtp.count()), (3, 3));
         drop(first);
         assert!(smtp.clone().admit(one).is_some());
+        assert_eq!((imap.open(), imap.admitted(), imap.refused()), (1, 2, 1));
+        assert_eq!((smtp.open(), smtp.admitted(), smtp.refused()), (1, 2, 1));
     }
 
     #[test]

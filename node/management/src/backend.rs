@@ -1,6 +1,6 @@
 //! The admin API's back end: answers from this node's state and from queries to the other nodes.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use admin::{AdminError, Kind};
@@ -32,6 +32,10 @@ pub struct Backend {
     pub egress: Arc<Egress>,
     /// What this node's queue worker has done.
     pub queue_counters: Arc<queue::Counters>,
+    /// This node's message trace.
+    pub trace: Arc<trace::Store>,
+    /// The service and the connection counts of each listener for clients, once they are bound.
+    pub listeners: OnceLock<Vec<(&'static str, listener::Limiter)>>,
     /// Health checks of what only the binary runs: the certificate for clients and the floating address.
     pub host_checks: Box<dyn Fn(UnixMillis) -> Vec<Check> + Send + Sync>,
     /// The certificate that clients get.

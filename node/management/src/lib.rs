@@ -5,6 +5,6 @@
 mod backend;
 mod health;
 pub mod metrics;
-pub mod trace;
+mod trace;
 
 pub use backend::Backend;

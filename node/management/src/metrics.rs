@@ -4,6 +4,7 @@
 
 mod catalog;
 mod encode;
+mod mail;
 mod reference;
 
 pub use reference::reference;
@@ -86,6 +87,8 @@ async fn metrics(State(backend): State<Arc<Backend>>) -> Response {
         mirrors: cluster.health.mirrors.list(),
         workers: cluster.workers.statuses(),
         scrub_age: cluster.health.scrub.age(cluster.clock.now()),
+        listeners: backend.listeners.get().cloned().unwrap_or_default(),
+        mail: backend.trace.recorder().clone(),
     };
     match encode::encode(catalog::SECTIONS, snapshot) {
         Ok(text) => ([(header::CONTENT_TYPE, CONTENT_TYPE)], text).into_response(),
@@ -106,6 +109,8 @@ struct Snapshot {
     mirrors: Vec<Mirror>,
     workers: Vec<WorkerStatus>,
     scrub_age: std::time::Duration,
+    listeners: Vec<(&'static str, listener::Limiter)>,
+    mail: trace::Recorder,
 }
 
 #[cfg(test)]

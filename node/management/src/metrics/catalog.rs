@@ -10,8 +10,8 @@ use cluster::uplinks::LinkMetrics;
 use prometheus_client::metrics::MetricType::{Counter, Gauge};
 use worker::{State, WorkerStatus};
 
-use super::Snapshot;
 use super::encode::{Metric, Samples, Section};
+use super::{Snapshot, mail};
 
 pub(super) const SECTIONS: &[Section] = &[
     Section {
@@ -19,6 +19,18 @@ pub(super) const SECTIONS: &[Section] = &[
         intro: "",
         needs_sites: false,
         metrics: NODE,
+    },
+    Section {
+        title: "Clients",
+        intro: "`service` is a key of `[listen]`. `protocol` and `outcome` are those of the [log lines](logs.md).",
+        needs_sites: false,
+        metrics: mail::CLIENTS,
+    },
+    Section {
+        title: "Mail",
+        intro: "Each node counts what it did itself, so aggregate these with `sum`.",
+        needs_sites: false,
+        metrics: mail::MAIL,
     },
     Section {
         title: "Groups",

@@ -96,6 +96,8 @@ fn snapshot() -> Snapshot {
         mirrors: vec![mirror(3, Some(12)), mirror(4, None)],
         workers: workers.statuses(),
         scrub_age: Duration::from_secs(90),
+        listeners: Vec::new(),
+        mail: trace::Recorder::default(),
     }
 }
 
@@ -150,6 +152,33 @@ fn every_released_name_type_and_label_is_served() {
         };
         assert!(is_served, "{released} is not in:\n{text}");
     }
+}
+
+#[test]
+fn connections_are_summed_by_service_and_mail_series_start_at_zero() {
+    let all = listener::Limiter::new(2, 2);
+    let listeners = vec![
+        ("imap", all.listener()),
+        ("imap", all.listener()),
+        ("smtp", all.listener()),
+    ];
+    let admit = |(_, limiter): &(&str, listener::Limiter)| limiter.admit([192, 0, 2, 1].into());
+    let mut permits: Vec<_> = listeners.iter().map(admit).collect();
+    permits.truncate(1);
+    let node = Snapshot {
+        listeners,
+        ..snapshot()
+    };
+    let expected = [
+        r#"everpost_connections{service="imap"} 1"#,
+        r#"everpost_connections_accepted_total{service="imap"} 2"#,
+        r#"everpost_connections_refused_total{service="smtp"} 1"#,
+        r#"everpost_logins_total{protocol="pop3",outcome="bad_credentials"} 0"#,
+        r#"everpost_recipients_total{result="relayed"} 0"#,
+        r#"everpost_queue_delay_seconds_count{result="relayed"} 0"#,
+        "everpost_accept_duration_seconds_count 0",
+    ];
+    assert_has(&encode(SECTIONS, node).unwrap(), &expected);
 }
 
 #[test]
