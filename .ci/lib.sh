@@ -125,7 +125,8 @@ finish() {
 missing_packages() {
     local pair
     for pair in swaks:swaks isync:mbsync mpop:mpop fetchmail:fetchmail curl:curl zstd:zstd python3:python3 \
-        openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip xz-utils:xz; do
+        openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip xz-utils:xz \
+        fail2ban:fail2ban-regex; do
         command -v "${pair#*:}" >/dev/null || echo "${pair%%:*}"
     done
     # swaks needs it for TLS.

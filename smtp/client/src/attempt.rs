@@ -120,6 +120,7 @@ impl Attempt<'_> {
             }
             let speaker = Speaker {
                 remote,
+                used_tls: session.is_secure(),
                 reports: session.extensions().dsn,
                 lacks_tls: session.lacks_offered_tls(),
                 lacks_login: session.skipped_login(),

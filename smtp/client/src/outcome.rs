@@ -33,6 +33,7 @@ impl Outcome {
             status,
             reply: one_line(&text),
             remote: None,
+            used_tls: None,
             is_unreached: false,
             is_busy: false,
         }

@@ -140,6 +140,11 @@ impl Session {
         self.client.skipped_login()
     }
 
+    /// See [`Client::is_secure`].
+    pub(crate) fn is_secure(&self) -> bool {
+        self.client.is_secure()
+    }
+
     /// The server offers TLS, or may do so, and it did not come about: everything goes in clear.
     pub(crate) fn lacks_offered_tls(&self) -> bool {
         (self.extensions().start_tls || self.tls_refusal().is_some()) && !self.client.is_secure()

@@ -153,6 +153,8 @@ pub struct Outcome {
     pub reply: String,
     /// The server that said it, as `name [address]:port`.
     pub remote: Option<String>,
+    /// Whether the transaction ran under TLS; `None` if there was none.
+    pub used_tls: Option<bool>,
     /// No server of the destination could be reached, or none came so far that it could be given a message: other mail for it would
     /// fare no better now.
     pub is_unreached: bool,

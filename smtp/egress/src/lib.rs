@@ -173,6 +173,7 @@ fn not_tried(task: &Task<'_>, reply: String) -> Vec<Outcome> {
         status: Status(4, 4, 4),
         reply,
         remote: None,
+        used_tls: None,
         // It says nothing of the domain.
         is_unreached: false,
         is_busy: false,

@@ -132,6 +132,7 @@ impl MailStore {
             .filter_map(|account| Some((account, *guids.get(&account)?)))
             .collect();
         placed.extend(self.store_now(message, &again, &plans, false).await);
+        crate::log::delivered(message, from, recipients, &guids, &placed);
 
         let mut results: Vec<Option<Result<Delivered, StoreError>>> = Vec::with_capacity(recipients.len());
         let mut waiting = Waiting::new(far, plans);

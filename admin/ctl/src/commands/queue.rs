@@ -77,9 +77,7 @@ impl Session {
             tell_limits(&page);
             return Err(Failure::new(
                 Exit::NoSuchObject,
-                format!(
-                    "{id} is not in the queue: search the nodes' logs for queue_id={id} to see what happened to it"
-                ),
+                format!("{id} is not in the queue: `everpost trace --queue-id {id}` shows what happened to it"),
             ));
         }
         if self.json {

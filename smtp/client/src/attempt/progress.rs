@@ -29,6 +29,7 @@ struct Lacks {
 /// The server that gives a verdict.
 pub(super) struct Speaker<'a> {
     pub(super) remote: &'a str,
+    pub(super) used_tls: bool,
     /// It takes care of reports.
     pub(super) reports: bool,
     /// It offers TLS, which did not come about.
@@ -94,7 +95,10 @@ impl Progress {
 
     /// Writes down what a server's verdict means; gives back who is to be asked again.
     pub(super) fn judge(&mut self, index: usize, verdict: Verdict, speaker: &Speaker<'_>) -> Option<usize> {
-        let remote = speaker.remote;
+        let said = |outcome: Outcome| Outcome {
+            used_tls: Some(speaker.used_tls),
+            ..outcome.from(speaker.remote)
+        };
         let outcome = match verdict {
             Verdict::Unsettled => return Some(index),
             Verdict::Accepted(reply) => Outcome::of_reply(
@@ -105,13 +109,13 @@ impl Progress {
             ),
             // What a server says of itself may not hold for the next one.
             Verdict::Refused(Stage::Mail, reply) if !reply.is_permanent() => {
-                self.fail(index, &Outcome::not_now(&reply).from(remote));
+                self.fail(index, &said(Outcome::not_now(&reply)));
                 return None;
             }
             Verdict::Refused(stage, reply)
                 if speaker.may_want_tls(stage, &reply) || speaker.may_want_login(stage, &reply) =>
             {
-                self.fail(index, &Outcome::of_reply(Fate::Later, &reply).from(remote));
+                self.fail(index, &said(Outcome::of_reply(Fate::Later, &reply)));
                 return None;
             }
             Verdict::Refused(_, reply) => Outcome::refused(&reply),
@@ -120,7 +124,7 @@ impl Progress {
                     true => Outcome::unfit_in_clear(obstacle),
                     false => Outcome::unfit(obstacle),
                 };
-                self.fail(index, &outcome.from(remote));
+                self.fail(index, &said(outcome));
                 return None;
             }
             Verdict::Unknown => Outcome::later(
@@ -128,7 +132,7 @@ impl Progress {
                 "the message was sent, but the server did not confirm it: it is sent again, and may arrive twice",
             ),
         };
-        self.decide(index, outcome.from(remote));
+        self.decide(index, said(outcome));
         None
     }
 

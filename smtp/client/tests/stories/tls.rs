@@ -38,7 +38,8 @@ async fn send(client: &RelayClient, route: &Route, require_tls: bool) -> Outcome
 async fn any_certificate_keeps_out_who_only_listens() {
     let (server, _) = certificate("somebody.else");
     let world = World::with(Server::default().offers("STARTTLS").with_tls(server, false));
-    assert_eq!(send(&world.client(), &Route::Mx, false).await.fate, SENT);
+    let outcome = send(&world.client(), &Route::Mx, false).await;
+    assert_eq!((outcome.fate, outcome.used_tls), (SENT, Some(true)));
     assert_eq!((world.was_told("STARTTLS"), world.was_told("EHLO")), (1, 2));
 }
 
@@ -47,7 +48,8 @@ async fn after_a_failed_handshake_it_goes_in_clear_unless_somebody_asked_for_tls
     // It offers STARTTLS, and closes when the handshake begins.
     let broken = || World::with(Server::default().offers("STARTTLS, REQUIRETLS"));
     let world = broken();
-    assert_eq!(send(&world.client(), &Route::Mx, false).await.fate, SENT);
+    let outcome = send(&world.client(), &Route::Mx, false).await;
+    assert_eq!((outcome.fate, outcome.used_tls), (SENT, Some(false)));
     assert_eq!((world.connected().len(), world.was_told("STARTTLS")), (2, 1));
     for (route, require_tls) in [
         (Route::Mx, true),
