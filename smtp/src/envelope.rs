@@ -153,7 +153,12 @@ fn members(list: &List) -> Vec<DeliverTo> {
         .foreign
         .iter()
         .map(|address| member(address, Vec::new(), vec![address.clone()]));
-    here.chain(elsewhere).collect()
+    // The queue looks up an address in a local domain at each attempt, and waits until a "no" is confirmed.
+    let unconfirmed = list.unconfirmed.iter().map(|address| DeliverTo {
+        notify: QueuedRecipient::NOTIFY_FAILURE | QueuedRecipient::LIST_MEMBER,
+        ..member(address, Vec::new(), vec![address.clone()])
+    });
+    here.chain(elsewhere).chain(unconfirmed).collect()
 }
 
 /// What was said of reports, so that it can be said again to the next server.

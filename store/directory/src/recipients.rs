@@ -42,8 +42,10 @@ pub struct List {
     pub accounts: Vec<Account>,
     /// Addresses of other domains, each once.
     pub foreign: Vec<Address>,
-    /// Members behind whom there is nobody any more; confirmed at the majority, where that can be reached.
+    /// Members that lead to nobody, as confirmed by the directory's quorum.
     pub gone: Vec<Address>,
+    /// Members that lead to nobody in this node's replica, while no quorum confirms that. Their mail is queued.
+    pub unconfirmed: Vec<Address>,
 }
 
 /// A look-up could not be answered; why. Try again.
@@ -66,7 +68,22 @@ impl Directory {
     /// # Errors
     /// As [`Directory::recipient`].
     pub async fn recipient_without(&self, address: &Address, closed: &[Address]) -> Result<Recipient, LookupError> {
-        let found = self.query(|reader| reader.resolve_without(address, closed)).await?;
+        self.resolve(|reader| reader.resolve_without(address, closed)).await
+    }
+
+    /// Who gets a list's mail for one of its members. The catch-all does not.
+    ///
+    /// # Errors
+    /// As [`Directory::recipient`].
+    pub async fn list_member(&self, member: &Address) -> Result<Recipient, LookupError> {
+        self.resolve(|reader| reader.resolve_member(member)).await
+    }
+
+    async fn resolve(
+        &self,
+        resolve: impl Fn(&Reader<'_>) -> Result<Resolution, ReadError> + Send + Sync,
+    ) -> Result<Recipient, LookupError> {
+        let found = self.query(&resolve).await?;
         let (is_positive, has_gone) = match &found {
             Resolution::Recipients(recipients) => (
                 all_active(recipients),
@@ -75,13 +92,13 @@ impl Directory {
             Resolution::TooMany => (true, false),
             Resolution::Unknown | Resolution::Unattended | Resolution::NotLocal => (false, false),
         };
-        let found = if is_positive && !has_gone {
-            found
+        let (found, is_confirmed) = if is_positive && !has_gone {
+            (found, false)
         } else {
             match self.confirm().await {
-                Ok(()) => self.query(|reader| reader.resolve_without(address, closed)).await?,
+                Ok(()) => (self.query(&resolve).await?, true),
                 // A member that is gone does not keep a list's mail from the others for as long as a site is cut off.
-                Err(_) if is_positive => found,
+                Err(_) if is_positive => (found, false),
                 Err(error) => return Err(error),
             }
         };
@@ -90,11 +107,18 @@ impl Directory {
                 if !all_active(&recipients) {
                     return Err(LookupError("the account is being set up".to_owned()));
                 }
-                let list = |list: ListRecipients| List {
-                    accounts: list.accounts.iter().map(account_of).collect(),
-                    foreign: list.remote,
-                    gone: list.gone,
-                    row: list.list,
+                let list = |list: ListRecipients| {
+                    let (gone, unconfirmed) = match is_confirmed {
+                        true => (list.gone, Vec::new()),
+                        false => (Vec::new(), list.gone),
+                    };
+                    List {
+                        accounts: list.accounts.iter().map(account_of).collect(),
+                        foreign: list.remote,
+                        gone,
+                        unconfirmed,
+                        row: list.list,
+                    }
                 };
                 Recipient::Known {
                     accounts: recipients.accounts.iter().map(account_of).collect(),

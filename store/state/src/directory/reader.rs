@@ -7,7 +7,7 @@ use crate::directory::records;
 use crate::directory::resolve::{self, Resolution};
 use crate::directory::settings::{SUBMISSION_LIMIT_SETTING, submission_limit_of};
 use crate::keys::{self, Space};
-use crate::records::{Record, RecordKey, RecordPage, Scope};
+use crate::records::{DirectoryChange, Record, RecordKey, RecordPage, Scope};
 use crate::rows::{
     AliasRow, ClusterRow, DirectoryAccountRow, DomainRow, ExitsRow, Forwarding, FoundingRow, GroupRow, JoinTokenRow,
     ListRow, MirrorRow, NodeDuty, NodeRow, RecoveredGroupRow, RelocationRow, RemovedNodeRow, RemovedSiteRow,
@@ -49,6 +49,11 @@ impl<'a> Reader<'a> {
         limit: usize,
     ) -> Result<RecordPage, ReadError> {
         records::list(self.view, scope, kind, prefix, after, limit)
+    }
+
+    /// The changes that create every record of a scope in a directory that lacks them.
+    pub fn export_records(&self, scope: &Scope) -> Result<Vec<DirectoryChange>, ReadError> {
+        records::export(self.view, scope)
     }
 
     /// All sites, by id.
@@ -293,6 +298,11 @@ impl<'a> Reader<'a> {
     /// itself is found all the same.
     pub fn resolve_without(&self, address: &Address, closed: &[Address]) -> Result<Resolution, ReadError> {
         resolve::resolve(self, address, closed)
+    }
+
+    /// Who gets a list's mail for one of its members. The catch-all does not.
+    pub fn resolve_member(&self, member: &Address) -> Result<Resolution, ReadError> {
+        resolve::resolve_member(self, member)
     }
 
     /// What a join token allows, by its public key.

@@ -11,7 +11,7 @@ use crate::directory::accounts;
 use crate::directory::apply::no_such;
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
-use crate::records::{self, DirectoryChange, Record, RecordKey, RecordPage, Scope, Value, Version};
+use crate::records::{self, DirectoryChange, Expected, Record, RecordKey, RecordPage, Scope, Value, Version};
 use crate::rows::{DirectoryRecordRow, RecordScopeRow};
 use crate::store::{self, ReadError};
 
@@ -91,6 +91,25 @@ pub(super) fn list(
         version: summary(view, scope)?.version,
         ..records::page(view, &start, prefix, after, limit, |name, row| Some(record(name, row)))?
     })
+}
+
+/// The changes that create every record of a scope in a directory that lacks them.
+pub(super) fn export(view: &dyn KvRead, scope: &Scope) -> Result<Vec<DirectoryChange>, ReadError> {
+    let range = Space::DirectoryRecord.range(&[&keys::scope(scope)]);
+    let mut changes = Vec::new();
+    store::scan(view, &range, &mut |key, row: DirectoryRecordRow| {
+        let text = key.get(range.0.len()..).and_then(|rest| str::from_utf8(rest).ok());
+        let parts = text.and_then(|text| text.split_once('\0'));
+        let (kind, name) = parts.ok_or_else(|| store::corrupt(key, "a record key without kind and name"))?;
+        changes.push(DirectoryChange {
+            scope: scope.clone(),
+            key: RecordKey::new(kind, name),
+            expected: Expected::Absent,
+            value: Some(row.value),
+        });
+        Ok(true)
+    })?;
+    Ok(changes)
 }
 
 fn record(name: &str, row: DirectoryRecordRow) -> Record {

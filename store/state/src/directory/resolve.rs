@@ -88,6 +88,21 @@ pub(crate) fn resolve(reader: &Reader<'_>, address: &Address, closed: &[Address]
     })
 }
 
+/// Who gets a list's mail for one of its members.
+pub(crate) fn resolve_member(reader: &Reader<'_>, member: &Address) -> Result<Resolution, ReadError> {
+    let mut search = Search::new(reader, Purpose::List, Spent::default());
+    match search.follow(member, 1) {
+        Ok(true) => Ok(Resolution::Recipients(Recipients {
+            accounts: search.accounts,
+            remote: search.remote,
+            lists: Vec::new(),
+        })),
+        Ok(false) => Ok(Resolution::Unknown),
+        Err(Stop::TooMany) => Ok(Resolution::TooMany),
+        Err(Stop::Read(error)) => Err(error),
+    }
+}
+
 /// Whose an address is: the accounts that may send under it. Being on a list, or getting what somebody forwards, makes
 /// nobody its owner. An address that leads too far is nobody's.
 pub(crate) fn owners(reader: &Reader<'_>, address: &Address) -> Result<Vec<AccountId>, ReadError> {

@@ -140,6 +140,9 @@ impl QueuedRecipient {
     /// RET=HDRS was said. That is of the message, but its entries had no place for it, and older programs pass over this bit. Not
     /// beside NEVER: then there is nothing to return.
     pub const RETURN_HEADERS: u8 = 16;
+    /// A list member without an account, to be looked up at delivery. Older versions ignore this bit, and look the address
+    /// up like any other.
+    pub const LIST_MEMBER: u8 = 32;
 
     /// Whether something is still to be done for it.
     #[must_use]
