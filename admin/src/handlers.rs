@@ -1,5 +1,7 @@
 //! One function for each request.
 
+mod lost_group;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -248,6 +250,7 @@ pub(crate) async fn abandon_account(State(context): State<Context>, Path(address
     if context.store.is_shown(row.group).await {
         return remove_account(State(context), Path(address)).await;
     }
+    lost_group::check(&context, &row).await?;
     let account = row.account;
     let has_moved = || {
         let text = format!("account {address} has moved to another group, with all its mail: nothing was removed");

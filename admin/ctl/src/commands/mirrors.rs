@@ -210,8 +210,8 @@ impl Session {
         } = &named(accounts, address)?;
         let (address, references) = (&output::visible(stored), self.references_to(stored).await);
         let plan = format!(
-            "account {address} will be removed even if site {site} does not answer: its mail becomes permanently \
-             inaccessible, there and at any mirror{references}"
+            "account {address} will be removed even if site {site} is lost: its mail becomes permanently \
+             inaccessible{references}"
         );
         if !self.may_go_on(&plan, consent, address)? {
             return Ok(());
