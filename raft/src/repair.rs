@@ -123,10 +123,10 @@ impl Groups {
                 // The group was recovered without this replica. It may have been in that life, too.
                 (Err(_), Some(life)) => {
                     let exit = self.inner.request_removal(group, life, others).await?;
-                    tracing::error!(
+                    tracing::warn!(
                         group = group.0,
                         reason = ailing.reason,
-                        "the group was recovered on another node, and this replica's changes cannot be merged; its data stays on disk"
+                        "the group was recovered on another node; this replica's data will be salvaged"
                     );
                     (life, exit)
                 }
@@ -235,6 +235,7 @@ impl Inner {
 
     /// Removes everything of the replica, whose log then begins with the vote of the leader that took it out.
     async fn rebuild(&self, key: GroupKey, exit: Exit) -> Result<(), OpenError> {
+        self.keep_blobs_of_unlogged(key).await?;
         let disk = Arc::clone(&self.dependencies.disk);
         blocking::run(&*self.dependencies.pool, move || {
             snapshot::note_behind(&*disk, key.group, key.incarnation, exit.index)

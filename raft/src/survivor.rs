@@ -14,12 +14,14 @@ mod fork;
 mod island;
 mod journal;
 mod journal_replicas;
+mod lost_accounts;
 mod merge;
 mod merge_barrier;
 mod quorum_loss;
 mod recover;
 mod recovery_merge;
 mod replica_merge;
+mod salvage;
 mod service;
 mod shipping;
 mod successor;
@@ -47,6 +49,7 @@ pub(crate) use journal::remove_all as remove_journals;
 pub use journal_replicas::CopiedBlobs;
 pub use quorum_loss::Settings;
 pub use recover::{RecoverError, RecoveryPreview};
+pub use salvage::SALVAGED;
 
 /// After so long every voter that is up has heard of a merge, and says what it lacks. Reason: it is looked at within half a minute.
 const MERGE_SETTLES: Duration = Duration::from_secs(60);
@@ -72,6 +75,8 @@ struct Inner {
     unread: Mutex<BTreeMap<GroupId, (Instant, String)>>,
     /// The last merge of each group that was seen to here.
     merges: Mutex<BTreeMap<GroupId, (Instant, Merge)>>,
+    /// See [`GroupRouter::merge_op_count`].
+    merge_op_count: AtomicU64,
     /// When an ended life was last handed in to another site, which has none of its bytes.
     handed_abroad: Mutex<Option<Instant>>,
     /// Held by who decides how a group goes on here.
@@ -145,6 +150,7 @@ impl GroupRouter {
             standings: Mutex::default(),
             unread: Mutex::default(),
             merges: Mutex::default(),
+            merge_op_count: AtomicU64::new(0),
             handed_abroad: Mutex::default(),
             turns: Mutex::default(),
             begun: Instant::now(),
@@ -176,7 +182,9 @@ impl GroupRouter {
     }
 
     /// Groups of which something was done here without the others that is not handed in now: its journal cannot be read, or the group is not open.
+    /// A pending salvage counts as one.
     pub async fn unmerged_groups(&self) -> u64 {
+        let pending = u64::from(self.is_salvage_pending().await.unwrap_or(true));
         let dependencies = &self.inner.groups.inner.dependencies;
         let disk = Arc::clone(&dependencies.disk);
         let Ok(groups) = blocking::run(&*dependencies.pool, move || journal::groups(&*disk)).await else {
@@ -187,7 +195,13 @@ impl GroupRouter {
             let standing = standings.get(group);
             standing.is_some_and(|now| matches!(&*now.borrow(), Mode::Survivor(_) | Mode::Merging(_)))
         };
-        groups.iter().filter(|group| !is_seen_to(group)).count() as u64
+        groups.iter().filter(|group| !is_seen_to(group)).count() as u64 + pending
+    }
+
+    /// How many merge ops this process has proposed. Each may refer to blobs that only this node has.
+    #[must_use]
+    pub fn merge_op_count(&self) -> u64 {
+        self.inner.merge_op_count.load(Ordering::Acquire)
     }
 
     /// The groups whose journal cannot be read here, and why. This node does not go on alone with them.

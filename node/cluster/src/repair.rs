@@ -6,8 +6,10 @@
 //! Not here: how a replica is repaired, and why that is safe (`raft`).
 
 pub mod incarnations;
+mod salvage;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -20,7 +22,10 @@ use crate::Cluster;
 
 /// The replicas under repair.
 #[derive(Debug, Default)]
-pub struct Repairs(Mutex<BTreeMap<GroupId, RepairState>>);
+pub struct Repairs {
+    replicas: Mutex<BTreeMap<GroupId, RepairState>>,
+    salvaged_count: AtomicU64,
+}
 
 #[derive(Clone, Debug)]
 struct RepairState {
@@ -33,7 +38,12 @@ struct RepairState {
 
 impl Repairs {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, RepairState>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// How many files in `salvaged/` wait for an administrator.
+    pub fn salvaged_count(&self) -> u64 {
+        self.salvaged_count.load(Ordering::Acquire)
     }
 
     /// A replica was found that cannot go on, while it was open or when it was to be opened.

@@ -1,5 +1,6 @@
 //! Submits an island for merge into the trunk: first its queue, then each account.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use core_types::limits::ISLAND_PIECE_BYTES;
@@ -161,6 +162,7 @@ impl GroupRouter {
                 break answer;
             }
         };
+        self.inner.merge_op_count.fetch_add(1, Ordering::Release);
         match answer {
             Some(Outcome::Merged(counts)) => Ok(counts),
             // Brought; or merged before.

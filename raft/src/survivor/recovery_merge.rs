@@ -24,10 +24,8 @@ use super::{GroupRouter, journal, own_ops};
 use crate::blocking;
 use crate::group::Group;
 use crate::groups;
-use crate::incarnations::kind_of;
 use crate::log::GroupKey;
 use crate::recovery::{Left, Logged, apply_all};
-use crate::replica::ReplicaHandles;
 use consensus::Consensus;
 
 /// So much of an address is in the one that takes its place. Reason: with the rest it stays within 64 octets.
@@ -57,13 +55,8 @@ impl GroupRouter {
                 self.merge_journals(key).await?;
                 return Ok(Vec::new());
             }
-            let opened = {
-                let inner = &self.inner.groups.inner;
-                let _opening = inner.opening.lock().await;
-                let ties = ReplicaHandles::new(inner.failed.clone());
-                let opened = inner.open_replica(key.group, key.incarnation, kind_of(key.group), ties, false);
-                opened.await.map_err(|error| error.to_string())?
-            };
+            let opened = self.inner.groups.inner.open_ended(key).await;
+            let opened = opened.map_err(|error| error.to_string())?;
             let handed = self.merge_replica(&opened, &lives).await;
             groups::stop(&opened).await;
             opened.inner.replica.end();
@@ -77,7 +70,7 @@ impl GroupRouter {
         })
     }
 
-    async fn recoveries(&self, group: GroupId) -> Result<Vec<(Incarnation, RecoveryRow)>, String> {
+    pub(super) async fn recoveries(&self, group: GroupId) -> Result<Vec<(Incarnation, RecoveryRow)>, String> {
         let mut lives = Ok(Vec::new());
         let read = &mut |view: &dyn KvRead| lives = state::group::Reader::new(view).recoveries();
         let shown = self.inner.groups.read(group, read).await;
@@ -127,7 +120,10 @@ impl GroupRouter {
         if replica.kind == MachineKind::Directory {
             // What came before a life began is in the life before, which is handed in by itself.
             let begun = || own_lives.last().map_or(0, |(_, own)| own.begun);
-            self.ask_again(old, common.unwrap_or_else(begun) + 1).await?;
+            let is_complete = self.ask_again(old, common.unwrap_or_else(begun) + 1).await?;
+            if !is_complete {
+                self.restore_accounts(old, lives).await?;
+            }
             return Ok(Vec::new());
         }
         let id = IslandId {
@@ -203,7 +199,7 @@ impl GroupRouter {
         parts.map_err(|error| error.to_string())
     }
 
-    /// Makes the mailboxes of accounts that the directory knows and the new life does not.
+    /// Makes the mailboxes of accounts that the new life does not know, unless they were removed or have moved.
     async fn make_accounts(&self, old: &Group, changes: &Batch) -> Result<(), String> {
         let id = old.group();
         let mut known = Ok(Vec::new());
@@ -224,10 +220,11 @@ impl GroupRouter {
             let read = &mut |view: &dyn KvRead| is_ours = state::directory::Reader::new(view).account(account);
             let shown = self.inner.groups.read(GroupId::DIRECTORY, read).await;
             shown.map_err(|error| error.to_string())?;
-            if is_ours
-                .map_err(|error| error.to_string())?
-                .is_some_and(|row| row.group == id)
-            {
+            let home = match is_ours.map_err(|error| error.to_string())? {
+                Some(known) => Some(known.group),
+                None => self.adopt_account(id, account, &row).await?,
+            };
+            if home == Some(id) {
                 let create = MailboxOp::CreateAccount {
                     account,
                     inbox: row.inbox,
@@ -239,7 +236,7 @@ impl GroupRouter {
                 tracing::warn!(
                     group = id.0,
                     %account,
-                    "the directory has no such account in this group: unless it has moved, its mail is retained as if it were expunged"
+                    "the account was removed or has moved: unless it has moved, its mail is retained as if it were expunged"
                 );
             }
         }
@@ -300,8 +297,9 @@ impl GroupRouter {
         Ok(())
     }
 
-    /// Asks the directory again for what it had decided beyond the point from which its new life goes on.
-    async fn ask_again(&self, old: &Group, mut from: u64) -> Result<(), String> {
+    /// Asks the directory again for what it had decided beyond the point from which its new life goes on. Returns
+    /// whether the log reached back to that point.
+    async fn ask_again(&self, old: &Group, from: u64) -> Result<bool, String> {
         let replica = &old.inner.replica;
         let key = GroupKey {
             group: replica.group,
@@ -316,11 +314,10 @@ impl GroupRouter {
             tracing::error!(
                 from,
                 begins,
-                "the log of the directory's old incarnation is incomplete: earlier changes to accounts, aliases and settings may be missing"
+                "the log of the directory's old incarnation is incomplete: earlier changes to passwords, aliases, lists and settings may be missing"
             );
-            from = begins;
         }
-        for logged in inner.entries(replica, from).await? {
+        for logged in inner.entries(replica, from.max(begins)).await? {
             let Some(command) = self.again(old, logged).await? else {
                 continue;
             };
@@ -337,7 +334,7 @@ impl GroupRouter {
                 ),
             }
         }
-        Ok(())
+        Ok(begins <= from)
     }
 
     /// The command as it is to be asked again; `None` for what the new life remembers, or decides by itself. It is named by its place in
@@ -387,7 +384,7 @@ impl GroupRouter {
 
     /// The address of an account that only the old life had. Somebody may have missed it, and given the address anew; that need not be
     /// the same person, so the old account and its mail stand beside it.
-    async fn address_for(&self, account: AccountId, address: &Address) -> Result<Address, String> {
+    pub(super) async fn address_for(&self, account: AccountId, address: &Address) -> Result<Address, String> {
         let mut is_lost = Ok(false);
         let read = &mut |view: &dyn KvRead| {
             let reader = state::directory::Reader::new(view);

@@ -1,5 +1,7 @@
 //! Groups whose majority is lost for good, and those that were lost and come back all the same.
 
+mod salvage;
+
 use std::collections::BTreeSet;
 
 use core_types::Uid;

@@ -226,7 +226,7 @@ async fn confirmed_members(cluster: &Arc<Cluster>) -> Option<MemberRows> {
 }
 
 /// The mailbox groups of which this node is to hold a replica.
-pub(crate) async fn placed_here(cluster: &Arc<Cluster>) -> Vec<(GroupId, Incarnation)> {
+pub(crate) async fn placed_here(cluster: &Cluster) -> Vec<(GroupId, Incarnation)> {
     let node = cluster.identity.node();
     let rows = cluster
         .store

@@ -15,25 +15,43 @@ use raft::survivor::{RecoverError, RecoveryPreview};
 use raft::{Group, OpenError};
 use state::{DirectoryOp, Outcome, Refusal};
 
+use super::salvage::Salvage;
 use crate::Cluster;
 
 /// Hands in what ended replicas here had, for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("recovery-merge");
+    let mut salvage = Salvage::default();
     loop {
         tokio::time::sleep(PAUSE).await;
         let run = worker.start();
+        salvage.find_unlogged(&cluster).await;
         let ended = cluster.groups.ended();
+        if ended.is_empty()
+            && let Some(result) = salvage.run(&cluster).await
+        {
+            report(
+                &cluster,
+                GroupId::DIRECTORY,
+                result.inspect_err(|error| run.fail(error)),
+            );
+        }
         let is_directory = |key: &&GroupKey| key.group == GroupId::DIRECTORY;
         let first = ended.iter().find(is_directory).map(|key| vec![*key]);
         for key in first.unwrap_or(ended) {
-            let error = hand_in(&cluster, key).await.inspect_err(|error| run.fail(error)).err();
-            if cluster.health.handed_in(key.group, error.clone())
-                && let Some(error) = error
-            {
-                tracing::warn!(group = %key.group, error, "changes from before the group's recovery are not merged yet; retrying");
-            }
+            let result = hand_in(&cluster, key).await;
+            report(&cluster, key.group, result.inspect_err(|error| run.fail(error)));
         }
+    }
+}
+
+/// Raises or clears the health check, and logs each new error once.
+fn report(cluster: &Cluster, group: GroupId, result: Result<(), String>) {
+    let error = result.err();
+    if cluster.health.handed_in(group, error.clone())
+        && let Some(error) = error
+    {
+        tracing::warn!(%group, error, "changes from before the group's recovery are not merged yet; retrying");
     }
 }
 

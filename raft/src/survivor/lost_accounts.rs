@@ -1,0 +1,196 @@
+//! Restores accounts that only the lost nodes knew, when their directory log does not reach back to the creation.
+//!
+//! The directory keeps no trace of a removed account. So an account gets its address and password back only if the log of
+//! the new incarnation proves that nobody removed it. Otherwise its mail decides: if the mailbox group has no trace of a
+//! removal, the account is created under a new address without a password, and a note tells the administrator.
+//!
+//! Every step can be repeated. Not here: replaying the log that is left, and merging the mail (`recovery_merge`).
+
+use core_types::{AccountId, Address, GroupId, Incarnation, KvRead};
+use state::directory::Reader;
+use state::records::Scope;
+use state::rows::{AccountRow, Credential, DirectoryAccountRow, RecoveryRow};
+use state::{DirectoryOp, Op, Outcome, ReadError, Refusal};
+
+use super::GroupRouter;
+use crate::group::Group;
+use crate::log::GroupKey;
+use consensus::Consensus;
+
+impl GroupRouter {
+    /// Restores the accounts of an ended directory replica that the directory lacks.
+    pub(super) async fn restore_accounts(
+        &self,
+        old: &Group,
+        lives: &[(Incarnation, RecoveryRow)],
+    ) -> Result<(), String> {
+        let accounts = read_old(old, |reader| reader.accounts(None, usize::MAX))?;
+        let removals = self.removals_since_recovery(old, lives).await?;
+        let was_removed = |op: DirectoryOp| removals.as_ref().map(|removals| removals.contains(&op));
+        for row in accounts.into_iter().filter(|row| row.active) {
+            let (account, domain) = (row.account, row.address.domain.clone());
+            let read = self.read_directory(|reader| Ok((reader.account(account)?, reader.group(row.group)?)));
+            // Its group may be of a site that only the lost nodes knew.
+            let (current, group) = read.await?;
+            let removed = (
+                was_removed(DirectoryOp::RemoveAccount { account }),
+                was_removed(DirectoryOp::RemoveDomain { domain }),
+            );
+            match (current, removed) {
+                (Some(current), _) if current.active => {}
+                (_, (Some(true), _)) => {}
+                (Some(_), _) => self.restore_account(old, row).await?,
+                (None, (Some(false), Some(false))) if group.is_some() => self.restore_account(old, row).await?,
+                (None, _) => {
+                    let text = format!(
+                        "Account {account} was {} in group {} before the directory was recovered, and is not in the \
+                         directory now. If it was removed on purpose, there is nothing to do. Otherwise `everpost \
+                         recover mail` on a stopped node of that group exports its mail.\n",
+                        row.address, row.group
+                    );
+                    self.note_account(account, text).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds an account to the directory that only an ended replica of `group` knows, unless it was removed or has moved.
+    /// Returns the account's group, if the directory has the account now.
+    pub(super) async fn adopt_account(
+        &self,
+        group: GroupId,
+        account: AccountId,
+        row: &AccountRow,
+    ) -> Result<Option<GroupId>, String> {
+        let groups: &(dyn Consensus + 'static) = &self.inner.groups;
+        let has_left = groups.query(group, |view| {
+            let is_removed = state::mailbox::Reader::new(view).deleted_mailbox(row.inbox)?.is_some();
+            Ok(is_removed || state::relocation::refusal(view, account)?.is_some())
+        });
+        if has_left.await.map_err(|error| error.to_string())? {
+            return Ok(None);
+        }
+        let timeout = self.inner.groups.inner.config.request_timeout;
+        let confirmed = groups.read_barrier(GroupId::DIRECTORY, timeout).await;
+        confirmed.map_err(|error| error.to_string())?;
+        if self
+            .inner
+            .groups
+            .ended()
+            .iter()
+            .any(|key| key.group == GroupId::DIRECTORY)
+        {
+            return Err("the directory's changes are not merged yet".to_owned());
+        }
+        let read = self.read_directory(|reader| Ok((reader.account(account)?, reader.domains()?)));
+        let (known, domains) = read.await?;
+        if let Some(known) = known {
+            return Ok(Some(known.group));
+        }
+        let first = domains.first();
+        let first = first.ok_or("an account needs a new address, and there is no domain: see `everpost domain add`")?;
+        let address = format!("recovered-{:.8}@{}", account.to_string(), first.domain);
+        let text = format!(
+            "The mail of account {account} is now in {address}, which has no password. Set one with `everpost account \
+             passwd {address}`.\n"
+        );
+        self.note_account(account, text).await?;
+        let add = DirectoryOp::AddAccount {
+            account,
+            address: Address::parse(&address).map_err(|error| error.to_string())?,
+            group: Some(group),
+            credential: Credential::None,
+            quota_bytes: row.quota_bytes,
+        };
+        self.ensure(add).await?;
+        self.ensure(DirectoryOp::ActivateAccount { account }).await?;
+        Ok(Some(group))
+    }
+
+    /// The account becomes active last, so that it is never usable without the restrictions in its records.
+    async fn restore_account(&self, old: &Group, row: DirectoryAccountRow) -> Result<(), String> {
+        let account = row.account;
+        let records = read_old(old, |reader| reader.export_records(&Scope::Account(account)))?;
+        let forwarding = read_old(old, |reader| reader.forwarding(account))?;
+        let domain = row.address.domain.clone();
+        self.ensure(DirectoryOp::AddDomain { domain }).await?;
+        let add = DirectoryOp::AddAccount {
+            account,
+            address: self.address_for(account, &row.address).await?,
+            group: Some(row.group),
+            credential: row.credential,
+            quota_bytes: row.quota_bytes,
+        };
+        self.ensure(add).await?;
+        for record in records {
+            self.ensure(DirectoryOp::ChangeRecords(vec![record])).await?;
+        }
+        self.ensure(DirectoryOp::SetForwarding { account, forwarding }).await?;
+        self.ensure(DirectoryOp::ActivateAccount { account }).await?;
+        tracing::warn!(address = %row.address, %account, "an account from before the recovery was restored");
+        Ok(())
+    }
+
+    /// Every removal of an account or domain that `old` has not seen. `None` if the local log may lack some.
+    async fn removals_since_recovery(
+        &self,
+        old: &Group,
+        lives: &[(Incarnation, RecoveryRow)],
+    ) -> Result<Option<Vec<DirectoryOp>>, String> {
+        let inner = &self.inner.groups.inner;
+        let trunk = inner.group(GroupId::DIRECTORY).ok_or("no replica on this node")?;
+        let (group, incarnation) = (GroupId::DIRECTORY, trunk.incarnation());
+        let follows_old = |(life, row): &&(Incarnation, RecoveryRow)| {
+            *life == incarnation && row.ended == old.incarnation() && old.inner.replica.applied() >= Some(row.last.1)
+        };
+        let Some((_, row)) = lives.iter().find(follows_old) else {
+            return Ok(None);
+        };
+        let entries = inner.entries(&trunk.inner.replica, row.begun + 1).await?;
+        // Afterwards, because the log may be purged while it is read.
+        let state = inner.dependencies.log.state(GroupKey { group, incarnation });
+        let is_complete = state.is_some_and(|state| state.purged.is_none_or(|purged| purged.index <= row.begun));
+        let removals = entries.into_iter().filter_map(|logged| match logged.command.op {
+            Op::Directory(op @ (DirectoryOp::RemoveAccount { .. } | DirectoryOp::RemoveDomain { .. })) => Some(op),
+            _ => None,
+        });
+        Ok(is_complete.then(|| removals.collect()))
+    }
+
+    /// Proposes an op that an earlier attempt or another node may have carried out already.
+    async fn ensure(&self, op: DirectoryOp) -> Result<(), String> {
+        let timeout = self.inner.groups.inner.config.request_timeout;
+        let proposed = self.propose(GroupId::DIRECTORY, self.inner.own(Op::Directory(op)), timeout);
+        match proposed.await.map_err(|error| error.to_string())? {
+            Outcome::Refused(Refusal::AlreadyExists | Refusal::RecordConflict(_)) => Ok(()),
+            Outcome::Refused(refusal) => Err(format!("cannot restore an account: {refusal}")),
+            _ => Ok(()),
+        }
+    }
+
+    async fn note_account(&self, account: AccountId, text: String) -> Result<(), String> {
+        tracing::error!(%account, note = text.trim_end(), "an account from before the recovery needs attention");
+        let noted = self
+            .inner
+            .groups
+            .inner
+            .leave_note(format!("account-{account}.txt"), text);
+        noted.await.map_err(|error| error.to_string())
+    }
+
+    async fn read_directory<T: Send>(
+        &self,
+        read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError> + Send,
+    ) -> Result<T, String> {
+        let groups: &(dyn Consensus + 'static) = &self.inner.groups;
+        let read = groups.query(GroupId::DIRECTORY, |view| read(&Reader::new(view)));
+        read.await.map_err(|error| error.to_string())
+    }
+}
+
+/// Nobody writes to the rows of an ended replica, so they need no lock.
+fn read_old<T>(old: &Group, read: impl FnOnce(&Reader<'_>) -> Result<T, ReadError>) -> Result<T, String> {
+    let rows: &dyn KvRead = &*old.inner.replica.rows;
+    read(&Reader::new(rows)).map_err(|error| error.to_string())
+}

@@ -1,0 +1,214 @@
+//! Salvage of a replica whose incarnation has ended and whose log is corrupt, missing or an old image.
+//!
+//! Such a replica must never vote, and in an ended incarnation it never will. So it can be opened for the merge: with its
+//! log if that is readable, and otherwise with what index and snapshot have. Mail that it accepted beyond that has only
+//! its blob left. [`PENDING`] keeps the node from collecting blobs until those are copied to [`SALVAGED`].
+//!
+//! Invariant: [`PENDING`] is durable before a repair mark is removed or a log is reset.
+//!
+//! Not here: the merge (`recovery_merge`); copying the blobs (crate `cluster`).
+
+use std::sync::Arc;
+
+use core_types::{Disk, DiskError, DiskErrorKind, GroupId, OpenMode};
+use futures_util::future::BoxFuture;
+
+use super::{GroupRouter, journal};
+use crate::config::OpenError;
+use crate::group::Group;
+use crate::groups::Inner;
+use crate::incarnations::kind_of;
+use crate::log::{GroupKey, Record};
+use crate::replica::ReplicaHandles;
+use crate::types::Vote;
+use crate::{blocking, inspection, log_store, snapshot};
+use consensus::Consensus;
+
+/// The folder in the data directory for what an administrator has to look at after a recovery.
+pub const SALVAGED: &str = "salvaged";
+/// An empty file that exists while this node may have blobs of accepted mail that no replica refers to.
+const PENDING: &str = "salvage.pending";
+/// The term of a reset log. It only has to be above that of every applied entry.
+const RESET_TERM: u64 = 1 << 48;
+
+impl GroupRouter {
+    /// Whether this node may have blobs of accepted mail that no replica refers to.
+    ///
+    /// # Errors
+    /// [`DiskError`].
+    pub async fn is_salvage_pending(&self) -> Result<bool, DiskError> {
+        let exists = |disk: &dyn Disk| match disk.open(PENDING, OpenMode::Read) {
+            Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
+            opened => opened.map(|_| true),
+        };
+        self.inner.groups.inner.on_disk(exists).await
+    }
+
+    /// Records that every such blob is durable in [`SALVAGED`].
+    ///
+    /// # Errors
+    /// [`DiskError`].
+    pub async fn finish_salvage(&self) -> Result<(), DiskError> {
+        let remove = |disk: &dyn Disk| disk.remove(PENDING).and_then(|()| disk.sync_dir(""));
+        self.inner.groups.inner.on_disk(remove).await
+    }
+
+    /// Runs a job with the data directory on the blocking pool.
+    ///
+    /// # Errors
+    /// Those of the job.
+    pub async fn on_disk<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&dyn Disk) -> Result<T, DiskError> + Send + 'static,
+    ) -> Result<T, DiskError> {
+        self.inner.groups.inner.on_disk(job).await
+    }
+
+    /// Finds what is left of a group's ended incarnations after the log was lost, and adds it to
+    /// [`crate::Groups::ended`].
+    ///
+    /// # Errors
+    /// Why it has to be repeated.
+    pub fn find_unlogged(&self, group: GroupId) -> BoxFuture<'_, Result<(), String>> {
+        // Boxed, so that callers in other crates do not compile it again.
+        Box::pin(async move {
+            let (groups, inner) = (&self.inner.groups, &self.inner.groups.inner);
+            let current = groups.read_barrier(group, inner.config.request_timeout).await;
+            current.map_err(|error| error.to_string())?;
+            for (_, row) in self.recoveries(group).await? {
+                let key = GroupKey {
+                    group,
+                    incarnation: row.ended,
+                };
+                let _opening = inner.opening.lock().await;
+                if inner.dependencies.log.state(key).is_none()
+                    && inner.has_remains(key).await.map_err(|error| error.to_string())?
+                {
+                    inner.reset_log(key).await.map_err(|error| error.to_string())?;
+                }
+            }
+            Ok(())
+        })
+    }
+}
+
+impl Inner {
+    /// Opens the replica of an ended incarnation with as much as can be read of it. It takes no part in any group.
+    pub(super) async fn open_ended(&self, key: GroupKey) -> Result<Group, OpenError> {
+        let GroupKey { group, incarnation } = key;
+        let _opening = self.opening.lock().await;
+        if self.group(group).is_none_or(|open| open.incarnation() <= incarnation) {
+            return Err(OpenError::IsOpen(group));
+        }
+        let open = || {
+            let handles = ReplicaHandles::new(self.failed.clone());
+            Box::pin(self.open_replica(group, incarnation, kind_of(group), handles, false))
+        };
+        match open().await {
+            Err(OpenError::NeedsRepair { reason, .. }) => {
+                tracing::warn!(
+                    group = group.0,
+                    reason,
+                    "salvaging a failed replica of an ended incarnation"
+                );
+            }
+            opened => return opened,
+        }
+        self.on_disk(set_pending).await?;
+        let unmark = move |disk: &dyn Disk| {
+            snapshot::forget_behind(disk, group, incarnation)?;
+            snapshot::unmark(disk, group, incarnation)
+        };
+        self.on_disk(unmark).await?;
+        match open().await {
+            Err(OpenError::NeedsRepair { .. }) => self.reset_log(key).await?,
+            opened => return opened,
+        }
+        open().await
+    }
+
+    /// Called before a replica is rebuilt. If the node has no trace of this incarnation and no log of an earlier one, it
+    /// may have lost everything of an earlier one except its blobs.
+    pub(crate) async fn keep_blobs_of_unlogged(&self, key: GroupKey) -> Result<(), DiskError> {
+        let is_earlier = |other: &GroupKey| other.group == key.group && other.incarnation < key.incarnation;
+        if key.incarnation.recoveries() == 0 || self.dependencies.log.groups().iter().any(is_earlier) {
+            return Ok(());
+        }
+        if !self.has_state(key).await? {
+            self.on_disk(set_pending).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds a paragraph to a text file in [`SALVAGED`], unless it is there already.
+    pub(super) async fn leave_note(&self, name: String, text: String) -> Result<(), DiskError> {
+        self.on_disk(move |disk| {
+            disk.create_dir_all(SALVAGED)?;
+            let file = disk.open(&format!("{SALVAGED}/{name}"), OpenMode::CreateOrOpen)?;
+            let length = file.len()?;
+            let mut last = vec![0; text.len()];
+            file.read_at(length.saturating_sub(text.len() as u64), &mut last)?;
+            if last != text.as_bytes() {
+                file.write_at(length, text.as_bytes())?;
+            }
+            file.sync_data()?;
+            disk.sync_dir(SALVAGED)?;
+            disk.sync_dir("")
+        })
+        .await
+    }
+
+    /// Replaces the log of an ended incarnation by an empty one. `opening` is held.
+    async fn reset_log(&self, key: GroupKey) -> Result<(), OpenError> {
+        let failed = |detail: String| OpenError::Log {
+            group: key.group,
+            detail,
+        };
+        self.on_disk(set_pending).await?;
+        let vote = log_store::encode_vote(&Vote::new(RESET_TERM, 0)).map_err(|error| failed(error.to_string()))?;
+        let written = self
+            .dependencies
+            .log
+            .write(key, vec![Record::Created, Record::Vote(vote)]);
+        written.await.map_err(|error| failed(error.to_string()))
+    }
+
+    /// Whether the index, a snapshot or a survivor-mode journal has something of a replica.
+    async fn has_remains(&self, key: GroupKey) -> Result<bool, DiskError> {
+        let has_journal = self.on_disk(move |disk| {
+            journal::bring_back(disk, key.group, key.incarnation)?;
+            Ok(!journal::open_ones(disk, key.group, key.incarnation)?.is_empty())
+        });
+        Ok(has_journal.await? || self.has_state(key).await?)
+    }
+
+    /// Whether the index or a snapshot has the state of a replica.
+    async fn has_state(&self, key: GroupKey) -> Result<bool, DiskError> {
+        let engine = Arc::clone(&self.dependencies.engine);
+        let is_indexed = move || inspection::kept(engine, key.group, key.incarnation).is_some();
+        self.on_disk(move |disk| Ok(has_snapshot(disk, key)? || is_indexed()))
+            .await
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&dyn Disk) -> Result<T, DiskError> + Send + 'static,
+    ) -> Result<T, DiskError> {
+        let disk = Arc::clone(&self.dependencies.disk);
+        blocking::run(&*self.dependencies.pool, move || job(&*disk)).await
+    }
+}
+
+fn set_pending(disk: &dyn Disk) -> Result<(), DiskError> {
+    disk.open(PENDING, OpenMode::CreateOrOpen)?.sync_data()?;
+    disk.sync_dir("")
+}
+
+fn has_snapshot(disk: &dyn Disk, key: GroupKey) -> Result<bool, DiskError> {
+    let prefix = format!("{}-{}-", key.group, key.incarnation);
+    let is_its = |name: &String| name.starts_with(&prefix) && name.ends_with(".snap");
+    match disk.list(snapshot::DIRECTORY) {
+        Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
+        names => Ok(names?.iter().any(is_its)),
+    }
+}
