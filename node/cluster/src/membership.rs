@@ -2,6 +2,7 @@
 
 pub(crate) mod decommission;
 pub(crate) mod fence;
+pub(crate) mod handover;
 pub mod join;
 pub mod members;
 pub mod watch;

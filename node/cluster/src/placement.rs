@@ -126,6 +126,21 @@ fn is_forgotten(row: &RemovedNodeRow, now: UnixMillis) -> bool {
     row.removed.saturating_add(memory) < now
 }
 
+/// The nodes whose slots are freed. A removed node may still rejoin and merge, so its slot is taken only when a `wanted`
+/// node would get none otherwise, and only once clients have `forgotten` the UIDs that it gave.
+fn slots_to_free(
+    slots: &BTreeSet<NodeId>,
+    wanted: &BTreeSet<NodeId>,
+    mut unused: Vec<NodeId>,
+    mut forgotten: Vec<NodeId>,
+) -> Vec<NodeId> {
+    forgotten.retain(|node| !unused.contains(node));
+    let needed = slots.union(wanted).count().saturating_sub(unused.len());
+    forgotten.truncate(needed.saturating_sub(SLOTS_MAX.into()));
+    unused.append(&mut forgotten);
+    unused
+}
+
 /// Up to where in the log of a group a node that is to vote has to have everything, as its leader has asked for it.
 #[derive(Debug, Default)]
 struct Asked(BTreeMap<(GroupId, NodeId), u64>);
@@ -379,14 +394,13 @@ async fn reconcile(
         tracing::info!(group = %id, nodes = ?gone, "removing the replicas of removed nodes or mirrors");
         group.remove_learners(&gone).await.map_err(text)?;
     }
-    // Nobody else gives its UIDs as long as clients may remember what it gave without the others.
-    // A mirror that never took over gave none.
-    let is_free =
-        |node: &&NodeId| known.forgotten.contains(node) || (was_mirror(node) && row.incarnation.recoveries() == 0);
-    for node in replicas.slots.iter().filter(is_free) {
-        if !members.contains(node) {
-            propose(cluster, id, GroupOp::FreeSlot { replica: *node }).await?;
-        }
+    // A mirror that never took over gave no UIDs.
+    let is_unused = |node: &NodeId| was_mirror(node) && row.incarnation.recoveries() == 0;
+    let left: BTreeSet<NodeId> = replicas.slots.difference(&members).copied().collect();
+    let unused = left.iter().copied().filter(is_unused);
+    let forgotten = left.intersection(&known.forgotten).copied();
+    for replica in slots_to_free(&replicas.slots, &wanted, unused.collect(), forgotten.collect()) {
+        propose(cluster, id, GroupOp::FreeSlot { replica }).await?;
     }
     // Nobody takes mail in the directory, and it may have more replicas than there are slots.
     let has_slots = row.site.is_some() || replicas.slots.len() < usize::from(SLOTS_MAX);
@@ -527,6 +541,21 @@ mod tests {
         let end = UnixMillis(1000).saturating_add(u64::try_from(DELIVERY_MEMORY.as_millis()).unwrap());
         assert!(!is_forgotten(&row, end));
         assert!(is_forgotten(&row, end.saturating_add(1)));
+    }
+
+    #[test]
+    fn the_slot_of_a_removed_node_is_taken_only_when_no_other_is_free() {
+        let nodes = |first: u64, last: u64| (first..=last).map(NodeId).collect::<BTreeSet<_>>();
+        let forgotten = || vec![NodeId(1), NodeId(2)];
+        assert_eq!(slots_to_free(&nodes(1, 30), &nodes(4, 31), vec![], forgotten()), []);
+        assert_eq!(
+            slots_to_free(&nodes(1, 31), &nodes(4, 32), vec![], forgotten()),
+            [NodeId(1)]
+        );
+        assert_eq!(
+            slots_to_free(&nodes(1, 31), &nodes(4, 32), vec![NodeId(3)], forgotten()),
+            [NodeId(3)]
+        );
     }
 
     #[test]

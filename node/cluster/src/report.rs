@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
 
 use crate::Cluster;
+use crate::membership::handover::{self, Handover};
 use crate::placement::Replicas;
 use crate::upgrade::NodeVersion;
 use crate::uplinks::{self, Link, PathInfo, Waiting};
@@ -49,6 +50,8 @@ enum Request {
     Version,
     /// The time by its system clock.
     Time,
+    /// Has it continue to confirm its blobs with the voters of these groups.
+    Handover { groups: Vec<GroupId> },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -70,6 +73,7 @@ enum Response {
     Waiting(Option<Waiting>),
     Version(NodeVersion),
     Time(UnixMillis),
+    Handover(Handover),
 }
 
 struct ReportProtocol;
@@ -201,6 +205,7 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
         Request::Waiting => Response::Waiting(uplinks::waiting(cluster).await),
         Request::Version => Response::Version(NodeVersion::own()),
         Request::Time => Response::Time(cluster.clocks.system_time()),
+        Request::Handover { groups } => Response::Handover(Box::pin(handover::advance(cluster, &groups)).await),
     }
 }
 
@@ -391,6 +396,16 @@ pub(crate) async fn time(cluster: &Cluster, node: NodeId) -> Result<Option<UnixM
     }
 }
 
+/// What only a leaving node may still have. A version that does not know the request reports nothing.
+pub(crate) async fn handover(cluster: &Cluster, node: NodeId, groups: Vec<GroupId>) -> Result<Handover, String> {
+    match ask(cluster, node, Request::Handover { groups }, HANDOVER_TIMEOUT).await {
+        Ok(Response::Handover(handover)) => Ok(handover),
+        Err(RequestError::Unknown(_)) => Ok(Handover::default()),
+        Ok(_) => Err("unexpected response type".to_owned()),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
 /// The paths of a node to other sites.
 pub(crate) async fn links(cluster: &Cluster, node: NodeId) -> Result<Vec<Link>, String> {
     let answer = match ask(cluster, node, Request::Links, CLOSED_TIMEOUT).await {
@@ -456,6 +471,8 @@ const VERSION: u8 = 1;
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for what it knows without looking.
 const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a node may take to confirm a page of blobs with the voters.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node may take to read all mailboxes of a group.
 const MAILBOXES_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -86,7 +86,20 @@ pub async fn departure(cluster: &Cluster, node: u64) -> Result<api::Departure, A
         return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
     };
     let reports = report::of_all(cluster, &decommission::members(&known), false).await;
-    Ok(decommission::departure(&known, &reports, row))
+    let mut departure = decommission::departure(&known, &reports, row);
+    if departure.state == "drained" && departure.reachable {
+        // After the reports, which show that it has nothing left to merge.
+        let groups = decommission::groups_of(&known, row).map(|group| group.group);
+        let groups = groups.filter(|group| *group != GroupId::DIRECTORY).collect();
+        decommission::add_handover(&mut departure, report::handover(cluster, row.node, groups).await);
+    }
+    Ok(departure)
+}
+
+/// For how long this node has been unable to reach another one. `None` if it reaches it.
+pub fn unreachable_for(cluster: &Cluster, node: NodeId) -> Option<Duration> {
+    let missed = cluster.health.reach.missed(node);
+    missed.filter(|_| node != cluster.identity.node())
 }
 
 /// Has every node look at its blobs, and asks until all is seen or the time is up.

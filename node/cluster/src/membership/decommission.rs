@@ -6,6 +6,8 @@
 //! answer proves nothing. The spool of a node that cannot be reached may never be seen again: that is not waited for, but told as
 //! what would be lost, and takes force.
 //!
+//! Last, the node confirms its blobs with the voters (`handover`).
+//!
 //! Not here: asking (`report`), planning (`placement`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +17,7 @@ use core_types::{GroupId, NodeId};
 use state::rows::{GroupRow, NodeDuty, NodeRow};
 use transport::RequestError;
 
+use super::handover::Handover;
 use crate::placement::Known;
 use crate::report::{NodeReport, ReplicaReport};
 
@@ -70,12 +73,7 @@ pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api:
         refusal: refusal(known, row),
         ..api::Departure::default()
     };
-    // Of another site only what it may have had before a fail-over depends on it.
-    let had = |group: &GroupRow| group.incarnation.recoveries() > 0 && group.learners.contains(&node);
-    let concerns = |group: &&GroupRow| {
-        (group.site.is_none_or(|site| site == row.site) || had(group)) && !known.unfounded.contains(&group.group)
-    };
-    for group in known.groups.iter().filter(concerns) {
+    for group in groups_of(known, row) {
         of_group(&mut departure, reports, group, node);
     }
     of_spool(&mut departure, reports, node);
@@ -101,6 +99,34 @@ pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api:
     }
     .to_owned();
     departure
+}
+
+/// The groups that may depend on a node.
+pub(crate) fn groups_of<'a>(known: &'a Known, row: &'a NodeRow) -> impl Iterator<Item = &'a GroupRow> {
+    known.groups.iter().filter(|group| {
+        // Of another site only what it may have had before a fail-over depends on it.
+        let had = group.incarnation.recoveries() > 0 && group.learners.contains(&row.node);
+        (group.site.is_none_or(|site| site == row.site) || had) && !known.unfounded.contains(&group.group)
+    })
+}
+
+/// Adds the answer of a node that is drained in every other respect.
+pub(crate) fn add_handover(departure: &mut api::Departure, handover: Result<Handover, String>) {
+    let Handover { waits, salvaged } = handover.unwrap_or_else(|error| Handover {
+        waits: vec![format!(
+            "it has not confirmed its message bodies with the voters: {error}"
+        )],
+        salvaged: 0,
+    });
+    if !waits.is_empty() {
+        "draining".clone_into(&mut departure.state);
+        departure.waits.extend(waits);
+    }
+    if salvaged > 0 {
+        let text =
+            format!("{salvaged} files in its `salvaged/` wait for an administrator: see `everpost status` there");
+        departure.would_lose.push(text);
+    }
 }
 
 fn of_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
@@ -466,6 +492,23 @@ mod tests {
             let departure = departure(&known, &reports, &known.nodes[1]);
             assert_eq!(departure.state, state, "node {away}, {few}");
         }
+    }
+
+    #[test]
+    fn a_node_does_not_go_before_the_voters_confirm_its_blobs() {
+        let after = |handover| {
+            let mut departure = api::Departure {
+                state: "drained".to_owned(),
+                ..api::Departure::default()
+            };
+            add_handover(&mut departure, handover);
+            (departure.state, departure.waits.len(), departure.would_lose.len())
+        };
+        let answer = |waits: Vec<String>, salvaged| Ok(Handover { waits, salvaged });
+        assert_eq!(after(answer(vec![], 0)), ("drained".to_owned(), 0, 0));
+        assert_eq!(after(answer(vec!["why".to_owned()], 0)), ("draining".to_owned(), 1, 0));
+        assert_eq!(after(Err("no answer".to_owned())), ("draining".to_owned(), 1, 0));
+        assert_eq!(after(answer(vec![], 2)), ("drained".to_owned(), 0, 1));
     }
 
     #[test]

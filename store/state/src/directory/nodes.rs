@@ -19,9 +19,11 @@ use crate::keys;
 use crate::outcome::{Outcome, Refusal};
 use crate::rows::{GroupRow, NodeDuty, NodeRow, RemovedNodeRow};
 
-/// For how long after its removal a node may come back. Reason: its slots are another's after [`DELIVERY_MEMORY`], by the clock of whoever
-/// frees them, which may be ahead.
+/// For how long a removed node may rejoin below [`RETURN_ANY_TIME_LEVEL`]. Reason: older versions free its slots after
+/// [`DELIVERY_MEMORY`], by a clock that may be ahead.
 const RETURN_WITHIN: Duration = DELIVERY_MEMORY.saturating_sub(OP_TIME_STEP_MAX);
+/// The feature level from which a removed node may rejoin at any time.
+const RETURN_ANY_TIME_LEVEL: u32 = 3;
 
 pub(crate) fn set_address(tx: &mut Tx<'_>, node: NodeId, address: &str) -> Result<Outcome, Halt> {
     let (row, address) = (member(tx, node)?, address.to_owned());
@@ -152,7 +154,8 @@ pub(crate) fn returning(tx: &Tx<'_>, site: SiteId, key: &[u8; 32]) -> Result<Opt
     let now = tx.time.max(tx.claimed_time);
     let may_return = |row: &RemovedNodeRow| {
         let until = row.removed.saturating_add(millis(RETURN_WITHIN));
-        row.key == *key && row.site == site && row.may_hand_in_islands && now <= until
+        let is_in_time = tx.level >= RETURN_ANY_TIME_LEVEL || now <= until;
+        row.key == *key && row.site == site && row.may_hand_in_islands && is_in_time
     };
     Ok(reader(tx).removed_nodes()?.into_iter().find(may_return))
 }

@@ -1,0 +1,154 @@
+//! The last step of a drain: the leaving node asks the voters for each blob that it has and a group refers to.
+//!
+//! A merge refers to blobs without receipts, and a voter's own count of missing blobs may be old. So the node is drained
+//! only when every reachable voter, and at least a quorum, has confirmed each blob. A merge from this node or a membership
+//! change starts the comparison again. It advances only while somebody asks for the progress of the drain.
+//!
+//! Not here: the other conditions (`decommission`); copying what is missing (`maintenance::copies`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use core_types::limits::BLOB_PAGE_MAX;
+use core_types::{BlobId, GroupId, Incarnation, NodeId};
+use futures_util::future::join_all;
+use raft::Group;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use transport::Rpc as _;
+
+use crate::Cluster;
+
+/// What only the leaving node may still have.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Handover {
+    /// Why the voters are not known to have its blobs.
+    pub(crate) waits: Vec<String>,
+    /// Files in its `salvaged/`.
+    pub(crate) salvaged: u64,
+}
+
+/// How far each group's blobs are confirmed.
+#[derive(Debug, Default)]
+pub(crate) struct Progress(Mutex<BTreeMap<GroupId, Cursor>>);
+
+#[derive(Debug, Default)]
+struct Cursor {
+    /// The incarnation, the membership's log index and the count of merge ops when the comparison began.
+    basis: (Incarnation, u64, u64),
+    /// The last confirmed blob.
+    after: Option<BlobId>,
+    is_done: bool,
+}
+
+/// Continues the comparison of these groups for about [`WORK_TIME`].
+pub(crate) async fn advance(cluster: &Cluster, groups: &[GroupId]) -> Handover {
+    let mut cursors = cluster.health.handover.0.lock().await;
+    let deadline = Instant::now() + WORK_TIME;
+    let mut waits = Vec::new();
+    // A node whose replica cannot be opened has to be able to leave. The voters' own counts cover its blobs.
+    let mut open = cluster.groups.list();
+    open.retain(|group| groups.contains(&group.group()) && group.status().closed.is_none());
+    for group in open {
+        let cursor = cursors.entry(group.group()).or_default();
+        if let Err(reason) = compare(cluster, &group, cursor, deadline).await {
+            waits.push(format!("group {}: {reason}", group.group()));
+        }
+    }
+    Handover {
+        waits,
+        salvaged: cluster.repairs.salvaged_count(),
+    }
+}
+
+async fn compare(cluster: &Cluster, group: &Group, cursor: &mut Cursor, deadline: Instant) -> Result<(), String> {
+    let membership = group.membership();
+    let basis = (
+        group.incarnation(),
+        membership.index,
+        cluster.survivors.merge_op_count(),
+    );
+    if cursor.basis != basis {
+        *cursor = Cursor {
+            basis,
+            ..Cursor::default()
+        };
+    }
+    let references = mailstore::references_of(cluster.store.groups())(group.group());
+    while !cursor.is_done {
+        if Instant::now() >= deadline {
+            return Err("the voters are still confirming that they have its message bodies".to_owned());
+        }
+        if cursor.after.is_none() {
+            let current = group.read_barrier(BARRIER_TIMEOUT).await;
+            current.map_err(|error| format!("its replica is not up to date: {error}"))?;
+        }
+        let page = references.page(cursor.after, BLOB_PAGE_MAX).await;
+        let page = page.map_err(|error| error.to_string())?;
+        if !page.is_empty() {
+            let here = cluster.store.blobs().has_all(page.clone()).await;
+            let here = here.map_err(|error| error.to_string())?;
+            judge(
+                &here,
+                &ask_voters(cluster, &membership.voters, &page).await,
+                membership.voters.len(),
+            )?;
+        }
+        (cursor.after, cursor.is_done) = (page.last().copied(), page.len() < BLOB_PAGE_MAX);
+    }
+    Ok(())
+}
+
+/// Which of the blobs each other voter has, of those that are reachable.
+async fn ask_voters(cluster: &Cluster, voters: &BTreeSet<NodeId>, page: &[BlobId]) -> Vec<(NodeId, Option<Vec<bool>>)> {
+    let mut voters = voters.clone();
+    voters.retain(|voter| *voter != cluster.identity.node() && cluster.transport.is_reachable(*voter));
+    let ask = |voter: NodeId| async move { (voter, cluster.fetcher.has_on(voter, page).await) };
+    join_all(voters.into_iter().map(ask)).await
+}
+
+/// Whether the answers of the reachable voters prove that a page of blobs does not depend on this node.
+fn judge(here: &[bool], answers: &[(NodeId, Option<Vec<bool>>)], voter_count: usize) -> Result<(), String> {
+    for (voter, has) in answers {
+        let has = has.as_ref();
+        let has = has.ok_or_else(|| format!("node {voter} has not said which message bodies it has"))?;
+        if here.iter().zip(has).any(|(here, there)| *here && !*there) {
+            return Err(format!("it has message bodies that node {voter} has yet to copy"));
+        }
+    }
+    if answers.len() * 2 <= voter_count {
+        return Err("it cannot reach a quorum to confirm its message bodies".to_owned());
+    }
+    Ok(())
+}
+
+/// After this time one request starts no further page.
+const WORK_TIME: Duration = Duration::from_secs(1);
+/// How long a quorum may take to confirm a read.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quorum_and_every_reachable_voter_must_have_what_the_node_has() {
+        let judged = |answers: &[Option<[bool; 2]>]| {
+            let answers = answers.iter().map(|has| has.map(Vec::from));
+            let answers: Vec<_> = (1..).map(NodeId).zip(answers).collect();
+            // The second blob is not on the leaving node, so it loses nothing by leaving.
+            judge(&[true, false], &answers, 3)
+        };
+        let (has, lacks) = (Some([true, false]), Some([false, true]));
+        assert_eq!(judged(&[has, has, has]), Ok(()));
+        assert_eq!(judged(&[has, has]), Ok(()));
+        assert!(judged(&[has]).unwrap_err().contains("quorum"));
+        assert!(
+            judged(&[has, has, lacks])
+                .unwrap_err()
+                .contains("node 3 has yet to copy")
+        );
+        assert!(judged(&[has, None, has]).unwrap_err().contains("node 2 has not said"));
+    }
+}
