@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use axum::serve::Listener;
-use core_types::{Domain, GroupId, SiteId};
+use core_types::{Domain, GroupId, NodeId, SiteId};
 use directory::ClientNetwork;
 use mailstore::MailStore;
 use relay::Relay;
@@ -42,6 +42,11 @@ pub trait Node: Send + Sync + 'static {
     /// # Errors
     /// [`AdminError`]; `NoSuchObject` when it is no member.
     async fn departure(&self, node: u64) -> Result<api::Departure, AdminError>;
+
+    /// For how long this node has been unable to reach another one. `None` if it reaches it, or does not know.
+    fn unreachable_for(&self, _node: NodeId) -> Option<Duration> {
+        None
+    }
 
     /// All mirrors, as their nodes see them.
     ///

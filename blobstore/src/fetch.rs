@@ -136,6 +136,15 @@ impl Fetcher {
         }
     }
 
+    /// Asks a node which of at most [`core_types::limits::BLOB_PAGE_MAX`] blobs it has. `None` if it does not say.
+    pub async fn has_on(&self, node: NodeId, ids: &[BlobId]) -> Option<Vec<bool>> {
+        let request = Request::Has { ids: ids.to_vec() };
+        match ask(&self.rpc, node, Class::Bulk, &request, BLOB_FETCH_TIMEOUT).await {
+            Ok(Response::Has(has)) if has.len() == ids.len() => Some(has),
+            _ => None,
+        }
+    }
+
     /// Opens a blob here, or else at the first of these nodes that has it.
     ///
     /// # Errors

@@ -7,6 +7,8 @@ mod abuse;
 mod access;
 #[path = "stories/delivery.rs"]
 mod delivery;
+#[path = "stories/list_members.rs"]
+mod list_members;
 #[path = "stories/lmtp.rs"]
 mod lmtp;
 #[path = "stories/plan.rs"]

@@ -156,6 +156,12 @@ health_codes! {
         "Bring the other voters of these groups back so that this node's replicas can be rebuilt; if they stay \
          closed, replace this node before its disk fills up.";
 
+    /// A node that returned after a recovery has messages or accounts that it could not place by itself. See
+    /// [Salvaged mail](../operations/runbook-quorum-lost.md#salvaged-mail).
+    MailSalvaged = "MAIL_SALVAGED", Warning,
+        "Deliver each .eml file with `curl smtp://HOST/localhost --mail-rcpt ADDRESS --upload-file FILE`, follow each \
+         .txt file, then delete the files.";
+
     /// This node holds accepted mail that no group can take now, or copies of such mail. The message says how much
     /// exists only here.
     MailSpooled = "MAIL_SPOOLED", Warning,

@@ -36,6 +36,8 @@ pub struct Health {
     pub(crate) closed: Closed,
     /// Whether this node is a member still.
     pub removal: Removal,
+    /// How far the voters have confirmed this node's blobs, while it leaves.
+    pub(crate) handover: crate::membership::handover::Progress,
     /// Scans the queues.
     pub queues: queue::Scanner,
     /// When the message files were last verified.

@@ -165,6 +165,10 @@ impl admin::Node for Backend {
         survey::departure(&self.cluster, node).await
     }
 
+    fn unreachable_for(&self, node: NodeId) -> Option<Duration> {
+        survey::unreachable_for(&self.cluster, node)
+    }
+
     async fn mirrors(&self) -> Result<Vec<api::Mirror>, AdminError> {
         cluster::sites::mirrors(&self.cluster).await
     }

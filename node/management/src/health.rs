@@ -120,6 +120,13 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
                  for merging yet: {reason}."
         )));
     }
+    if let count @ 1.. = cluster.repairs.salvaged_count() {
+        let folder = cluster.config.data_dir.join(raft::survivor::SALVAGED);
+        checks.push(HealthCode::MailSalvaged.check(format!(
+            "{count} files in {} hold mail from before a recovery, or notes on accounts.",
+            folder.display()
+        )));
+    }
     for (account, reason) in cluster.health.all_relocations() {
         checks.push(HealthCode::AccountMoveWaits.check(format!("the move of account {account} is stalled: {reason}.")));
     }

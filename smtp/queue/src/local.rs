@@ -109,7 +109,11 @@ async fn take_those_away(worker: &Worker, groups: &mut BTreeMap<GroupId, Targets
 async fn find(worker: &Worker, recipient: &QueuedRecipient) -> Result<Vec<(GroupId, AccountId)>, Outcome> {
     let directory = worker.store.directory();
     let Some(account) = recipient.account else {
-        return match directory.recipient(&recipient.address).await {
+        let found = match recipient.notify & QueuedRecipient::LIST_MEMBER {
+            0 => directory.recipient(&recipient.address).await,
+            _ => directory.list_member(&recipient.address).await,
+        };
+        return match found {
             Ok(Recipient::Known {
                 accounts,
                 foreign,

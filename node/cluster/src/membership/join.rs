@@ -53,7 +53,8 @@ pub const JOIN_MESSAGE_BYTES: u64 = 60 * 1024;
 /// What a machine is told that was never removed.
 pub const IS_MEMBER: &str = "this machine is a member of the cluster already";
 const IS_UNKNOWN: &str = "no removed node has this machine's key; a new node needs an empty data directory";
-const IS_NOT_TAKEN_BACK: &str = "it was removed too long ago, or from another site, or the token's name is taken";
+const IS_NOT_TAKEN_BACK: &str = "it was removed from another site, or the token's name is taken, or it was removed too \
+     long ago for the cluster's feature level (see `everpost cluster upgrade`)";
 
 /// Lets nodes join, and those that were removed join again.
 pub(crate) struct Joining(pub(crate) Arc<Cluster>);

@@ -275,6 +275,22 @@ fn a_removed_node_comes_back_to_its_site_only_and_while_nobody_else_has_its_slot
 }
 
 #[test]
+fn a_removed_node_may_rejoin_at_any_time_from_level_3() {
+    let (refused, back) = (
+        Outcome::Refused(Refusal::AlreadyExists),
+        Outcome::NodeAdded { node: NodeId(4) },
+    );
+    for (level, expected) in [(2, refused), (3, back)] {
+        let mut group = with_nodes(4);
+        assert_eq!(ask(&mut group, remove(4, true)), Outcome::Done);
+        group.wait(10 * DELIVERY_MEMORY);
+        group.applied(Op::Group(GroupOp::FeatureLevel { level }));
+        add_token(&mut group, 9, SITE, "n4");
+        assert_eq!(ask(&mut group, join_by(9, 4)), expected, "level {level}");
+    }
+}
+
+#[test]
 fn a_forced_removal_takes_a_voter_out_but_never_the_last_one() {
     let mut group = with_nodes(3);
     assert_eq!(ask(&mut group, remove(3, true)), Outcome::Done);
