@@ -46,7 +46,11 @@ async fn serve(protocol: Protocol) -> Endpoint {
             });
         }
     });
-    Endpoint { address, tls: None }
+    Endpoint {
+        address,
+        tls: None,
+        timeout: std::time::Duration::from_secs(60),
+    }
 }
 
 async fn smtp(stream: &mut BufReader<TcpStream>) -> std::io::Result<()> {
@@ -68,6 +72,7 @@ async fn smtp(stream: &mut BufReader<TcpStream>) -> std::io::Result<()> {
                 b"354 go\r\n"
             }
             line if line.starts_with("EHLO") => b"250-fake\r\n250 PIPELINING\r\n",
+            "QUIT" => b"221 bye\r\n",
             line if line.contains("nobody") => b"550 5.1.1 no\r\n",
             _ => b"250 yes\r\n",
         };
@@ -93,22 +98,22 @@ async fn imap(stream: &mut BufReader<TcpStream>) -> std::io::Result<()> {
                 continue;
             }
             "APPEND" => {
-                let size: usize = command
-                    .rsplit_once('{')
-                    .unwrap()
-                    .1
-                    .trim_end_matches('}')
-                    .parse()
-                    .unwrap();
-                stream.write_all(b"+ go\r\n").await?;
+                let size = command.rsplit_once('{').unwrap().1.trim_end_matches('}');
+                if !size.ends_with('+') {
+                    stream.write_all(b"+ go\r\n").await?;
+                }
+                let size: usize = size.trim_end_matches('+').parse().unwrap();
                 let mut message = vec![0; size + 2];
                 stream.read_exact(&mut message).await?;
                 exists += 1;
                 String::new()
             }
+            "SELECT" if command.contains("three") => "* 3 EXISTS\r\n".to_owned(),
+            "CAPABILITY" => "* CAPABILITY IMAP4rev1 LITERAL+\r\n".to_owned(),
+            "STATUS" => "* STATUS INBOX (MESSAGES 0)\r\n".to_owned(),
             "SELECT" => format!("* FLAGS ()\r\n* {exists} EXISTS\r\n"),
             "FETCH" => "* 1 FETCH (UID 1 BODY[] {5}\r\nab\r\nc FLAGS ())\r\n".to_owned(),
-            "SEARCH" => "* SEARCH 1 2\r\n".to_owned(),
+            "SEARCH" | "UID" => "* SEARCH 1 2\r\n".to_owned(),
             "IDLE" => {
                 stream.write_all(b"+ idling\r\n").await?;
                 let mut done = String::new();
@@ -134,6 +139,7 @@ async fn pop3(stream: &mut BufReader<TcpStream>) -> std::io::Result<()> {
         let answer: &[u8] = match line.split(' ').next().unwrap().trim_end() {
             "STAT" => b"+OK 3 900\r\n",
             "RETR" => b"+OK message\r\nSubject: x\r\n\r\ntext\r\n..\r\n.\r\n",
+            "UIDL" => b"+OK\r\n1 a\r\n2 b\r\n3 c\r\n.\r\n",
             _ => b"+OK\r\n",
         };
         stream.write_all(answer).await?;

@@ -7,6 +7,24 @@ use crate::target::Account;
 pub(crate) struct Imap {
     stream: Stream,
     tag: u32,
+    /// The last response; kept to reuse its buffers.
+    response: Response,
+}
+
+/// One response.
+#[derive(Debug, Default)]
+pub(crate) struct Response {
+    /// Its text, with `{size}` in the place of each literal.
+    pub(crate) text: Vec<u8>,
+    /// Its literals, concatenated.
+    pub(crate) literals: Vec<u8>,
+}
+
+/// A message for APPEND.
+pub(crate) struct Upload {
+    /// The flag list and date, each after a space (RFC 3501 6.3.11).
+    pub(crate) options: String,
+    pub(crate) message: Vec<u8>,
 }
 
 /// What came before the tagged OK.
@@ -24,6 +42,7 @@ impl Imap {
         let mut imap = Self {
             stream: Stream::connect(endpoint, number).await?,
             tag: 0,
+            response: Response::default(),
         };
         let greeting = imap.stream.line().await?;
         if !greeting.starts_with("* OK") {
@@ -48,7 +67,50 @@ impl Imap {
         self.answer(&tag).await
     }
 
-    /// The same, whether it is refused or not: for mailboxes that may exist or not.
+    /// Sends a command and passes each untagged response to `visit`, without keeping it.
+    pub(crate) async fn each(&mut self, command: &str, visit: impl FnMut(&Response)) -> Result<(), String> {
+        let tag = self.next_tag();
+        self.stream.send(format!("{tag} {command}\r\n").as_bytes()).await?;
+        self.finish(&tag, visit).await
+    }
+
+    /// Whether the server announces this capability.
+    pub(crate) async fn has(&mut self, capability: &str) -> Result<bool, String> {
+        let answer = self.command("CAPABILITY").await?;
+        let mut words = answer.untagged.iter().flat_map(|line| line.split(' '));
+        Ok(words.any(|word| word.eq_ignore_ascii_case(capability)))
+    }
+
+    /// The number of messages in a mailbox, by STATUS.
+    pub(crate) async fn status(&mut self, mailbox: &str) -> Result<u32, String> {
+        let answer = self.command(&format!("STATUS {} (MESSAGES)", quoted(mailbox))).await?;
+        let count = answer.untagged.iter().find_map(|line| {
+            let (_, rest) = line.rsplit_once("(MESSAGES ")?;
+            rest.strip_suffix(')')?.parse().ok()
+        });
+        count.ok_or_else(|| format!("STATUS of {mailbox} returned no MESSAGES"))
+    }
+
+    /// Appends in one write. Needs LITERAL+, and MULTIAPPEND (RFC 3502) for more than one message.
+    pub(crate) async fn upload(&mut self, mailbox: &str, uploads: &[Upload]) -> Result<(), String> {
+        let tag = self.next_tag();
+        let mut command = format!("{tag} APPEND {}", quoted(mailbox)).into_bytes();
+        for Upload { options, message } in uploads {
+            command.reserve(message.len() + 128);
+            command.extend_from_slice(format!("{options} {{{}+}}\r\n", message.len()).as_bytes());
+            command.extend_from_slice(message);
+        }
+        command.extend_from_slice(b"\r\n");
+        self.stream.send(&command).await?;
+        self.finish(&tag, |_| ()).await
+    }
+
+    /// Ends the session.
+    pub(crate) async fn logout(mut self) -> Result<(), String> {
+        self.each("LOGOUT", |_| ()).await
+    }
+
+    /// `command`, whether it is refused or not: for mailboxes that may exist or not.
     pub(crate) async fn try_command(&mut self, command: &str) -> Result<bool, String> {
         match self.command(command).await {
             Ok(_) => Ok(true),
@@ -118,37 +180,48 @@ impl Imap {
 
     async fn answer(&mut self, tag: &str) -> Result<Answer, String> {
         let mut answer = Answer::default();
-        let mut response = String::new();
+        self.finish(tag, |response| {
+            answer.literal_bytes += response.literals.len() as u64;
+            if let Some(untagged) = response.text.strip_prefix(b"* ") {
+                answer.untagged.push(String::from_utf8_lossy(untagged).into_owned());
+            }
+        })
+        .await?;
+        Ok(answer)
+    }
+
+    /// Reads up to the tagged response. A NO or BAD is an error, tagged or not (RFC 3501 7.1).
+    async fn finish(&mut self, tag: &str, mut visit: impl FnMut(&Response)) -> Result<(), String> {
         loop {
-            let line = self.stream.line().await?;
-            if let Some(bytes) = literal(&line) {
-                self.stream.skip(bytes).await?;
-                answer.literal_bytes = answer.literal_bytes.saturating_add(bytes);
-                response.push_str(&line);
-                continue;
+            self.read_response().await?;
+            let text = self.response.text.as_slice();
+            match text.strip_prefix(tag.as_bytes()) {
+                Some(status) if status.starts_with(b" OK") => return Ok(()),
+                None if !text.starts_with(b"* NO ") && !text.starts_with(b"* BAD ") => visit(&self.response),
+                _ => return Err(String::from_utf8_lossy(text).into_owned()),
             }
-            if response.is_empty()
-                && let Some(rest) = line.strip_prefix(tag)
-                && let Some(rest) = rest.strip_prefix(' ')
-            {
-                return if rest.starts_with("OK") { Ok(answer) } else { Err(line) };
-            }
-            response.push_str(&line);
-            if let Some(untagged) = response.strip_prefix("* ") {
-                answer.untagged.push(untagged.to_owned());
-            }
-            response.clear();
+        }
+    }
+
+    async fn read_response(&mut self) -> Result<(), String> {
+        self.response.text.clear();
+        self.response.literals.clear();
+        loop {
+            let line = self.stream.raw_line().await?;
+            self.response.text.extend_from_slice(line);
+            let Some(bytes) = literal(line) else { return Ok(()) };
+            self.stream.read_exact(bytes, &mut self.response.literals).await?;
         }
     }
 }
 
 /// The size of the literal that a line announces.
-fn literal(line: &str) -> Option<u64> {
-    let (_, size) = line.strip_suffix('}')?.rsplit_once('{')?;
-    size.parse().ok()
+fn literal(line: &[u8]) -> Option<usize> {
+    let size = line.strip_suffix(b"}")?.rsplit(|byte| *byte == b'{').next()?;
+    str::from_utf8(size).ok()?.parse().ok()
 }
 
-fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
@@ -158,9 +231,9 @@ mod tests {
 
     #[test]
     fn literals_are_found_at_the_end_of_a_line_only() {
-        assert_eq!(literal("* 1 FETCH (BODY[] {12}"), Some(12));
-        assert_eq!(literal("* 1 FETCH ({12} x"), None);
-        assert_eq!(literal("* OK {x}"), None);
+        assert_eq!(literal(b"* 1 FETCH (BODY[] {12}"), Some(12));
+        assert_eq!(literal(b"* 1 FETCH ({12} x"), None);
+        assert_eq!(literal(b"* OK {x}"), None);
     }
 
     #[test]

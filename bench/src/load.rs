@@ -14,6 +14,8 @@ pub(crate) enum Amount {
     Seconds(u64),
     /// So many operations over all workers.
     Count(u64),
+    /// The same, but the first failure ends the run.
+    Exactly(u64),
 }
 
 /// One connection that makes operations.
@@ -59,7 +61,7 @@ impl Outcome {
 pub(crate) async fn run<W: Worker>(workers: Vec<W>, amount: Amount) -> Outcome {
     let left = Arc::new(AtomicU64::new(match amount {
         Amount::Seconds(_) => u64::MAX,
-        Amount::Count(count) => count,
+        Amount::Count(count) | Amount::Exactly(count) => count,
     }));
     let mut total = Outcome::default();
     let mut opening = JoinSet::new();
@@ -76,11 +78,12 @@ pub(crate) async fn run<W: Worker>(workers: Vec<W>, amount: Amount) -> Outcome {
     let begin = Instant::now();
     let deadline = match amount {
         Amount::Seconds(seconds) => Some(begin + Duration::from_secs(seconds)),
-        Amount::Count(_) => None,
+        Amount::Count(_) | Amount::Exactly(_) => None,
     };
+    let strict = matches!(amount, Amount::Exactly(_));
     let mut running = JoinSet::new();
     for worker in open {
-        running.spawn(work(worker, Arc::clone(&left), deadline));
+        running.spawn(work(worker, Arc::clone(&left), deadline, strict));
     }
     let mut closing = JoinSet::new();
     while let Some(joined) = running.join_next().await {
@@ -101,7 +104,7 @@ pub(crate) async fn run<W: Worker>(workers: Vec<W>, amount: Amount) -> Outcome {
     total
 }
 
-async fn work<W: Worker>(mut worker: W, left: Arc<AtomicU64>, deadline: Option<Instant>) -> (W, Outcome) {
+async fn work<W: Worker>(mut worker: W, left: Arc<AtomicU64>, deadline: Option<Instant>, strict: bool) -> (W, Outcome) {
     let mut outcome = Outcome::default();
     let mut in_a_row = 0_u32;
     while in_a_row < ERRORS_IN_A_ROW_MAX {
@@ -125,6 +128,10 @@ async fn work<W: Worker>(mut worker: W, left: Arc<AtomicU64>, deadline: Option<I
             Err(error) => {
                 in_a_row = in_a_row.saturating_add(1);
                 outcome.failed(error);
+                if strict {
+                    left.store(0, Ordering::Relaxed);
+                    break;
+                }
                 // The state of the connection is not known any more.
                 tokio::time::sleep(RECONNECT_PAUSE).await;
                 if let Err(error) = worker.open().await {
@@ -176,6 +183,12 @@ mod tests {
         assert!(outcome.errors >= 8, "{}", outcome.errors);
         assert_eq!(outcome.first_error.as_deref(), Some("every so often"));
         assert!(outcome.percentile(50) <= outcome.percentile(100));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_exact_count_ends_at_the_first_failure() {
+        let outcome = run(vec![Failing { every: 10, done: 0 }], Amount::Exactly(100)).await;
+        assert_eq!((outcome.latencies.len(), outcome.errors), (9, 1));
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,8 +2,9 @@
 //! FETCH, STORE, SEARCH and login, and of POP3 RETR; and idle IMAP sessions, held by the thousand.
 //!
 //! It uses nothing of the server beside it, so that other servers can be measured in the same way.
-//! Not here: checks of what the server answers beyond success or failure; those are the end-to-end tests.
+//! `run` and `idle` check only for success. `workload` also verifies the answers; `bench/compare.py` drives it.
 
+mod corpus;
 mod idle;
 mod imap;
 mod load;
@@ -13,6 +14,7 @@ mod report;
 mod smtp;
 mod stream;
 mod target;
+mod workload;
 
 #[cfg(test)]
 mod fake;
@@ -72,12 +74,19 @@ enum Command {
         #[arg(long, default_value_t = 10)]
         hold: u64,
     },
+    /// Run one workload with realistic mail, and verify the server's answers.
+    Workload(workload::Options),
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     let cli = Cli::parse();
-    match run(&cli).await {
+    // A workload shares the processors with the servers, and one thread costs the least.
+    let mut builder = match cli.command {
+        Command::Workload(_) => tokio::runtime::Builder::new_current_thread(),
+        _ => tokio::runtime::Builder::new_multi_thread(),
+    };
+    let runtime = builder.enable_all().build().map_err(|error| error.to_string());
+    match runtime.and_then(|runtime| runtime.block_on(run(&cli))) {
         Ok(report) => {
             let text = if cli.json { report.json() } else { report.table() };
             if write_out(&text).is_err() {
@@ -129,6 +138,7 @@ async fn run(cli: &Cli) -> Result<Report, String> {
         Command::Idle { connections, hold } => idle::run(&target, *connections, std::time::Duration::from_secs(*hold))
             .await
             .map(Report::Idle),
+        Command::Workload(options) => workload::run(&target, options).await.map(Report::Workload),
     }
 }
 

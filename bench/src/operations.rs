@@ -315,7 +315,7 @@ impl Worker for Retrieve {
     async fn operate(&mut self) -> Result<(), String> {
         let message = self.next.checked_rem(self.count).unwrap_or(0).saturating_add(1);
         self.next = self.next.wrapping_add(1);
-        session(self.session.as_mut())?.retrieve(message).await
+        session(self.session.as_mut())?.retrieve(message).await.map(|_| ())
     }
 
     async fn close(&mut self) -> Result<(), String> {
@@ -323,7 +323,7 @@ impl Worker for Retrieve {
     }
 }
 
-fn session<T>(session: Option<&mut T>) -> Result<&mut T, String> {
+pub(crate) fn session<T>(session: Option<&mut T>) -> Result<&mut T, String> {
     session.ok_or_else(|| "not connected".to_owned())
 }
 

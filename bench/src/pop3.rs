@@ -26,11 +26,16 @@ impl Pop3 {
         line.split(' ').nth(1).and_then(|count| count.parse().ok()).ok_or(line)
     }
 
-    /// Reads one message and forgets it.
-    pub(crate) async fn retrieve(&mut self, message: u32) -> Result<(), String> {
+    /// Reads one message, and returns its size.
+    pub(crate) async fn retrieve(&mut self, message: u32) -> Result<usize, String> {
         self.command(&format!("RETR {message}")).await?;
-        while self.stream.line().await? != "." {}
-        Ok(())
+        self.multi_line().await.map(|(_, bytes)| bytes)
+    }
+
+    /// Reads the UIDL listing, and returns the number of its entries.
+    pub(crate) async fn list_ids(&mut self) -> Result<usize, String> {
+        self.command("UIDL").await?;
+        self.multi_line().await.map(|(lines, _)| lines)
     }
 
     /// Ends the session, so that the maildrop is free at once.
@@ -41,6 +46,19 @@ impl Pop3 {
     async fn command(&mut self, command: &str) -> Result<String, String> {
         self.stream.send(format!("{command}\r\n").as_bytes()).await?;
         self.ok().await
+    }
+
+    /// Counts the lines and bytes of a multi-line response, without its dot-stuffing (RFC 1939 3).
+    async fn multi_line(&mut self) -> Result<(usize, usize), String> {
+        let (mut lines, mut bytes) = (0, 0);
+        loop {
+            let line = self.stream.raw_line().await?;
+            if line == b"." {
+                return Ok((lines, bytes));
+            }
+            lines += 1;
+            bytes += line.strip_prefix(b".").unwrap_or(line).len() + 2;
+        }
     }
 
     async fn ok(&mut self) -> Result<String, String> {

@@ -16,11 +16,20 @@ pub(crate) struct LoadResult {
     pub(crate) outcome: Outcome,
 }
 
+/// One result of a workload.
+#[derive(Debug)]
+pub(crate) struct Figure {
+    pub(crate) name: String,
+    pub(crate) value: f64,
+    pub(crate) unit: &'static str,
+}
+
 /// All that was measured.
 #[derive(Debug)]
 pub(crate) enum Report {
     Load(Vec<LoadResult>),
     Idle(IdleOutcome),
+    Workload(Vec<Figure>),
 }
 
 impl Report {
@@ -29,6 +38,7 @@ impl Report {
         match self {
             Self::Load(results) => results.iter().any(|result| result.outcome.errors > 0),
             Self::Idle(outcome) => outcome.errors > 0,
+            Self::Workload(_) => false,
         }
     }
 
@@ -51,6 +61,10 @@ impl Report {
                     "held_seconds": outcome.held.as_secs(),
                 },
             }),
+            Self::Workload(figures) => {
+                let figure = |figure: &Figure| json!({"name": figure.name, "value": figure.value, "unit": figure.unit});
+                json!({"version": 1, "figures": figures.iter().map(figure).collect::<Vec<_>>()})
+            }
         };
         format!("{value:#}\n")
     }
@@ -100,6 +114,11 @@ impl Report {
                 );
                 if let Some(error) = &outcome.first_error {
                     let _ = writeln!(text, "first error: {error}");
+                }
+            }
+            Self::Workload(figures) => {
+                for Figure { name, value, unit } in figures {
+                    let _ = writeln!(text, "{name:<16} {value:>12.2} {unit}");
                 }
             }
         }

@@ -42,7 +42,7 @@ impl Smtp {
         Ok(smtp)
     }
 
-    /// Delivers one message, whose lines end in CRLF and hold no line that begins with a dot, to one recipient.
+    /// Delivers one message, whose lines end in CRLF, to one recipient.
     pub(crate) async fn deliver(&mut self, from: &str, to: &str, message: &[u8]) -> Result<(), String> {
         let commands = [
             format!("MAIL FROM:<{from}>\r\n"),
@@ -61,11 +61,14 @@ impl Smtp {
                 self.expect(code).await?;
             }
         }
-        let mut body = Vec::with_capacity(message.len().saturating_add(3));
-        body.extend_from_slice(message);
-        body.extend_from_slice(b".\r\n");
-        self.stream.send(&body).await?;
+        self.stream.send(&dot_stuffed(message)).await?;
         self.expect(250).await.map(|_| ())
+    }
+
+    /// Ends the session.
+    pub(crate) async fn quit(mut self) -> Result<(), String> {
+        self.stream.send(b"QUIT\r\n").await?;
+        self.expect(221).await.map(|_| ())
     }
 
     /// Reads one answer, of several lines perhaps.
@@ -85,5 +88,32 @@ impl Smtp {
                 return Ok(lines);
             }
         }
+    }
+}
+
+/// A message that opens with a header field, as DATA sends it (RFC 5321 4.5.2).
+fn dot_stuffed(message: &[u8]) -> Vec<u8> {
+    let mut data = Vec::with_capacity(message.len() + 64);
+    let mut copied = 0;
+    for line_end in memchr::memmem::find_iter(message, b"\n.") {
+        data.extend_from_slice(message.get(copied..=line_end).unwrap_or_default());
+        data.push(b'.');
+        copied = line_end + 1;
+    }
+    data.extend_from_slice(message.get(copied..).unwrap_or_default());
+    data.extend_from_slice(b".\r\n");
+    data
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leading_dot_is_doubled() {
+        assert_eq!(
+            dot_stuffed(b"A: b.\r\n\r\n.\r\n.c\r\n"),
+            b"A: b.\r\n\r\n..\r\n..c\r\n.\r\n"
+        );
     }
 }

@@ -13,7 +13,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
-use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
@@ -25,6 +25,8 @@ pub(crate) struct Endpoint {
     pub(crate) address: String,
     /// How TLS is spoken from the first octet, if it is.
     pub(crate) tls: Option<Arc<ClientConfig>>,
+    /// Limit for connecting and for each read and write.
+    pub(crate) timeout: Duration,
 }
 
 trait Socket: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -33,13 +35,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
 
 /// One connection.
 pub(crate) struct Stream {
-    inner: BufReader<Box<dyn Socket>>,
+    socket: Box<dyn Socket>,
+    buffer: Vec<u8>,
+    /// Length of the part of `buffer` that has been consumed.
+    consumed: usize,
+    timeout: Duration,
 }
 
 impl Stream {
     /// Connects; `number` is the connection's own, for the choice of the loopback address.
     pub(crate) async fn connect(endpoint: &Endpoint, number: u32) -> Result<Self, String> {
-        limited("connecting", Self::open(endpoint, number)).await
+        limited("connecting", endpoint.timeout, Self::open(endpoint, number)).await
     }
 
     async fn open(endpoint: &Endpoint, number: u32) -> Result<Self, String> {
@@ -69,56 +75,82 @@ impl Stream {
             }
         };
         Ok(Self {
-            inner: BufReader::with_capacity(READ_BUFFER_BYTES, socket),
+            socket,
+            buffer: Vec::with_capacity(READ_BUFFER_BYTES_MIN),
+            consumed: 0,
+            timeout: endpoint.timeout,
         })
     }
 
     /// Sends and flushes.
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> Result<(), String> {
-        limited("sending", async {
-            self.inner.write_all(bytes).await.map_err(|error| error.to_string())?;
-            self.inner.flush().await.map_err(|error| error.to_string())
+        limited("sending", self.timeout, async {
+            self.socket.write_all(bytes).await.map_err(|error| error.to_string())?;
+            self.socket.flush().await.map_err(|error| error.to_string())
         })
         .await
     }
 
-    /// The next line, without its line end.
+    /// The next line as text, without its line end.
     pub(crate) async fn line(&mut self) -> Result<String, String> {
-        limited("waiting for an answer", async {
-            let mut line = Vec::new();
-            let read = (&mut self.inner)
-                .take(LINE_BYTES_MAX)
-                .read_until(b'\n', &mut line)
-                .await
-                .map_err(|error| error.to_string())?;
-            if read == 0 {
-                return Err("the server closed the connection".to_owned());
-            }
-            if line.pop() != Some(b'\n') {
-                return Err("the answer is cut or its line too long".to_owned());
-            }
-            if line.last() == Some(&b'\r') {
-                line.pop();
-            }
-            Ok(String::from_utf8_lossy(&line).into_owned())
-        })
-        .await
+        Ok(String::from_utf8_lossy(self.raw_line().await?).into_owned())
     }
 
-    /// Reads this many octets and forgets them.
-    pub(crate) async fn skip(&mut self, bytes: u64) -> Result<(), String> {
-        limited("reading a literal", async {
-            let mut part = (&mut self.inner).take(bytes);
-            let read = tokio::io::copy_buf(&mut part, &mut tokio::io::sink())
-                .await
-                .map_err(|error| error.to_string())?;
-            if read == bytes {
-                Ok(())
-            } else {
-                Err("the server closed the connection in a literal".to_owned())
+    /// The next line, without its line end. A buffered line costs no allocation and no timer.
+    pub(crate) async fn raw_line(&mut self) -> Result<&[u8], String> {
+        let mut searched = 0;
+        loop {
+            if let Some(end) = memchr::memchr(b'\n', self.unread().get(searched..).unwrap_or_default()) {
+                let line = self.consume(searched + end + 1);
+                let line = line.strip_suffix(b"\n").unwrap_or(line);
+                return Ok(line.strip_suffix(b"\r").unwrap_or(line));
             }
-        })
-        .await
+            searched = self.unread().len();
+            if searched > LINE_BYTES_MAX {
+                return Err(format!("the server sent a line of over {LINE_BYTES_MAX} bytes"));
+            }
+            self.fill().await?;
+        }
+    }
+
+    /// Appends the next `bytes` octets to `output`.
+    pub(crate) async fn read_exact(&mut self, mut bytes: usize, output: &mut Vec<u8>) -> Result<(), String> {
+        loop {
+            let part = self.consume(bytes.min(self.unread().len()));
+            output.extend_from_slice(part);
+            bytes -= part.len();
+            if bytes == 0 {
+                return Ok(());
+            }
+            self.fill().await?;
+        }
+    }
+
+    fn unread(&self) -> &[u8] {
+        self.buffer.get(self.consumed..).unwrap_or_default()
+    }
+
+    fn consume(&mut self, bytes: usize) -> &[u8] {
+        let start = self.consumed;
+        self.consumed += bytes;
+        self.buffer.get(start..self.consumed).unwrap_or_default()
+    }
+
+    async fn fill(&mut self) -> Result<(), String> {
+        let was_full = self.buffer.len() == self.buffer.capacity();
+        self.buffer.drain(..self.consumed);
+        self.consumed = 0;
+        if was_full {
+            self.buffer.reserve(READ_BUFFER_BYTES_BUSY);
+        }
+        let read = async {
+            match self.socket.read_buf(&mut self.buffer).await {
+                Ok(0) => Err("the server closed the connection".to_owned()),
+                Ok(_) => Ok(()),
+                Err(error) => Err(error.to_string()),
+            }
+        };
+        limited("waiting for an answer", self.timeout, read).await
     }
 }
 
@@ -137,10 +169,10 @@ async fn dial(address: SocketAddr, number: u32) -> std::io::Result<TcpStream> {
     socket.connect(address).await
 }
 
-async fn limited<T>(step: &str, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    match timeout(STEP_TIMEOUT, work).await {
+async fn limited<T>(step: &str, limit: Duration, work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    match timeout(limit, work).await {
         Ok(result) => result,
-        Err(_) => Err(format!("{step} took longer than {} s", STEP_TIMEOUT.as_secs())),
+        Err(_) => Err(format!("{step} took longer than {} s", limit.as_secs())),
     }
 }
 
@@ -212,8 +244,10 @@ impl ServerCertVerifier for AnyCertificate {
     }
 }
 
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-const LINE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// A SEARCH response with a million UIDs fits.
+const LINE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Small, since thousands of sessions may be held.
-const READ_BUFFER_BYTES: usize = 4096;
+const READ_BUFFER_BYTES_MIN: usize = 4096;
+/// Room that a buffer gets once a read has filled it.
+const READ_BUFFER_BYTES_BUSY: usize = 64 * 1024;
 const CONNECTIONS_PER_SOURCE: u32 = 50;

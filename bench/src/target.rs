@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use serde::Deserialize;
@@ -50,6 +51,9 @@ pub(crate) struct TargetOptions {
     /// Accept any certificate.
     #[arg(long, global = true, conflicts_with = "ca")]
     pub(crate) insecure: bool,
+    /// Seconds that the server may stay silent.
+    #[arg(long, global = true, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=86_400))]
+    pub(crate) timeout: u64,
 }
 
 /// A login name with its password.
@@ -60,7 +64,7 @@ pub(crate) struct Account {
 }
 
 /// What is measured, ready for use.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Target {
     pub(crate) smtp: Vec<Endpoint>,
     pub(crate) lmtp: Vec<Endpoint>,
@@ -111,6 +115,7 @@ impl Target {
                 .map(|address| Endpoint {
                     address: address.clone(),
                     tls: tls.clone(),
+                    timeout: Duration::from_secs(options.timeout),
                 })
                 .collect()
         };
