@@ -38,7 +38,7 @@ release-check seeds="3000":
     echo "failed:${failed:- nothing}"
     [ -z "$failed" ]
 
-# The figures of docs/development/benchmarks.md, on a site of three nodes on this machine.
+# The comparison with Dovecot and Postfix, as root: `just bench --big`, `just bench lmtp-8`.
 bench *options:
     cargo build --release --workspace --locked
-    python3 node/tests/e2e/bench_smoke.py --binary target/release/everpost --seconds 10 {{options}}
+    python3 bench/compare.py {{options}}

@@ -1,0 +1,154 @@
+#!/usr/bin/env python3
+"""Measures a three-node Everpost beside Debian's Dovecot and Postfix, and prints the table of ratios.
+
+It needs root, installs missing packages, and stops every process that it starts. The exit code is 1 if a server
+failed or answered wrongly; a missed requirement only shows in the table. docs/development/benchmarks.md has the method.
+"""
+
+import argparse
+import json
+import os
+import shutil
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from comparison import table
+from comparison.processes import Failure, supervised
+from comparison.servers import Everpost, NextHop, Server, install_packages, start_dovecot
+from comparison.workloads import LARGE_STORE, Bench, Workload, memory
+
+
+def parse_arguments() -> tuple[argparse.Namespace, Bench, list[Workload]]:
+    parser = argparse.ArgumentParser(description=__doc__)
+    add = parser.add_argument
+    add("workloads", nargs="*", help="run only these; --list names them")
+    add("--list", action="store_true", help="print the names of the workloads")
+    add("--binary", type=Path, default=Path("target/release/everpost"), help="default: %(default)s")
+    add("--before", type=Path, metavar="BINARY", help="another Everpost binary, as a further column")
+    add("--generator", type=Path, help="everpost-bench; by default the one beside --binary")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--big", action="store_true", help="add a mailbox of 100,000 messages")
+    mode.add_argument("--large", action="store_true", help="compare a store of 1,000,000 messages with an empty one")
+    add("--scale", type=float, default=1.0, help="factor for all counts; 0.01 makes a smoke run")
+    add("--rounds", type=int, default=3, help="a figure is the median of so many rounds (default: %(default)s)")
+    add("--json", metavar="FILE", nargs="?", const="-", help="also write JSON to FILE; without one, print only JSON")
+    add("--dir", type=Path, help="where the temporary directory is made; it must be on the disk to be measured")
+    add("--keep", action="store_true", help="keep that directory, with the servers' data and logs")
+    add("--base-port", type=int, default=20000, help="as for `everpost quickstart` (default: %(default)s)")
+    args = parser.parse_args()
+    if not 0 < args.scale <= 100 or args.rounds < 1:
+        parser.error("--scale must be above 0 and at most 100, and --rounds at least 1")
+    if args.large and args.before:
+        parser.error("--large measures one binary; run it again for the other")
+    args.generator = args.generator or args.binary.parent / "everpost-bench"
+    bench = Bench(args.generator.resolve(), args.scale)
+    workloads = bench.large() if args.large else bench.standard(args.big)
+    names = [workload.name for workload in workloads]
+    if args.list:
+        print("\n".join(names))
+        parser.exit()
+    if unknown := [name for name in args.workloads if name not in names]:
+        parser.error(f"unknown workload {unknown[0]}; with these options there are: {' '.join(names)}")
+    for program in filter(None, (args.binary, args.before, args.generator)):
+        if not program.is_file() or not os.access(program, os.X_OK):
+            parser.error(f"{program} is not a program; build it with `cargo build --release --workspace`")
+    if not args.large and os.geteuid() != 0:
+        parser.error("Dovecot and Postfix need root")
+    return args, bench, [workload for workload in workloads if workload.name in (args.workloads or names)]
+
+
+def start_servers(args: argparse.Namespace, bench: Bench, directory: Path) -> list[Server]:
+    """The reference comes first, and the server that must meet the requirements last."""
+    servers: list[Server] = []
+    if args.large:
+        binaries = {"Empty store": args.binary, LARGE_STORE: args.binary}
+    else:
+        binaries = {"Before": args.before, "Everpost": args.binary} if args.before else {"Everpost": args.binary}
+        install_packages()
+        bench.next_hop = NextHop(directory / "next-hop")
+        servers.append(start_dovecot(directory / "dovecot", bench.users))
+    for index, (label, binary) in enumerate(binaries.items()):
+        # Ports that are 200 higher fit between those of the first quickstart.
+        site, base_port = directory / f"everpost-{index + 1}", args.base_port + 200 * index
+        servers.append(Everpost(label, binary.resolve(), site, bench.users, base_port))
+    return servers
+
+
+def run_in_turns(workload: Workload, bench: Bench, servers: list[Server], rounds: int) -> None:
+    """Round 0 prepares. A server that fails takes no further turn in this workload."""
+    servers = [server for server in servers if isinstance(server, Everpost) or not workload.everpost_only]
+    for turn in range(min(rounds, workload.rounds_max or rounds) + 1):
+        for server in list(servers):
+            try:
+                if turn == 0:
+                    workload.prepare(server)
+                else:
+                    figures = workload.measure(server, turn)
+                    for row in workload.rows:
+                        row.samples.setdefault(server.label, []).append(figures[row.key])
+                    shown = ", ".join(f"{figures[row.key]:.2f} {row.unit}" for row in workload.rows)
+                    resident = f"; node of {memory(server):.0f} MB" if isinstance(server, Everpost) else ""
+                    note(f"{workload.name}, round {turn}, {server.label}: {shown}{resident}")
+            except Failure as failure:
+                note(f"{workload.name} FAILED on {server.label}: {failure}")
+                servers.remove(server)
+                for row in workload.rows:
+                    row.errors[server.label] = str(failure)
+            bench.settle(server)
+
+
+def report(args: argparse.Namespace, servers: list[Server], rows: list[table.Row], seconds: float) -> None:
+    labels = [server.label for server in servers]
+    if args.json != "-":
+        print(table.markdown(rows, labels))
+        versions = "; ".join(server.version for server in servers)
+        print(f"\n{versions}. Cores: {os.cpu_count()}. Scale: {args.scale:g}. Rounds: {args.rounds}.", flush=True)
+    if args.json:
+        result = {
+            "version": 1,
+            "cores": os.cpu_count(),
+            "scale": args.scale,
+            "rounds": args.rounds,
+            "seconds": seconds,
+            "servers": {server.label: server.version for server in servers},
+            "rows": [table.as_json(row, labels) for row in rows],
+        }
+        text = json.dumps(result, indent=2)
+        if args.json == "-":
+            print(text)
+        else:
+            Path(args.json).write_text(text + "\n")
+
+
+def note(text: str) -> None:
+    print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
+
+
+def main() -> int:
+    args, bench, workloads = parse_arguments()
+    begin = time.monotonic()
+    # The peers' own users must get through to their files.
+    os.umask(0o022)
+    directory = Path(tempfile.mkdtemp(prefix="everpost-compare-", dir=args.dir)).resolve()
+    directory.chmod(0o755)
+    note(f"starting the servers in {directory}")
+    try:
+        with supervised():
+            servers = start_servers(args, bench, directory)
+            for workload in workloads:
+                run_in_turns(workload, bench, servers, args.rounds)
+            rows = [row for workload in workloads for row in workload.rows]
+            report(args, servers, rows, time.monotonic() - begin)
+    finally:
+        if not args.keep:
+            shutil.rmtree(directory, ignore_errors=True)
+    return 1 if any(row.errors for row in rows) else 0
+
+
+if __name__ == "__main__":
+    try:
+        sys.exit(main())
+    except (Failure, OSError) as error:
+        sys.exit(f"compare.py: {error}")

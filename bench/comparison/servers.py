@@ -1,0 +1,143 @@
+"""The servers that are measured, and the next hop of their outbound mail. Everything listens on loopback.
+
+A further peer is a function like `start_dovecot` that returns a `Server`.
+"""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from .processes import Failure, run, serve, start, wait_for
+
+DOMAIN = "example.test"
+PASSWORD = "pass"
+IMAP, POP3, LMTP = "127.0.0.1:11343", "127.0.0.1:11310", "127.0.0.1:11324"
+SMTP, SUBMISSION = "127.0.0.1:11825", "127.0.0.1:11887"
+SINK_HOST, SINK_PORT, DNS_PORT = "127.0.3.1", 11826, 11853
+# Each Debian package with a file that it installs.
+PACKAGES = {
+    "dovecot-imapd": "/usr/lib/dovecot/imap",
+    "dovecot-lmtpd": "/usr/lib/dovecot/lmtp",
+    "dovecot-pop3d": "/usr/lib/dovecot/pop3",
+    "postfix": "/usr/sbin/postfix",
+    "bind9": "/usr/sbin/named",
+}
+
+
+@dataclass
+class Server:
+    label: str
+    version: str
+    # By service: imap, pop3, lmtp, smtp and submission.
+    addresses: dict[str, list[str]]
+    # The processes that store mail, and those of a mail transfer agent in front of them.
+    store_pids: list[int]
+    mta_pids: list[int] = field(default_factory=list)
+
+
+class Everpost(Server):
+    """A quickstart of three nodes."""
+
+    def __init__(self, label: str, binary: Path, directory: Path, users: int, base_port: int) -> None:
+        self.directory = directory
+        self.command = [binary, "--dir", directory]
+        # Every process of the quickstart inherits these. No query or message leaves the machine.
+        os.environ["EVERPOST_RELAY__DNS"] = f'["127.0.0.1:{DNS_PORT}"]'
+        os.environ["EVERPOST_RELAY__PORT"] = str(SINK_PORT)
+        os.environ["EVERPOST_RELAY__ALLOW_PRIVATE"] = "true"
+        options = ["--users", users, "--domain", DOMAIN, "--password", PASSWORD, "--base-port", base_port]
+        run(*self.command, "quickstart", *options, "--detach")
+        run(*self.command, "setting", "set", "submission.recipients_per_5min", 1_000_000_000)
+        services = ("imap", "pop3", "lmtp", "smtp", "submission")
+        addresses = {service: self.of_nodes(service) for service in services}
+        super().__init__(label, run(binary, "--version").strip(), addresses, list(map(int, self.of_nodes("pid"))))
+
+    def of_nodes(self, key: str) -> list[str]:
+        return [str(node[key]) for node in json.loads((self.directory / "quickstart.json").read_text())["nodes"]]
+
+    def kill_first_node(self) -> None:
+        os.kill(self.store_pids[0], signal.SIGKILL)
+        os.waitpid(self.store_pids[0], 0)
+
+    def start_first_node(self) -> None:
+        """Returns as soon as the process exists."""
+        start(self.directory / "restart.log", *self.command, "quickstart", "start", "--node", 1)
+        wait_for("the start of node 1", lambda: int(self.of_nodes("pid")[0]) != self.store_pids[0], 60, 0.005)
+        self.store_pids = list(map(int, self.of_nodes("pid")))
+
+
+def install_packages() -> None:
+    missing = [package for package, file in PACKAGES.items() if not Path(file).exists()]
+    installer = Path(__file__).resolve().parents[2] / ".ci" / "install-packages"
+    if missing and subprocess.run([installer, *missing], stdout=sys.stderr).returncode != 0:
+        raise Failure(f"cannot install {', '.join(missing)}; the benchmark needs Debian 12")
+
+
+def start_dovecot(directory: Path, users: int) -> Server:
+    """Dovecot with sdbox and `mail_fsync = always`, behind Postfix."""
+    (directory / "mail").mkdir(parents=True)
+    shutil.chown(directory / "mail", "nobody", "nogroup")
+    (directory / "users").write_text("".join(f"user{n}:{{PLAIN}}{PASSWORD}::::::\n" for n in range(1, users + 1)))
+    ports = {name: address.split(":")[1] for name, address in {"imap": IMAP, "pop3": POP3, "lmtp": LMTP}.items()}
+    config = write_config(directory, "dovecot.conf", **ports)
+    dovecot = serve(directory / "log", [IMAP, POP3, LMTP], "/usr/sbin/dovecot", "-F", "-c", config)
+    postfix, postfix_version = start_postfix(directory / "postfix")
+    version = f"Dovecot {run('/usr/sbin/dovecot', '--version').split()[0]}, Postfix {postfix_version}"
+    addresses = {"imap": [IMAP], "pop3": [POP3], "lmtp": [LMTP], "smtp": [SMTP], "submission": [SUBMISSION]}
+    return Server("Dovecot, Postfix", version, addresses, [dovecot], [postfix])
+
+
+def start_postfix(directory: Path) -> tuple[int, str]:
+    """Postfix, which delivers to LMTP and relays to the sink. Returns its pid and version."""
+    for name in ("etc", "queue", "data"):
+        (directory / name).mkdir(parents=True)
+    shutil.chown(directory / "data", "postfix")
+    etc = directory / "etc"
+    write_config(etc, "main.cf", here=directory, domain=DOMAIN, lmtp=LMTP, sink=f"[{SINK_HOST}]:{SINK_PORT}")
+    write_config(etc, "master.cf", smtp=SMTP, submission=SUBMISSION)
+    # This creates the queue's directories.
+    run("/usr/sbin/postfix", "-c", etc, "check")
+    daemons, version = run("/usr/sbin/postconf", "-c", etc, "-h", "daemon_directory", "mail_version").split()
+    return serve(directory / "log", [SMTP, SUBMISSION], f"{daemons}/master", "-c", etc, "-s"), version
+
+
+class NextHop:
+    """Postfix's smtp-sink, and BIND, which names it as the MX host of every domain under `test`."""
+
+    def __init__(self, directory: Path) -> None:
+        (directory / "sink").mkdir(parents=True)
+        shutil.chown(directory / "sink", "nobody")
+        self.dump = directory / "sink" / "dump"
+        self.dump.touch()
+        shutil.chown(self.dump, "nobody")
+        self.offset = 0
+        write_config(directory, "test.zone", sink=SINK_HOST)
+        config = write_config(directory, "named.conf", port=DNS_PORT)
+        log = directory / "named.log"
+        serve(log, [f"127.0.0.1:{DNS_PORT}"], "/usr/sbin/named", "-g", "-n", 1, "-c", config)
+        wait_for("the start of BIND", lambda: " running\n" in log.read_text(errors="replace"), 60)
+        sink = f"{SINK_HOST}:{SINK_PORT}"
+        serve(directory / "sink.log", [sink], "/usr/sbin/smtp-sink", "-u", "nobody", "-D", self.dump, sink, 1000)
+
+    def arrivals(self) -> list[int]:
+        """The numbers of the messages that have arrived since the last call."""
+        with self.dump.open("rb") as file:
+            file.seek(self.offset)
+            text = file.read()
+        lines = text[: text.rfind(b"\n") + 1]
+        self.offset += len(lines)
+        return [int(number) for number in re.findall(rb"(?m)^X-Bench-Id: (\d+)", lines)]
+
+
+def write_config(directory: Path, name: str, **values: object) -> Path:
+    """Copies a file of bench/peers, replacing each @name@ by its value. @here@ is the directory by default."""
+    values = {"here": directory, **values}
+    template = (Path(__file__).resolve().parents[1] / "peers" / name).read_text()
+    (directory / name).write_text(re.sub(r"@(\w+)@", lambda match: str(values[match[1]]), template))
+    return directory / name

@@ -1,0 +1,70 @@
+"""The results: medians, ratios and verdicts, as Markdown and as JSON."""
+
+import statistics
+from dataclasses import dataclass, field
+
+
+@dataclass
+class Row:
+    key: str
+    title: str
+    # A rate ends in "/s", and more is better. For any other unit, less is better.
+    unit: str
+    # The least ratio to the reference server, or the greatest figure, that meets the requirement.
+    ratio_min: float | None = None
+    figure_max: float | None = None
+    # By server.
+    samples: dict[str, list[float]] = field(default_factory=dict)
+    errors: dict[str, str] = field(default_factory=dict)
+
+    def figure(self, label: str) -> float | None:
+        """The median. A server that failed in any round has none."""
+        return None if label in self.errors or label not in self.samples else statistics.median(self.samples[label])
+
+    def ratio(self, label: str, reference: str) -> float | None:
+        """Above 1, `label` is better than `reference`."""
+        ours, theirs = self.figure(label), self.figure(reference)
+        if not ours or not theirs:
+            return None
+        return ours / theirs if self.unit.endswith("/s") else theirs / ours
+
+    def met(self, label: str, reference: str) -> bool | None:
+        """None if the row has no requirement."""
+        if self.ratio_min is not None:
+            ratio = self.ratio(label, reference)
+            return ratio is not None and ratio >= self.ratio_min
+        if self.figure_max is not None:
+            figure = self.figure(label)
+            return figure is not None and figure <= self.figure_max
+        return None
+
+
+def markdown(rows: list[Row], labels: list[str]) -> str:
+    """The first server is the reference of all ratios, and the requirements apply to the last."""
+    reference, *others = labels
+    headings = ["Workload", "Unit", reference, *(cell for label in others for cell in (label, "Ratio"))]
+    lines = [[*headings, "Required", "Met"], ["---"] * (len(headings) + 2)]
+    for row in rows:
+        cells = [row.title, row.unit, figure_text(row, reference)]
+        for label in others:
+            ratio = row.ratio(label, reference)
+            cells += [figure_text(row, label), "" if ratio is None else f"{ratio:.{2 if ratio >= 0.1 else 3}f}"]
+        required = f"at most {row.figure_max:g}" if row.figure_max else f"{row.ratio_min or ''}"
+        lines.append([*cells, required, {True: "yes", False: "no", None: ""}[row.met(labels[-1], reference)]])
+    return "\n".join(f"| {' | '.join(cells)} |".replace("  ", " ") for cells in lines)
+
+
+def figure_text(row: Row, label: str) -> str:
+    figure = row.figure(label)
+    if figure is None:
+        return "failed" if label in row.errors else ""
+    return f"{figure:,.{0 if figure >= 100 else 1 if figure >= 10 else 2}f}"
+
+
+def as_json(row: Row, labels: list[str]) -> dict[str, object]:
+    return {
+        **vars(row),
+        "figures": {label: row.figure(label) for label in labels},
+        "ratios": {label: row.ratio(label, labels[0]) for label in labels[1:]},
+        "met": row.met(labels[-1], labels[0]),
+    }
