@@ -47,12 +47,15 @@ pub struct Config {
     pub request_timeout: Duration,
     /// How long a commit waits for the live voters that a majority did not need.
     pub all_voters_wait: Duration,
-    /// A snapshot is made after this many entries.
+    /// Entries between two snapshots, at least. A large group waits until its log has half the size of its snapshot.
     pub snapshot_entries: u64,
-    /// A snapshot is made after this many octets of commands.
+    /// Bytes of commands that count as `snapshot_entries` entries.
     pub snapshot_bytes: u64,
     /// Entries that stay in the log behind a snapshot, so that a replica that was away briefly needs no snapshot.
     pub log_entries_kept: u64,
+    /// Entries after their snapshots, in all groups together, beyond which the group with the most takes a snapshot.
+    /// Cost: about 80 bytes of memory for each. A snapshot transfer may double it, and `log_segments_kept` too.
+    pub log_entries_max: u64,
     /// Segments of the node's log that a group with few commands may keep from being let go. Beyond it the group makes a
     /// snapshot and lets go of all entries that are in it.
     pub log_segments_kept: usize,
@@ -83,6 +86,7 @@ impl Config {
             snapshot_entries: 10_000,
             snapshot_bytes: 64 * 1024 * 1024,
             log_entries_kept: 1000,
+            log_entries_max: 400_000,
             log_segments_kept: 8,
             propose_reserve_bytes: limits::PROPOSE_RESERVE_BYTES,
             maintenance_interval: Duration::from_secs(1),

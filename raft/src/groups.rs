@@ -595,6 +595,7 @@ impl Inner {
             snapshot,
             behind,
             ties,
+            Arc::clone(&self.config),
         ));
         let machine = Machine::open(Arc::clone(&replica))?;
         let last = store.get_log_state().await.map_err(|error| failed(error.to_string()))?;
@@ -624,7 +625,7 @@ impl Inner {
             .map_err(|error| failed(replica.closed().unwrap_or_else(|| error.to_string())))?;
         let (config, space) = (Arc::clone(&self.config), Arc::clone(&self.space));
         let opened = Group::new(raft, replica, network, config, space);
-        tokio::spawn(stop_when_closed(opened.clone()));
+        tokio::spawn(maintenance::supervise(opened.clone()));
         Ok(opened)
     }
 
@@ -718,18 +719,6 @@ fn lacks_beginning(group: GroupId, purged: u64, unread: Option<DiskError>) -> Op
     OpenError::NeedsRepair { group, reason }
 }
 
-async fn stop_when_closed(group: Group) {
-    let mut closed = group.inner.replica.watch_closed();
-    // The watcher must not keep alive what it watches.
-    let (raft, replica) = (group.inner.raft.clone(), Arc::downgrade(&group.inner.replica));
-    drop(group);
-    let is_closed = closed.wait_for(Option::is_some).await.is_ok();
-    if is_closed && replica.upgrade().is_some() {
-        // An error says that it has stopped already.
-        let _ = raft.shutdown().await;
-    }
-}
-
 /// What a log says of damage to a replica, in words.
 fn damage_text(damage: &Damage) -> String {
     format!(
@@ -752,7 +741,8 @@ fn openraft_config(config: &Config, timers: Timers, may_elect: bool) -> Result<o
         election_timeout_max: millis(timers.election_max),
         enable_pre_vote: Some(true),
         enable_elect: may_elect,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_entries),
+        // See `compaction`.
+        snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: config.log_entries_kept,
         replication_lag_threshold: config.snapshot_entries.max(config.log_entries_kept),
         ..openraft::Config::default()

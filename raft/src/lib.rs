@@ -8,6 +8,7 @@
 //! (the directory).
 
 mod blocking;
+mod compaction;
 mod config;
 mod frame;
 pub mod fuzzing;

@@ -16,12 +16,13 @@ use core_types::{Batch, DiskError, DiskErrorKind, KvError, KvRead, codec};
 use futures_util::{Stream, StreamExt};
 use openraft::entry::RaftEntry;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 use state::digest::Digest;
 use state::{ApplyError, Command, Effect, Overlay};
 
 use crate::blocking;
+use crate::compaction::LogGrowth;
 use crate::generation::{GroupRows, Pin};
 use crate::replica::{DIGEST_INTERVAL, DigestAt, Replica};
 use crate::scrub;
@@ -96,6 +97,8 @@ impl Machine {
         if mutants::is_planted(Mutant::ReuseUid) {
             replica.rows.forget_uid_next()?;
         }
+        let saved = replica.current_snapshot().and_then(|file| file.header.meta.last_log_id);
+        replica.growth().entries = row.applied.next_index().saturating_sub(saved.next_index());
         let machine = Self { replica, row };
         machine.notify_applied();
         Ok(machine)
@@ -141,6 +144,7 @@ impl Machine {
         let log_id = entry.log_id();
         let index = log_id.index;
         let mut result = (Applied(None), Vec::new());
+        let mut command_bytes = 0;
         match entry.payload {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
@@ -157,11 +161,12 @@ impl Machine {
                     format!("entry {index}: {error}")
                 })?;
                 overlay.append(applied.batch);
-                replica.add_unsaved(data.0.len() as u64);
+                command_bytes = data.0.len() as u64;
                 result = (Applied(Some(applied.outcome)), applied.effects);
             }
         }
         row.applied = Some(log_id);
+        replica.count_entry(command_bytes);
         if index.is_multiple_of(DIGEST_INTERVAL) {
             let digest = state::digest::stored(overlay).map_err(|error| format!("entry {index}: {error}"))?;
             replica.keep_digest(DigestAt { index, digest });
@@ -203,6 +208,8 @@ impl Machine {
     }
 
     fn builder(&self, is_forced: bool) -> Builder {
+        // Also if the build fails: the next attempt waits for as much log again.
+        *self.replica.growth() = LogGrowth::default();
         Builder {
             replica: Arc::clone(&self.replica),
             pin: Some(self.replica.rows.pin()),
@@ -264,7 +271,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        Some(self.builder(force))
+        (force || !self.replica.is_sending_snapshot()).then(|| self.builder(force))
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
@@ -352,6 +359,7 @@ impl Machine {
         let encoded = row.encode().map_err(io::Error::other)?;
         install.finish(&encoded).await.map_err(io::Error::other)?;
         self.row = row;
+        *self.replica.growth() = LogGrowth::default();
         keep_snapshot(&self.replica, file).await.map_err(io::Error::other)?;
         // Before the index is told: who sees the index finds that there is more to look at.
         self.replica.publish_replaced();
@@ -471,7 +479,6 @@ impl Builder {
         let busy = replica.lock_open().await?;
         keep_snapshot(&replica, file.clone()).await.map_err(io::Error::other)?;
         drop(busy);
-        replica.reset_unsaved();
         collect(&replica).await.map_err(io::Error::other)?;
         Ok(file)
     }

@@ -12,9 +12,11 @@ use core_types::{BlockingPool, Disk, GroupId, Incarnation, KvRead};
 use serde::{Deserialize, Serialize};
 use state::digest::Digest;
 use state::{Applied, ApplyError, Command, Effect, MachineKind};
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 
+use crate::compaction::LogGrowth;
+use crate::config::Config;
 use crate::generation::GroupRows;
 use crate::snapshot::SnapshotFile;
 
@@ -140,8 +142,9 @@ pub(crate) struct Replica {
     behind: Mutex<Option<u64>>,
     /// It took the place of one that could not go on.
     pub(crate) began_anew: bool,
-    /// Octets of commands applied since the last snapshot.
-    unsaved_bytes: watch::Sender<u64>,
+    config: Arc<Config>,
+    growth: Mutex<LogGrowth>,
+    pub(crate) snapshot_due: Arc<Notify>,
     /// Its rows are to be compared with their digest.
     is_doubted: AtomicBool,
 }
@@ -162,6 +165,7 @@ impl Replica {
         snapshot: Option<SnapshotFile>,
         behind: Option<u64>,
         ties: ReplicaHandles,
+        config: Arc<Config>,
     ) -> Self {
         Self {
             group,
@@ -180,7 +184,9 @@ impl Replica {
             fault: OnceLock::new(),
             behind: Mutex::new(behind),
             began_anew: behind.is_some(),
-            unsaved_bytes: watch::Sender::new(0),
+            config,
+            growth: Mutex::default(),
+            snapshot_due: Arc::default(),
             is_doubted: AtomicBool::new(false),
         }
     }
@@ -301,16 +307,36 @@ impl Replica {
         self.applied.borrow().checked_sub(1)
     }
 
-    pub(crate) fn add_unsaved(&self, bytes: u64) {
-        self.unsaved_bytes.send_modify(|sum| *sum = sum.saturating_add(bytes));
+    /// Counts an applied entry, and asks for a snapshot if that makes one due.
+    pub(crate) fn count_entry(&self, command_bytes: u64) {
+        let snapshot_bytes = self.snapshot_bytes();
+        let mut growth = self.growth();
+        let was_due = growth.is_due(&self.config, snapshot_bytes);
+        growth.entries += 1;
+        growth.bytes += command_bytes;
+        if !was_due && growth.is_due(&self.config, snapshot_bytes) {
+            self.snapshot_due.notify_one();
+        }
     }
 
-    pub(crate) fn reset_unsaved(&self) {
-        self.unsaved_bytes.send_replace(0);
+    pub(crate) fn growth(&self) -> MutexGuard<'_, LogGrowth> {
+        self.growth.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn watch_unsaved(&self) -> watch::Receiver<u64> {
-        self.unsaved_bytes.subscribe()
+    pub(crate) fn is_snapshot_due(&self) -> bool {
+        let snapshot_bytes = self.snapshot_bytes();
+        self.growth().is_due(&self.config, snapshot_bytes)
+    }
+
+    /// Whether another replica is about to need the log after the current snapshot.
+    pub(crate) fn is_sending_snapshot(&self) -> bool {
+        self.current_snapshot()
+            .is_some_and(|file| !file.is_corrupt() && file.transfers.need_log())
+    }
+
+    fn snapshot_bytes(&self) -> u64 {
+        let current = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        current.as_ref().map_or(0, |file| file.length)
     }
 
     pub(crate) fn keep_digest(&self, at: DigestAt) {

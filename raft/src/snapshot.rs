@@ -17,6 +17,7 @@ use core_types::codec;
 use core_types::{Disk, DiskError, DiskErrorKind, File, GroupId, Incarnation, OpenMode};
 use serde::{Deserialize, Serialize};
 
+use crate::compaction::Transfers;
 use crate::generation::Rows;
 use crate::types::SnapshotMeta;
 
@@ -56,6 +57,7 @@ pub(crate) struct SnapshotFile {
     pub(crate) file: Arc<dyn File>,
     /// Its bytes are not those any more that were verified. Clones of it learn that, too.
     is_spoilt: Arc<AtomicBool>,
+    pub(crate) transfers: Arc<Transfers>,
 }
 
 impl SnapshotFile {
@@ -217,6 +219,7 @@ fn verify_open(path: &str, file: Arc<dyn File>) -> Result<SnapshotFile, DiskErro
         hash,
         file,
         is_spoilt: Arc::default(),
+        transfers: Arc::default(),
     })
 }
 

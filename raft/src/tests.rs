@@ -3,6 +3,7 @@
 //! Time is tokio's, paused: it runs ahead whenever all nodes wait.
 
 mod cluster;
+mod compaction;
 mod copies;
 mod faults;
 mod followers;

@@ -39,12 +39,18 @@ pub(crate) async fn send(
     vote: Vote,
     file: SnapshotFile,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-    // One that is away fails at once, and waits for nobody.
-    let _turn = match network.group != GroupId::DIRECTORY && network.rpc.is_remote(to) && network.rpc.is_reachable(to) {
+    // One that is away fails at once: it waits for nobody, and no log is kept for it.
+    let is_reachable = network.rpc.is_reachable(to);
+    let transfers = Arc::clone(&file.transfers);
+    let transfer = is_reachable.then(|| transfers.begin());
+    let _turn = match network.group != GroupId::DIRECTORY && network.rpc.is_remote(to) && is_reachable {
         true => network.far_snapshots.acquire().await.ok(),
         false => None,
     };
     let sent = send_once(network, to, vote, &file).await;
+    if let Some(transfer) = transfer.filter(|_| sent.is_ok()) {
+        transfer.complete();
+    }
     if matches!(sent, Err(StreamingError::Network(_))) {
         let look = blocking::run(&*network.pool, move || {
             file.check_again();

@@ -4,7 +4,8 @@ use std::sync::{Arc, Weak};
 
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::{Groups, Inner};
+use super::{Groups, HELD_LOG_FACTOR, Inner};
+use crate::group::Group;
 
 /// Parts of the scrub interval in which nodes begin.
 const SCRUB_PARTS: u32 = 8;
@@ -24,6 +25,66 @@ pub(super) async fn watch_index(inner: Weak<Inner>) {
         let pause = present.config.maintenance_interval;
         drop(present);
         tokio::time::sleep(pause).await;
+    }
+}
+
+/// Starts a replica's snapshots when they become due, and stops its Raft when it closes.
+pub(super) async fn supervise(group: Group) {
+    let mut closed = group.inner.replica.watch_closed();
+    let snapshot_due = Arc::clone(&group.inner.replica.snapshot_due);
+    // The watcher must not keep alive what it watches.
+    let (raft, replica) = (group.inner.raft.clone(), Arc::downgrade(&group.inner.replica));
+    drop(group);
+    let is_closed = loop {
+        tokio::select! {
+            biased;
+            is_closed = async { closed.wait_for(Option::is_some).await.is_ok() } => break is_closed,
+            () = snapshot_due.notified() => {}
+        }
+        // An error says that the replica has stopped; its status tells why.
+        let _ = raft.trigger().snapshot().await;
+    };
+    if is_closed && replica.upgrade().is_some() {
+        // An error says that it has stopped already.
+        let _ = raft.shutdown().await;
+    }
+}
+
+/// Bounds the shared log on disk (segments) and in memory (entries). Snapshot transfers get a multiple of both bounds.
+async fn bound_log(inner: &Inner, groups: &[Group]) {
+    let (config, log) = (&inner.config, &inner.dependencies.log);
+    let stop_waiting_for_transfers = |group: &Group| {
+        if let Some(file) = group.inner.replica.current_snapshot() {
+            file.transfers.give_up_log();
+        }
+    };
+    let pinning = |segments| {
+        let keys = log.pinning(segments).into_iter();
+        keys.filter_map(|key| groups.iter().find(|group| group.group() == key.group))
+    };
+    pinning(config.log_segments_kept.saturating_mul(HELD_LOG_FACTOR)).for_each(stop_waiting_for_transfers);
+    for group in pinning(config.log_segments_kept) {
+        group.release_log().await;
+    }
+
+    let entries = |group: &&Group| group.inner.replica.growth().entries;
+    let open = || groups.iter().filter(|group| group.inner.replica.closed().is_none());
+    let total: u64 = open().map(|group| entries(&group)).sum();
+    if total <= config.log_entries_max {
+        return;
+    }
+    if total / HELD_LOG_FACTOR as u64 > config.log_entries_max {
+        open()
+            .max_by_key(entries)
+            .into_iter()
+            .for_each(stop_waiting_for_transfers);
+    }
+    // A group with less than its share would rewrite its snapshot every second while a larger one sends its own.
+    let share = config.log_entries_max / groups.len() as u64;
+    let candidates = open().filter(|group| entries(group) > share && !group.inner.replica.is_sending_snapshot());
+    let longest = candidates.max_by_key(entries);
+    if let Some(group) = longest {
+        group.trigger_snapshot().await;
     }
 }
 
@@ -64,16 +125,11 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
                 tokio::spawn(group.clone().scrub());
             }
             let is_spoilt = replica.current_snapshot().is_some_and(|file| file.is_corrupt());
-            if is_spoilt || *replica.watch_unsaved().borrow() >= config.snapshot_bytes {
-                replica.reset_unsaved();
+            if is_spoilt || replica.is_snapshot_due() {
                 group.trigger_snapshot().await;
             }
         }
-        for key in inner.dependencies.log.pinning(config.log_segments_kept) {
-            if let Some(group) = groups.iter().find(|group| group.group() == key.group) {
-                group.release_log().await;
-            }
-        }
+        bound_log(&inner, &groups).await;
         if Instant::now() >= scrub_at {
             let count = groups.len().max(1);
             scrub_at = Instant::now() + config.scrub_interval / u32::try_from(count).unwrap_or(u32::MAX);
