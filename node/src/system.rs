@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use core_types::{BlockingPool, KvError, limits};
 use ctl::Exit;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
-use raft::index::{SledEngine, quarantine};
+use raft::index::{FlushPolicy, SledEngine, WriteBack, quarantine};
 use relay::{Dns, Outbound};
 use transport::{Resolver, Socket, SystemResolver};
 
@@ -128,6 +128,7 @@ pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
     engine
         .watch(end_process)
         .map_err(|error| StartError::Storage("index", error.to_string()))?;
+    let engine = WriteBack::start(engine, pool.clone(), FlushPolicy::default());
     let environment = Environment {
         disk: Arc::new(disk),
         pool,

@@ -72,6 +72,8 @@ struct Pins {
     saved: BTreeSet<u64>,
     /// Prefixes of keys that nobody reads any more.
     garbage: Vec<Vec<u8>>,
+    /// The last key that was collected.
+    collected: Vec<u8>,
     /// Bases that the garbage or an installation under way uses.
     busy: BTreeSet<u8>,
 }
@@ -184,6 +186,15 @@ impl GroupRows {
             batch.put(self.key(SPACE_ROWS | self.live(), key), value.unwrap_or_default());
         }
         self.engine.write(&batch)
+    }
+
+    /// Makes what was written so far survive a crash. Only the cost of a restart and the fork point depend on it, so a
+    /// failure is left to the node's maintenance, which sees it too.
+    pub(crate) async fn checkpoint(&self, pool: &dyn BlockingPool) {
+        let engine = Arc::clone(&self.engine);
+        if let Ok(Err(error)) = blocking::run(pool, move || Ok(engine.checkpoint())).await {
+            tracing::warn!(%error, "cannot sync the index");
+        }
     }
 
     /// Calls `read` with the live rows, which do not change while it runs.
@@ -332,16 +343,24 @@ impl GroupRows {
         pins.garbage.push(self.key(SPACE_SAVES | base, &[]));
     }
 
-    /// Removes the first keys with a prefix, at most so many; how many there were.
+    /// Removes keys with a prefix, at most so many; how many there were.
     fn clear(&self, prefix: &[u8], keys: usize) -> Result<usize, KvError> {
         let end = prefix_end(prefix).unwrap_or_else(|| vec![0xFF]);
         let mut batch = Batch::default();
-        self.engine.scan(prefix, &end, &mut |key, _| {
-            batch.delete(key);
-            batch.len() < keys
-        })?;
-        if !batch.is_empty() {
+        // From where the last piece ended, and around: a scan steps over every deletion that is not flushed yet.
+        let last = Some(self.pins().collected.clone()).filter(|last| last.starts_with(prefix));
+        let resume = last.as_deref().unwrap_or(prefix);
+        for (from, to) in [(resume, end.as_slice()), (prefix, resume)] {
+            if batch.len() < keys && from < to {
+                self.engine.scan(from, to, &mut |key, _| {
+                    batch.delete(key);
+                    batch.len() < keys
+                })?;
+            }
+        }
+        if let Some((last, _)) = batch.iter().next_back() {
             self.engine.write(&batch)?;
+            self.pins().collected = last.to_vec();
         }
         Ok(batch.len())
     }

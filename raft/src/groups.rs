@@ -449,6 +449,10 @@ impl Inner {
         if !replica.has_what_was_before() {
             return;
         }
+        // Without the note, a restart would serve whatever state the index has.
+        if self.checkpoint().await.is_err() {
+            return;
+        }
         let (disk, id, incarnation) = (Arc::clone(&replica.disk), replica.group, replica.incarnation);
         let forgotten = blocking::run(&*replica.pool, move || snapshot::forget_behind(&*disk, id, incarnation));
         match forgotten.await {

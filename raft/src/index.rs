@@ -5,8 +5,10 @@ mod sled_engine;
 mod sled_pages;
 mod verify;
 mod watch;
+mod write_back;
 
 #[cfg(test)]
 pub(crate) use sled_engine::reopen;
 pub use sled_engine::{Quarantined, SledEngine, quarantine};
 pub(crate) use verify::verify;
+pub use write_back::{FlushPolicy, WriteBack};

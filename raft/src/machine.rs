@@ -360,6 +360,7 @@ impl Machine {
         install.finish(&encoded).await.map_err(io::Error::other)?;
         self.row = row;
         *self.replica.growth() = LogGrowth::default();
+        self.replica.rows.checkpoint(&*pool).await;
         keep_snapshot(&self.replica, file).await.map_err(io::Error::other)?;
         // Before the index is told: who sees the index finds that there is more to look at.
         self.replica.publish_replaced();
@@ -467,6 +468,8 @@ impl Builder {
         })
         .await
         .map_err(io::Error::other)?;
+        // An index that a crash leaves behind the snapshot would be installed anew from it.
+        replica.rows.checkpoint(&*replica.pool).await;
         let busy = replica.lock_open().await?;
         let path = blocking::run(&*replica.pool, move || writer.publish())
             .await

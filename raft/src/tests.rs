@@ -18,6 +18,7 @@ mod rows_of_the_catalogue;
 mod sites;
 mod stand_ins;
 mod survivors;
+mod write_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -265,12 +266,17 @@ impl Cluster {
     }
 
     pub(super) fn boot_without_group(&mut self, node: u64) -> Groups {
-        self.boots += 1;
         let machine = &self.machines[&node];
         let engine: Arc<dyn KvEngine> = match &machine.index {
             None => machine.left.clone().unwrap_or_default(),
             Some(path) => Arc::new(crate::index::reopen(path, 4 << 20)),
         };
+        self.boot_on(node, engine)
+    }
+
+    pub(super) fn boot_on(&mut self, node: u64, engine: Arc<dyn KvEngine>) -> Groups {
+        self.boots += 1;
+        let machine = &self.machines[&node];
         let disk: Arc<dyn Disk> = match &machine.directory {
             None => machine.disk.clone(),
             Some(path) => Arc::new(platform::RealDisk::open(path).unwrap()),

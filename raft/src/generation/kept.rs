@@ -1,6 +1,6 @@
 //! The one pin that outlives the process: the fork point of an island.
 //!
-//! A row says which it is. It is not synced by itself, and the index may be lost as a whole: who keeps a pin has to do without it, too.
+//! A row says which it is. It is durable after [`GroupRows::checkpoint`], and the index may be lost as a whole: who keeps a pin has to do without it, too.
 
 use std::sync::Arc;
 

@@ -1,0 +1,362 @@
+//! A write-back layer over an index engine: writes go to a sorted table in memory, which a background task flushes.
+//!
+//! Writes collect in the *active* table. A flush *freezes* it, writes it to the engine as one batch, checkpoints, and only
+//! then drops it. Reads look at the active table, the frozen one and the engine, in that order. So the engine always holds
+//! the state after some write, and a row that changes often reaches it once per flush.
+//!
+//! The tables are never locked during a call of the engine or of a reader's callback.
+//! Not here: the atomicity of a large batch, which is the engine's.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::time::Duration;
+
+use core_types::{Batch, BlockingPool, KvEngine, KvError, KvRead};
+use state::overlay::Changed;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout};
+
+use crate::blocking;
+
+/// What a buffered row costs in memory besides its key and value.
+const ROW_BYTES: usize = 96;
+/// Buffered rows that a scan copies first. Most scans end early.
+const SCAN_ROWS_MIN: usize = 4;
+/// Buffered rows that a scan copies at a time, at most.
+const SCAN_ROWS_MAX: usize = 256;
+
+/// When [`WriteBack`] flushes.
+#[derive(Clone, Copy, Debug)]
+pub struct FlushPolicy {
+    /// At this size of the active table. At twice the size writers wait, so two tables hold four times as much at most,
+    /// plus the batches that crossed the limit.
+    pub bytes: usize,
+    /// After a pause in the writes. Reason: the log stores its commit position only with its next write, so after a
+    /// crash the index alone knows that the last entries before a pause were committed.
+    pub pause: Duration,
+    /// After this long in any case. It bounds the log that a restart replays.
+    pub age: Duration,
+}
+
+impl Default for FlushPolicy {
+    fn default() -> Self {
+        Self {
+            bytes: 4 * 1024 * 1024,
+            pause: Duration::from_millis(50),
+            age: Duration::from_secs(2),
+        }
+    }
+}
+
+/// See the module. Dropping it loses what is not flushed, as a crash does.
+pub struct WriteBack {
+    engine: Arc<dyn KvEngine>,
+    pool: Arc<dyn BlockingPool>,
+    policy: FlushPolicy,
+    tables: RwLock<Tables>,
+    /// Held while the frozen table is written.
+    flushing: Mutex<()>,
+    /// The first error of a flush, other than a full disk. Nothing is written after it.
+    failure: OnceLock<KvError>,
+    /// Wakes the background task: there are rows, or enough of them, or the layer is gone.
+    wake: Arc<Notify>,
+}
+
+/// A value of `None` is a deletion.
+type Table = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
+#[derive(Default)]
+struct Tables {
+    active: Table,
+    active_bytes: usize,
+    frozen: Option<Arc<Table>>,
+    /// How many tables were frozen.
+    freezes: u64,
+    /// How many batches were written.
+    writes: u64,
+    is_closed: bool,
+}
+
+impl WriteBack {
+    /// Wraps an engine and spawns the task that flushes on `pool`. Needs a tokio runtime.
+    #[must_use]
+    pub fn start(engine: Arc<dyn KvEngine>, pool: Arc<dyn BlockingPool>, policy: FlushPolicy) -> Arc<Self> {
+        let layer = Arc::new(Self {
+            engine,
+            pool,
+            policy,
+            tables: RwLock::default(),
+            flushing: Mutex::default(),
+            failure: OnceLock::new(),
+            wake: Arc::default(),
+        });
+        tokio::spawn(flush_when_due(Arc::downgrade(&layer), Arc::clone(&layer.wake), policy));
+        layer
+    }
+
+    fn tables(&self) -> RwLockReadGuard<'_, Tables> {
+        self.tables.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn tables_mut(&self) -> RwLockWriteGuard<'_, Tables> {
+        self.tables.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn check_failure(&self) -> Result<(), KvError> {
+        self.failure.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Records an error of the engine. A full disk may pass: the frozen table stays, and is written again.
+    fn note_failure(&self, error: &KvError) {
+        if !matches!(error, KvError::Full) {
+            let _ = self.failure.set(error.clone());
+        }
+    }
+
+    /// Makes everything that was written before the call durable. Blocks.
+    fn flush(&self) -> Result<(), KvError> {
+        self.write_frozen()?;
+        self.freeze();
+        self.write_frozen()
+    }
+
+    /// Does nothing while another table is frozen.
+    fn freeze(&self) {
+        let tables = &mut *self.tables_mut();
+        if tables.frozen.is_none() && !tables.active.is_empty() {
+            tables.frozen = Some(Arc::new(std::mem::take(&mut tables.active)));
+            tables.active_bytes = 0;
+            tables.freezes += 1;
+        }
+    }
+
+    /// Writes the frozen table, or waits for whoever does. Blocks.
+    fn write_frozen(&self) -> Result<(), KvError> {
+        let _flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        self.check_failure()?;
+        let Some(frozen) = self.tables().frozen.clone() else {
+            return Ok(());
+        };
+        let mut batch = Batch::default();
+        frozen.iter().for_each(|row| copy_row(&mut batch, row));
+        let written = self.engine.write(&batch).and_then(|()| self.engine.checkpoint());
+        written.inspect_err(|error| self.note_failure(error))?;
+        self.tables_mut().frozen = None;
+        Ok(())
+    }
+
+    /// Back-pressure. The runtime moves this thread's other tasks to another thread while it waits.
+    fn make_room(&self) -> Result<(), KvError> {
+        let mut written = Ok(());
+        while written.is_ok() && self.tables().active_bytes / 2 >= self.policy.bytes {
+            self.pool.run_here(&mut || written = self.write_frozen());
+            self.freeze();
+            self.wake.notify_one();
+        }
+        written
+    }
+
+    /// The keys that a batch deletes and that only the active table has, as of which freeze. They need no tombstone.
+    /// Without this, scans of short-lived rows, such as unsettled ops, would step over one for each op since the last flush.
+    fn never_flushed<'b>(&self, batch: &'b Batch) -> Result<(Vec<&'b [u8]>, u64), KvError> {
+        let tables = self.tables();
+        let is_new = |key: &&[u8]| {
+            tables.active.get(*key).is_some_and(Option::is_some)
+                && tables.frozen.as_ref().is_none_or(|frozen| !frozen.contains_key(*key))
+        };
+        let deleted = batch.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
+        let candidates: Vec<&[u8]> = deleted.filter(is_new).collect();
+        let freezes = tables.freezes;
+        drop(tables);
+        let mut keys = Vec::new();
+        for key in candidates {
+            if self.engine.get(key)?.is_none() {
+                keys.push(key);
+            }
+        }
+        Ok((keys, freezes))
+    }
+
+    /// Copies the buffered rows at one end of a range, up to `limit` of each table. If that is not all of them, also gives
+    /// the key that splits the range into the part that is copied and the rest.
+    fn copy_range(&self, from: &[u8], to: &[u8], is_back: bool, limit: usize) -> (Batch, Option<Vec<u8>>) {
+        let tables = self.tables();
+        let mut rows = Batch::default();
+        let mut split: Option<Vec<u8>> = None;
+        for table in tables.frozen.as_deref().into_iter().chain([&tables.active]) {
+            let (from, to) = match &split {
+                None => (from, to),
+                Some(split) if is_back => (split.as_slice(), to),
+                Some(split) => (from, split.as_slice()),
+            };
+            let mut range = table.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+            let mut next = || if is_back { range.next_back() } else { range.next() };
+            for row in std::iter::from_fn(&mut next).take(limit) {
+                copy_row(&mut rows, row);
+            }
+            if let Some((key, _)) = next() {
+                // The first key that is not copied belongs to the rest.
+                split = Some(if is_back {
+                    [key.as_slice(), &[0]].concat()
+                } else {
+                    key.clone()
+                });
+            }
+        }
+        (rows, split)
+    }
+
+    fn scan_merged(
+        &self,
+        (from, to): (&[u8], &[u8]),
+        is_back: bool,
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
+    ) -> Result<(), KvError> {
+        let (mut from, mut to) = (from.to_vec(), to.to_vec());
+        let mut limit = SCAN_ROWS_MIN;
+        while from < to {
+            // The tables first: a row that has left them is in the engine by then.
+            let (rows, split) = self.copy_range(&from, &to, is_back, limit);
+            let view = Changed {
+                base: &*self.engine,
+                batch: &rows,
+            };
+            let mut wants_more = true;
+            let mut each = |key: &[u8], value: &[u8]| {
+                wants_more = visit(key, value);
+                wants_more
+            };
+            match is_back {
+                true => view.scan_back(split.as_ref().unwrap_or(&from), &to, &mut each)?,
+                false => view.scan(&from, split.as_ref().unwrap_or(&to), &mut each)?,
+            }
+            match split.filter(|_| wants_more) {
+                None => break,
+                Some(split) if is_back => to = split,
+                Some(split) => from = split,
+            }
+            limit = (limit * 4).min(SCAN_ROWS_MAX);
+        }
+        Ok(())
+    }
+}
+
+impl KvRead for WriteBack {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        let tables = self.tables();
+        if let Some(value) = tables.active.get(key).or_else(|| tables.frozen.as_ref()?.get(key)) {
+            return Ok(value.clone());
+        }
+        drop(tables);
+        self.engine.get(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
+        self.scan_merged((from, to), false, visit)
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
+        self.scan_merged((from, to), true, visit)
+    }
+}
+
+impl KvEngine for WriteBack {
+    fn write(&self, batch: &Batch) -> Result<(), KvError> {
+        self.check_failure()?;
+        self.make_room()?;
+        let (never_flushed, freezes) = self.never_flushed(batch)?;
+        let tables = &mut *self.tables_mut();
+        if tables.is_closed {
+            return Err(KvError::Io("the index is closed".to_owned()));
+        }
+        let before = tables.active_bytes;
+        for (key, value) in batch.iter() {
+            tables.active_bytes += row_bytes(key, value);
+            if let Some(old) = tables.active.insert(key.to_vec(), value.map(<[u8]>::to_vec)) {
+                tables.active_bytes -= row_bytes(key, old.as_deref());
+            }
+        }
+        if tables.freezes == freezes {
+            for key in never_flushed {
+                tables.active.remove(key);
+                tables.active_bytes -= row_bytes(key, None);
+            }
+        }
+        tables.writes += 1;
+        if before == 0 || (before < self.policy.bytes && tables.active_bytes >= self.policy.bytes) {
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    fn checkpoint(&self) -> Result<(), KvError> {
+        self.flush()
+    }
+
+    fn close(&self) -> Result<(), KvError> {
+        self.tables_mut().is_closed = true;
+        self.flush()?;
+        self.engine.close()
+    }
+
+    fn damage(&self) -> Option<String> {
+        let failure = || self.failure.get().map(|error| format!("cannot write it: {error}"));
+        self.engine.damage().or_else(failure)
+    }
+
+    fn size_bytes(&self) -> Result<u64, KvError> {
+        self.engine.size_bytes()
+    }
+}
+
+impl Drop for WriteBack {
+    fn drop(&mut self) {
+        self.wake.notify_one();
+    }
+}
+
+/// The background task. It ends with the layer, and after a failure that [`KvEngine::damage`] reports.
+async fn flush_when_due(layer: Weak<WriteBack>, wake: Arc<Notify>, policy: FlushPolicy) {
+    // When the active table was first seen with rows, and the count of writes a pause ago.
+    let (mut since, mut writes_before) = (None, None);
+    while let Some(layer) = layer.upgrade() {
+        let (bytes, has_frozen, writes) = {
+            let tables = layer.tables();
+            (tables.active_bytes, tables.frozen.is_some(), tables.writes)
+        };
+        if bytes == 0 && !has_frozen {
+            drop(layer);
+            (since, writes_before) = (None, None);
+            wake.notified().await;
+            continue;
+        }
+        let is_old = since.get_or_insert_with(Instant::now).elapsed() >= policy.age;
+        if !has_frozen && bytes < policy.bytes && !is_old && writes_before != Some(writes) {
+            drop(layer);
+            writes_before = timeout(policy.pause, wake.notified()).await.err().map(|_| writes);
+            continue;
+        }
+        (since, writes_before) = (None, None);
+        let pool = Arc::clone(&layer.pool);
+        match blocking::run(&*pool, move || Ok(layer.flush())).await {
+            Ok(Ok(())) => {}
+            Ok(Err(KvError::Full)) | Err(_) => tokio::time::sleep(policy.age).await,
+            Ok(Err(_)) => return,
+        }
+    }
+}
+
+fn row_bytes(key: &[u8], value: Option<&[u8]>) -> usize {
+    ROW_BYTES + key.len() + value.map_or(0, <[u8]>::len)
+}
+
+fn copy_row(batch: &mut Batch, (key, value): (&Vec<u8>, &Option<Vec<u8>>)) {
+    match value {
+        Some(value) => batch.put(key.as_slice(), value.as_slice()),
+        None => batch.delete(key.as_slice()),
+    }
+}
+
+#[cfg(test)]
+mod tests;
