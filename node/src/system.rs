@@ -169,7 +169,9 @@ async fn open_index(
     let (sender, opened) = tokio::sync::oneshot::channel();
     let path = directory.to_owned();
     pool.execute(Box::new(move || {
-        let _ = sender.send(SledEngine::open_or_quarantine(&path, cache_bytes));
+        let boot_id = std::fs::read_to_string(BOOT_ID).unwrap_or_default();
+        let boot_id = Some(boot_id.trim()).filter(|id| !id.is_empty());
+        let _ = sender.send(SledEngine::open_in_boot(&path, cache_bytes, boot_id));
     }));
     let Ok(opened) = tokio::time::timeout(timeout, opened).await else {
         let reason = format!("it was not opened within {} s", timeout.as_secs());
@@ -194,12 +196,14 @@ fn end_process(reason: &str) {
     std::process::exit(Exit::Failed as i32);
 }
 
-/// How long an index of this size may take to be opened. It is read as a whole when it was not closed in order.
+/// How long an index of this size may take to be opened. It is read as a whole after a power failure.
 fn index_timeout(directory: &Path) -> Duration {
     let bytes = std::fs::metadata(directory.join("db")).map_or(0, |about| about.len());
     limits::INDEX_OPEN_TIME + Duration::from_secs(bytes / limits::INDEX_OPEN_BYTES_PER_SECOND)
 }
 
+/// Where Linux keeps a random id of the present boot. Without it every unclean start verifies the index.
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// How long the lock of the data directory is waited for.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two attempts at the lock.

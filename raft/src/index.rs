@@ -1,6 +1,7 @@
 //! The engines behind [`core_types::KvEngine`]. The one in memory belongs to the crate `state`.
 
 mod sled_engine;
+mod sled_files;
 #[cfg(test)]
 mod sled_pages;
 mod verify;

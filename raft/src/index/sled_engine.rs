@@ -5,31 +5,29 @@
 //! `fdatasync` of its file `db`, and nothing is ever acknowledged on it. Batches are atomic per tree only, which is why
 //! there is one tree.
 //!
-//! After a power loss sled opens mixtures of old and new pages without a word (some 7 of 100 in the tests), so an index that
-//! was not closed in order is verified as a whole when it is opened. The file `clean` beside sled's says that it was, and which
-//! files it then had: so is one of which a file was cut or put back since.
+//! After a power loss sled silently opens mixtures of old and new pages (some 7 of 100 in the tests). So an index is verified as a
+//! whole when it is opened, unless it was closed in order or its process was killed during the present boot ([`super::sled_files`]).
 //!
 //! sled 0.34 can hang for ever, also where nothing is damaged. Each batch is a write for one of its seven threads, and so is
 //! each half MiB; each of them takes the lock of the segments afterwards. Whoever begins a new segment holds that lock, and may
 //! wait for a file to be cut, which is the work of an eighth thread that sled does not start. So it never has as many writes
-//! before it here, as far as that can be seen from outside ([`INDEX_BACKLOG_BATCHES_MAX`], [`INDEX_BACKLOG_BYTES_MAX`]; one large
-//! batch may still be too much), and a write that does not end is told as damage, for which the node stops; where it cannot, a
+//! before it here, as far as that can be seen from outside ([`INDEX_BACKLOG_BATCHES_MAX`], [`INDEX_BACKLOG_BYTES_MAX`]),
+//! and a write that does not end is told as damage, for which the node stops; where it cannot, a
 //! thread ends the process ([`SledEngine::watch`]). Locks and threads belong to the process: a new one is needed then.
 //!
-//! It also keeps a copy of the page around each row that a batch changes until the batch has ended: gigabytes for what a large island made of
-//! an account. So very many rows are written in pieces ([`INDEX_BATCH_ROWS_MAX`]). What a process leaves that dies between two of them does not
-//! verify; after an error there the node stops.
+//! During a batch sled blocks all readers, and keeps a copy of the page around each changed row. So a large batch goes to a redo
+//! file first and then to sled row by row; after a crash it is written again. Readers see it in part meanwhile.
 //!
-//! This is the only file of the product below `node` that takes a real path: sled cannot work on [`core_types::Disk`].
+//! sled takes a real path: it cannot work on [`core_types::Disk`].
 //! Not used: `flush_async` and its threads, merge operators, subscribers, compression.
 
 use std::fs;
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use core_types::limits::{
     INDEX_BACKLOG_BATCHES_MAX, INDEX_BACKLOG_BYTES_MAX, INDEX_BATCH_ROWS_MAX, INDEX_WRITE_TIME_MAX,
@@ -37,6 +35,7 @@ use core_types::limits::{
 use core_types::{Batch, KvEngine, KvError, KvRead};
 use tokio::time::Instant;
 
+use super::sled_files::{self, Left, Redo};
 use super::verify::verify;
 use super::watch::{self, Writing};
 
@@ -47,8 +46,10 @@ pub struct SledEngine {
     data: fs::File,
     directory: PathBuf,
     is_closed: AtomicBool,
-    /// Shared by those who write a batch, however many pieces that has; who closes the index has it alone.
-    writers: RwLock<()>,
+    /// Held for a whole batch or checkpoint.
+    redo: Mutex<Redo>,
+    /// Why a large batch was left unfinished. Nothing is written after it: the next start completes it.
+    unfinished: OnceLock<KvError>,
     /// The first damage that was met.
     damage: OnceLock<String>,
     /// Whoever writes holds it; sled takes one batch at a time anyway.
@@ -87,7 +88,7 @@ impl SledEngine {
     fn open_told(directory: &Path, cache_bytes: u64) -> Result<(Self, bool), KvError> {
         fs::create_dir_all(directory).map_err(from_io)?;
         restrict(directory, 0o700);
-        let was_closed = is_marked(directory).map_err(from_io)?;
+        let left = Left::read(directory).map_err(from_io)?;
         // sled answers some damage with a panic; it has not touched anything of ours then.
         let opened = catch_unwind(AssertUnwindSafe(|| {
             sled::Config::new()
@@ -101,7 +102,6 @@ impl SledEngine {
             Ok(result) => result.map_err(from_sled)?,
             Err(_) => return Err(KvError::Damaged("sled panicked while it opened the index".to_owned())),
         };
-        remove_mark(directory).map_err(from_io)?;
         let data = fs::OpenOptions::new()
             .write(true)
             .open(directory.join("db"))
@@ -112,12 +112,32 @@ impl SledEngine {
             data,
             directory: directory.to_owned(),
             is_closed: AtomicBool::new(false),
-            writers: RwLock::default(),
+            redo: Mutex::new(Redo::open(directory).map_err(from_io)?),
+            unfinished: OnceLock::new(),
             damage: OnceLock::new(),
             backlog: Mutex::default(),
             writing: Arc::default(),
         };
-        Ok((engine, was_closed))
+        let engine = engine.checked(|engine| {
+            sled_files::mark_open(directory, None).map_err(from_io)?;
+            if let Left::Writing(batch) = &left {
+                engine.write_rows(batch)?;
+            }
+            engine.checkpoint()
+        })?;
+        Ok((engine, matches!(left, Left::Closed)))
+    }
+
+    /// The engine, unless `check` fails.
+    fn checked(self, check: impl FnOnce(&Self) -> Result<(), KvError>) -> Result<Self, KvError> {
+        match check(&self) {
+            Ok(()) => Ok(self),
+            Err(error) => {
+                // What sled does with a damaged index when it is closed is of no interest.
+                let _ = catch_unwind(AssertUnwindSafe(|| drop(self)));
+                Err(error)
+            }
+        }
     }
 
     /// Reads the whole index and checks that every replica's rows are those that were written together. sled verifies each of
@@ -130,19 +150,19 @@ impl SledEngine {
             .unwrap_or_else(|_| Err(KvError::Damaged("sled panicked while it read the index".to_owned())))
     }
 
-    fn open_verified(directory: &Path, cache_bytes: u64) -> Result<Self, KvError> {
+    fn open_verified(directory: &Path, cache_bytes: u64, boot_id: Option<&str>) -> Result<Self, KvError> {
+        let was_killed = boot_id.map_or(Ok(false), |id| sled_files::was_killed_in(directory, id));
+        let was_killed = was_killed.map_err(from_io)?;
         let (engine, was_closed) = Self::open_told(directory, cache_bytes)?;
-        if was_closed {
-            return Ok(engine);
-        }
-        match engine.verify() {
-            Ok(()) => Ok(engine),
-            Err(error) => {
-                // What sled does with a damaged index when it is closed is of no interest.
-                let _ = catch_unwind(AssertUnwindSafe(|| drop(engine)));
-                Err(error)
+        engine.checked(|engine| {
+            if !was_closed && !was_killed {
+                if engine.db.was_recovered() {
+                    tracing::info!("the index was not closed cleanly; verifying it");
+                }
+                engine.verify()?;
             }
-        }
+            sled_files::mark_open(directory, boot_id).map_err(from_io)
+        })
     }
 
     /// Opens the index and verifies it, see [`Self::verify`], unless it was closed in order; a damaged one is renamed to `<directory>.damaged-<n>` and an empty one takes its place, which the
@@ -151,13 +171,26 @@ impl SledEngine {
     /// # Errors
     /// [`KvError`] when the directory can be neither opened nor moved.
     pub fn open_or_quarantine(directory: &Path, cache_bytes: u64) -> Result<(Self, Option<Quarantined>), KvError> {
-        let reason = match Self::open_verified(directory, cache_bytes) {
+        Self::open_in_boot(directory, cache_bytes, None)
+    }
+
+    /// As [`Self::open_or_quarantine`], but does not verify an index whose process was killed under the same `boot_id`. That is
+    /// a text that changes whenever the system loses its page cache.
+    ///
+    /// # Errors
+    /// [`KvError`] when the directory can be neither opened nor moved.
+    pub fn open_in_boot(
+        directory: &Path,
+        cache_bytes: u64,
+        boot_id: Option<&str>,
+    ) -> Result<(Self, Option<Quarantined>), KvError> {
+        let reason = match Self::open_verified(directory, cache_bytes, boot_id) {
             Ok(engine) => return Ok((engine, None)),
             Err(KvError::Damaged(reason)) => reason,
             Err(error) => return Err(error),
         };
         let aside = quarantine(directory, reason)?;
-        Ok((Self::open(directory, cache_bytes)?, Some(aside)))
+        Ok((Self::open_verified(directory, cache_bytes, boot_id)?, Some(aside)))
     }
 }
 
@@ -194,10 +227,15 @@ impl SledEngine {
         let done = catch_unwind(AssertUnwindSafe(call))
             .unwrap_or_else(|_| Err(sled::Error::ReportableBug("sled panicked".to_owned())))
             .map_err(from_sled);
-        if let Err(KvError::Damaged(reason)) = &done {
+        done.inspect_err(|error| self.note_error(error))
+    }
+
+    /// After any error the files may lack a write, so the next start verifies them.
+    fn note_error(&self, error: &KvError) {
+        sled_files::distrust(&self.directory);
+        if let KvError::Damaged(reason) = error {
             let _ = self.damage.set(reason.clone());
         }
-        done
     }
 
     /// Writes while nobody else does.
@@ -209,10 +247,56 @@ impl SledEngine {
         written
     }
 
-    /// Has sled free what it kept for so many changed rows: it does a little of that with each call, whatever the call is.
-    fn let_go(&self, rows: usize) {
-        // The rows are written; whoever reads next is told of an error.
-        let _ = (0..rows).try_for_each(|_| self.guarded(|| self.db.get([])).map(drop));
+    fn write_atomically(&self, batch: &Batch) -> Result<(), KvError> {
+        let mut writes = sled::Batch::default();
+        for (key, value) in batch.iter() {
+            match value {
+                Some(value) => writes.insert(key, value),
+                None => writes.remove(key),
+            }
+        }
+        self.write_alone(|backlog| {
+            self.db.apply_batch(writes)?;
+            backlog.batches += 1;
+            backlog.bytes += batch.iter().map(row_bytes).sum::<usize>();
+            self.limit_backlog(backlog)
+        })
+    }
+
+    /// Writes row by row, in key order.
+    fn write_rows(&self, batch: &Batch) -> Result<(), KvError> {
+        in_pieces(batch, &mut |rows, count| {
+            self.write_alone(|backlog| {
+                for (key, value) in rows.take(count) {
+                    match value {
+                        Some(value) => self.db.insert(key, value)?,
+                        None => self.db.remove(key)?,
+                    };
+                    backlog.bytes += row_bytes((key, value));
+                    self.limit_backlog(backlog)?;
+                }
+                Ok(())
+            })
+        })
+    }
+
+    fn limit_backlog(&self, backlog: &mut Backlog) -> sled::Result<()> {
+        match backlog.batches < INDEX_BACKLOG_BATCHES_MAX && backlog.bytes < INDEX_BACKLOG_BYTES_MAX {
+            true => Ok(()),
+            false => self.flush(backlog),
+        }
+    }
+
+    /// The right to write.
+    fn lock_redo(&self) -> Result<MutexGuard<'_, Redo>, KvError> {
+        let redo = locked(&self.redo);
+        self.unfinished.get().cloned().map_or(Ok(redo), Err)
+    }
+
+    fn sync(&self, redo: &mut Redo) -> Result<(), KvError> {
+        self.write_alone(|backlog| self.flush(backlog))?;
+        let synced = self.data.sync_data().and_then(|()| redo.finish());
+        synced.map_err(from_io).inspect_err(|error| self.note_error(error))
     }
 
     fn flush(&self, backlog: &mut Backlog) -> sled::Result<()> {
@@ -257,43 +341,36 @@ impl KvRead for SledEngine {
 
 impl KvEngine for SledEngine {
     fn write(&self, batch: &Batch) -> Result<(), KvError> {
-        let _whole = self.writers.read().unwrap_or_else(PoisonError::into_inner);
+        let mut redo = self.lock_redo()?;
         if self.is_closed.load(Ordering::Acquire) {
             return Err(KvError::Io("the index is closed".to_owned()));
         }
-        let written = in_pieces(batch, &mut |writes, bytes| {
-            self.write_alone(|backlog| {
-                self.db.apply_batch(writes)?;
-                backlog.batches += 1;
-                backlog.bytes += bytes;
-                match backlog.batches < INDEX_BACKLOG_BATCHES_MAX && backlog.bytes < INDEX_BACKLOG_BYTES_MAX {
-                    true => Ok(()),
-                    false => self.flush(backlog),
-                }
-            })?;
-            if batch.len() > LARGE_BATCH_ROWS {
-                self.let_go(batch.len().min(INDEX_BATCH_ROWS_MAX));
-            }
-            Ok(())
-        });
-        if let Err(KvError::Damaged(reason)) = &written {
-            let _ = self.damage.set(reason.clone());
+        if batch.len() <= ATOMIC_ROWS_MAX {
+            redo.begin_atomic().map_err(from_io)?;
+            return self.write_atomically(batch);
         }
-        written
+        // The batch can be written again only on top of everything before it.
+        if !redo.is_idle() {
+            self.sync(&mut redo)?;
+        }
+        redo.begin_rows(batch).map_err(from_io)?;
+        self.write_rows(batch).inspect_err(|error| {
+            self.note_error(error);
+            let _ = self.unfinished.set(error.clone());
+        })?;
+        self.sync(&mut redo)
     }
 
     fn checkpoint(&self) -> Result<(), KvError> {
-        self.write_alone(|backlog| self.flush(backlog))?;
-        self.data.sync_data().map_err(from_io)
+        let mut redo = self.lock_redo()?;
+        self.sync(&mut redo)
     }
 
     fn close(&self) -> Result<(), KvError> {
         self.is_closed.store(true, Ordering::Release);
-        // The mark says that nothing is there in part.
-        drop(self.writers.write().unwrap_or_else(PoisonError::into_inner));
         self.checkpoint()?;
         match self.damage.get() {
-            None => write_mark(&self.directory).map_err(from_io),
+            None => sled_files::mark_closed(&self.directory).map_err(from_io),
             // Without the mark it is verified when it is opened again.
             Some(reason) => Err(KvError::Damaged(reason.clone())),
         }
@@ -302,6 +379,9 @@ impl KvEngine for SledEngine {
     fn damage(&self) -> Option<String> {
         let is_stuck = locked(&self.writing).is_some_and(|since| since.elapsed() >= INDEX_WRITE_TIME_MAX);
         let stuck = || format!("a write has been blocked for {} s", INDEX_WRITE_TIME_MAX.as_secs());
+        if is_stuck {
+            sled_files::distrust(&self.directory);
+        }
         self.damage.get().cloned().or_else(|| is_stuck.then(stuck))
     }
 
@@ -310,13 +390,16 @@ impl KvEngine for SledEngine {
     }
 }
 
-/// Writes at most [`INDEX_BATCH_ROWS_MAX`] rows at once. An error where there are more leaves a part of them, from which nobody may go on: it
-/// counts as damage, and not as something that may pass.
-fn in_pieces(batch: &Batch, write: &mut dyn FnMut(sled::Batch, usize) -> Result<(), KvError>) -> Result<(), KvError> {
+/// A key and its value, or `None` for a deletion.
+type Row<'b> = (&'b [u8], Option<&'b [u8]>);
+/// Writes this many of the next rows.
+type WritePiece<'w, 'b> = dyn FnMut(&mut dyn Iterator<Item = Row<'b>>, usize) -> Result<(), KvError> + 'w;
+
+/// Writes [`INDEX_BATCH_ROWS_MAX`] rows at a time, each piece under its own timeout. An error in a batch of several pieces counts as damage.
+fn in_pieces<'b>(batch: &'b Batch, write: &mut WritePiece<'_, 'b>) -> Result<(), KvError> {
     let mut rows = batch.iter();
     for _ in 0..batch.len().div_ceil(INDEX_BATCH_ROWS_MAX) {
-        let (writes, bytes) = piece(&mut rows);
-        write(writes, bytes).map_err(|error| match batch.len() > INDEX_BATCH_ROWS_MAX {
+        write(&mut rows, INDEX_BATCH_ROWS_MAX).map_err(|error| match batch.len() > INDEX_BATCH_ROWS_MAX {
             true => KvError::Damaged(format!("changes were only partly written: {error}")),
             false => error,
         })?;
@@ -324,17 +407,9 @@ fn in_pieces(batch: &Batch, write: &mut dyn FnMut(sled::Batch, usize) -> Result<
     Ok(())
 }
 
-/// The next rows that are written at once, and what they may cost in octets.
-fn piece<'b>(rows: &mut impl Iterator<Item = (&'b [u8], Option<&'b [u8]>)>) -> (sled::Batch, usize) {
-    let (mut writes, mut bytes) = (sled::Batch::default(), 0);
-    for (key, value) in rows.take(INDEX_BATCH_ROWS_MAX) {
-        bytes += ROW_BYTES + key.len() + value.map_or(0, <[u8]>::len);
-        match value {
-            Some(value) => writes.insert(key, value),
-            None => writes.remove(key),
-        }
-    }
-    (writes, bytes)
+/// What a row may cost in sled's log.
+fn row_bytes((key, value): Row<'_>) -> usize {
+    ROW_BYTES + key.len() + value.map_or(0, <[u8]>::len)
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -356,77 +431,16 @@ pub(crate) fn reopen(directory: &Path, cache_bytes: u64) -> SledEngine {
     panic!("sled does not let go of its lock");
 }
 
-/// Changed rows from which on sled would keep some MiB that nobody needs.
-const LARGE_BATCH_ROWS: usize = 1024;
+/// Rows that sled takes as one atomic batch. Reason: all readers wait meanwhile, for about a millisecond.
+const ATOMIC_ROWS_MAX: usize = 128;
 /// What a row costs in sled beside its octets: now and then the whole page around it is written again.
 const ROW_BYTES: usize = 512;
-/// The name of the file that says that the index was closed in order.
-const MARK: &str = "clean";
 
 /// The index holds password hashes and the key of the cluster's authority, and sled creates world-readable files.
 fn restrict(path: &Path, mode: u32) {
     if let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode)) {
         tracing::warn!(path = %path.display(), %error, "cannot make the index private; other users may be able to read it");
     }
-}
-
-/// Whether the index was closed in order, and its files are those that it then had.
-fn is_marked(directory: &Path) -> io::Result<bool> {
-    match fs::read(directory.join(MARK)) {
-        Ok(told) => Ok(told == list_files(directory)?.as_bytes()),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        Err(error) => Err(error),
-    }
-}
-
-/// The index is not closed in order any more, durably, before anything is written. (What sled itself writes while it opens
-/// makes the mark one of other files.)
-fn remove_mark(directory: &Path) -> io::Result<()> {
-    match fs::remove_file(directory.join(MARK)) {
-        Ok(()) => sync_directory(directory),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
-fn write_mark(directory: &Path) -> io::Result<()> {
-    let found = list_files(directory)?;
-    let mut mark = fs::File::create(directory.join(MARK))?;
-    mark.write_all(found.as_bytes())?;
-    mark.sync_all()?;
-    sync_directory(directory)
-}
-
-/// The files of an index, each with its length and when it was changed last.
-fn list_files(directory: &Path) -> io::Result<String> {
-    let mut files = Vec::new();
-    for place in [directory.to_owned(), directory.join("blobs")] {
-        let entries = match fs::read_dir(&place) {
-            Ok(entries) => entries,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            Err(error) => return Err(error),
-        };
-        for entry in entries {
-            let entry = entry?;
-            let about = entry.metadata()?;
-            if about.is_file() && entry.file_name() != MARK {
-                let (seconds, nanoseconds) = (about.mtime(), about.mtime_nsec());
-                let name = entry
-                    .path()
-                    .strip_prefix(directory)
-                    .unwrap_or(&place)
-                    .display()
-                    .to_string();
-                files.push(format!("{name} {} {seconds}.{nanoseconds:09}\n", about.len()));
-            }
-        }
-    }
-    files.sort();
-    Ok(files.concat())
-}
-
-fn sync_directory(directory: &Path) -> io::Result<()> {
-    fs::File::open(directory)?.sync_all()
 }
 
 fn from_sled(error: sled::Error) -> KvError {
@@ -450,6 +464,7 @@ fn from_io(error: io::Error) -> KvError {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt as _;
     use std::time::Duration;
 
     use super::*;
