@@ -6,7 +6,7 @@ mod mount;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use blobstore::BlobConfig;
@@ -14,6 +14,7 @@ use cluster::environment::{Environment, Intervals, Network, Tuning};
 use config::{Config, Listen, PasswordHash, PlainLogin, Uplink};
 use consensus::Consensus;
 use core_types::limits::RELAY_END_OF_DATA_TIMEOUT;
+use core_types::mutants::{self, Mutant};
 use core_types::{Clock, Disk, Entropy, GroupId, KvEngine, KvRead, NodeId, OpenMode, UnixMillis};
 use futures_util::FutureExt;
 use mailstore::MailStore;
@@ -21,6 +22,7 @@ use node::Node;
 use node::commands::JoiningNode;
 use oracle::schedule::Stored;
 use platform::{CallClass, CallEvent, FaultyDisk, SeededEntropy};
+use raft::index::{FlushPolicy, WriteBack};
 use raft::survivor::GroupRouter;
 use raft::{Groups, inspection};
 use state::KeptEngine;
@@ -90,6 +92,8 @@ struct Inner {
 
 struct State {
     engine: Arc<KeptEngine>,
+    /// What the running process has on top of `engine`.
+    write_back: Weak<WriteBack>,
     running: Option<Running>,
     /// Of the process that runs, or is the next to.
     is_dead: Arc<AtomicBool>,
@@ -212,6 +216,7 @@ impl Host {
             watch,
             state: Mutex::new(State {
                 engine: Arc::default(),
+                write_back: Weak::new(),
                 running: None,
                 is_dead: Arc::default(),
                 control: None,
@@ -250,10 +255,14 @@ impl Host {
         self.0.groups
     }
 
-    /// Its index.
+    /// Its index, with what a running process has not flushed yet.
     #[must_use]
-    pub fn index(&self) -> Arc<KeptEngine> {
-        Arc::clone(&self.lock().engine)
+    pub fn index(&self) -> Arc<dyn KvEngine> {
+        let state = self.lock();
+        match state.write_back.upgrade() {
+            Some(layer) => layer,
+            None => state.engine.clone(),
+        }
     }
 
     /// What may be left of its lives.
@@ -418,6 +427,7 @@ impl Host {
         self.0.connections.process_died();
         let mut state = self.lock();
         std::mem::take(&mut state.is_dead).store(true, Ordering::Relaxed);
+        state.write_back = Weak::new();
         state.running = None;
         state.control = None;
         if power_loss {
@@ -479,12 +489,23 @@ impl Host {
         let (life, before) = (self.0.lives.fetch_add(1, Ordering::Relaxed) + 1, self.0.disk.fired());
         let engine = Arc::clone(&self.lock().engine);
         self.0.trace.note(&self.name(), "boot", &life.to_string(), &[]);
-        let machine = self.machine(life, engine);
+        let mut machine = self.machine(life, engine);
+        // The layer would join the two batches of this planted bug into one.
+        if !mutants::is_planted(Mutant::AppliedApart) {
+            let policy = FlushPolicy {
+                bytes: 8 * 1024,
+                ..FlushPolicy::default()
+            };
+            let layer = WriteBack::start(machine.engine, Arc::clone(&machine.pool), policy);
+            self.lock().write_back = Arc::downgrade(&layer);
+            machine.engine = layer;
+        }
         self.lock().remains.push(parts_of(life, &machine));
         let result = self.live(machine).await;
         self.tell_outside();
         {
             let mut state = self.lock();
+            state.write_back = Weak::new();
             state.running = None;
             state.control = None;
         }

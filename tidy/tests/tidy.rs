@@ -104,6 +104,7 @@ const SYSTEM_ALLOWED: &[&str] = &[
     "admin/ctl/",
     "bench/",
     "raft/src/index/sled_engine.rs",
+    "raft/src/index/sled_files.rs",
     "raft/src/index/sled_pages.rs",
     "raft/src/index/watch.rs",
     // A run has a thread of its own, and a seed a process.

@@ -38,6 +38,7 @@ impl Present {
     /// Makes it the fork point.
     pub(super) async fn keep(self, replica: &Replica) -> Pin {
         change(replica, || self.pin.keep(self.machine_row)).await;
+        replica.rows.checkpoint(&*replica.pool).await;
         self.pin
     }
 }

@@ -85,3 +85,8 @@ async fn kill_the_survivor(policy: FlushPolicy, alone_for: Duration) {
 async fn a_node_that_is_killed_soon_after_the_others_shows_the_same_uids_alone() {
     kill_the_survivor(FlushPolicy::default(), Duration::from_millis(200)).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_fork_point_is_flushed_before_the_island_begins() {
+    kill_the_survivor(NEVER, AFTER * 2).await;
+}
