@@ -150,12 +150,12 @@ async fn fetch_page(
         let row = find_row(&rows, shown.uid, shown.guid);
         let is_gone = message.gone || (needs.row && row.is_none());
         progress.some_gone |= is_gone;
-        // A message that was moved can still be read.
-        let moved = match row {
-            None if needs.row && !progress.by_uid => mail.message_by_guid(shown.guid).await?,
+        // RFC 2180 4.1.1: a message that was moved or expunged can be read until the client is told.
+        let departed = match row {
+            None if needs.row && !progress.by_uid => mail.departed_message(shown.guid).await?,
             _ => None,
         };
-        let row = row.or_else(|| moved.as_ref().map(|(_, row)| row));
+        let row = row.or(departed.as_ref());
         if needs.row && row.is_none() {
             continue;
         }

@@ -22,7 +22,7 @@ async fn news_are_told_at_the_end_of_commands() {
     );
     assert_eq!(
         two.ok("FETCH 1:2 (RFC822.SIZE)").await,
-        "* 2 FETCH (RFC822.SIZE 21)\nTAG OK [EXPUNGEISSUED] FETCH completed\n"
+        "* 1 FETCH (RFC822.SIZE 21)\n* 2 FETCH (RFC822.SIZE 21)\nTAG OK [EXPUNGEISSUED] FETCH completed\n"
     );
     assert_eq!(
         two.ok("STORE 1 +FLAGS (\\Seen)").await,
@@ -326,6 +326,23 @@ async fn a_message_that_another_session_moved_can_still_be_read() {
         two.ok("FETCH 1 BODY[TEXT]").await,
         "* 1 FETCH (BODY[TEXT] {5}\none\n)\nTAG OK [EXPUNGEISSUED] FETCH completed\n"
     );
+}
+
+#[tokio::test]
+async fn a_message_that_another_session_expunged_can_be_read_until_the_client_is_told() {
+    let server = Server::new().await;
+    server.deliver(b"Subject: one\r\n\r\none\r\n").await;
+    let (mut one, mut two) = (server.select().await, server.select().await);
+    one.ok("STORE 1 +FLAGS (\\Deleted)").await;
+    one.ok("EXPUNGE").await;
+    assert_eq!(
+        two.ok("FETCH 1 BODY[TEXT]").await,
+        "* 1 FETCH (BODY[TEXT] {5}\none\n)\nTAG OK [EXPUNGEISSUED] FETCH completed\n"
+    );
+    let answer = two.ok("FETCH 1 ENVELOPE").await;
+    assert!(answer.starts_with("* 1 FETCH (ENVELOPE (NIL \"one\" "), "{answer}");
+    assert!(two.ok("NOOP").await.starts_with("* 1 EXPUNGE\n"));
+    two.fails("FETCH 1 BODY[TEXT]", "BAD").await;
 }
 
 #[tokio::test]
