@@ -33,6 +33,7 @@ mod session;
 mod shared;
 mod steps;
 mod store;
+mod view;
 
 use std::sync::Arc;
 

@@ -1,9 +1,10 @@
 //! SEARCH (RFC 3501 6.4.4).
 //!
-//! A message is tested with what is at hand, and more is looked up only while its fate is open: the view, its row, its
-//! structure, its header, its text. Texts are read in windows, so memory is bounded whatever the message's size, and
+//! A message is tested with what is at hand, and more is looked up only while its fate is open: the view, the cache,
+//! its structure, its header, its text. Texts are read in windows, so memory is bounded whatever the message's size, and
 //! between messages others run and a client that is gone ends the search.
 
+mod columns;
 mod envelope;
 mod facts;
 mod header;
@@ -11,14 +12,14 @@ mod matcher;
 mod text;
 
 use imap_proto::command::SearchKey;
-use mailstore::AccountMail;
-use state::rows::MessageRow;
+use mailstore::{AccountMail, ReadAhead};
 
 use crate::client::Client;
 use crate::errors::{Answer, Failure};
-use crate::fetch::{PAGE, find_row, read_rows};
-use crate::selected::Mailbox;
+use crate::fetch::{PAGE, pause_after};
+use crate::selected::{Expected, Mailbox};
 use crate::session::Session;
+use columns::Columns;
 use facts::{Facts, Query};
 use matcher::Scope;
 
@@ -26,6 +27,10 @@ impl Session {
     pub(crate) async fn search(&mut self, uid: bool, key: SearchKey) -> Result<Answer, Failure> {
         let (client, mail, mailbox) = self.selected()?;
         let query = Query::of(key, &mailbox.view).map_err(Answer::from)?;
+        if query.asks_content() {
+            // Content is searched only while the store shows the mailbox, whatever is cached.
+            mailbox.pull(mail, &Expected::new()).await?;
+        }
         let mut found: Vec<u32> = Vec::new();
         let exists = mailbox.view.exists();
         let mut start = 1;
@@ -55,58 +60,81 @@ async fn search_page(
     numbers: std::ops::Range<u32>,
     found: &mut Vec<u32>,
 ) -> Result<(), Failure> {
-    // The rows of a page are read once, when the first of its messages needs one.
-    let mut rows: Option<Vec<MessageRow>> = None;
-    for number in numbers.clone() {
-        let Some(message) = mailbox.view.by_sequence_number(number).filter(|message| !message.gone) else {
-            continue;
-        };
-        let mut facts = Facts::of(message);
-        let mut matches = query.test(&facts);
-        if matches.is_none() {
-            if rows.is_none() {
-                rows = Some(read_rows(mail, mailbox, &numbers, 0).await?);
-            }
-            let row = find_row(rows.as_deref().unwrap_or(&[]), message.uid, message.guid);
-            let Some(row) = row else { continue };
-            matches = Box::pin(look_closer(client, mail, query, row, &mut facts)).await?;
-        }
-        if matches == Some(true) {
-            found.push(if uid { message.uid.0 } else { number });
+    let page: Vec<_> = mailbox.shown(numbers).filter(|message| !message.gone).collect();
+    let columns = Columns::read(query, mailbox, &page);
+    let (mut matches, mut open, mut rows) = (Vec::new(), Vec::new(), Vec::new());
+    for (at, &message) in page.iter().enumerate() {
+        let mut facts = Facts::of(query, message);
+        let known = query.test(&facts).or_else(|| {
+            columns.recall(at, query, &mut facts);
+            query.test(&facts)
+        });
+        matches.push(known == Some(true));
+        if known.is_none() {
+            open.push((at, facts));
+            rows.push(message.message().row());
         }
     }
+    let mut search = Search {
+        client,
+        query,
+        columns,
+        reader: ReadAhead::new(mail, &rows),
+        work: 0,
+    };
+    for (row, (at, mut facts)) in open.into_iter().enumerate() {
+        let known = Box::pin(search.look_closer(at, row, &mut facts)).await?;
+        if let Some(matches) = matches.get_mut(at) {
+            *matches = known == Some(true);
+        }
+    }
+    let matching = page.iter().zip(matches).filter(|(_, matches)| *matches);
+    found.extend(matching.map(|(message, _)| {
+        if uid {
+            message.entry.uid.0
+        } else {
+            message.sequence_number
+        }
+    }));
     Ok(())
 }
 
-/// Looks up more and more of a message until its fate is known.
-async fn look_closer(
-    client: &mut Client,
-    mail: &AccountMail,
-    query: &Query,
-    row: &MessageRow,
-    facts: &mut Facts<'_>,
-) -> Result<Option<bool>, Failure> {
-    facts.set_row(row);
-    if let Some(matches) = query.test(facts) {
-        return Ok(Some(matches));
+/// The search of those messages of a page that have to be read.
+struct Search<'a> {
+    client: &'a mut Client,
+    query: &'a Query,
+    columns: Columns,
+    reader: ReadAhead<'a>,
+    /// Octets of messages since the last pause.
+    work: u64,
+}
+
+impl Search<'_> {
+    /// Looks up more and more of a message until its fate is known. It is `at` in the page and `row` in the reader.
+    async fn look_closer(&mut self, at: usize, row: usize, facts: &mut Facts<'_>) -> Result<Option<bool>, Failure> {
+        let (query, entry) = (self.query, facts.entry());
+        let structure = self.reader.structure(row).await?;
+        self.columns.learn_structure(at, query, &structure, facts);
+        if let Some(matches) = query.test(facts) {
+            return Ok(Some(matches));
+        }
+        let bytes = self.reader.open(row).await?;
+        pause_after(self.client, &mut self.work, entry.size).await?;
+        let mut matcher = facts.matcher(query, self.client);
+        if let Some(root) = structure.root().filter(|_| matcher.begin(|scope| scope != Scope::Body)) {
+            let (header, charset) = (
+                bytes.read_all(text::header_range(root)).await?,
+                structure.text_charset(),
+            );
+            self.columns.keep_fields(at, query, entry, &header, charset);
+            header::find_in_header(&mut matcher, &header, query.field_names(), charset).await?;
+        }
+        facts.set_not_found(query, |scope| matches!(scope, Scope::Field(_)));
+        if let Some(matches) = query.test(facts) {
+            return Ok(Some(matches));
+        }
+        text::find_in_body(&mut facts.matcher(query, self.client), &bytes, &structure).await?;
+        facts.set_not_found(query, |_| true);
+        Ok(query.test(facts))
     }
-    let structure = mail.structure(row).await?;
-    facts.set_structure(query, &structure);
-    if let Some(matches) = query.test(facts) {
-        return Ok(Some(matches));
-    }
-    let bytes = mail.open(row).await?;
-    client.pause().await?;
-    let mut matcher = facts.matcher(query, client);
-    if let Some(root) = structure.root().filter(|_| matcher.begin(|scope| scope != Scope::Body)) {
-        let header = bytes.read_all(text::header_range(root)).await?;
-        header::find_in_header(&mut matcher, &header, query.field_names(), structure.text_charset()).await?;
-    }
-    facts.set_not_found(query, |scope| matches!(scope, Scope::Field(_)));
-    if let Some(matches) = query.test(facts) {
-        return Ok(Some(matches));
-    }
-    text::find_in_body(&mut facts.matcher(query, client), &bytes, &structure).await?;
-    facts.set_not_found(query, |_| true);
-    Ok(query.test(facts))
 }

@@ -1,21 +1,23 @@
 //! The selected mailbox: the session's view of it, and how changes come into the view and to the client.
 //!
-//! Invariant: `pulled` is a MODSEQ up to which every change is in the view. Rows read for a FETCH never go into the view,
-//! or a change between the two would be missed.
-//! Not here: how sequence numbers work ([`SessionView`]).
+//! Not here: how sequence numbers work ([`SessionView`]), how the shared view is kept current ([`mailstore::view`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
 
-use core_types::{Flags, Keyword, MailboxGuid, MessageGuid, ModSeq, Uid};
+use core_types::{Flags, Keyword, MailboxGuid, MessageGuid, Uid};
 use imap_proto::command::SearchKey;
-use imap_proto::view::{Message, Shown, Update};
-use imap_proto::{Code, SequenceSet, SessionView, Status};
-use mailstore::{AccountMail, Watch};
-use state::rows::{Change, MailboxRow, MessageRow};
+use imap_proto::{Code, SequenceSet, Status};
+use mailstore::view::MailboxView;
+use mailstore::{AccountMail, Column, Watch};
+use state::rows::{MailboxRow, MessageRow};
 
 use crate::client::Client;
 use crate::errors::{Answer, End, Failure};
 use crate::shared::Shared;
+pub(crate) use crate::view::Expected;
+use crate::view::{SessionView, Shown, Update};
 
 /// A selected mailbox.
 pub(crate) struct Mailbox {
@@ -25,14 +27,11 @@ pub(crate) struct Mailbox {
     pub(crate) watch: Watch,
     /// The number of the message whose bytes were read last; 0 for none.
     pub(crate) read_last: u32,
-    pulled: ModSeq,
+    /// The mailbox as it was pulled last; `view` has the same list.
+    pulled: Box<MailboxView>,
     keywords: BTreeSet<Keyword>,
     keywords_changed: bool,
 }
-
-/// What this session changed itself: the flags that its client expects to find, by UID. It is not told of a message that
-/// has just these.
-pub(crate) type Expected = BTreeMap<Uid, Flags>;
 
 /// What a command's end may tell.
 #[derive(Clone, Copy, Debug)]
@@ -54,32 +53,19 @@ impl Mailbox {
     ) -> Result<Option<(Self, MailboxRow)>, Failure> {
         // Watched first: what changes while it is read is told later, and harmless if it is known by then.
         let watch = mail.watch_mailbox(row.guid);
-        let mut messages = Vec::new();
-        let mut from = Uid(0);
-        loop {
-            let page = mail.messages(row.guid, from, PAGE).await?;
-            let next = next_page(&page);
-            messages.extend(page.into_iter().map(shown));
-            let Some(next) = next else { break };
-            from = next;
-            tokio::task::yield_now().await;
-        }
-        let Some(mut after) = mail.mailbox(row.guid).await? else {
+        let Some(pulled) = mail.open_view(row.clone()).await? else {
             return Ok(None);
         };
-        if after.uid_validity != row.uid_validity {
-            return Err(cannot_show());
-        }
-        after.uid_next = uid_next(row, messages.last());
-        let recent_from = shared.claim_recent(row.guid, messages.last().map(|last| last.uid), read_only);
-        let view = SessionView::new(messages, recent_from).map_err(|_| cannot_show())?;
+        let after = pulled.mailbox.clone();
+        let last = pulled.messages.last().map(|last| last.entry.uid);
+        let recent_from = shared.claim_recent(row.guid, last, read_only);
         let mailbox = Self {
             guid: row.guid,
             read_only,
-            view,
+            view: SessionView::new(Arc::clone(&pulled.messages), recent_from),
             watch,
             read_last: 0,
-            pulled: row.highest_modseq,
+            pulled: Box::new(pulled),
             keywords: after.keywords.iter().cloned().collect(),
             keywords_changed: false,
         };
@@ -97,80 +83,26 @@ impl Mailbox {
     }
 
     async fn pull_changes(&mut self, mail: &AccountMail, expected: &Expected) -> Result<(), Failure> {
-        let mut resynced = false;
-        // Not `pulled`: what that was in a life of the group that has ended may be more than there is now, and all is told anew.
-        let (mut since, mut told) = (self.pulled, ModSeq(0));
-        loop {
-            let changes = mail.changes(self.guid, since, PAGE).await?;
-            let Some(changes) = changes else {
-                return Err(End::Bye("The selected mailbox was deleted").into());
-            };
-            if changes.forgotten && !resynced {
-                resynced = true;
-                self.drop_vanished(mail).await?;
-            }
-            for change in changes.changes {
-                self.take_change(change, expected)?;
-            }
-            match changes.next {
-                Some(next) if next > told => {
-                    (since, told) = (next, next);
-                    self.pulled = self.pulled.max(next);
-                }
-                Some(_) => return Err(cannot_show()),
-                None => break,
-            }
-            tokio::task::yield_now().await;
+        let Some(next) = mail.refresh_view(&self.pulled).await? else {
+            return Err(End::Bye("The selected mailbox was deleted").into());
+        };
+        if next.mailbox.uid_validity != self.pulled.mailbox.uid_validity {
+            return Err(cannot_show());
         }
+        let advanced = self.view.advance(Arc::clone(&next.messages), expected);
+        advanced.map_err(|_| cannot_show())?;
+        let keywords = &next.mailbox.keywords;
+        if keywords.iter().any(|keyword| !self.keywords.contains(keyword)) {
+            self.keywords = keywords.iter().cloned().collect();
+            self.keywords_changed = true;
+        }
+        *self.pulled = next;
         Ok(())
     }
 
-    fn take_change(&mut self, change: Change, expected: &Expected) -> Result<(), Failure> {
-        match change {
-            Change::Message(row) => {
-                let modseq = row.modseq;
-                for keyword in &row.flags.keywords {
-                    self.keywords_changed |= self.keywords.insert(keyword.clone());
-                }
-                let own = expected.get(&row.uid) == Some(&row.flags);
-                let taken = if own {
-                    self.view.handle_own_change(shown(row))
-                } else {
-                    self.view.handle_message(shown(row))
-                };
-                taken.map_err(|_| cannot_show())?;
-                // Only then: who goes on without an answer to this finds it again.
-                self.pulled = self.pulled.max(modseq);
-            }
-            Change::Vanished { uid, modseq, .. } => {
-                self.pulled = self.pulled.max(modseq);
-                self.view.handle_vanished(uid, modseq);
-            }
-        }
-        Ok(())
-    }
-
-    /// The store does not remember any more what vanished since the view was last new: what is not there has.
-    async fn drop_vanished(&mut self, mail: &AccountMail) -> Result<(), Failure> {
-        let mut there = BTreeSet::new();
-        let mut from = Uid(0);
-        loop {
-            let page = mail.messages(self.guid, from, PAGE).await?;
-            there.extend(page.iter().map(|row| row.uid));
-            let Some(next) = next_page(&page) else { break };
-            from = next;
-            tokio::task::yield_now().await;
-        }
-        let gone: Vec<Uid> = self
-            .view
-            .iter()
-            .map(|message| message.uid)
-            .filter(|uid| !there.contains(uid))
-            .collect();
-        for uid in gone {
-            self.view.handle_vanished(uid, self.pulled);
-        }
-        Ok(())
+    /// Cached values of this mailbox's messages.
+    pub(crate) fn column(&self, name: &str) -> Column {
+        self.pulled.column(name)
     }
 
     /// Sends FLAGS and PERMANENTFLAGS if there are new keywords.
@@ -203,26 +135,21 @@ impl Mailbox {
         }
         let updates = self.view.take_updates(telling.expunge);
         for update in updates {
-            client
-                .say(|encoder| match update {
-                    Update::Expunge(number) => encoder.expunge(number),
-                    Update::Exists(count) => encoder.exists(count),
-                    Update::Recent(count) => encoder.recent(count),
-                    Update::Fetch { .. } => {}
-                })
-                .await?;
-            if let Update::Fetch {
-                sequence_number,
-                uid,
-                flags,
-                recent,
-                ..
-            } = update
-            {
-                client
-                    .say_flags(sequence_number, telling.uid.then_some(uid), &flags, recent)
-                    .await?;
+            match update {
+                Update::Expunge(number) => client.say(|encoder| encoder.expunge(number)).await?,
+                Update::Exists(count) => client.say(|encoder| encoder.exists(count)).await?,
+                Update::Recent(count) => client.say(|encoder| encoder.recent(count)).await?,
+                Update::Fetch(number) => self.tell_flags(client, number, telling.uid).await?,
             }
+        }
+        Ok(())
+    }
+
+    /// Sends the flags of a message that is not gone; `uid`: with its UID.
+    pub(crate) async fn tell_flags(&self, client: &mut Client, number: u32, uid: bool) -> Result<(), End> {
+        if let Some(message) = self.view.by_sequence_number(number).filter(|message| !message.gone) {
+            let uid = uid.then_some(message.entry.uid);
+            client.say_flags(number, uid, message.flags, message.recent).await?;
         }
         Ok(())
     }
@@ -235,7 +162,7 @@ impl Mailbox {
     }
 
     /// The messages that a set names, as ranges of sequence numbers.
-    pub(crate) fn numbers(&self, set: &SequenceSet, uid: bool) -> Result<Vec<std::ops::Range<u32>>, Failure> {
+    pub(crate) fn numbers(&self, set: &SequenceSet, uid: bool) -> Result<Vec<Range<u32>>, Failure> {
         self.view
             .select(set, uid)
             .map_err(|_| Answer::bad("There is no message of that number").into())
@@ -243,9 +170,14 @@ impl Mailbox {
 
     /// As [`Self::numbers`] for STORE, COPY and MOVE. With sequence numbers, an `n:*` past the end names nothing: a
     /// client that deletes "all from 101 on" does not mean the last of 50 messages.
-    pub(crate) fn numbers_to_change(&self, set: &SequenceSet, uid: bool) -> Result<Vec<std::ops::Range<u32>>, Failure> {
+    pub(crate) fn numbers_to_change(&self, set: &SequenceSet, uid: bool) -> Result<Vec<Range<u32>>, Failure> {
         let largest = if uid { u32::MAX } else { self.view.exists() };
         self.numbers(&set.without_open_ranges_above(largest), uid)
+    }
+
+    /// The messages with these sequence numbers.
+    pub(crate) fn shown(&self, numbers: Range<u32>) -> impl Iterator<Item = Shown<'_>> {
+        numbers.filter_map(|number| self.view.by_sequence_number(number))
     }
 
     /// The messages with these sequence numbers that are not gone.
@@ -258,7 +190,7 @@ impl Mailbox {
 
     /// Their identities.
     pub(crate) fn guids(&self, numbers: &[u32]) -> Vec<MessageGuid> {
-        self.present(numbers).map(|message| message.guid).collect()
+        self.present(numbers).map(|message| message.entry.guid).collect()
     }
 
     /// In a SEARCH, sequence numbers that are all past the end match nothing. The parser bounds the key's depth.
@@ -286,23 +218,6 @@ impl Mailbox {
     }
 }
 
-/// The UIDNEXT to announce with a view (rule U2): a message below it is in the view or is gone. What came after the last
-/// page was read has a UID at or above it, and is told later.
-fn uid_next(before: &MailboxRow, last: Option<&Message>) -> Uid {
-    let behind = last.map_or(Uid(0), |last| Uid(last.uid.0.saturating_add(1)));
-    before.uid_next.max(behind)
-}
-
-/// A row as the view wants it.
-pub(crate) fn shown(row: MessageRow) -> Message {
-    Message {
-        uid: row.uid,
-        guid: row.guid,
-        flags: row.flags,
-        modseq: row.modseq,
-    }
-}
-
 /// RFC 3501 leaves no way to say that a UID denotes another message now, or that one came in between.
 fn cannot_show() -> Failure {
     End::Bye("The mailbox changed in a way that needs a new session").into()
@@ -317,6 +232,8 @@ pub(crate) fn next_page(page: &[MessageRow]) -> Option<Uid> {
 
 /// Rows that are read at once. Cost: some 300 octets each.
 pub(crate) const PAGE: usize = 2000;
+/// Items of a FETCH, or field names of a SEARCH, whose values are cached. Cost: a page of values for each.
+pub(crate) const COLUMNS_MAX: usize = 8;
 
 #[cfg(test)]
 mod tests {
@@ -327,18 +244,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_next_uid_that_is_announced_fits_the_messages_that_are_counted() {
-        let message = |uid| Message {
-            uid: Uid(uid),
-            guid: MessageGuid([1; 16]),
-            flags: Flags::default(),
-            modseq: ModSeq(1),
-        };
         let test = TestStore::new(1).await;
         let account = &test.accounts[0];
         let mail = test.store.account(account);
         let inbox = core_types::MailboxName::parse("INBOX").unwrap();
         let before = mail.mailbox_by_name(&inbox).await.unwrap().unwrap();
-        assert_eq!(uid_next(&before, None), before.uid_next);
         test.deliver(account, b"Subject: x\r\n\r\nx\r\n").await;
         // It came after the row was read and before the messages were.
         let (mailbox, after) = Mailbox::open(&mail, &before, false, &Shared::default())
@@ -346,12 +256,20 @@ mod tests {
             .unwrap()
             .unwrap();
         assert_eq!((mailbox.view.exists(), after.uid_next), (1, Uid(2)));
-        // It came after the messages were read: it is not counted, and so not below UIDNEXT.
-        assert_eq!(uid_next(&before, None), Uid(1));
-        // The last one went.
+        // It came after the row was read, which the cached list matches: it is not counted, and so not below UIDNEXT.
+        test.deliver(account, b"Subject: y\r\n\r\ny\r\n").await;
+        let opened = Mailbox::open(&mail, &after, false, &Shared::default()).await;
+        let (mailbox, after) = opened.unwrap().unwrap();
+        assert_eq!((mailbox.view.exists(), after.uid_next), (1, Uid(2)));
+        // The last ones went.
+        let rows = mail.messages(before.guid, Uid(0), 2).await.unwrap();
+        mail.expunge(before.guid, &[rows[0].guid, rows[1].guid], false)
+            .await
+            .unwrap();
         let row = mail.mailbox_by_name(&inbox).await.unwrap().unwrap();
-        assert_eq!(uid_next(&row, None), Uid(2));
-        assert_eq!(uid_next(&before, Some(&message(9))), Uid(10));
+        let opened = Mailbox::open(&mail, &row, false, &Shared::default()).await;
+        let (mailbox, after) = opened.unwrap().unwrap();
+        assert_eq!((mailbox.view.exists(), after.uid_next), (0, Uid(3)));
     }
 
     #[tokio::test]
@@ -367,7 +285,7 @@ mod tests {
             .await
             .unwrap()
             .unwrap();
-        let gone = mailbox.view.by_uid(Uid(1)).unwrap().guid;
+        let gone = mailbox.view.by_uid(Uid(1)).unwrap().entry.guid;
         mail.expunge(row.guid, &[gone], false).await.unwrap();
         let mut passed = std::time::Duration::ZERO;
         while passed <= DELIVERY_MEMORY {
@@ -400,7 +318,7 @@ mod tests {
             let guids = rows.into_iter().map(|row| row.guid).collect();
             mail.copy(row.guid, row.guid, guids).await.unwrap();
         }
-        mailbox.pulled = ModSeq(u64::MAX / 2);
+        mailbox.pulled.mailbox.highest_modseq = core_types::ModSeq(u64::MAX / 2);
         let (timeout, expected) = (std::time::Duration::from_secs(20), Expected::new());
         let pull = tokio::time::timeout(timeout, mailbox.pull(&mail, &expected));
         pull.await.unwrap().unwrap();

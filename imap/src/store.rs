@@ -45,11 +45,7 @@ impl Session {
             // RFC 3501 7.2.6: FLAGS names a keyword before a FETCH response uses it.
             mailbox.tell_keywords(client).await?;
             for &number in step {
-                if let Some(message) = mailbox.view.by_sequence_number(number).filter(|message| !message.gone) {
-                    client
-                        .say_flags(number, uid.then_some(message.uid), &message.flags(), message.recent)
-                        .await?;
-                }
+                mailbox.tell_flags(client, number, uid).await?;
             }
         }
         // RFC 2180 4.2: whoever counts in sequence numbers does not know yet that some are gone.
@@ -77,7 +73,7 @@ impl Session {
         };
         numbers.retain(|&number| {
             let message = mailbox.view.by_sequence_number(number);
-            message.is_some_and(|message| message.has(Flags::DELETED) && !message.gone)
+            message.is_some_and(|message| message.flags.has(Flags::DELETED) && !message.gone)
         });
         let mut steps = Steps::default();
         for step in numbers.chunks(IMAP_STEP_MESSAGES_MAX) {
@@ -96,7 +92,7 @@ fn check_keywords(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags
         return Ok(());
     }
     for message in mailbox.present(numbers) {
-        let before = message.flags();
+        let before = message.flags;
         let after = changed(before.clone(), op, flags);
         // One that has too many, from a merge, may be changed otherwise.
         if !after.fit_one_message() && !after.keywords.is_subset(&before.keywords) {
@@ -110,7 +106,7 @@ fn check_keywords(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags
 pub(crate) fn expected(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags) -> Expected {
     let messages = mailbox.present(numbers);
     messages
-        .map(|message| (message.uid, changed(message.flags(), op, flags)))
+        .map(|message| (message.entry.uid, changed(message.flags.clone(), op, flags)))
         .collect()
 }
 

@@ -9,14 +9,15 @@ use mime::{Address, Structure};
 use super::matcher::{Key, WINDOW_BYTES};
 
 /// One field of an envelope.
-pub(super) struct EnvelopeText {
+pub(super) struct EnvelopeText<'a> {
     /// Normalised. `None` for a long one, which is searched in the header, with pauses.
-    text: Option<Vec<u8>>,
+    text: Option<&'a [u8]>,
     is_partial: bool,
 }
 
-impl EnvelopeText {
-    pub(super) fn of(structure: &Structure, field: EnvelopeField) -> Self {
+impl<'a> EnvelopeText<'a> {
+    /// The field as it is cached: nothing for a long one, else `is_partial` in one octet and the text.
+    pub(super) fn encode(structure: &Structure, field: EnvelopeField) -> Vec<u8> {
         let stored = structure.envelope().map(|envelope| match field {
             EnvelopeField::Subject => envelope.subject.clone().unwrap_or_default(),
             EnvelopeField::From => address_list(&envelope.from),
@@ -24,10 +25,21 @@ impl EnvelopeText {
             EnvelopeField::Cc => address_list(&envelope.cc),
             EnvelopeField::Bcc => address_list(&envelope.bcc),
         });
-        let stored = stored.filter(|stored| stored.len() <= WINDOW_BYTES);
+        let Some(stored) = stored.filter(|stored| stored.len() <= WINDOW_BYTES) else {
+            return Vec::new();
+        };
+        let mut encoded = vec![u8::from(structure.partial_envelope)];
+        encoded.extend(mime::normalize(&mime::decode_header_text_in(
+            &stored,
+            structure.text_charset(),
+        )));
+        encoded
+    }
+
+    pub(super) fn decode(encoded: &'a [u8]) -> Self {
         Self {
-            text: stored.map(|stored| mime::normalize(&mime::decode_header_text_in(&stored, structure.text_charset()))),
-            is_partial: structure.partial_envelope,
+            text: encoded.get(1..),
+            is_partial: encoded.first() != Some(&0),
         }
     }
 
@@ -36,7 +48,7 @@ impl EnvelopeText {
         if key.needle().is_empty() {
             return Some(true);
         }
-        let text = self.text.as_deref()?;
+        let text = self.text?;
         if key.is_in(text) {
             return Some(true);
         }

@@ -5,16 +5,16 @@ use std::ops::Range;
 
 use core_types::limits::IMAP_SEARCH_STRINGS_MAX;
 use core_types::{Flags, Keyword, UnixMillis};
+use imap_proto::Code;
 use imap_proto::command::{EnvelopeField, SearchKey};
 use imap_proto::date::Date;
-use imap_proto::view::{NoSuchMessage, Shown};
-use imap_proto::{Code, SessionView};
+use mailstore::view::Entry;
 use mime::Structure;
-use state::rows::MessageRow;
 
 use super::envelope::{EnvelopeText, field_name};
 use super::matcher::{Key, Matcher, Pause, Scope};
 use crate::errors::Answer;
+use crate::view::{NoSuchMessage, SessionView, Shown};
 
 /// A search, ready to be asked of many messages.
 pub(super) struct Query {
@@ -70,11 +70,9 @@ enum Days {
 /// What is known of a message.
 pub(super) struct Facts<'a> {
     message: Shown<'a>,
-    /// Size and day of arrival.
-    row: Option<(u64, i64)>,
     /// The day that the message was sent.
     sent_day: Option<i64>,
-    /// For each string whether the message has it. Empty until the structure is known.
+    /// For each string whether the message has it.
     found: Vec<Option<bool>>,
 }
 
@@ -90,6 +88,20 @@ impl Query {
     /// The names that [`Scope::Field`] refers to.
     pub(super) fn field_names(&self) -> &[String] {
         &self.strings.field_names
+    }
+
+    /// The fields of the envelope that keys name, each once.
+    pub(super) fn envelope_fields(&self) -> impl Iterator<Item = EnvelopeField> {
+        self.strings.envelope.iter().map(|(field, _)| *field)
+    }
+
+    pub(super) fn asks_sent_day(&self) -> bool {
+        self.test.asks_sent_day()
+    }
+
+    /// Whether the view alone may be too little.
+    pub(super) fn asks_content(&self) -> bool {
+        !self.strings.keys.is_empty() || self.asks_sent_day()
     }
 
     pub(super) fn test(&self, facts: &Facts<'_>) -> Option<bool> {
@@ -182,6 +194,15 @@ fn compile(key: SearchKey, view: &SessionView, strings: &mut Strings) -> Result<
 }
 
 impl Test {
+    fn asks_sent_day(&self) -> bool {
+        match self {
+            Self::And(tests) => tests.iter().any(Self::asks_sent_day),
+            Self::Not(test) => test.asks_sent_day(),
+            Self::Or(one, other) => one.asks_sent_day() || other.asks_sent_day(),
+            test => matches!(test, Self::Sent(_)),
+        }
+    }
+
     fn of(&self, facts: &Facts<'_>) -> Option<bool> {
         match self {
             Self::All => Some(true),
@@ -198,17 +219,17 @@ impl Test {
                 let at = ranges.partition_point(|range| range.end <= number);
                 Some(ranges.get(at).is_some_and(|range| range.contains(&number)))
             }
-            Self::System(bits) => Some(facts.message.has(*bits)),
-            Self::NotSystem(bits) => Some(!facts.message.has(*bits)),
+            Self::System(bits) => Some(facts.message.flags.has(*bits)),
+            Self::NotSystem(bits) => Some(!facts.message.flags.has(*bits)),
             Self::Keyword(keyword) => Some(
                 keyword
                     .as_ref()
-                    .is_some_and(|keyword| facts.message.has_keyword(keyword)),
+                    .is_some_and(|keyword| facts.message.flags.keywords.contains(keyword)),
             ),
             Self::Recent => Some(facts.message.recent),
-            Self::Received(days) => facts.row.map(|(_, day)| days.hold(day)),
-            Self::Larger(size) => facts.row.map(|(octets, _)| octets > *size),
-            Self::Smaller(size) => facts.row.map(|(octets, _)| octets < *size),
+            Self::Received(days) => Some(days.hold(day_of(facts.entry().internal_date))),
+            Self::Larger(size) => Some(facts.entry().size > *size),
+            Self::Smaller(size) => Some(facts.entry().size < *size),
             Self::Sent(days) => facts.sent_day.map(|day| days.hold(day)),
             Self::String(at) => facts.found.get(*at).copied().flatten(),
         }
@@ -239,40 +260,50 @@ impl Days {
 }
 
 impl<'a> Facts<'a> {
-    pub(super) fn of(message: Shown<'a>) -> Self {
+    pub(super) fn of(query: &Query, message: Shown<'a>) -> Self {
+        // Every body has the empty string, but a field must be there to have it.
+        let always = |key: &Key| key.needle().is_empty() && !matches!(key.scope, Scope::Field(_));
         Self {
             message,
-            row: None,
             sent_day: None,
-            found: Vec::new(),
+            found: query
+                .strings
+                .keys
+                .iter()
+                .map(|key| always(key).then_some(true))
+                .collect(),
         }
     }
 
-    pub(super) fn set_row(&mut self, row: &MessageRow) {
-        self.row = Some((row.size, day_of(row.internal_date)));
+    pub(super) fn entry(&self) -> &'a Entry {
+        self.message.entry
     }
 
-    /// Decides what the envelope can decide. The row comes first.
-    pub(super) fn set_structure(&mut self, query: &Query, structure: &Structure) {
-        // RFC 3501 6.4.4: the day as it was written, without regard to the zone. Without one, the day of arrival.
-        let date = structure.envelope().and_then(|envelope| envelope.date.as_deref());
-        let written = date.and_then(mime::parse_date_as_written).map(day_of);
-        self.sent_day = written.or_else(|| self.row.map(|(_, day)| day));
+    /// Takes what [`sent_day`] gave. A message without a date counts as sent on the day of its arrival.
+    pub(super) fn set_sent_day(&mut self, written: Option<i64>) {
+        self.sent_day = Some(written.unwrap_or_else(|| day_of(self.entry().internal_date)));
+    }
+
+    /// Decides what one of [`Query::envelope_fields`] can decide.
+    pub(super) fn set_envelope_text(&mut self, query: &Query, field: usize, text: &EnvelopeText<'_>) {
         let Strings { keys, envelope, .. } = &query.strings;
-        // Every body has the empty string, but a field must be there to have it.
-        let always = |key: &Key| key.needle().is_empty() && !matches!(key.scope, Scope::Field(_));
-        self.found = keys.iter().map(|key| always(key).then_some(true)).collect();
-        for (field, indices) in envelope {
-            let text = EnvelopeText::of(structure, *field);
-            for &at in indices {
-                if let (Some(key), Some(found)) = (keys.get(at), self.found.get_mut(at)) {
-                    *found = text.has(key);
-                }
+        for &at in envelope.get(field).into_iter().flat_map(|(_, indices)| indices) {
+            if let (Some(key), Some(found @ None)) = (keys.get(at), self.found.get_mut(at)) {
+                *found = text.has(key);
             }
         }
     }
 
-    /// Records here what is found in the message's octets. The structure comes first.
+    /// Decides the open keys of one of [`Query::field_names`] by its [`field_text`](super::header::field_text).
+    pub(super) fn set_field_text(&mut self, query: &Query, field: usize, text: &[u8]) {
+        for (key, found) in query.strings.keys.iter().zip(&mut self.found) {
+            if key.scope == Scope::Field(field) {
+                found.get_or_insert_with(|| !text.is_empty() && key.is_in(text));
+            }
+        }
+    }
+
+    /// Records here what is found in the message's octets.
     pub(super) fn matcher<'b, P: Pause>(&'b mut self, query: &'b Query, client: &'b mut P) -> Matcher<'b, P> {
         Matcher::new(&query.strings.keys, &mut self.found, client)
     }
@@ -287,6 +318,11 @@ impl<'a> Facts<'a> {
     }
 }
 
+/// RFC 3501 6.4.4: the day as it was written, without regard to the zone.
+pub(super) fn sent_day(structure: &Structure) -> Option<i64> {
+    mime::parse_date_as_written(structure.envelope()?.date.as_deref()?).map(day_of)
+}
+
 /// In days since 1970.
 fn day_of(time: UnixMillis) -> i64 {
     let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX / 2);
@@ -295,38 +331,34 @@ fn day_of(time: UnixMillis) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use core_types::{MessageGuid, ModSeq, Uid};
-    use imap_proto::view::Message;
+    use core_types::Uid;
 
     use super::*;
-    use crate::search::header::find_in_header;
+    use crate::search::header::{field_text, find_in_header};
+    use crate::view::tests::{list, message};
 
     fn view() -> SessionView {
-        let message = |uid: u8, system| Message {
-            uid: Uid(u32::from(uid)),
-            guid: MessageGuid([uid; 16]),
-            flags: Flags::system(system),
-            modseq: ModSeq(1),
-        };
-        SessionView::new([message(3, Flags::SEEN), message(7, 0)], Uid(7)).unwrap()
+        SessionView::new(list([message(3, Flags::SEEN, 1), message(7, 0, 1)]), Uid(7))
     }
 
     fn ask(key: SearchKey, number: u32) -> Option<bool> {
         let view = view();
         let query = Query::of(key, &view).ok().unwrap();
-        let facts = Facts::of(view.by_sequence_number(number).unwrap());
+        let facts = Facts::of(&query, view.by_sequence_number(number).unwrap());
         query.test(&facts)
     }
 
     #[test]
-    fn what_the_view_knows_needs_no_row() {
+    fn what_the_view_knows_needs_no_read() {
         assert_eq!(ask(SearchKey::Flag(Flags::SEEN), 1), Some(true));
         assert_eq!(ask(SearchKey::New, 2), Some(true));
         assert_eq!(ask(SearchKey::Old, 2), Some(false));
-        assert_eq!(ask(SearchKey::Larger(1), 1), None);
-        let decided = SearchKey::And(vec![SearchKey::Larger(1), SearchKey::NotFlag(Flags::SEEN)]);
+        assert_eq!(ask(SearchKey::Larger(1), 1), Some(true));
+        let open = || SearchKey::Body("x".to_owned());
+        assert_eq!(ask(open(), 1), None);
+        let decided = SearchKey::And(vec![open(), SearchKey::NotFlag(Flags::SEEN)]);
         assert_eq!(ask(decided, 1), Some(false));
-        let decided = SearchKey::Or(Box::new(SearchKey::Larger(1)), Box::new(SearchKey::All));
+        let decided = SearchKey::Or(Box::new(open()), Box::new(SearchKey::All));
         assert_eq!(ask(decided, 1), Some(true));
     }
 
@@ -340,8 +372,13 @@ mod tests {
     fn ask_structure(key: SearchKey, header: &str) -> Option<bool> {
         let view = view();
         let query = Query::of(key, &view).ok().unwrap();
-        let mut facts = Facts::of(view.by_sequence_number(1).unwrap());
-        facts.set_structure(&query, &scan(header.as_bytes()));
+        let mut facts = Facts::of(&query, view.by_sequence_number(1).unwrap());
+        let structure = scan(header.as_bytes());
+        facts.set_sent_day(sent_day(&structure));
+        for (index, field) in query.envelope_fields().enumerate() {
+            let text = EnvelopeText::encode(&structure, field);
+            facts.set_envelope_text(&query, index, &EnvelopeText::decode(&text));
+        }
         query.test(&facts)
     }
 
@@ -349,8 +386,7 @@ mod tests {
     async fn ask_header(key: SearchKey, header: &[u8]) -> (Option<bool>, usize) {
         let view = view();
         let query = Query::of(key, &view).ok().unwrap();
-        let mut facts = Facts::of(view.by_sequence_number(1).unwrap());
-        facts.set_structure(&query, &scan(b""));
+        let mut facts = Facts::of(&query, view.by_sequence_number(1).unwrap());
         let mut pauses = 0_usize;
         let mut matcher = facts.matcher(&query, &mut pauses);
         assert!(
@@ -359,6 +395,11 @@ mod tests {
                 .is_ok()
         );
         facts.set_not_found(&query, |scope| matches!(scope, Scope::Field(_)));
+        let mut cached = Facts::of(&query, facts.message);
+        for (index, name) in query.field_names().iter().enumerate() {
+            cached.set_field_text(&query, index, &field_text(header, name, None));
+            assert_eq!(query.test(&cached), query.test(&facts), "the cached text of {name}");
+        }
         (query.test(&facts), pauses)
     }
 

@@ -4,7 +4,7 @@
 
 use mime::Field;
 
-use super::matcher::{Matcher, Pause, Scope};
+use super::matcher::{Matcher, Pause, SEPARATOR, Scope};
 use crate::errors::End;
 
 /// Looks for the `Field` keys, whose field names are `names`, and the `Text` keys in a message's own header.
@@ -74,21 +74,38 @@ pub(super) async fn find_in_labels<P: Pause>(
     matcher.end().await
 }
 
-/// The value as it stands with its encoded words decoded, and then any parameters that are encoded or escaped.
+/// The fields of one name as [`find_in_header`] searches them: normalised, and empty only if there is none.
+pub(super) fn field_text(header: &[u8], name: &str, charset: Option<&[u8]>) -> Vec<u8> {
+    let mut text = Vec::new();
+    for field in mime::fields(header).filter(|field| field.is(name)) {
+        for passage in passages(&field, charset) {
+            text.extend(mime::normalize(&passage));
+            text.push(SEPARATOR);
+        }
+    }
+    text
+}
+
 async fn push_value<P: Pause>(
     matcher: &mut Matcher<'_, P>,
     field: &Field<'_>,
     charset: Option<&[u8]>,
 ) -> Result<(), End> {
-    matcher.push(&mime::decode_header_text_in(field.value, charset)).await?;
-    matcher.separate();
-    if memchr::memchr2(b'*', b'\\', field.value).is_some() {
-        for (name, text) in field.parameter_texts(charset) {
-            matcher.push(&format!("{name}={text}")).await?;
-            matcher.separate();
-        }
+    for passage in passages(field, charset) {
+        matcher.push(&passage).await?;
+        matcher.separate();
     }
     Ok(())
+}
+
+/// The value as it stands with its encoded words decoded, and then any parameters that are encoded or escaped.
+fn passages(field: &Field<'_>, charset: Option<&[u8]>) -> Vec<String> {
+    let mut passages = vec![mime::decode_header_text_in(field.value, charset)];
+    if memchr::memchr2(b'*', b'\\', field.value).is_some() {
+        let parameters = field.parameter_texts(charset).into_iter();
+        passages.extend(parameters.map(|(name, text)| format!("{name}={text}")));
+    }
+    passages
 }
 
 /// What a field costs besides its octets.

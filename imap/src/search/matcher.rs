@@ -123,8 +123,7 @@ impl<'a, P: Pause> Matcher<'a, P> {
     /// Takes the end of a passage: no key matches across it.
     pub(super) fn separate(&mut self) {
         std::mem::take(&mut self.normalizer).push("", true, &mut self.window);
-        // UTF-8 has no such octet.
-        self.window.push(0xff);
+        self.window.push(SEPARATOR);
     }
 
     /// Ends the text. Only then are all of its matches recorded.
@@ -157,6 +156,8 @@ impl<'a, P: Pause> Matcher<'a, P> {
     }
 }
 
+/// Ends a passage. UTF-8 has no such octet.
+pub(super) const SEPARATOR: u8 = 0xff;
 /// Octets that are decoded, normalised or searched at a time.
 pub(super) const WINDOW_BYTES: usize = 32 * 1024;
 const PAUSE_AFTER_BYTES: usize = 512 * 1024;

@@ -377,3 +377,105 @@ async fn seen_that_cannot_be_stored_is_taken_back() {
     let expected = "* 1 FETCH (FLAGS (\\Seen \\Recent) BODY[TEXT] {5}\none\n)\n* 1 FETCH (FLAGS (\\Recent))\nTAG OK";
     assert!(answer.starts_with(expected), "{answer}");
 }
+
+/// Commands whose answers the cache keeps.
+const CACHED: [&str; 9] = [
+    "FETCH 1:* (UID RFC822.SIZE INTERNALDATE BODY.PEEK[HEADER.FIELDS (Subject From)])",
+    "FETCH 1:* (BODY.PEEK[HEADER.FIELDS.NOT (Subject From)]<2.20> UID)",
+    "FETCH 1:* (ENVELOPE BODY BODYSTRUCTURE)",
+    "SEARCH SUBJECT \"number 3\"",
+    "SEARCH FROM comment",
+    "SEARCH SENTSINCE 3-Jan-2020",
+    "SEARCH HEADER List-Id \"\"",
+    "SEARCH HEADER list-id LIST-4",
+    "SEARCH OR NOT SENTON 2-Jan-2020 HEADER X-None x",
+];
+
+fn numbered(number: usize) -> Vec<u8> {
+    let header = match number % 3 {
+        0 => format!("From: a@x.test\r\nDate: {} Jan 2020 10:00 +0000", 1 + number % 4),
+        1 => format!("From: b(comment)@x.test\r\nList-Id: one\r\nList-Id: list-{number}"),
+        _ => "From: c@x.test\r\nList-Id:".to_owned(),
+    };
+    format!("Subject: number {number}\r\n{header}\r\n\r\nbody {number}\r\n").into_bytes()
+}
+
+#[tokio::test]
+async fn a_second_session_lists_and_searches_from_the_cache_with_the_same_answers() {
+    let server = Server::new().await;
+    for number in 1..=8 {
+        server.deliver(&numbered(number)).await;
+    }
+    let (mut first, mut answers) = (server.select().await, Vec::new());
+    for command in CACHED {
+        answers.push(first.ok(command).await);
+    }
+    for (at, found) in [
+        (3, "3"),
+        (4, "1 4 7"),
+        (5, "1 2 3 4 5 6 7 8"),
+        (6, "1 2 4 5 7 8"),
+        (7, "4"),
+    ] {
+        assert!(
+            answers[at].starts_with(&format!("* SEARCH {found}\n")),
+            "{}",
+            answers[at]
+        );
+    }
+    first.ok("LOGOUT").await;
+    server.store.store.blobs().flush().await.unwrap();
+    for path in server.store.disk.paths() {
+        server.store.disk.make_unreadable(&path);
+    }
+    let mut second = server.select().await;
+    second
+        .fails("FETCH 1 BODY.PEEK[HEADER.FIELDS (To)]", "NO [UNAVAILABLE]")
+        .await;
+    for (command, answer) in CACHED.into_iter().zip(answers) {
+        assert_eq!(second.ok(command).await, answer);
+    }
+}
+
+#[tokio::test]
+async fn batches_of_bodies_and_partly_cached_lists_keep_each_message_in_its_place() {
+    let server = Server::new().await;
+    let mut bodies = String::new();
+    for number in 1..=70 {
+        let mut message = numbered(number);
+        if number == 40 {
+            message.extend(b"larger than a batch\r\n".repeat(26_000));
+        }
+        server.deliver(&message).await;
+        let text = String::from_utf8_lossy(&message).replace("\r\n", "\n");
+        bodies += &format!("* {number} FETCH (BODY[] {{{}}}\n{text})\n", message.len());
+    }
+    let mut client = server.select().await;
+    assert!(client.ok("FETCH 1:* BODY.PEEK[]").await.starts_with(&bodies));
+    client.ok("FETCH 2,5:9,33 BODY.PEEK[HEADER.FIELDS (Subject)]").await;
+    let answer = client.ok("FETCH 1:* BODY.PEEK[HEADER.FIELDS (Subject)]").await;
+    let subjects = answer.lines().filter_map(|line| line.strip_prefix("Subject: number "));
+    assert!(subjects.map(|number| number.parse::<u32>().unwrap()).eq(1..=70));
+    client.ok("SEARCH 3:20 HEADER List-Id x").await;
+    assert!(
+        client
+            .ok("SEARCH HEADER List-Id list-1")
+            .await
+            .starts_with("* SEARCH 1 10 13 16 19\n")
+    );
+}
+
+#[tokio::test]
+async fn an_expunged_message_that_cannot_be_read_is_left_out() {
+    let server = Server::new().await;
+    server.deliver(b"Subject: one\r\n\r\none\r\n").await;
+    let (mut one, mut two) = (server.select().await, server.select().await);
+    one.ok("STORE 1 +FLAGS (\\Deleted)").await;
+    one.ok("EXPUNGE").await;
+    server.store.store.blobs().flush().await.unwrap();
+    server.store.disk.remove_at_rest("blobs");
+    assert_eq!(
+        two.ok("FETCH 1 BODY[]").await,
+        "TAG OK [EXPUNGEISSUED] FETCH completed\n"
+    );
+}

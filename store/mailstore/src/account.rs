@@ -203,16 +203,6 @@ impl AccountMail {
             .await
     }
 
-    /// A message that has left its mailbox: where it was moved to, or as it was expunged while it is retained. Only a
-    /// local replica finds a retained one.
-    pub async fn departed_message(&self, guid: MessageGuid) -> Result<Option<MessageRow>, StoreError> {
-        match self.message_by_guid(guid).await? {
-            Some((_, row)) => Ok(Some(row)),
-            None if self.is_local() => self.read(|reader| reader.retained_message(self.account.id, guid)).await,
-            None => Ok(None),
-        }
-    }
-
     /// What changed above a MODSEQ. `None` when the mailbox was deleted.
     pub async fn changes(
         &self,

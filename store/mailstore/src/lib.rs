@@ -7,6 +7,7 @@
 //! they know this.
 
 mod account;
+mod cache;
 mod deliver;
 mod enqueue;
 mod error;
@@ -16,6 +17,7 @@ mod keywords;
 mod log;
 mod message;
 mod plan;
+mod read_ahead;
 mod records;
 mod redeliver;
 mod references;
@@ -25,9 +27,11 @@ mod spool;
 mod submission;
 #[cfg(feature = "testing")]
 pub mod testing;
+pub mod view;
 mod watch;
 
 pub use account::{AccountMail, Selected};
+pub use cache::{Column, MAILBOX_CACHE_BYTES_DEFAULT, Value};
 pub use deliver::{DeliverTo, Delivered, EnvelopeFrom};
 pub use error::StoreError;
 pub use ingest::{Ingest, Ingested};
@@ -35,6 +39,7 @@ pub use intake::Intake;
 pub use log::HeaderKeys;
 pub use message::MessageBytes;
 pub use plan::{DeliveryPlan, Filing, HeaderEdit, PlanProgress, PlanRequest, Planner, Verdict};
+pub use read_ahead::ReadAhead;
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
 pub use remote::RemoteService;
@@ -72,6 +77,7 @@ struct Inner {
     entropy: Arc<dyn Entropy>,
     op_ids: Arc<OpIds>,
     watchers: Arc<watch::Watchers>,
+    cache: Arc<cache::Cache>,
     counted_here: submission::LocalCounts,
     /// Groups without a replica here.
     asking: remote::RemotePeers,
@@ -114,6 +120,12 @@ impl MailStore {
     /// heard of.
     #[must_use]
     pub fn new(dependencies: Dependencies) -> Self {
+        Self::with_cache(dependencies, MAILBOX_CACHE_BYTES_DEFAULT)
+    }
+
+    /// The same with a budget of `cache_bytes` for the views of closed mailboxes and for cached header fields.
+    #[must_use]
+    pub fn with_cache(dependencies: Dependencies, cache_bytes: usize) -> Self {
         let Dependencies {
             groups,
             directory,
@@ -140,6 +152,7 @@ impl MailStore {
             entropy,
             op_ids,
             watchers,
+            cache: cache::Cache::new(cache_bytes),
             intake: Intake::default(),
             planner: RwLock::default(),
             counted_here: submission::LocalCounts::default(),
@@ -172,6 +185,12 @@ impl MailStore {
                 Err(RecvError::Closed) => return,
             }
         }
+    }
+
+    /// How much of the mailbox cache's budget is used.
+    #[must_use]
+    pub fn cache_bytes(&self) -> usize {
+        self.inner.cache.bytes()
     }
 
     /// Accounts, addresses, logging in.

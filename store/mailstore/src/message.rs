@@ -17,7 +17,15 @@ use crate::{AccountMail, MailStore, StoreError};
 const RESCAN_BYTES_MAX: u64 = 256 * 1024;
 
 /// A message's bytes, to be read in pieces.
-pub struct MessageBytes {
+pub struct MessageBytes(Source);
+
+enum Source {
+    /// A small message, verified already.
+    Memory(Bytes),
+    Blob(Box<OpenBlob>),
+}
+
+struct OpenBlob {
     /// Another one after the copy here turned out damaged, or could not be read.
     reader: Mutex<BlobReader>,
     blob: BlobId,
@@ -30,19 +38,26 @@ pub struct MessageBytes {
 impl MessageBytes {
     /// What this reads, and else a copy that this brings from one of these nodes.
     pub(crate) fn new(reader: BlobReader, fetcher: Fetcher, nodes: Vec<NodeId>) -> Self {
-        Self {
+        Self(Source::Blob(Box::new(OpenBlob {
             blob: reader.id(),
             size: reader.len(),
             reader: Mutex::new(reader),
             fetcher,
             nodes,
-        }
+        })))
+    }
+
+    pub(crate) fn in_memory(bytes: Bytes) -> Self {
+        Self(Source::Memory(bytes))
     }
 
     /// Octets of the whole message.
     #[must_use]
     pub fn size(&self) -> u64 {
-        self.size
+        match &self.0 {
+            Source::Memory(bytes) => bytes.len() as u64,
+            Source::Blob(blob) => blob.size,
+        }
     }
 
     /// The bytes of a range, at most one frame (1 MiB) of them: what follows is asked for with a later start. Empty at or
@@ -52,6 +67,37 @@ impl MessageBytes {
     /// [`StoreError::BlobMissing`] when the bytes turn out damaged and no other node has them; errors of the disk when it
     /// does not read them and no other node has them.
     pub async fn read(&self, range: Range<u64>) -> Result<Bytes, StoreError> {
+        match &self.0 {
+            Source::Memory(bytes) => {
+                let within = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+                Ok(bytes.slice(within(range.start.min(range.end))..within(range.end)))
+            }
+            Source::Blob(blob) => blob.read(range).await,
+        }
+    }
+
+    /// All bytes of a range, which the caller knows to be small.
+    ///
+    /// # Errors
+    /// As [`MessageBytes::read`].
+    pub async fn read_all(&self, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
+        let end = range.end.min(self.size());
+        let mut start = range.start;
+        let mut bytes = Vec::new();
+        while start < end {
+            let piece = self.read(start..end).await?;
+            if piece.is_empty() {
+                break;
+            }
+            start += piece.len() as u64;
+            bytes.extend_from_slice(&piece);
+        }
+        Ok(bytes)
+    }
+}
+
+impl OpenBlob {
+    async fn read(&self, range: Range<u64>) -> Result<Bytes, StoreError> {
         let reader = self.reader().clone();
         // Another node's copy is read on from the same place.
         let reader = match reader.read_range(range.clone()).next().await.transpose() {
@@ -72,25 +118,6 @@ impl MessageBytes {
 
     fn reader(&self) -> MutexGuard<'_, BlobReader> {
         self.reader.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// All bytes of a range, which the caller knows to be small.
-    ///
-    /// # Errors
-    /// As [`MessageBytes::read`].
-    pub async fn read_all(&self, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
-        let end = range.end.min(self.size());
-        let mut start = range.start;
-        let mut bytes = Vec::new();
-        while start < end {
-            let piece = self.read(start..end).await?;
-            if piece.is_empty() {
-                break;
-            }
-            start += piece.len() as u64;
-            bytes.extend_from_slice(&piece);
-        }
-        Ok(bytes)
     }
 }
 
@@ -166,6 +193,15 @@ impl AccountMail {
             None | Some(Err(StoreError::Refused(_))) => self.remote_structure(message).await?,
             Some(kept) => kept?,
         };
+        self.structure_from(message, kept).await
+    }
+
+    /// The same, given what the index keeps.
+    pub(crate) async fn structure_from(
+        &self,
+        message: &MessageRow,
+        kept: Option<Vec<u8>>,
+    ) -> Result<Structure, StoreError> {
         match kept.and_then(|bytes| Structure::from_index(&bytes).ok()) {
             Some((kept, true)) if message.size <= RESCAN_BYTES_MAX => Ok(self.scan(message).await.unwrap_or(kept)),
             Some((kept, _)) => Ok(kept),

@@ -158,6 +158,30 @@ impl Service for Still {
     }
 }
 
+#[tokio::test]
+async fn a_remote_view_is_of_the_moment_of_its_row_or_of_a_later_row() {
+    let sites = Sites::new().await;
+    let mail = sites.here.store.account(&sites.eva);
+    let inbox = async || mail.mailbox_by_name(&MailboxName::inbox()).await.unwrap().unwrap();
+    sites.append(&mail).await.unwrap();
+    mail.open_view(inbox().await).await.unwrap();
+    sites.append(&mail).await.unwrap();
+    let row = inbox().await;
+    sites.append(&mail).await.unwrap();
+    let view = mail.open_view(row.clone()).await.unwrap().unwrap();
+    assert_eq!((view.messages.len(), &view.mailbox), (2, &row));
+
+    // A message that the row counts has changed again, so the list of that moment cannot be had.
+    let row = inbox().await;
+    let last = mail.messages(row.guid, Uid(3), 1).await.unwrap().remove(0).guid;
+    let (add, seen) = (state::command::FlagChange::Add, Flags::system(Flags::SEEN));
+    mail.store_flags(row.guid, &[last], add, &seen).await.unwrap();
+    let view = mail.open_view(row).await.unwrap().unwrap();
+    assert_eq!(view.mailbox, inbox().await);
+    let rows = mail.messages(view.mailbox.guid, Uid(0), 10).await.unwrap();
+    assert!(view.messages.iter().map(|message| message.row()).eq(rows));
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_message_is_taken_by_another_node_when_the_first_one_stands_still() {
     let sites = Sites::new().await;

@@ -4,11 +4,11 @@
 //! trace, and the order of changes does not matter. It guards against defects and damage, not against an adversary who
 //! chooses rows (a sum of hashes can be forged with much effort).
 
-use core_types::{AccountId, Batch, KvRead};
+use core_types::{AccountId, Batch, KvRead, MailboxGuid};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{self, Space};
-use crate::rows::MailboxRow;
+use crate::rows::{MailboxRow, MessageRow};
 use crate::store::{self, ReadError};
 
 /// A sum of hashes of rows.
@@ -26,6 +26,18 @@ pub(crate) fn subtract(digest: &mut Digest, key: &[u8], value: &[u8]) {
     for (sum, term) in digest.iter_mut().zip(hash(key, value)) {
         *sum = sum.wrapping_sub(term);
     }
+}
+
+/// Adds a message as [`MailboxRow::digest`] counts it. A row that does not encode is in no mailbox.
+pub fn add_message(digest: &mut Digest, mailbox: MailboxGuid, message: &MessageRow) {
+    let row = store::encode(message).unwrap_or_default();
+    add(digest, &keys::message(mailbox, message.uid), &row);
+}
+
+/// Takes away what [`add_message`] added.
+pub fn subtract_message(digest: &mut Digest, mailbox: MailboxGuid, message: &MessageRow) {
+    let row = store::encode(message).unwrap_or_default();
+    subtract(digest, &keys::message(mailbox, message.uid), &row);
 }
 
 /// The digest of a group's state as it is stored.

@@ -257,12 +257,6 @@ impl<'a> Reader<'a> {
         store::list(self.view, &Space::Retained.range(&[&account.0]), limit)
     }
 
-    /// An expunged message, while it is retained.
-    pub fn retained_message(&self, account: AccountId, message: MessageGuid) -> Result<Option<MessageRow>, ReadError> {
-        let row: Option<RetainedRow> = store::load(self.view, &keys::retained(account, message))?;
-        Ok(row.map(|row| row.message))
-    }
-
     /// Every blob above `after` that a row refers to, at most `limit`, ascending.
     pub fn all_blobs(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<BlobId>, ReadError> {
         let (mut from, to) = Space::Blob.range(&[]);

@@ -1,0 +1,115 @@
+//! The items of a FETCH: what each needs of a message, and where its values are cached.
+
+use std::ops::Range;
+
+use imap_proto::command::{FetchItem, Section, SectionText};
+use mailstore::Column;
+use mailstore::view::Entry;
+
+use crate::selected::{COLUMNS_MAX, Mailbox};
+
+/// The items of one FETCH.
+pub(super) struct Request<'a> {
+    pub(super) items: Vec<Item<'a>>,
+    pub(super) sets_seen: bool,
+    /// The item before which FLAGS goes if `\Seen` is set and FLAGS was not asked for (RFC 3501 6.4.5).
+    pub(super) flags_before: Option<usize>,
+    /// Whether more than flags and UIDs is asked for.
+    pub(super) has_content: bool,
+}
+
+/// One item.
+pub(super) struct Item<'a> {
+    pub(super) asked: &'a FetchItem,
+    /// Of an item that names octets of the message.
+    pub(super) section: Section,
+    /// Unless its value is cached.
+    pub(super) needs: Needs,
+    pub(super) column: Option<Column>,
+}
+
+/// What has to be read of a message.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Needs {
+    pub(super) structure: bool,
+    pub(super) bytes: bool,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn new(asked: &'a [FetchItem], mailbox: &Mailbox) -> Self {
+        let mut items: Vec<_> = asked.iter().map(Item::new).collect();
+        let cached = items.iter_mut().filter_map(|item| Some((item.column_name()?, item)));
+        for (name, item) in cached.take(COLUMNS_MAX) {
+            item.column = Some(mailbox.column(&name));
+        }
+        let first_seen = asked.iter().position(FetchItem::sets_seen);
+        Self {
+            items,
+            sets_seen: first_seen.is_some() && !mailbox.read_only,
+            flags_before: first_seen.filter(|_| !asked.contains(&FetchItem::Flags)),
+            has_content: asked
+                .iter()
+                .any(|item| !matches!(item, FetchItem::Flags | FetchItem::Uid)),
+        }
+    }
+
+    pub(super) fn names_bytes(&self) -> bool {
+        self.items.iter().any(|item| item.needs.bytes)
+    }
+}
+
+impl<'a> Item<'a> {
+    fn new(asked: &'a FetchItem) -> Self {
+        let whole = |text| Some(Section { part: Vec::new(), text });
+        let section = match asked {
+            FetchItem::BodySection { section, .. } => Some(section.clone()),
+            FetchItem::Rfc822 | FetchItem::Rfc822Peek => whole(SectionText::All),
+            FetchItem::Rfc822Header => whole(SectionText::Header),
+            FetchItem::Rfc822Text | FetchItem::Rfc822TextPeek => whole(SectionText::Text),
+            FetchItem::Flags | FetchItem::Uid | FetchItem::InternalDate | FetchItem::Rfc822Size => None,
+            FetchItem::Envelope | FetchItem::Body | FetchItem::BodyStructure => None,
+        };
+        let bytes = section.is_some();
+        let section = section.unwrap_or_default();
+        let structure = section != Section::default()
+            || matches!(asked, FetchItem::Envelope | FetchItem::Body | FetchItem::BodyStructure);
+        Self {
+            asked,
+            section,
+            needs: Needs { structure, bytes },
+            column: None,
+        }
+    }
+
+    /// The octets of a section that a partial fetch asks for.
+    pub(super) fn part_of(&self, section: Range<u64>) -> Range<u64> {
+        let FetchItem::BodySection {
+            partial: Some(partial), ..
+        } = self.asked
+        else {
+            return section;
+        };
+        let start = section.start.saturating_add(partial.offset.into()).min(section.end);
+        start..section.end.min(start.saturating_add(partial.count.into()))
+    }
+
+    pub(super) fn keep(&self, message: &Entry, value: &[u8]) {
+        if let Some(column) = &self.column {
+            column.keep(message, value);
+        }
+    }
+
+    fn column_name(&self) -> Option<String> {
+        match (self.asked, &self.section.text) {
+            (FetchItem::Envelope, _) => Some("imap envelope".to_owned()),
+            (FetchItem::Body, _) => Some("imap body".to_owned()),
+            (FetchItem::BodyStructure, _) => Some("imap bodystructure".to_owned()),
+            (_, SectionText::HeaderFields { not, names }) if self.section.part.is_empty() => {
+                let mut names: Vec<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
+                names.sort_unstable();
+                Some(format!("imap fields {not} {names:?}"))
+            }
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! One FETCH response: its items, from the view, the cache, the structure or the bytes of a message.
+
+use std::ops::Range;
+
+use core_types::Flags;
+use core_types::limits::{HEADER_BLOCK_BYTES_MAX, OUTPUT_BUFFER_BYTES};
+use imap_proto::FetchEncoder;
+use imap_proto::command::{FetchItem, Section, SectionText};
+use imap_proto::encode::without_nul;
+use mailstore::{MessageBytes, StoreError};
+use mime::Structure;
+
+use super::request::Item;
+use super::structure;
+use crate::client::Client;
+use crate::errors::{End, Failure, store_answer};
+use crate::view::Shown;
+
+/// What was read of a message.
+#[derive(Default)]
+pub(super) struct Content {
+    pub(super) structure: Option<Structure>,
+    pub(super) bytes: Option<MessageBytes>,
+}
+
+/// A FETCH response under way.
+pub(super) struct Response<'a> {
+    client: &'a mut Client,
+    out: &'a mut Vec<u8>,
+    message: Shown<'a>,
+    /// Whether a part of it was sent.
+    sent: bool,
+    /// Whether there is no item yet.
+    empty: bool,
+}
+
+impl<'a> Response<'a> {
+    /// `out` is a buffer that responses take turns to use.
+    pub(super) fn begin(client: &'a mut Client, out: &'a mut Vec<u8>, message: Shown<'a>) -> Self {
+        out.clear();
+        FetchEncoder::begin(out, message.sequence_number).suspend();
+        Self {
+            client,
+            out,
+            message,
+            sent: false,
+            empty: true,
+        }
+    }
+
+    pub(super) fn write_flags(&mut self, flags: &Flags) {
+        let recent = self.message.recent;
+        self.encoder().flags(flags, recent).suspend();
+    }
+
+    /// Writes an item. `cached` is its value in the item's column.
+    pub(super) async fn write(
+        &mut self,
+        item: &Item<'_>,
+        cached: Option<&[u8]>,
+        content: &Content,
+    ) -> Result<(), Failure> {
+        let entry = self.message.entry;
+        match (item.asked, cached) {
+            (FetchItem::Flags, _) => self.write_flags(self.message.flags),
+            (FetchItem::Uid, _) => self.encoder().uid(entry.uid).suspend(),
+            (FetchItem::InternalDate, _) => {
+                let seconds = i64::try_from(entry.internal_date.0 / 1000).unwrap_or(i64::MAX);
+                self.encoder().internal_date(seconds).suspend();
+            }
+            (FetchItem::Rfc822Size, _) => self.encoder().rfc822_size(entry.size).suspend(),
+            (FetchItem::Envelope | FetchItem::Body | FetchItem::BodyStructure, _) => {
+                self.write_structure(item, cached, content.structure.as_ref());
+            }
+            (_, Some(fields)) => self.write_fields(item, fields),
+            (_, None) => match self.write_body(item, content).await {
+                Err(Failure::Answer(_)) if self.sent => {
+                    return Err(End::Abort("the rest of a message cannot be had").into());
+                }
+                written => written?,
+            },
+        }
+        // Items do not gather: each may be as large as a header.
+        if self.out.len() > OUTPUT_BUFFER_BYTES {
+            self.send().await?;
+            *self.out = Vec::new();
+            self.client.pause().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn finish(mut self) -> Result<(), End> {
+        FetchEncoder::resume(self.out).finish();
+        self.send().await
+    }
+
+    fn encoder(&mut self) -> FetchEncoder<'_> {
+        if std::mem::take(&mut self.empty) {
+            FetchEncoder::resume_empty(self.out)
+        } else {
+            FetchEncoder::resume(self.out)
+        }
+    }
+
+    async fn send(&mut self) -> Result<(), End> {
+        self.client.send(self.out).await?;
+        self.out.clear();
+        self.sent = true;
+        Ok(())
+    }
+
+    /// ENVELOPE, BODY or BODYSTRUCTURE, which are cached as they are sent.
+    fn write_structure(&mut self, item: &Item<'_>, cached: Option<&[u8]>, tree: Option<&Structure>) {
+        if !std::mem::take(&mut self.empty) {
+            self.out.push(b' ');
+        }
+        let Some(tree) = tree.filter(|_| cached.is_none()) else {
+            self.out.extend_from_slice(cached.unwrap_or_default());
+            return;
+        };
+        let start = self.out.len();
+        let encoder = FetchEncoder::resume_empty(self.out);
+        match item.asked {
+            FetchItem::Envelope => encoder.envelope(&tree.envelope().map(structure::envelope).unwrap_or_default()),
+            FetchItem::Body => encoder.body(&structure::body_structure(tree)),
+            _ => encoder.body_structure(&structure::body_structure(tree)),
+        }
+        .suspend();
+        item.keep(self.message.entry, self.out.get(start..).unwrap_or_default());
+    }
+
+    fn write_fields(&mut self, item: &Item<'_>, fields: &[u8]) {
+        let range = item.part_of(0..fields.len() as u64);
+        let index = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX);
+        let piece = fields.get(index(range.start)..index(range.end)).unwrap_or_default();
+        self.encoder().body_bytes(item.asked, piece).suspend();
+    }
+
+    async fn write_body(&mut self, item: &Item<'_>, content: &Content) -> Result<(), Failure> {
+        let Some(bytes) = &content.bytes else { return Ok(()) };
+        let Some(mut range) = locate(&item.section, content.structure.as_ref(), bytes.size()) else {
+            self.encoder().body_nil(item.asked).suspend();
+            return Ok(());
+        };
+        let SectionText::HeaderFields { not, names } = &item.section.text else {
+            return self.stream(item.asked, item.part_of(range), bytes).await;
+        };
+        range.end = range.end.min(range.start.saturating_add(HEADER_BLOCK_BYTES_MAX as u64));
+        let fields = mime::header_fields(&bytes.read_all(range).await?, names, *not);
+        item.keep(self.message.entry, &fields);
+        self.write_fields(item, &fields);
+        Ok(())
+    }
+
+    /// Octets as they are stored, NUL apart, a frame at a time.
+    async fn stream(&mut self, item: &FetchItem, range: Range<u64>, bytes: &MessageBytes) -> Result<(), Failure> {
+        let mut start = range.start;
+        // Read before its length is announced, so that what cannot be had can still be refused.
+        let mut piece = if range.is_empty() {
+            None
+        } else {
+            Some(bytes.read(range.clone()).await?)
+        };
+        self.encoder().body_literal(item, range.end - range.start);
+        while let Some(octets) = piece.take() {
+            if octets.is_empty() {
+                return Err(store_answer(&StoreError::Internal(
+                    "a message is shorter than its index says".to_owned(),
+                ))
+                .into());
+            }
+            self.send().await?;
+            self.client.send(&without_nul(&octets)).await?;
+            start += octets.len() as u64;
+            if start < range.end {
+                piece = Some(bytes.read(start..range.end).await?);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Where a section lies in the message; `None` when there is no such section.
+fn locate(section: &Section, structure: Option<&Structure>, size: u64) -> Option<Range<u64>> {
+    if *section == Section::default() {
+        return Some(0..size);
+    }
+    let part = structure?.find_part(&section.part)?;
+    match section.text {
+        SectionText::All => Some(part.body),
+        SectionText::Header | SectionText::HeaderFields { .. } => part.header,
+        SectionText::Text => part.text,
+        SectionText::Mime => part.mime,
+    }
+}

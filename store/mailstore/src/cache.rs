@@ -1,0 +1,312 @@
+//! The mailbox cache: the views of mailboxes that nobody has open, and columns of values derived from messages.
+//!
+//! Both share one budget, and the least recently used goes first. A column goes value by value from its lowest UID, so a
+//! scan that is larger than the budget keeps its newest messages. Views in use are not counted: eviction frees nothing.
+//! Not here: whether a view is current ([`crate::view`]), what a value means.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use core_types::{BlobId, MailboxGuid, ModSeq, Uid};
+
+use crate::view::{Entry, MessageList, Version};
+
+/// The default budget of the mailbox cache. Reason: it holds the view of 500,000 messages, or the view and a client's
+/// list of 100,000.
+pub const MAILBOX_CACHE_BYTES_DEFAULT: usize = 64 * 1024 * 1024;
+/// Octets of one cached value. Larger ones are derived each time.
+const VALUE_BYTES_MAX: usize = 8 * 1024;
+/// What the maps and the allocator take for a value, and for a view or column.
+const VALUE_OVERHEAD_BYTES: usize = 80;
+const ITEM_OVERHEAD_BYTES: usize = 768;
+
+/// A cached value.
+pub type Value = Arc<[u8]>;
+
+/// See the module.
+pub(crate) struct Cache {
+    bytes_max: usize,
+    state: Mutex<State>,
+}
+
+/// What the sessions that have a mailbox open share. The last one leaves its list to the cache.
+pub(crate) struct OpenMailbox {
+    guid: MailboxGuid,
+    cache: Arc<Cache>,
+    latest: Mutex<Option<Version>>,
+    /// Held while the list is updated.
+    pub(crate) turn: tokio::sync::Mutex<()>,
+}
+
+/// One kind of value for the messages of a mailbox. A value belongs to a message's blob, so it is never stale.
+pub struct Column {
+    cache: Arc<Cache>,
+    key: Key,
+}
+
+/// A mailbox, and the name of a column or none for the view.
+type Key = (MailboxGuid, Option<Arc<str>>);
+
+#[derive(Default)]
+struct State {
+    open: BTreeMap<MailboxGuid, Weak<OpenMailbox>>,
+    items: BTreeMap<Key, Item>,
+    /// The items by their last use.
+    order: BTreeMap<u64, Key>,
+    clock: u64,
+    bytes: usize,
+}
+
+#[derive(Default)]
+struct Item {
+    used: u64,
+    bytes: usize,
+    view: Option<Version>,
+    /// In the order in which scans come, each with the [`fingerprint`] of its blob.
+    values: BTreeMap<Uid, (u64, Value)>,
+}
+
+impl Cache {
+    pub(crate) fn new(bytes_max: usize) -> Arc<Self> {
+        Arc::new(Self {
+            bytes_max,
+            state: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn open(self: &Arc<Self>, guid: MailboxGuid) -> Arc<OpenMailbox> {
+        let mut state = lock(&self.state);
+        if let Some(open) = state.open.get(&guid).and_then(Weak::upgrade) {
+            return open;
+        }
+        let open = Arc::new(OpenMailbox {
+            guid,
+            cache: Arc::clone(self),
+            latest: Mutex::new(state.remove(&(guid, None)).and_then(|item| item.view)),
+            turn: tokio::sync::Mutex::default(),
+        });
+        state.open.insert(guid, Arc::downgrade(&open));
+        open
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        lock(&self.state).bytes
+    }
+}
+
+impl OpenMailbox {
+    pub(crate) fn latest(&self) -> Option<Version> {
+        lock(&self.latest).clone()
+    }
+
+    /// The latest list if it `matches`; it is then known to be that of `modseq`.
+    pub(crate) fn matching(&self, matches: impl Fn(&Version) -> bool, modseq: ModSeq) -> Option<Arc<MessageList>> {
+        let mut latest = lock(&self.latest);
+        let version = latest.as_mut().filter(|version| matches(version))?;
+        version.modseq = modseq;
+        Some(Arc::clone(&version.list))
+    }
+
+    pub(crate) fn publish(&self, version: Version) {
+        *lock(&self.latest) = Some(version);
+    }
+
+    pub(crate) fn column(&self, name: &str) -> Column {
+        Column {
+            cache: Arc::clone(&self.cache),
+            key: (self.guid, Some(name.into())),
+        }
+    }
+}
+
+impl Drop for OpenMailbox {
+    fn drop(&mut self) {
+        let version = lock(&self.latest).take();
+        let mut state = lock(&self.cache.state);
+        // Another session may have opened the mailbox since the last reference went.
+        if state.open.get(&self.guid).is_some_and(|open| open.strong_count() == 0) {
+            state.open.remove(&self.guid);
+        }
+        let fits = |version: &Version| version.list.bytes() + ITEM_OVERHEAD_BYTES <= self.cache.bytes_max;
+        if let Some(version) = version.filter(fits) {
+            let key = (self.guid, None);
+            state.remove(&key);
+            state.change(&key, |item| {
+                item.bytes += version.list.bytes();
+                item.view = Some(version);
+            });
+            state.evict(self.cache.bytes_max);
+        }
+    }
+}
+
+impl Column {
+    /// The cached value of each of these messages.
+    #[must_use]
+    pub fn values<'a>(&self, messages: impl Iterator<Item = &'a Entry>) -> Vec<Option<Value>> {
+        let mut state = lock(&self.cache.state);
+        if !state.items.contains_key(&self.key) {
+            return messages.map(|_| None).collect();
+        }
+        state.change(&self.key, |item| {
+            let value = |message: &Entry| match item.values.get(&message.uid) {
+                Some((blob, value)) if *blob == fingerprint(&message.blob) => Some(Arc::clone(value)),
+                _ => None,
+            };
+            messages.map(value).collect()
+        })
+    }
+
+    /// Caches a message's value, unless it is large.
+    pub fn keep(&self, message: &Entry, value: &[u8]) {
+        if value.len() > VALUE_BYTES_MAX {
+            return;
+        }
+        let value = Value::from(value);
+        let mut state = lock(&self.cache.state);
+        state.change(&self.key, |item| {
+            item.bytes += value_bytes(&value);
+            if let Some((_, old)) = item.values.insert(message.uid, (fingerprint(&message.blob), value)) {
+                item.bytes -= value_bytes(&old);
+            }
+        });
+        state.evict(self.cache.bytes_max);
+    }
+}
+
+impl State {
+    /// Uses an item, a new one if there is none.
+    fn change<T>(&mut self, key: &Key, change: impl FnOnce(&mut Item) -> T) -> T {
+        let item = self.items.entry(key.clone()).or_default();
+        let before = item.bytes;
+        if item.used == 0 {
+            item.bytes = ITEM_OVERHEAD_BYTES + key.1.as_deref().map_or(0, str::len);
+        }
+        if item.used == 0 || item.used != self.clock {
+            self.order.remove(&item.used);
+            self.clock += 1;
+            item.used = self.clock;
+            self.order.insert(item.used, key.clone());
+        }
+        let result = change(item);
+        self.bytes = self.bytes + item.bytes - before;
+        result
+    }
+
+    fn remove(&mut self, key: &Key) -> Option<Item> {
+        let item = self.items.remove(key)?;
+        self.order.remove(&item.used);
+        self.bytes -= item.bytes;
+        Some(item)
+    }
+
+    fn evict(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max
+            && let Some(key) = self.order.values().next().cloned()
+            && let Some(item) = self.items.get_mut(&key)
+        {
+            while self.bytes > bytes_max
+                && let Some((_, (_, value))) = item.values.pop_first()
+            {
+                item.bytes -= value_bytes(&value);
+                self.bytes -= value_bytes(&value);
+            }
+            if item.values.is_empty() {
+                self.remove(&key);
+            }
+        }
+    }
+}
+
+/// Enough of a blob's hash to tell apart the few messages that a UID of one mailbox can ever have denoted.
+fn fingerprint(blob: &BlobId) -> u64 {
+    blob.0.first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes))
+}
+
+fn value_bytes(value: &[u8]) -> usize {
+    value.len() + VALUE_OVERHEAD_BYTES
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::view::list::tests::{MAILBOX, list};
+
+    fn open(cache: &Arc<Cache>, number: u8, count: u32) -> Arc<OpenMailbox> {
+        let open = cache.open(MailboxGuid([number; 16]));
+        open.publish(Version {
+            list: Arc::new(list(count)),
+            modseq: ModSeq(1),
+        });
+        open
+    }
+
+    fn is_cached(cache: &Arc<Cache>, number: u8) -> bool {
+        cache.open(MailboxGuid([number; 16])).latest().is_some()
+    }
+
+    fn cached_uids(column: &Column, list: &MessageList) -> Vec<u32> {
+        let values = column.values(list.iter().map(|message| message.entry));
+        let cached = list.iter().zip(values).filter(|(_, value)| value.is_some());
+        cached.map(|(message, _)| message.entry.uid.0).collect()
+    }
+
+    #[test]
+    fn closed_views_stay_within_the_budget_and_the_least_recently_used_goes() {
+        let cache = Cache::new(25_000);
+        drop((open(&cache, 1, 100), open(&cache, 2, 100)));
+        assert!(is_cached(&cache, 1));
+        drop(open(&cache, 3, 100));
+        assert!((20_000..=25_000).contains(&cache.bytes()), "{}", cache.bytes());
+        assert_eq!([1, 2, 3].map(|number| is_cached(&cache, number)), [true, false, true]);
+        assert!(lock(&cache.state).open.is_empty());
+    }
+
+    #[test]
+    fn a_view_above_the_budget_is_shared_while_open_and_displaces_nothing() {
+        let cache = Cache::new(25_000);
+        drop(open(&cache, 1, 100));
+        let large = open(&cache, 2, 300);
+        assert!(is_cached(&cache, 2));
+        drop(large);
+        assert_eq!([1, 2].map(|number| is_cached(&cache, number)), [true, false]);
+    }
+
+    #[test]
+    fn a_column_above_the_budget_keeps_its_newest_messages() {
+        let cache = Cache::new(10 * value_bytes(&[0; 100]) + ITEM_OVERHEAD_BYTES + 1);
+        drop(open(&cache, 1, 3));
+        let (column, list) = (cache.open(MAILBOX).column("x"), list(30));
+        for _ in 0..2 {
+            list.iter().for_each(|message| column.keep(message.entry, &[0; 100]));
+            assert_eq!(cached_uids(&column, &list), (21..=30).collect::<Vec<_>>());
+            assert_eq!(cache.bytes(), cache.bytes_max);
+        }
+        assert!(!is_cached(&cache, 1));
+    }
+
+    #[test]
+    fn a_value_belongs_to_its_column_and_its_blob() {
+        let cache = Cache::new(1 << 20);
+        let (mailbox, list) = (cache.open(MAILBOX), list(2));
+        let (column, mut first) = (mailbox.column("x"), *list.get(0).unwrap().entry);
+        column.keep(&first, &[0; VALUE_BYTES_MAX]);
+        column.keep(list.get(1).unwrap().entry, &[0; VALUE_BYTES_MAX + 1]);
+        assert_eq!(cached_uids(&column, &list), [1]);
+        assert!(cached_uids(&mailbox.column("y"), &list).is_empty());
+        first.blob = BlobId([7; 32]);
+        assert_eq!(column.values([&first].into_iter()), [None]);
+    }
+
+    #[test]
+    fn a_budget_of_zero_keeps_nothing() {
+        let cache = Cache::new(0);
+        open(&cache, 1, 1).column("x").keep(list(1).get(0).unwrap().entry, b"");
+        let state = lock(&cache.state);
+        assert_eq!((state.bytes, state.items.len(), state.order.len()), (0, 0, 0));
+    }
+}

@@ -1,0 +1,120 @@
+//! Reading a run of messages: structures and small blobs in batches, the next batch of blobs while one is used.
+//!
+//! Whatever a batch lacks is read by itself, which also finds the error, repairs and asks other nodes.
+//! Memory: [`BATCH_MESSAGES_MAX`] structures, and twice [`BATCH_BYTES_MAX`].
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use mime::Structure;
+use state::rows::MessageRow;
+use tokio::task::JoinHandle;
+
+use crate::{AccountMail, MessageBytes, StoreError};
+
+/// Messages of one read of the index, and of one job of the blocking pool.
+const BATCH_MESSAGES_MAX: usize = 32;
+/// Octets of the blobs of one batch. A larger message is streamed.
+const BATCH_BYTES_MAX: u64 = 512 * 1024;
+
+/// The blobs of a batch, as far as they could be read.
+type Blobs = Vec<Option<Bytes>>;
+
+/// Reads messages that are asked for by their index, in ascending order. Any of them may be left out.
+pub struct ReadAhead<'a> {
+    mail: &'a AccountMail,
+    rows: &'a [MessageRow],
+    structures: BTreeMap<usize, Option<Vec<u8>>>,
+    blobs: BTreeMap<usize, Option<Bytes>>,
+    next: Option<(Range<usize>, JoinHandle<Blobs>)>,
+}
+
+impl<'a> ReadAhead<'a> {
+    /// For these messages. Nothing is read before one is asked for.
+    #[must_use]
+    pub fn new(mail: &'a AccountMail, rows: &'a [MessageRow]) -> Self {
+        Self {
+            mail,
+            rows,
+            structures: BTreeMap::new(),
+            blobs: BTreeMap::new(),
+            next: None,
+        }
+    }
+
+    /// As [`AccountMail::structure`].
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn structure(&mut self, index: usize) -> Result<Structure, StoreError> {
+        let (row, rest) = self.split_at(index)?;
+        if !self.structures.contains_key(&index) && !rest.is_empty() && self.mail.is_local() {
+            let batch = std::iter::once(row).chain(rest).take(BATCH_MESSAGES_MAX);
+            let blobs: Vec<_> = batch.map(|row| row.blob).collect();
+            let read = self.mail.read(|reader| {
+                let structures = blobs.iter().map(|blob| reader.structure_of_blob(*blob));
+                structures.collect::<Result<Vec<_>, _>>()
+            });
+            self.structures = (index..).zip(read.await.unwrap_or_default()).collect();
+        }
+        match self.structures.remove(&index) {
+            Some(indexed) => self.mail.structure_from(row, indexed).await,
+            None => self.mail.structure(row).await,
+        }
+    }
+
+    /// As [`AccountMail::open`].
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn open(&mut self, index: usize) -> Result<MessageBytes, StoreError> {
+        let (row, rest) = self.split_at(index)?;
+        if !self.mail.is_local() {
+            self.mail.prefetch(rest);
+        } else if !self.blobs.contains_key(&index) && row.size <= BATCH_BYTES_MAX {
+            self.read_blobs(index).await;
+        }
+        match self.blobs.remove(&index).flatten() {
+            Some(bytes) => Ok(MessageBytes::in_memory(bytes)),
+            None => self.mail.open(row).await,
+        }
+    }
+
+    async fn read_blobs(&mut self, index: usize) {
+        self.blobs.clear();
+        let (batch, blobs) = match self.next.take().filter(|(batch, _)| batch.contains(&index)) {
+            Some((batch, task)) => (batch, task.await.unwrap_or_default()),
+            None => {
+                let batch = self.batch_from(index);
+                (batch.clone(), self.read(batch).await)
+            }
+        };
+        let next = self.batch_from(batch.end);
+        if !next.is_empty() {
+            self.next = Some((next.clone(), tokio::spawn(self.read(next))));
+        }
+        self.blobs = batch.zip(blobs).collect();
+    }
+
+    fn batch_from(&self, start: usize) -> Range<usize> {
+        let mut bytes = 0_u64;
+        let rows = self.rows.iter().skip(start).take(BATCH_MESSAGES_MAX).take_while(|row| {
+            bytes = bytes.saturating_add(row.size);
+            bytes <= BATCH_BYTES_MAX
+        });
+        start..start + rows.count()
+    }
+
+    fn read(&self, batch: Range<usize>) -> impl Future<Output = Blobs> + Send + use<> {
+        let rows = self.rows.get(batch).unwrap_or_default();
+        let ids: Vec<_> = rows.iter().map(|row| row.blob).collect();
+        let blobs = self.mail.store().blobs().clone();
+        async move { blobs.read_small(ids).await }
+    }
+
+    fn split_at(&self, index: usize) -> Result<(&'a MessageRow, &'a [MessageRow]), StoreError> {
+        let rows = self.rows.get(index..).and_then(<[_]>::split_first);
+        rows.ok_or_else(|| StoreError::Internal("a message was read that was not announced".to_owned()))
+    }
+}
