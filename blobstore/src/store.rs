@@ -235,6 +235,22 @@ impl BlobStore {
         Ok(BlobReader::local(self.clone(), stored, None))
     }
 
+    /// Reads and verifies blobs of one frame, all in one job of the pool. `None` for any other, and for one that is
+    /// missing or fails: [`BlobStore::open_blob`] tells why.
+    pub async fn read_small(&self, ids: Vec<BlobId>) -> Vec<Option<bytes::Bytes>> {
+        let (files, journal) = (Arc::clone(&self.0.files), Arc::clone(&self.0.journal));
+        let count = ids.len();
+        let read = move |id: BlobId| {
+            let stored = match journal.place(id).and_then(|place| place.read().ok()?) {
+                Some(file) => Stored::from_memory(id, file).ok()?,
+                None => files.open_stored(id).ok()?,
+            };
+            (stored.table.frames.len() == 1).then(|| stored.frame(0).ok())?
+        };
+        let blobs = run(self.pool(), move || ids.into_iter().map(read).collect()).await;
+        blobs.unwrap_or_else(|_| vec![None; count])
+    }
+
     /// Verifies a blob's file to the last octet; octets of its frames on disk. A wrong one is quarantined.
     ///
     /// # Errors

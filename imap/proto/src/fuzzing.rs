@@ -7,7 +7,6 @@ use core_types::limits::{IMAP_LINE_BYTES_MAX, IMAP_LITERALS_BYTES_MAX};
 use crate::command::CommandBody;
 use crate::encode::{Encoder, Status};
 use crate::reader::{CommandReader, Event, Refusal};
-use crate::view::{NEVER_RECENT, SessionView};
 
 /// Reads `data` as a connection's octets. Its first two octets decide how it is cut into pieces, whether the client
 /// has logged in, which literals are offered and whether messages are taken.
@@ -55,10 +54,8 @@ impl Check {
             Event::Command(command) => match command.body {
                 CommandBody::Idle => reader.begin_idle(command.tag),
                 CommandBody::Authenticate { initial: None, .. } => reader.begin_authenticate(command.tag),
-                CommandBody::Fetch { uid, set, .. } | CommandBody::Store { uid, set, .. } => {
-                    if let Ok(view) = SessionView::new([], NEVER_RECENT) {
-                        assert!(view.select(&set, uid).is_ok_and(|selected| selected.is_empty()) == uid);
-                    }
+                CommandBody::Fetch { set, .. } | CommandBody::Store { set, .. } => {
+                    assert!(!set.resolve(Some(1)).is_empty(), "an empty sequence set");
                 }
                 _ => {}
             },

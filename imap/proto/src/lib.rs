@@ -1,4 +1,4 @@
-//! IMAP4rev1 (RFC 3501) as values: command parser, response encoder, session view; sans-IO.
+//! IMAP4rev1 (RFC 3501) as values: command parser, response encoder; sans-IO.
 //!
 //! - [`CommandReader`] eats bytes and yields [`Event`]s: whole [`Command`]s, "send a continuation", the pieces of an
 //!   APPEND's message, lines of an AUTHENTICATE exchange, the end of IDLE, refusals, and the one event after which the
@@ -7,8 +7,6 @@
 //!   [`SequenceSet`] is normalised, a search has a bounded depth, a string of a search is UTF-8.
 //! - [`Encoder`] writes responses, [`FetchEncoder`] the items of one FETCH response, with room for a body that is
 //!   streamed after its length was announced.
-//! - [`SessionView`] maps sequence numbers to messages for one selected mailbox and says what the client may be told
-//!   and when.
 //!
 //! Spoken: RFC 3501 with LITERAL+ and LITERAL- (RFC 7888), SASL-IR (RFC 4959), UIDPLUS (RFC 4315), MOVE (RFC 6851),
 //! UNSELECT (RFC 3691), IDLE (RFC 2177), NAMESPACE (RFC 2342), ID (RFC 2971), CHILDREN (RFC 3348), LIST-EXTENDED's
@@ -26,11 +24,9 @@ pub mod mailbox_name;
 mod parse;
 pub mod reader;
 pub mod sequence_set;
-pub mod view;
 
 pub use command::{Command, CommandBody, Tag};
 pub use encode::{Code, Encoder, FetchEncoder, Status};
 pub use list_pattern::ListPattern;
 pub use reader::{CommandReader, Event, Fatal, Refusal};
 pub use sequence_set::SequenceSet;
-pub use view::SessionView;

@@ -2,7 +2,7 @@
 //! what the largest number is.
 //!
 //! Invariant: the ranges are ascending, disjoint and not adjacent, so work over a set is bounded by the numbers that
-//! exist and not by what the client wrote. Not here: which numbers exist ([`crate::SessionView`]).
+//! exist and not by what the client wrote. Not here: which numbers exist.
 
 use std::ops::RangeInclusive;
 
