@@ -183,6 +183,7 @@ mod tests {
             status: Status(4, 4, detail),
             reply: String::new(),
             remote: None,
+            used_tls: None,
             is_unreached,
             is_busy: false,
         };
