@@ -118,7 +118,6 @@ def bounce_with_its_report(site):
     assert traced["message_id"] == "<bounce@outside.test>" and first(traced, "accepted")["user"] == site.user(1), traced
     assert first(traced, "bounced")["reply"] == "550 5.1.1 nobody here", traced
     text = site.ask(2, "trace", "--to", "gone@remote.test")
-    print(text)
     assert "without TLS: 550 5.1.1 nobody here" in text and "Report from <>" in text, text
 
 

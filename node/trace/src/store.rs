@@ -139,7 +139,7 @@ impl Store {
     pub(crate) async fn answer(&self, request: Request) -> Response {
         let mut response = Response::default();
         if timeout(SCAN_TIME_MAX, self.scan(request, &mut response)).await.is_err() {
-            response.problem = Some("it did not read all its files in time; narrow the search with --since".to_owned());
+            response.problem = Some("it ran out of time before it had read its oldest files".to_owned());
         }
         response
     }

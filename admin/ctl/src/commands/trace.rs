@@ -31,7 +31,7 @@ impl Session {
         if trace.truncated {
             let shown = count(messages.len() as u64, "message");
             output::note(&format!(
-                "only the newest {shown} shown: narrow the search, or raise --limit"
+                "showing {shown}; older ones match too: narrow the search, or raise --limit"
             ));
         }
         for node in &trace.incomplete {
