@@ -108,7 +108,7 @@ impl Client {
     pub(crate) async fn say(&mut self, encode: impl FnOnce(&mut Encoder<'_>)) -> Result<(), End> {
         let mut octets = Vec::new();
         encode(&mut Encoder::new(&mut octets));
-        self.send(&octets).await
+        self.write(&octets).await
     }
 
     /// Writes a message's flags.
@@ -125,11 +125,18 @@ impl Client {
             fetch = fetch.uid(uid);
         }
         fetch.flags(flags, recent).finish();
-        self.send(&octets).await
+        self.write(&octets).await
     }
 
-    /// Writes octets that are responses, or a part of one.
+    /// Writes octets that are responses, or a part of one. After a revocation it begins no further response.
     pub(crate) async fn send(&mut self, octets: &[u8]) -> Result<(), End> {
+        if !self.framing.is_in_response {
+            self.check_login()?;
+        }
+        self.write(octets).await
+    }
+
+    async fn write(&mut self, octets: &[u8]) -> Result<(), End> {
         self.framing.advance(octets);
         self.is_writing = true;
         self.output.add(&mut self.stream, octets).await?;
