@@ -186,9 +186,9 @@ async fn people_send_on_from_a_node_that_is_left_alone() {
 
 #[tokio::test(start_paused = true)]
 async fn smtp_auth_brute() {
-    let test = TestStore::new(1).await;
-    let wrong = format!("AUTH PLAIN {}", plain("user1@example.test", "wrong"));
-    // The owner in the attacker's own network, at an address that is known.
+    let test = TestStore::new(2).await;
+    let wrong = format!("AUTH PLAIN {}", plain("user2@example.test", "wrong"));
+    // Another user, who has logged in from the attacker's network before.
     let at_home = || Setup {
         peer: "198.51.100.99:1",
         ..Setup::new(&test, Role::Submission)
