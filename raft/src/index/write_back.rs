@@ -291,7 +291,9 @@ impl KvEngine for WriteBack {
     }
 
     fn checkpoint(&self) -> Result<(), KvError> {
-        self.flush()
+        self.flush()?;
+        // Also with nothing to flush: sled may cut its file after a flush, and a checkpoint records the files as they are.
+        self.engine.checkpoint().inspect_err(|error| self.note_failure(error))
     }
 
     fn close(&self) -> Result<(), KvError> {
