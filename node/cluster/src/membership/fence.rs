@@ -310,7 +310,8 @@ async fn apply_fence(cluster: &Cluster, node: NodeId, highest: LogPosition) -> b
             highest.boot, highest.seq
         );
         tracing::error!(%node, reason, "every replica on this node will be rebuilt from the other nodes");
-        if let Err(error) = cluster.groups.fence(&reason, highest.boot).await {
+        let boot = highest.boot.saturating_add(BOOT_JUMP);
+        if let Err(error) = cluster.groups.fence(&reason, boot).await {
             tracing::error!(%error, "cannot quarantine the replicas; retrying, and refusing requests from that node meanwhile");
             return false;
         }
@@ -326,6 +327,9 @@ const NOWHERE: LogPosition = LogPosition {
 };
 
 const VERSION: u8 = 1;
+/// How far a fenced node's start counter jumps. A node that is down may remember a later start of the same lost log.
+/// Without the jump it would have the rebuilt replicas closed again when it returns, and a group of two voters would stop.
+const BOOT_JUMP: u64 = 1 << 20;
 /// Octets of a message.
 const MESSAGE_BYTES_MAX: u64 = 256;
 /// How long a node may take to answer.
