@@ -127,7 +127,7 @@ def list_member(site):
         site.ask(1, "account", "add", member, "--password", PASSWORD)
         site.kill(1, 2)
     wait_inbox(site, 3, owner, [])
-    wait_for("survivor mode", lambda: sum(bool(group["alone"]) for group in site.status(3)["groups"]) == 4, 60, 1)
+    wait_for("survivor mode", lambda: sum("alone" in group for group in site.status(3)["groups"]) == 4, 60, 1)
     send(site, 3, everyone, "to-all")
     assert len(inbox(site, 3, owner)) == 1, "the owner got a report"
     site.restart(1)
@@ -196,7 +196,7 @@ def main():
         (corrupt_log, {}),
         (list_member, {}),
         (last_body, {}),
-        (forced_removal, {"sites": 2, "nodes": 1}),
+        (forced_removal, {"sites": 3, "nodes": 1}),
     ):
         if not only or only in story.__name__:
             with run.site(users=2, **options) as site:
