@@ -12,7 +12,7 @@ fn imap_mailbox_traversal() {
         "\"\"",
         "a&AAA-b",
         "&AH8-",
-        "{1}\r\n*",
+        "{4}\r\n*/..",
     ] {
         assert_eq!(
             refused(&format!("SELECT {path}")),
