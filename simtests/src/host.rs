@@ -1,6 +1,7 @@
 //! A simulated computer with one node: what stays when the node dies, and how it comes up again.
 
 mod images;
+mod index;
 mod mount;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,6 @@ use cluster::environment::{Environment, Intervals, Network, Tuning};
 use config::{Config, Listen, PasswordHash, PlainLogin, Uplink};
 use consensus::Consensus;
 use core_types::limits::RELAY_END_OF_DATA_TIMEOUT;
-use core_types::mutants::{self, Mutant};
 use core_types::{Clock, Disk, Entropy, GroupId, KvEngine, KvRead, NodeId, OpenMode, UnixMillis};
 use futures_util::FutureExt;
 use mailstore::MailStore;
@@ -22,7 +22,7 @@ use node::Node;
 use node::commands::JoiningNode;
 use oracle::schedule::Stored;
 use platform::{CallClass, CallEvent, FaultyDisk, SeededEntropy};
-use raft::index::{FlushPolicy, WriteBack};
+use raft::index::WriteBack;
 use raft::survivor::GroupRouter;
 use raft::{Groups, inspection};
 use state::KeptEngine;
@@ -255,16 +255,6 @@ impl Host {
         self.0.groups
     }
 
-    /// Its index, with what a running process has not flushed yet.
-    #[must_use]
-    pub fn index(&self) -> Arc<dyn KvEngine> {
-        let state = self.lock();
-        match state.write_back.upgrade() {
-            Some(layer) => layer,
-            None => state.engine.clone(),
-        }
-    }
-
     /// What may be left of its lives.
     pub fn remains<T>(&self, look: impl FnOnce(&mut Vec<Remains>) -> T) -> T {
         look(&mut self.lock().remains)
@@ -489,17 +479,7 @@ impl Host {
         let (life, before) = (self.0.lives.fetch_add(1, Ordering::Relaxed) + 1, self.0.disk.fired());
         let engine = Arc::clone(&self.lock().engine);
         self.0.trace.note(&self.name(), "boot", &life.to_string(), &[]);
-        let mut machine = self.machine(life, engine);
-        // The layer would join the two batches of this planted bug into one.
-        if !mutants::is_planted(Mutant::AppliedApart) {
-            let policy = FlushPolicy {
-                bytes: 8 * 1024,
-                ..FlushPolicy::default()
-            };
-            let layer = WriteBack::start(machine.engine, Arc::clone(&machine.pool), policy);
-            self.lock().write_back = Arc::downgrade(&layer);
-            machine.engine = layer;
-        }
+        let machine = self.with_write_back(self.machine(life, engine));
         self.lock().remains.push(parts_of(life, &machine));
         let result = self.live(machine).await;
         self.tell_outside();
