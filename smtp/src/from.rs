@@ -111,13 +111,20 @@ fn authors(value: &[u8]) -> Vec<(Option<LocalPart>, Domain)> {
             ));
             continue;
         }
-        // Text without an address, such as a quoted or encoded one, is shown in the place of the address.
-        let text = mime::decode_header_text(mailbox);
-        let words = text.split(|c: char| c != '@' && u8::try_from(c).is_ok_and(mime::is_address_delimiter));
-        let addresses = words.filter_map(|word| word.rsplit_once('@'));
-        authors.extend(addresses.filter_map(|(mailbox, host)| author(mailbox, host)));
+        authors.extend(authors_in_text(mailbox));
+    }
+    if authors.is_empty() {
+        return authors_in_text(value);
     }
     authors
+}
+
+/// Text without an address, such as a quoted or encoded one or a name, is shown in the place of the address.
+fn authors_in_text(text: &[u8]) -> Vec<(Option<LocalPart>, Domain)> {
+    let text = mime::decode_header_text(text);
+    let words = text.split(|c: char| c != '@' && u8::try_from(c).is_ok_and(mime::is_address_delimiter));
+    let addresses = words.filter_map(|word| word.rsplit_once('@'));
+    addresses.filter_map(|(mailbox, host)| author(mailbox, host)).collect()
 }
 
 /// Punctuation around a domain does not make it another one for a reader.

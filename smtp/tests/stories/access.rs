@@ -3,12 +3,13 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use core_types::{Domain, GroupId};
+use core_types::{Address, Domain, GroupId};
 use directory::{Access, LoginError, RecordType, Revoked, SendAs};
 use mailstore::testing::TestStore;
 use smtp::Role;
 use state::DirectoryOp;
 use state::records::Scope;
+use state::rows::{ListRow, Posting};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -79,6 +80,10 @@ async fn smtp_from_forged() {
         "From: user2@=?utf-8?q?example.test?=",
         "From: \"user2@example.test\"",
         "From: =?utf-8?q?user2=40example.test?=",
+        "From: user2@example.test <>",
+        "From: user2@example.test <",
+        "From: \"user2@example.test\":;",
+        "From: <user2@example.test:>",
         "From: \"open <user2@example.test>",
         "\u{feff}From: user2@example.test",
         "From a Mon 03:00|From: user2@example.test",
@@ -168,6 +173,27 @@ async fn trusted_networks_relay_without_a_login() {
     set(&test, "relay.trusted_networks", Some("0.0.0.0/0")).await;
     open.script(&[("MAIL FROM:<>", "530")]).await;
     from_peer(&test, Role::Relay, "10.1.2.3:1").await.script(&denied).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trusted_network_may_post_to_a_list_for_local_senders() {
+    let test = TestStore::new(2).await;
+    let address = |name: &str| Address::parse(&format!("{name}@example.test")).unwrap();
+    let list = ListRow {
+        address: address("all"),
+        owner: address("user1"),
+        members: [address("user2")].into(),
+        posting: Posting::Domains,
+    };
+    test.directory_op(DirectoryOp::AddList(list)).await;
+    set(&test, "relay.trusted_networks", Some("10.1.0.0/16")).await;
+    for (peer, reply) in [("10.1.2.3:1", "250"), ("10.2.0.1:1", "550 5.7.2")] {
+        let script = [
+            ("MAIL FROM:<scan@example.test>", "250"),
+            ("RCPT TO:<all@example.test>", reply),
+        ];
+        from_peer(&test, Role::Relay, peer).await.script(&script).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
