@@ -118,10 +118,7 @@ async fn update<T: RecordType>(
     loop {
         directory.confirm().await?;
         let scope = scope_of(context, address).await?;
-        let level = context.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
-        if let Some(refusal) = level.map_err(consensus::ProposeError::from)? {
-            return Err(refusal.into());
-        }
+        check_level(context).await?;
         let mut record = directory.load::<T>(&scope, "").await?;
         edit(&mut record.value)?;
         attempts_left -= 1;
@@ -130,6 +127,13 @@ async fn update<T: RecordType>(
             result => return Ok(result?),
         }
     }
+}
+
+/// Refuses while the cluster may have nodes that do not enforce access rules.
+pub(crate) async fn check_level(context: &Context) -> Result<(), AdminError> {
+    let level = context.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+    let refusal = level.map_err(consensus::ProposeError::from)?;
+    refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 impl From<RecordError> for AdminError {

@@ -18,6 +18,14 @@ use crate::{AdminError, Kind};
 /// Shown in place of a value that can hold a secret.
 pub(crate) const HIDDEN: &str = "***";
 
+/// Older nodes would ignore these, so that a client's luck depends on the node that it reaches.
+const ENFORCED_BY_EVERY_NODE: [&str; 4] = [
+    directory::ALLOWED_NETWORKS_SETTING,
+    directory::CHECK_FROM_SETTING,
+    directory::DEFAULT_DOMAIN_SETTING,
+    directory::TRUSTED_NETWORKS_SETTING,
+];
+
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Setting>> {
     let settings = context.store.directory().query(|reader| reader.settings()).await?;
     let setting = |(name, value): (String, String)| api::Setting {
@@ -42,6 +50,9 @@ pub(crate) async fn set(
             let text = format!("{name}: there is no domain {text}: see `everpost domain list`");
             return Err(AdminError::new(Kind::NoSuchObject, text));
         }
+    }
+    if value.is_some() && ENFORCED_BY_EVERY_NODE.contains(&name.as_str()) {
+        crate::access::check_level(&context).await?;
     }
     crate::routes::check_level(&context, &name, value.as_deref()).await?;
     change(&context, DirectoryOp::SetSetting { name, value }).await
@@ -131,6 +142,21 @@ fn is_canonical(scope: Scope, suffix: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn access_settings_need_the_upgraded_cluster() {
+        let (test, context, _) = crate::testing::site().await;
+        let trust = |value: Option<&str>| {
+            let (name, value) = ("relay.trusted_networks".to_owned(), value.map(str::to_owned));
+            set(State(context.clone()), Body(api::Setting { name, value }))
+        };
+        test.groups.set_level(2);
+        let refused = trust(Some("10.1.0.0/16")).await.unwrap_err();
+        assert!(refused.message.contains("everpost cluster upgrade"), "{refused}");
+        assert!(trust(None).await.is_ok());
+        test.groups.set_level(3);
+        assert!(trust(Some("10.1.0.0/16")).await.is_ok());
+    }
     use admin_api::settings::Unset;
     use core_types::limits::SUBMISSION_RECIPIENTS;
     use state::directory::{POSTMASTER_SETTING, SUBMISSION_LIMIT_SETTING};
