@@ -43,6 +43,8 @@ struct Count {
     failures: f64,
     at: Instant,
     banned_until: Instant,
+    /// The IPv4 addresses that have failed during the ban, as one bit for each last octet.
+    failed_hosts: [u128; 2],
 }
 
 impl Directory {
@@ -73,11 +75,13 @@ impl Throttle {
     }
 
     /// When an attempt that is let through a ban may be checked. Parallel connections get no more guesses than one, and
-    /// those of a neighbour do not hold up the user.
+    /// neither do many addresses that fail. A neighbour does not hold up a user whose address has not failed.
     pub(crate) fn take_turn(&self, account: AccountId, peer: IpAddr) -> Instant {
+        let count = lock(&self.networks).get(&ClientNetwork::of(peer)).copied();
+        let has_failed = count.is_some_and(|count| count.has_failed(peer));
         let (now, mut turns) = (Instant::now(), lock(&self.turns));
         turns.retain(|_, next| *next > now);
-        let address = Some(peer.to_canonical()).filter(IpAddr::is_ipv4);
+        let address = Some(peer.to_canonical()).filter(|address| address.is_ipv4() && !has_failed);
         let next = turns
             .entry((account, (ClientNetwork::of(peer), address)))
             .or_insert(now);
@@ -101,7 +105,12 @@ impl Throttle {
             failures: 0.0,
             at: now,
             banned_until: now,
+            failed_hosts: [0; 2],
         });
+        count.failed_hosts = match count.banned_until > now {
+            true => with_host(count.failed_hosts, peer),
+            false => [0; 2],
+        };
         (count.failures, count.at) = (count.decayed(now) + 1.0, now);
         if count.failures >= FAILURES_MAX && !peer.to_canonical().is_loopback() {
             if count.banned_until <= now {
@@ -130,7 +139,21 @@ fn lock<T>(counts: &Mutex<T>) -> MutexGuard<'_, T> {
     counts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+fn with_host([low, high]: [u128; 2], peer: IpAddr) -> [u128; 2] {
+    match peer.to_canonical() {
+        IpAddr::V4(address) => match address.octets() {
+            [.., host @ ..128] => [low | 1 << host, high],
+            [.., host] => [low, high | 1 << (host - 128)],
+        },
+        IpAddr::V6(_) => [low, high],
+    }
+}
+
 impl Count {
+    fn has_failed(&self, peer: IpAddr) -> bool {
+        with_host(self.failed_hosts, peer) == self.failed_hosts
+    }
+
     fn decayed(&self, now: Instant) -> f64 {
         let half_lives = now.duration_since(self.at).as_secs_f64() / HALF_LIFE.as_secs_f64();
         self.failures * 0.5_f64.powf(half_lives)
@@ -151,7 +174,7 @@ const HALF_LIFE: Duration = Duration::from_secs(15 * 60);
 const BAN_TIME: Duration = HALF_LIFE;
 /// The time between two attempts at one account from one address of a banned network.
 const TURN_TIME: Duration = Duration::from_secs(1);
-/// Networks that are remembered. Cost: about 80 bytes each.
+/// Networks that are remembered. Cost: about 120 bytes each.
 const NETWORKS_MAX: usize = 65_536;
 
 #[cfg(test)]
@@ -189,6 +212,17 @@ mod tests {
         assert_eq!(turn(2, "192.0.2.1"), Duration::ZERO);
         assert_eq!(turn(1, "2001:db8::1"), Duration::ZERO);
         assert_eq!(turn(1, "2001:db8::2"), TURN_TIME);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn addresses_that_fail_during_a_ban_share_their_turns() {
+        let (throttle, now) = (Throttle::default(), Instant::now());
+        let host = |last| IpAddr::from([192, 0, 2, last]);
+        for last in [1; 101].into_iter().chain([127, 128, 255]) {
+            throttle.record_failure(host(last));
+        }
+        let turns = [1, 127, 128, 255, 0, 129].map(|last| throttle.take_turn(AccountId([1; 16]), host(last)) - now);
+        assert_eq!(turns, [0, 1, 2, 3, 0, 0].map(|turn| turn * TURN_TIME));
     }
 
     #[tokio::test(start_paused = true)]
