@@ -19,13 +19,8 @@ use consensus::Consensus;
 
 impl GroupRouter {
     /// Restores the accounts of an ended directory replica that the directory lacks.
-    pub(super) async fn restore_accounts(
-        &self,
-        old: &Group,
-        lives: &[(Incarnation, RecoveryRow)],
-    ) -> Result<(), String> {
+    pub(super) async fn restore_accounts(&self, old: &Group, removals: Option<Vec<DirectoryOp>>) -> Result<(), String> {
         let accounts = read_old(old, |reader| reader.accounts(None, usize::MAX))?;
-        let removals = self.removals_since_recovery(old, lives).await?;
         let was_removed = |op: DirectoryOp| removals.as_ref().map(|removals| removals.contains(&op));
         for row in accounts.into_iter().filter(|row| row.active) {
             let (account, domain) = (row.account, row.address.domain.clone());
@@ -86,11 +81,11 @@ impl GroupRouter {
         let read = self.read_directory(|reader| Ok((reader.account(account)?, reader.domains()?)));
         let (known, domains) = read.await?;
         if let Some(known) = known {
-            return Ok(Some(known.group));
+            return self.finish_adoption(known).await.map(Some);
         }
         let first = domains.first();
         let first = first.ok_or("an account needs a new address, and there is no domain: see `everpost domain add`")?;
-        let address = format!("recovered-{:.8}@{}", account.to_string(), first.domain);
+        let address = format!("{}@{}", adopted_name(account), first.domain);
         let text = format!(
             "The mail of account {account} is now in {address}, which has no password. Set one with `everpost account \
              passwd {address}`.\n"
@@ -106,6 +101,15 @@ impl GroupRouter {
         self.ensure(add).await?;
         self.ensure(DirectoryOp::ActivateAccount { account }).await?;
         Ok(Some(group))
+    }
+
+    /// Activates an account if an earlier [`Self::adopt_account`] only added it. Returns its group.
+    pub(super) async fn finish_adoption(&self, known: DirectoryAccountRow) -> Result<GroupId, String> {
+        let account = known.account;
+        if !known.active && known.address.local_part.as_str() == adopted_name(account) {
+            self.ensure(DirectoryOp::ActivateAccount { account }).await?;
+        }
+        Ok(known.group)
     }
 
     /// The account becomes active last, so that it is never usable without the restrictions in its records.
@@ -133,7 +137,7 @@ impl GroupRouter {
     }
 
     /// Every removal of an account or domain that `old` has not seen. `None` if the local log may lack some.
-    async fn removals_since_recovery(
+    pub(super) async fn removals_since_recovery(
         &self,
         old: &Group,
         lives: &[(Incarnation, RecoveryRow)],
@@ -187,6 +191,10 @@ impl GroupRouter {
         let read = groups.query(GroupId::DIRECTORY, |view| read(&Reader::new(view)));
         read.await.map_err(|error| error.to_string())
     }
+}
+
+fn adopted_name(account: AccountId) -> String {
+    format!("recovered-{:.8}", account.to_string())
 }
 
 /// Nobody writes to the rows of an ended replica, so they need no lock.

@@ -120,9 +120,13 @@ impl GroupRouter {
         if replica.kind == MachineKind::Directory {
             // What came before a life began is in the life before, which is handed in by itself.
             let begun = || own_lives.last().map_or(0, |(_, own)| own.begun);
-            let is_complete = self.ask_again(old, common.unwrap_or_else(begun) + 1).await?;
+            let removals = self.removals_since_recovery(old, lives).await?;
+            let from = common.unwrap_or_else(begun) + 1;
+            let is_complete = self
+                .ask_again(old, from, removals.as_deref().unwrap_or_default())
+                .await?;
             if !is_complete {
-                self.restore_accounts(old, lives).await?;
+                self.restore_accounts(old, removals).await?;
             }
             return Ok(Vec::new());
         }
@@ -221,7 +225,7 @@ impl GroupRouter {
             let shown = self.inner.groups.read(GroupId::DIRECTORY, read).await;
             shown.map_err(|error| error.to_string())?;
             let home = match is_ours.map_err(|error| error.to_string())? {
-                Some(known) => Some(known.group),
+                Some(known) => Some(self.finish_adoption(known).await?),
                 None => self.adopt_account(id, account, &row).await?,
             };
             if home == Some(id) {
@@ -299,7 +303,7 @@ impl GroupRouter {
 
     /// Asks the directory again for what it had decided beyond the point from which its new life goes on. Returns
     /// whether the log reached back to that point.
-    async fn ask_again(&self, old: &Group, from: u64) -> Result<bool, String> {
+    async fn ask_again(&self, old: &Group, from: u64, removals: &[DirectoryOp]) -> Result<bool, String> {
         let replica = &old.inner.replica;
         let key = GroupKey {
             group: replica.group,
@@ -321,6 +325,12 @@ impl GroupRouter {
             let Some(command) = self.again(old, logged).await? else {
                 continue;
             };
+            // Another node may have restored the account without its log, and so under another op id.
+            if let Op::Directory(DirectoryOp::AddAccount { account, .. }) = command.op
+                && removals.contains(&DirectoryOp::RemoveAccount { account })
+            {
+                continue;
+            }
             let op = command.op.clone();
             match self.carry_out(replica.group, command).await? {
                 // Another node, or an earlier attempt, was first.

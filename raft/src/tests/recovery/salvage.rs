@@ -168,6 +168,11 @@ impl Site {
 
     /// Starts node 1 as a node does: repairs its replicas and merges what they had.
     async fn bring_back(&mut self, damage: Damage) {
+        self.bring_back_without_merge(damage).await;
+        self.hand_in(1).await;
+    }
+
+    async fn bring_back_without_merge(&mut self, damage: Damage) {
         let groups = self.cluster.boot_without_group(1);
         if damage == Damage::OldImage {
             groups.fence("an older image", 1).await.unwrap();
@@ -194,7 +199,6 @@ impl Site {
         for group in [GROUP, MAIL] {
             router.find_unlogged(group).await.unwrap();
         }
-        self.hand_in(1).await;
     }
 
     /// An account's directory entry, whether it is restricted, and how many messages it has.
@@ -244,6 +248,45 @@ async fn a_lost_node_with_a_failed_log_merges_its_mail_and_accounts() {
         assert_eq!(site.faces[&1].unmerged_groups().await, 0, "{damage:?}");
         assert!(site.cluster.running[&1].ended().is_empty() && site.cluster.log(1).damages().is_empty());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restored_account_that_is_removed_stays_removed_when_another_lost_node_returns() {
+    let mut site = Site::lose_two(Damage::CorruptLog).await;
+    site.bring_back(Damage::CorruptLog).await;
+    site.done(3, Op::Mailbox(MailboxOp::RemoveAccount { account: BOB }))
+        .await;
+    site.change_directory(3, Op::Directory(DirectoryOp::RemoveAccount { account: BOB }))
+        .await;
+    site.boot(2).await;
+    site.add(&[2]).await;
+    site.until_following(&[2]).await;
+    assert_eq!(site.hand_in(2).await, 2);
+    assert_eq!(site.account(BOB).await, (None, false, None));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adoption_that_was_interrupted_is_finished() {
+    let mut site = Site::lose_two(Damage::CorruptLog).await;
+    site.cluster.group(3).trigger_snapshot().await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let add = DirectoryOp::AddAccount {
+        account: BOB,
+        address: Address::parse("recovered-b0b0b0b0@example.test").unwrap(),
+        group: Some(MAIL),
+        credential: Credential::None,
+        quota_bytes: None,
+    };
+    site.bring_back_without_merge(Damage::CorruptLog).await;
+    let groups = site.cluster.running[&1].clone();
+    let directory = groups.ended().into_iter().find(|key| key.group == GROUP).unwrap();
+    site.faces[&1].hand_in(directory).await.unwrap();
+    groups.forget(directory).await.unwrap();
+    site.change_directory(1, Op::Directory(add)).await;
+    site.hand_in(1).await;
+    site.until_following(&[1]).await;
+    let (entry, _, messages) = site.account(BOB).await;
+    assert_eq!((entry.map(|row| row.active), messages), (Some(true), Some(1)));
 }
 
 #[tokio::test(start_paused = true)]
