@@ -131,7 +131,10 @@ impl Redo {
 
     /// After a checkpoint.
     pub(super) fn finish(&mut self) -> io::Result<()> {
-        self.file.write_all_at(&idle_header(&self.directory)?, 0)?;
+        // The listing fails while the process is out of file descriptors. A header that matches nothing only makes a
+        // start after a crash verify the index.
+        let idle = idle_header(&self.directory).unwrap_or_else(|_| header(IDLE, b"unknown"));
+        self.file.write_all_at(&idle, 0)?;
         if self.state == State::Rows {
             // After a power failure these rows must not be written over newer ones.
             self.file.sync_data()?;
@@ -242,4 +245,24 @@ fn list_files(directory: &Path, except: &[&str]) -> io::Result<String> {
     }
     files.sort();
     Ok(files.concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_succeeds_when_the_files_cannot_be_listed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, blobs) = (directory.path(), directory.path().join("blobs"));
+        mark_open(path, None).unwrap();
+        let mut redo = Redo::open(path).unwrap();
+        // Listing a file fails as well.
+        fs::write(&blobs, "").unwrap();
+        redo.finish().unwrap();
+        fs::remove_file(&blobs).unwrap();
+        assert!(matches!(Left::read(path).unwrap(), Left::Unknown));
+        redo.finish().unwrap();
+        assert!(matches!(Left::read(path).unwrap(), Left::Idle));
+    }
 }
