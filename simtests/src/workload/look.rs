@@ -14,7 +14,7 @@ use oracle::numbering::{MailboxView, ViewMessage};
 use oracle::time::Time;
 use state::rows::{Change, MailboxRow};
 use state::{ReadError, relocation};
-use tokio::sync::oneshot;
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::Client;
@@ -340,14 +340,29 @@ pub(super) async fn at_node<T: Send + 'static, F: Future<Output = T> + Send + 's
     work: impl FnOnce(MailStore) -> F,
 ) -> Option<T> {
     let running = host.running()?;
-    let (tell, told) = oneshot::channel();
+    let (tell, mut told) = mpsc::channel(1);
+    // Keeps the channel open. A dying node drops its tasks in an order that depends on the process's other threads, so
+    // the drop must wake nobody.
+    let open = tell.clone();
     let done = work(running.store.clone());
     running.runtime.spawn(async move {
-        let _ = tell.send(done.await);
+        let _ = tell.send(done.await).await;
     });
     drop(running);
-    timeout(within, told).await.ok()?.ok()
+    let wait = async {
+        loop {
+            match timeout(DEATH_POLL, told.recv()).await {
+                Ok(answer) => return answer,
+                Err(_) if open.strong_count() == 1 => return told.try_recv().ok(),
+                Err(_) => {}
+            }
+        }
+    };
+    timeout(within, wait).await.ok()?
 }
+
+/// How often [`at_node`] checks whether its task was dropped.
+const DEATH_POLL: Duration = Duration::from_millis(100);
 
 /// Groups in which an account is looked for.
 const HOMES_MAX: usize = 16;
