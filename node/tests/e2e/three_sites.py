@@ -86,9 +86,11 @@ class Story:
         assert ask("account", "move", stays, "--stop", "--no-wait")[0] == 0
         code, _, told = ask("site", "remove", "site-3", "--force", "--yes")
         assert code != 0 and "1 accounts live there" in told, told
-        for words in (("account", "remove", lost), ("site", "remove", "site-3")):
-            code, _, told = ask(*words, "--force", "--yes")
-            assert code == 0, told
+        code, _, told = ask("account", "remove", lost, "--force", "--yes")
+        assert code == 75 and "may be restarting" in told, told
+        wait_for("the forced removal", lambda: ask("account", "remove", lost, "--force", "--yes")[0] == 0, 330, 10)
+        code, _, told = ask("site", "remove", "site-3", "--force", "--yes")
+        assert code == 0, told
         self.site.ask(1, "account", "add", lost, "--password", PASSWORD)
         self.site.deliver(3, [1, 3], message("afterwards"))
         wait_for("the mail of user 1", lambda: self.count(1) == 4, 60, 0.5)
