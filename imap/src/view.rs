@@ -62,7 +62,7 @@ pub(crate) enum Update {
 /// has just these.
 pub(crate) type Expected = BTreeMap<Uid, Flags>;
 
-/// Why a list cannot be shown to this client. The session has to end, and the client selects the mailbox anew.
+/// Why a list cannot be shown to this client. The session has to end, and the client selects the mailbox again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ViewError {
     /// A message came with a UID that is not above all that were announced.

@@ -468,7 +468,7 @@ impl Builder {
         })
         .await
         .map_err(io::Error::other)?;
-        // An index that a crash leaves behind the snapshot would be installed anew from it.
+        // An index that a crash leaves behind the snapshot would be installed again from it.
         replica.rows.checkpoint(&*replica.pool).await;
         let busy = replica.lock_open().await?;
         let path = blocking::run(&*replica.pool, move || writer.publish())

@@ -101,7 +101,7 @@ impl OpenBlob {
         let reader = self.reader().clone();
         // Another node's copy is read on from the same place.
         let reader = match reader.read_range(range.clone()).next().await.transpose() {
-            // The one here was set aside.
+            // The local copy was quarantined.
             Err(BlobError::Corrupt(_)) => self.fetcher.open_blob(self.blob, &self.nodes).await?,
             // The one here may be good, and would be opened again.
             Err(error @ BlobError::Disk(_)) => {

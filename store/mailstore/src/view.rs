@@ -231,7 +231,7 @@ fn cover(row: &mut MailboxRow, list: &MessageList) {
 
 /// Rows that are read at once. Cost: some 300 octets each, and nothing is applied to the group meanwhile.
 const PAGE: usize = 2000;
-/// How often a list is compared with a row that has moved on, and how often it is read anew.
+/// How often a list is compared with a row that has moved on, and how often it is rebuilt.
 const ROUNDS_MAX: u32 = 4;
 const REBUILDS_MAX: u32 = 2;
 /// How long a session waits for another one that updates the same list.
