@@ -81,8 +81,8 @@ pub const KEYWORDS_PER_MAILBOX_MAX: usize = 256;
 /// rows are in memory meanwhile, on each node.
 pub const MESSAGE_KEYWORD_BYTES_MAX: usize = 768;
 /// Messages named by one op. Reason: nothing else happens in a group while one of its ops is applied, and this many take some
-/// 2 s where three nodes share two cores (80 to 290 us each; MOVE and EXPUNGE cost the most). RENAME of a larger INBOX
-/// is refused. Larger COPY, MOVE, STORE and EXPUNGE are cut into several ops.
+/// 2 s where three nodes share two cores (80 to 290 us each; MOVE and EXPUNGE cost the most). Larger COPY, MOVE,
+/// STORE, EXPUNGE and RENAME of INBOX are cut into several ops.
 pub const MESSAGES_PER_OP_MAX: usize = 8000;
 // 16 octets each fit an entry.
 const _: () = assert!(MESSAGES_PER_OP_MAX as u64 * 16 < ENTRY_BYTES_MAX / 2);
@@ -157,8 +157,7 @@ pub const LOG_READ_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const INDEX_BACKLOG_BATCHES_MAX: usize = 3;
 /// The same for octets: half a MiB is a further write, and one octet written here becomes some three there.
 pub const INDEX_BACKLOG_BYTES_MAX: usize = 256 * 1024;
-/// Rows that the index writes at once; more are written in pieces. Reason: sled keeps a copy of the page for each of them until the last one is
-/// written, some 5 KiB. Cost: a process that dies between two pieces makes its index anew when it starts.
+/// Rows of an index batch that share one [`INDEX_WRITE_TIME_MAX`].
 pub const INDEX_BATCH_ROWS_MAX: usize = 16 * 1024;
 /// How long one write to the index may take before the node stops: a disk that freezes for seconds is none.
 pub const INDEX_WRITE_TIME_MAX: Duration = Duration::from_secs(60);
