@@ -129,6 +129,9 @@ def directory_is_there(cluster, expected):
         missing = [row for row in expected["directory"][noun] if row not in rows]
         # A newer binary may list more settings.
         assert not missing and (noun == "setting" or len(rows) == len(expected["directory"][noun])), (missing, rows)
+    for address, access in expected.get("access", {}).items():
+        found = cluster.json("account", "show", address)["access"]
+        assert_same({key: found[key] for key in access}, access, address)
 
 
 def queue_is_sent(cluster, expected):

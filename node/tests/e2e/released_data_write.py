@@ -15,6 +15,7 @@ from testsite import DOMAIN, PASSWORD, Run, message, ok, run_program, wait_for
 
 PASSWORDS = {f"user1@{DOMAIN}": PASSWORD, f"user2@{DOMAIN}": "the second one", "carol@other.test": "c4r0l!"}
 USER1, USER2, CAROL = PASSWORDS
+LOCKED = "locked@other.test"
 
 
 def text(ident, size=500):
@@ -61,11 +62,17 @@ def write_directory(cluster, expected):
         ("domain", "set", "other.test", "--catch-all", CAROL),
         ("alias", "set", f"postmaster@{DOMAIN}", USER1, USER2),
         ("list", "add", f"all@{DOMAIN}", USER1, USER2, "--owner", USER1, "--post", "anyone"),
+        ("account", "add", LOCKED, "--password", PASSWORD),
+        ("account", "disable", LOCKED),
+        ("account", "restrict", LOCKED, "--no-delete"),
+        ("account", "send-as", LOCKED, "--grant", USER1),
         ("route", "set", "busy.test", "mx:"),
+        ("route", "set", "pinned.test", "smtps://smart.pinned.test", "--fingerprint", "ab" * 32),
         ("setting", "set", "submission.recipients_per_5min", 500),
     ]:
         cluster.everpost(*command)
     expected["replaced_password"] = [USER2, PASSWORD]
+    expected["access"] = {LOCKED: cluster.json("account", "show", LOCKED)["access"]}
     expected["directory"] = cluster.read_directory()
 
 
@@ -75,7 +82,7 @@ def write_mail(cluster, expected):
     send(cluster, 1, [f"postmaster@{DOMAIN}"], "by-alias", 8000)
     send(cluster, 2, ["anybody@other.test"], "by-catch-all")
     with cluster.login(1, USER1, PASSWORD) as client:
-        for name in ("Projects", "Projects/Old", "Entw&APw-rfe", "Deleted"):
+        for name in ("Projects", "Projects/Old", "Entw&APw-rfe", "Deleted", '"50%*"'):
             ok(client.create(name))
         ok(client.append("Projects/Old", r"(\Seen \Draft work)", '"01-Feb-2003 04:05:06 +0100"', text("appended")))
         ok(client.rename("Projects/Old", "Projects/New"))
