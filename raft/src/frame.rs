@@ -81,6 +81,30 @@ pub(crate) enum Request {
         /// How long their answers are waited for, in milliseconds.
         patience: u64,
     },
+    /// As `Propose`, but success is answered with [`Response::Committed`]. Releases up to 0.3 cannot decode it.
+    ProposeAndCommit {
+        command: EncodedCommand,
+        /// How long the asker waits, in milliseconds.
+        patience: u64,
+    },
+    /// As `ReadIndex`, from a voter that confirms the leader in the request itself. Success is answered with
+    /// [`Response::CommitIndex`], or as `ReadIndex` is. Releases up to 0.3 cannot decode it.
+    ConfirmedReadIndex {
+        /// The sender's vote at a moment after the read began.
+        vote: Vote,
+        /// How long the asker waits, in milliseconds.
+        patience: u64,
+    },
+}
+
+impl Request {
+    /// The command, if this is a proposal.
+    pub(crate) fn proposal(&self) -> Option<&EncodedCommand> {
+        match self {
+            Self::Propose { command, .. } | Self::ProposeAndCommit { command, .. } => Some(command),
+            _ => None,
+        }
+    }
 }
 
 /// One append for several replicas of a site.
@@ -175,6 +199,13 @@ pub(crate) enum Response {
     },
     /// The bundle names entries that the relay does not have. Nothing was handed down.
     LacksEntries,
+    /// The sender appended the command as the leader of `term`, and that entry is committed.
+    Committed {
+        proposed: Proposed,
+        term: u64,
+    },
+    /// The leader's last committed entry, which is of its own term. A read must see it.
+    CommitIndex(LogId),
 }
 
 /// How a node was taken out of the members: a commit that a leader vouches for.
@@ -196,6 +227,17 @@ pub(crate) enum Attempt<T> {
     Unknown,
     /// Asking another replica would not help.
     Refused(GroupError),
+}
+
+impl<T> Attempt<T> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Attempt<U> {
+        match self {
+            Self::Done(done) => Attempt::Done(convert(done)),
+            Self::NotLeader(leader) => Attempt::NotLeader(leader),
+            Self::Unknown => Attempt::Unknown,
+            Self::Refused(error) => Attempt::Refused(error),
+        }
+    }
 }
 
 /// Why a replica did not even look at a request.

@@ -21,7 +21,7 @@ pub fn messages(bytes: &[u8]) {
     if let Ok(read) = frame::decode::<Frame>(bytes) {
         let again = frame::encode(&read).and_then(|again| frame::decode::<Frame>(&again));
         assert!(again.is_ok(), "{read:?}");
-        if let frame::Request::Propose { command, .. } = &read.request {
+        if let Some(command) = read.request.proposal() {
             let _ = command.decode();
         }
     }

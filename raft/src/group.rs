@@ -6,6 +6,7 @@
 //! Not here: what commands mean; nodes without a replica, which ask through the mail store.
 
 mod compare;
+mod forward;
 mod leader;
 mod mirror;
 mod serve;
@@ -25,10 +26,10 @@ use state::digest::Digest;
 use state::{Command, Effect};
 use tokio::sync::{RwLock, broadcast};
 use tokio::time::{Instant, timeout_at};
-use transport::{CallError, Class};
+use transport::CallError;
 
 use crate::config::{BarrierError, Config, GroupError, Proposed};
-use crate::frame::{Attempt, Change, Request, Response};
+use crate::frame::{Attempt, Change, Response};
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::replica::Replica;
@@ -439,24 +440,7 @@ impl Inner {
         deadline: Instant,
         pick: &impl Fn(Response) -> Option<Attempt<T>>,
     ) -> Attempt<T> {
-        let timeout = self
-            .config
-            .rpc_timeout
-            .min(deadline.saturating_duration_since(Instant::now()));
-        // The leader gives up a little earlier than we do, so that its word comes in time.
-        let time_limit = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;
-        let request = match ask.clone() {
-            LeaderRequest::Propose(command) => Request::Propose {
-                command,
-                patience: time_limit,
-            },
-            LeaderRequest::ReadIndex => Request::ReadIndex { patience: time_limit },
-            LeaderRequest::Change(change) => Request::Change {
-                change,
-                patience: time_limit,
-            },
-        };
-        match self.network.call(leader, Class::Store, request, timeout).await {
+        match self.forward(leader, ask, deadline).await {
             Ok(answer) => pick(answer).unwrap_or(Attempt::Unknown),
             Err(CallError::TooLarge(_)) => Attempt::Refused(GroupError::TooLarge),
             Err(CallError::NoAnswer(_)) => Attempt::Unknown,

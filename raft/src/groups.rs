@@ -586,6 +586,7 @@ impl Inner {
             far_snapshots: Arc::clone(&self.far_snapshots),
             tree: Arc::clone(&self.tree),
             metrics: Arc::default(),
+            older: Arc::default(),
         };
         let apply = self.apply;
         let replica = Arc::new(Replica::new(

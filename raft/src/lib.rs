@@ -22,6 +22,7 @@ pub mod log;
 mod log_store;
 mod machine;
 mod network;
+mod older_peers;
 mod receipts;
 mod recovery;
 mod repair;

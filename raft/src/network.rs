@@ -25,6 +25,7 @@ use crate::frame::{Frame, RaftProtocol, Rejection, Reply, Request, Response};
 use crate::incarnations::LatestIncarnations;
 use crate::log::GroupKey;
 use crate::machine::SnapshotData;
+use crate::older_peers::OlderPeers;
 use crate::transfer;
 use crate::tree::Tree;
 use crate::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
@@ -58,6 +59,7 @@ pub(crate) struct Network {
     pub(crate) far_snapshots: Arc<tokio::sync::Semaphore>,
     /// Says who votes, once the replica runs.
     pub(crate) metrics: Arc<OnceLock<Metrics>>,
+    pub(crate) older: Arc<OlderPeers>,
 }
 
 /// Asks a node directly.

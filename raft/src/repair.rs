@@ -197,6 +197,7 @@ impl Inner {
             far_snapshots: Arc::clone(&self.far_snapshots),
             tree: Arc::clone(&self.tree),
             metrics: Arc::default(),
+            older: Arc::default(),
         };
         let timeout = self.config.request_timeout;
         let time_limit = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;

@@ -7,6 +7,7 @@ mod compaction;
 mod copies;
 mod faults;
 mod followers;
+mod forwarding;
 mod full_disk;
 mod interrupted;
 mod looks;
@@ -66,6 +67,10 @@ pub(super) struct Net {
     abroad: Mutex<BTreeSet<NodeId>>,
     /// What was asked between the two sites.
     crossed: Mutex<Vec<crate::frame::Request>>,
+    /// While this is set, it collects all Raft requests.
+    recorded: Mutex<Option<Vec<crate::frame::Frame>>>,
+    /// Nodes that decode only the requests of release 0.3, while requests are recorded.
+    older: Mutex<BTreeSet<NodeId>>,
 }
 
 /// How many entries a request carries.
@@ -88,6 +93,27 @@ fn brings_entries(request: &[u8]) -> bool {
 }
 
 impl Net {
+    /// Records a Raft request, and refuses it if the node is too old for it.
+    fn inspect(&self, to: NodeId, request: &[u8]) -> Result<(), CallError> {
+        use crate::frame::{Frame, Request, decode};
+        let mut recorded = self.recorded.lock().unwrap();
+        let Some(recorded) = recorded.as_mut() else {
+            return Ok(());
+        };
+        let frame: Frame = decode(request).unwrap();
+        let is_new = matches!(
+            frame.request,
+            Request::ProposeAndCommit { .. } | Request::ConfirmedReadIndex { .. }
+        );
+        recorded.push(frame);
+        if is_new && self.older.lock().unwrap().contains(&to) {
+            // The version, then a variant that the type does not have.
+            let error = decode::<Request>(&[1, 200, 0, 0, 0]).unwrap_err();
+            return Err(CallError::Refused(error.to_string()));
+        }
+        Ok(())
+    }
+
     pub(super) fn cut_off(&self, node: u64) {
         let all: Vec<NodeId> = self.services.lock().unwrap().keys().copied().collect();
         for other in all {
@@ -151,6 +177,9 @@ impl Rpc for LocalRpc {
             self.net.crossed.lock().unwrap().push(frame.request);
         }
         tokio::time::sleep(Duration::from_millis(1) + delay).await;
+        if service == ServiceId::RAFT {
+            self.net.inspect(to, &request)?;
+        }
         let is_of_islands = service == ServiceId::ISLAND;
         if is_of_islands && self.net.hanging.lock().unwrap().contains(&to) {
             tokio::time::sleep(time_limit).await;

@@ -19,7 +19,9 @@ use crate::types::EncodedCommand;
 impl Inner {
     pub(super) async fn answer(&self, ask: LeaderRequest, deadline: Instant) -> Response {
         match ask {
-            LeaderRequest::Propose(data) => Response::Proposed(self.propose_here(data, deadline).await),
+            LeaderRequest::Propose(data) => {
+                Response::Proposed(self.propose_here(data, deadline).await.map(|(proposed, _)| proposed))
+            }
             LeaderRequest::ReadIndex => Response::ReadIndex(self.read_here(deadline).await),
             LeaderRequest::Change(change) => Response::Changed(self.change_here(change, deadline).await),
         }
@@ -31,7 +33,8 @@ impl Inner {
         (leader != Some(self.node().0)).then_some(leader)
     }
 
-    async fn propose_here(&self, data: EncodedCommand, deadline: Instant) -> Attempt<Proposed> {
+    /// Also returns the term of the command's entry.
+    pub(super) async fn propose_here(&self, data: EncodedCommand, deadline: Instant) -> Attempt<(Proposed, u64)> {
         let command = match data.decode() {
             Ok(command) => command,
             Err(error) => return Attempt::Refused(GroupError::Refused(error.to_string())),
@@ -69,7 +72,7 @@ impl Inner {
                 let index = response.log_id.index;
                 self.wait_for_all_voters(index).await;
                 match response.data.0 {
-                    Some(outcome) => Attempt::Done(Proposed { outcome, index }),
+                    Some(outcome) => Attempt::Done((Proposed { outcome, index }, response.log_id.leader_id.term)),
                     None => Attempt::Unknown,
                 }
             }

@@ -82,7 +82,14 @@ impl Inner {
             Request::Propose {
                 command,
                 patience: timeout,
-            } => Ok(self.answer(LeaderRequest::Propose(command), until(timeout)).await),
+            } => {
+                self.network.older.note(from);
+                Ok(self.answer(LeaderRequest::Propose(command), until(timeout)).await)
+            }
+            Request::ProposeAndCommit { command, patience } => Ok(self.serve_proposal(command, until(patience)).await),
+            Request::ConfirmedReadIndex { vote, patience } => {
+                Ok(self.serve_confirmed_read(from, vote, until(patience)).await)
+            }
             Request::ReadIndex { patience: timeout } => Ok(self.answer(LeaderRequest::ReadIndex, until(timeout)).await),
             Request::Change {
                 change,

@@ -141,10 +141,8 @@ async fn an_answer_that_was_lost_is_asked_for_again_by_the_same_op_id() {
     let follower = if leader == 1 { 2 } else { 1 };
     let mut effects = cluster.running[&leader].effects(GROUP).unwrap();
     *cluster.net.loses_answer.lock().unwrap() = Some(|request| {
-        matches!(
-            crate::frame::decode::<crate::frame::Frame>(request).unwrap().request,
-            crate::frame::Request::Propose { .. }
-        )
+        let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
+        request.proposal().is_some()
     });
     let command = cluster.command("a", "1");
     let asked = cluster.group(follower);
@@ -239,10 +237,8 @@ async fn a_membership_that_changed_does_not_hide_that_an_attempt_may_have_come_t
     let leader = cluster.leader().await;
     let follower = if leader == 1 { 2 } else { 1 };
     *cluster.net.loses_answer.lock().unwrap() = Some(|request| {
-        matches!(
-            crate::frame::decode::<crate::frame::Frame>(request).unwrap().request,
-            crate::frame::Request::Propose { .. }
-        )
+        let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
+        request.proposal().is_some()
     });
     let index = cluster.group(leader).membership().index;
     let command = delivery(&mut cluster, index, &[1, 2, 3], &[]);

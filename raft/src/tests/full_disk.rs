@@ -226,10 +226,8 @@ async fn a_refusal_after_an_attempt_of_unknown_outcome_is_no_refusal() {
     let leader = cluster.leader().await;
     let follower = if leader == 1 { 2 } else { 1 };
     *cluster.net.loses_answer.lock().unwrap() = Some(|request| {
-        matches!(
-            crate::frame::decode::<crate::frame::Frame>(request).unwrap().request,
-            crate::frame::Request::Propose { .. }
-        )
+        let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
+        request.proposal().is_some()
     });
     let command = cluster.command("a", "1");
     let asked = cluster.group(follower);

@@ -7,7 +7,7 @@ use state::mailbox::Reader;
 
 use super::survivors::{AFTER, ANN, INBOX, MAIL, Site};
 use super::*;
-use crate::frame::{self, Frame, Request};
+use crate::frame::{self, Frame};
 use consensus::Consensus;
 
 /// A site of which node 3 is left, and has taken message 2 alone.
@@ -45,7 +45,8 @@ async fn merge_unheard(site: &mut Site) {
     let group = site.cluster.running[&3].group(MAIL).unwrap();
     group.inner.raft.runtime_config().elect(false);
     *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
-        let Request::Propose { command, .. } = frame::decode::<Frame>(request).unwrap().request else {
+        let request = frame::decode::<Frame>(request).unwrap().request;
+        let Some(command) = request.proposal() else {
             return false;
         };
         matches!(command.decode().unwrap().op, Op::Mailbox(MailboxOp::MergeIsland { .. }))

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::survivors::{AFTER, ANN, INBOX, MAIL, Site};
 use super::*;
-use crate::frame::{self, Frame, Request};
+use crate::frame::{self, Frame};
 use consensus::{Consensus, Unavailable};
 
 /// Fetches what lies above all that it has seen, and forgets what is gone.
@@ -153,7 +153,8 @@ async fn nobody_misses_anything_while_a_merge_does_not_end() {
             site.enqueue(3, 1).await.unwrap();
         }
         *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
-            let Request::Propose { command, .. } = frame::decode::<Frame>(request).unwrap().request else {
+            let request = frame::decode::<Frame>(request).unwrap().request;
+            let Some(command) = request.proposal() else {
                 return false;
             };
             let op = command.decode().unwrap().op;

@@ -600,7 +600,7 @@ async fn what_a_merge_did_is_told_also_when_it_took_long() {
     site.boot(2).await;
     *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
         let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
-        let crate::frame::Request::Propose { command, .. } = request else {
+        let Some(command) = request.proposal() else {
             return false;
         };
         matches!(command.decode().unwrap().op, Op::Mailbox(MailboxOp::MergeIsland { .. }))
