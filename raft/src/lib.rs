@@ -8,6 +8,7 @@
 //! (the directory).
 
 mod blocking;
+mod commit_delay;
 mod compaction;
 mod config;
 mod frame;

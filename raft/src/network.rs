@@ -10,17 +10,20 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use core_types::{BlockingPool, GroupId, Incarnation, NodeId, SiteId};
+use futures_util::Stream;
 use openraft::async_runtime::WatchReceiver;
+use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::metrics::RaftServerMetrics;
-use openraft::network::RPCOption;
+use openraft::network::{RPCOption, stream_append_sequential};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-    VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{EmptyNode, EntryPayload, OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use transport::{CallError, Class, Protocol, RequestError, Rpc};
 
+use crate::commit_delay;
 use crate::frame::{Frame, RaftProtocol, Rejection, Reply, Request, Response};
 use crate::incarnations::LatestIncarnations;
 use crate::log::GroupKey;
@@ -31,6 +34,7 @@ use crate::tree::Tree;
 use crate::types::{Entry, LogId, SnapshotMeta, TypeConfig, Vote};
 
 type Snapshot = openraft::type_config::alias::SnapshotOf<TypeConfig, SnapshotData>;
+type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 type Metrics = openraft::type_config::alias::WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>;
 
 /// Octets of entries in one request. Far below a frame, so that one request never takes long; a larger entry goes alone.
@@ -271,6 +275,25 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             }
         }
         Ok(response)
+    }
+
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<AppendResults<'s>, RPCError<TypeConfig>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
+    {
+        let (target, network) = (NodeId(self.target), &self.network);
+        // Logins read the directory without a barrier, and the relay tree bundles only appends that are equal.
+        if self.class != Class::Log || network.group == GroupId::DIRECTORY || network.rpc.is_remote(target) {
+            return stream_append_sequential(self, input, option);
+        }
+        // An older node that forwards proposals learns of their commit only from an append.
+        let older = Arc::clone(&network.older);
+        let input = commit_delay::coalesce(input, move || !older.contains(target));
+        stream_append_sequential(self, Box::pin(input), option)
     }
 
     async fn vote(

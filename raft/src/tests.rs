@@ -3,6 +3,7 @@
 //! Time is tokio's, paused: it runs ahead whenever all nodes wait.
 
 mod cluster;
+mod commit_delay;
 mod compaction;
 mod copies;
 mod faults;
