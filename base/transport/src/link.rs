@@ -418,10 +418,9 @@ pub(crate) async fn write_frame(
     header: &[u8],
     body: Bytes,
 ) -> Result<(), quinn::WriteError> {
-    send.write_chunk(frame::head(header, body.len())).await?;
-    if !body.is_empty() {
-        send.write_chunk(body).await?;
-    }
+    // One write, so that the connection's task does not send the head in a datagram of its own.
+    send.write_all_chunks(&mut [frame::head(header, body.len()), body])
+        .await?;
     // Already ended or stopped: then there is nothing to end.
     let _ = send.finish();
     Ok(())
