@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use core_types::limits::{HANDSHAKES_MAX, PEER_STREAMS_MAX};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
+use quinn::udp::UdpSocketState;
 use quinn::{
     AsyncUdpSocket, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, Runtime, ServerConfig, TokioRuntime,
     TransportConfig, VarInt,
@@ -45,9 +46,24 @@ pub struct Tuning {
 pub(crate) fn open(socket: Socket, server: Option<ServerConfig>) -> io::Result<Endpoint> {
     let config = EndpointConfig::default();
     match socket {
-        Socket::Std(socket) => Endpoint::new(config, server, socket, Arc::new(TokioRuntime)),
+        Socket::Std(socket) => {
+            if let Err(error) = enlarge_receive_buffer(&socket) {
+                tracing::debug!(%error, "the cluster socket keeps the system's receive buffer size");
+            }
+            Endpoint::new(config, server, socket, Arc::new(TokioRuntime))
+        }
         Socket::Abstract(socket, runtime) => Endpoint::new_with_abstract_socket(config, server, socket, runtime),
     }
+}
+
+/// Linux's default of 208 KiB overflows while the node is busy for a few milliseconds. Each lost datagram stalls a
+/// request and shrinks the congestion window. The system caps the size at `net.core.rmem_max`.
+fn enlarge_receive_buffer(socket: &UdpSocket) -> io::Result<()> {
+    let state = UdpSocketState::new(socket.into())?;
+    if state.recv_buffer_size(socket.into())? < RECEIVE_BUFFER_BYTES {
+        state.set_recv_buffer_size(socket.into(), RECEIVE_BUFFER_BYTES)?;
+    }
+    Ok(())
 }
 
 /// How long a connection may be idle before it is closed.
@@ -98,6 +114,25 @@ fn transport_config(tuning: &Tuning, timeout: IdleLimit) -> TransportConfig {
 }
 
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
+/// The receive buffer that a socket asks for. Cost: kernel memory, only while datagrams wait.
+const RECEIVE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
 const CLASSES: u32 = 5;
 /// Octets of all handshakes that nobody has looked at yet.
 const INCOMING_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_receive_buffer_is_as_large_as_the_system_allows() {
+        let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let _endpoint = open(Socket::Std(socket.try_clone().unwrap()), None).unwrap();
+        let state = UdpSocketState::new((&socket).into()).unwrap();
+        let size = state.recv_buffer_size((&socket).into()).unwrap();
+        state
+            .set_recv_buffer_size((&socket).into(), RECEIVE_BUFFER_BYTES)
+            .unwrap();
+        assert!(size >= state.recv_buffer_size((&socket).into()).unwrap());
+    }
+}
