@@ -10,8 +10,8 @@ use core_types::limits::{HANDSHAKES_MAX, PEER_STREAMS_MAX};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::udp::UdpSocketState;
 use quinn::{
-    AsyncUdpSocket, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, Runtime, ServerConfig, TokioRuntime,
-    TransportConfig, VarInt,
+    AckFrequencyConfig, AsyncUdpSocket, ClientConfig, Endpoint, EndpointConfig, IdleTimeout, Runtime, ServerConfig,
+    TokioRuntime, TransportConfig, VarInt,
 };
 
 use crate::link::{SEND_WINDOW, STREAM_WINDOW};
@@ -104,6 +104,9 @@ fn transport_config(tuning: &Tuning, timeout: IdleLimit) -> TransportConfig {
     config.receive_window(VarInt::from_u32(SEND_WINDOW));
     config.send_window(u64::from(SEND_WINDOW));
     config.datagram_receive_buffer_size(None);
+    if timeout == IdleLimit::Near {
+        config.ack_frequency_config(Some(ack_frequency(tuning.mtu.unwrap_or(MTU_DISCOVERED_MAX))));
+    }
     if let Some(mtu) = tuning.mtu {
         config
             .initial_mtu(mtu)
@@ -113,6 +116,23 @@ fn transport_config(tuning: &Tuning, timeout: IdleLimit) -> TransportConfig {
     config
 }
 
+/// Lets acknowledgements travel with responses and later requests. By default every second packet gets a datagram of
+/// its own. A sender that has filled the initial congestion window is still acknowledged at once.
+fn ack_frequency(mtu: u16) -> AckFrequencyConfig {
+    let window_packets = INITIAL_WINDOW_BYTES / u32::from(mtu.max(1));
+    let mut config = AckFrequencyConfig::default();
+    config
+        .ack_eliciting_threshold(VarInt::from_u32(window_packets.saturating_sub(1)))
+        .max_ack_delay(Some(ACK_DELAY_MAX));
+    config
+}
+
+/// quinn's initial congestion window (RFC 9002 7.2).
+const INITIAL_WINDOW_BYTES: u32 = 12_000;
+/// The largest datagram that quinn's MTU discovery tries.
+const MTU_DISCOVERED_MAX: u16 = 1452;
+/// The longest wait for an acknowledgement, and so for a sender whose window has shrunk after a loss.
+const ACK_DELAY_MAX: Duration = Duration::from_millis(5);
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 /// The receive buffer that a socket asks for. Cost: kernel memory, only while datagrams wait.
 const RECEIVE_BUFFER_BYTES: usize = 4 * 1024 * 1024;
