@@ -118,6 +118,18 @@ impl Network {
         reply.map_err(|rejection| CallError::Refused(rejection.to_string()))
     }
 
+    /// Whether a follower at this site can wait for the commit index.
+    fn may_delay_commit(&self, follower: NodeId) -> bool {
+        let Some(metrics) = self.metrics.get() else {
+            return false;
+        };
+        let members = Arc::clone(&metrics.borrow_watched().membership_config);
+        // A learner succeeds a survivor only if both have applied the same entries, so such groups are kept in step.
+        let mut learners = members.membership().learner_ids();
+        // An older node that forwards proposals learns of their commit only from an append.
+        learners.all(|learner| self.rpc.is_remote(NodeId(learner))) && !self.older.contains(follower)
+    }
+
     /// The site of a node that stands at another one, and for which no majority waits.
     fn site_of_remote_learner(&self, node: NodeId) -> Option<SiteId> {
         let site = self.rpc.remote_site(node)?;
@@ -290,9 +302,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         if self.class != Class::Log || network.group == GroupId::DIRECTORY || network.rpc.is_remote(target) {
             return stream_append_sequential(self, input, option);
         }
-        // An older node that forwards proposals learns of their commit only from an append.
-        let older = Arc::clone(&network.older);
-        let input = commit_delay::coalesce(input, move || !older.contains(target));
+        let network = network.clone();
+        let input = commit_delay::coalesce(input, move || network.may_delay_commit(target));
         stream_append_sequential(self, Box::pin(input), option)
     }
 

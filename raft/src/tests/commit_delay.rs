@@ -10,6 +10,7 @@ use crate::commit_delay::COMMIT_DELAY;
 /// A quiet site with rare heartbeats, the leader of its mailbox group, and a voter that follows.
 async fn quiet_site() -> (Site, u64, u64) {
     let site = Site::start_of(4).await;
+    mail(&site, 1).remove_learners(&[NodeId(4)].into()).await.unwrap();
     sleep(Duration::from_secs(1)).await;
     let leader = (1..=3).find(|node| mail(&site, *node).is_leader()).unwrap();
     site.cluster.net.record();
@@ -32,14 +33,12 @@ async fn a_busy_group_sends_its_commit_index_with_the_next_entries() {
     let (mut site, leader, follower) = quiet_site().await;
     let begun = Instant::now();
     for number in 0..30 {
-        site.deliver([leader, follower, 4][usize::from(number % 3)], number)
-            .await
-            .unwrap();
+        site.deliver(u64::from(number % 3) + 1, number).await.unwrap();
     }
     assert!(begun.elapsed() < 2 * COMMIT_DELAY, "no write waits for a held append");
-    // For each of three followers: the first commit, and at most one heartbeat.
+    // For each of two followers: the first commit, and at most one heartbeat.
     let empty = site.cluster.net.count(MAIL, is_empty_append);
-    assert!(empty <= 6, "{empty}");
+    assert!(empty <= 4, "{empty}");
     assert!(lag(&site, leader, follower).await <= COMMIT_DELAY);
 }
 
@@ -59,7 +58,7 @@ async fn reads_do_not_wait_for_a_held_append() {
     let begun = Instant::now();
     for number in 0..6 {
         site.deliver(leader, number).await.unwrap();
-        let node = [follower, 4][usize::from(number % 2)];
+        let node = [follower, leader][usize::from(number % 2)];
         assert_eq!(site.seen(node).await.len(), usize::from(number) + 1);
     }
     assert!(begun.elapsed() < COMMIT_DELAY);
@@ -75,4 +74,19 @@ async fn an_older_follower_that_forwards_writes_gets_each_commit_at_once() {
         site.deliver(follower, number).await.unwrap();
     }
     assert!(begun.elapsed() < COMMIT_DELAY);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_with_a_learner_at_its_site_gets_each_commit_at_once() {
+    let mut site = Site::start_of(4).await;
+    let leader = (1..=3).find(|node| mail(&site, *node).is_leader()).unwrap();
+    for number in 0..5 {
+        site.deliver(leader, number).await.unwrap();
+        for node in 1..=4 {
+            assert!(
+                lag(&site, leader, node).await <= Duration::from_millis(3),
+                "node {node}"
+            );
+        }
+    }
 }
