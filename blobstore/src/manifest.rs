@@ -87,12 +87,12 @@ impl Manifest {
     /// # Errors
     /// [`BlobError::Malformed`] for a line with a line end in it, or over the limit.
     pub fn append(&self, group: GroupId, line: &str) -> Result<usize, BlobError> {
-        if line.len() > MANIFEST_LINE_BYTES_MAX || line.contains(['\n', '\r']) {
+        if line.len() > MANIFEST_LINE_BYTES_MAX || line.contains('\n') || line.contains('\r') {
             return Err(malformed("invalid manifest line"));
         }
         let mut waiting = lock(&self.0.waiting);
         let bytes = waiting.entry(group).or_default();
-        bytes.extend_from_slice(encode_line(line).as_bytes());
+        push_line(bytes, line);
         Ok(bytes.len())
     }
 
@@ -154,7 +154,7 @@ impl Manifest {
     /// Octets that a line takes in the file.
     #[must_use]
     pub fn line_bytes(line: &str) -> u64 {
-        encode_line(line).len() as u64
+        (line.len() + SUFFIX_BYTES) as u64
     }
 
     /// Writes what waits, and begins a new file for what a group's lines say from now on. Gives the files from before.
@@ -250,7 +250,7 @@ impl Inner {
         }
         if length == 0 {
             let version = encode_line(VERSION_LINE);
-            file.write_at(0, version.as_bytes())?;
+            file.write_at(0, &version)?;
             length = version.len() as u64;
         }
         file.write_at(length, bytes)?;
@@ -389,8 +389,19 @@ pub(crate) fn parse_line(line: &[u8]) -> ManifestLine {
     ManifestLine::Damaged(text.into_owned())
 }
 
-fn encode_line(line: &str) -> String {
-    format!("{line}\t#{:08x}\n", crc32c::crc32c(line.as_bytes()))
+fn encode_line(line: &str) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    push_line(&mut bytes, line);
+    bytes
+}
+
+fn push_line(bytes: &mut Vec<u8>, line: &str) {
+    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
+    let crc = crc32c::crc32c(line.as_bytes()).to_be_bytes();
+    bytes.extend_from_slice(line.as_bytes());
+    bytes.extend_from_slice(b"\t#");
+    bytes.extend_from_slice(crc.map(|byte| [digit(byte >> 4), digit(byte & 0x0F)]).as_flattened());
+    bytes.push(b'\n');
 }
 
 fn current_path(group: GroupId) -> String {
@@ -400,6 +411,8 @@ fn current_path(group: GroupId) -> String {
 /// The first line of each file: the version of what follows.
 const VERSION_LINE: &str = "everpost-manifest\t1";
 const MANIFEST_DIR: &str = "manifest";
+/// What follows the text of a line: a tab, `#`, the checksum and the line end.
+const SUFFIX_BYTES: usize = 11;
 const READ_BYTES: usize = 64 * 1024;
 /// What is read of the end of a file.
 const TAIL_BYTES: u64 = 1024 * 1024;
@@ -426,6 +439,14 @@ mod tests {
             }
             all.extend(page);
         }
+    }
+
+    #[test]
+    fn a_line_ends_with_its_checksum() {
+        // The check value of CRC-32C.
+        assert_eq!(encode_line("123456789"), b"123456789\t#e3069283\n");
+        assert_eq!(encode_line(""), b"\t#00000000\n");
+        assert_eq!(Manifest::line_bytes("abc"), encode_line("abc").len() as u64);
     }
 
     #[tokio::test]

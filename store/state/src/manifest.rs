@@ -66,31 +66,27 @@ pub(crate) fn account_gone(account: AccountId) -> String {
 }
 
 pub(crate) fn add(account: AccountId, mailbox: MailboxGuid, name: &MailboxName, message: &MessageRow) -> String {
-    line(&[
-        "add",
-        &account.to_string(),
-        &mailbox.to_string(),
-        name.as_str(),
-        &message.guid.to_string(),
-        &message.uid.to_string(),
-        &message.blob.to_string(),
-        &message.size.to_string(),
-        &flag_words(&message.flags),
-        &message.internal_date.to_string(),
-    ])
+    Builder::new("add", 256)
+        .id(&account.0)
+        .id(&mailbox.0)
+        .text(name.as_str())
+        .id(&message.guid.0)
+        .text(&message.uid.to_string())
+        .id(&message.blob.0)
+        .text(&message.size.to_string())
+        .text(&flag_words(&message.flags))
+        .text(&message.internal_date.to_string())
+        .0
 }
 
-pub(crate) fn flags(account: AccountId, message: &MessageRow) -> String {
-    line(&[
-        "flags",
-        &account.to_string(),
-        &message.guid.to_string(),
-        &flag_words(&message.flags),
-    ])
+/// `words`: from [`flag_words`].
+pub(crate) fn flags(account: AccountId, message: MessageGuid, words: &str) -> String {
+    let line = Builder::new("flags", 80 + words.len());
+    line.id(&account.0).id(&message.0).text(words).0
 }
 
 pub(crate) fn gone(account: AccountId, message: MessageGuid) -> String {
-    line(&["gone", &account.to_string(), &message.to_string()])
+    Builder::new("gone", 70).id(&account.0).id(&message.0).0
 }
 
 const SYSTEM: [(u8, &str); 5] = [
@@ -101,7 +97,7 @@ const SYSTEM: [(u8, &str); 5] = [
     (Flags::DRAFT, "\\Draft"),
 ];
 
-fn flag_words(flags: &Flags) -> String {
+pub(crate) fn flag_words(flags: &Flags) -> String {
     let system = SYSTEM.iter().filter(|(bit, _)| flags.has(*bit)).map(|(_, word)| *word);
     let words: Vec<&str> = system
         .chain(flags.keywords.iter().map(core_types::Keyword::as_str))
@@ -114,22 +110,50 @@ fn flag_words(flags: &Flags) -> String {
 }
 
 fn line(values: &[&str]) -> String {
-    let mut line = String::new();
-    for (index, value) in values.iter().enumerate() {
-        if index > 0 {
-            line.push('\t');
+    let Some((verb, values)) = values.split_first() else {
+        return String::new();
+    };
+    values
+        .iter()
+        .fold(Builder::new(verb, 128), |line, value| line.text(value))
+        .0
+}
+
+/// Builds a line in one allocation. Ops on many messages write a line for each, so ids avoid `fmt`.
+struct Builder(String);
+
+impl Builder {
+    fn new(verb: &str, capacity: usize) -> Self {
+        Self(String::with_capacity(capacity)).escaped(verb)
+    }
+
+    fn id(mut self, id: &[u8]) -> Self {
+        let digit = |nibble: u8| char::from((nibble + if nibble < 10 { b'0' } else { b'a' - 10 }) & 0x7F);
+        self.0.push('\t');
+        for byte in id {
+            self.0.push(digit(byte >> 4));
+            self.0.push(digit(byte & 0x0F));
         }
+        self
+    }
+
+    fn text(mut self, value: &str) -> Self {
+        self.0.push('\t');
+        self.escaped(value)
+    }
+
+    fn escaped(mut self, value: &str) -> Self {
         for c in value.chars() {
             match c {
-                '\\' => line.push_str("\\\\"),
-                '\t' => line.push_str("\\t"),
-                '\n' => line.push_str("\\n"),
-                '\r' => line.push_str("\\r"),
-                c => line.push(c),
+                '\\' => self.0.push_str("\\\\"),
+                '\t' => self.0.push_str("\\t"),
+                '\n' => self.0.push_str("\\n"),
+                '\r' => self.0.push_str("\\r"),
+                c => self.0.push(c),
             }
         }
+        self
     }
-    line
 }
 
 #[cfg(test)]
@@ -139,6 +163,14 @@ mod tests {
     #[test]
     fn a_value_never_breaks_its_line() {
         assert_eq!(line(&["a\tb", "c\\\r\n"]), "a\\tb\tc\\\\\\r\\n");
+    }
+
+    #[test]
+    fn an_id_is_written_as_it_is_displayed() {
+        for byte in 0..=u8::MAX {
+            let (account, message) = (AccountId([byte; 16]), MessageGuid([!byte; 16]));
+            assert_eq!(gone(account, message), format!("gone\t{account}\t{message}"));
+        }
     }
 
     #[test]

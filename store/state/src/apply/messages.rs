@@ -179,7 +179,7 @@ pub(crate) fn set_flags(
     }
     tx.delete(keys::change(mailbox, old.modseq, old.uid));
     tx.put(keys::change(mailbox, modseq, new.uid), &ChangeRow::Live)?;
-    tx.manifest(manifest::flags(account, &new));
+    tx.manifest(manifest::flags(account, new.guid, &manifest::flag_words(&new.flags)));
     Ok(())
 }
 

@@ -195,7 +195,7 @@ mod tests {
                 },
             ),
             (
-                manifest::flags(ANN, &row),
+                manifest::flags(ANN, row.guid, &manifest::flag_words(&row.flags)),
                 Line::Flags {
                     account: ANN,
                     message: MESSAGE,
