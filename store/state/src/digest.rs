@@ -150,25 +150,53 @@ pub fn row(digest: &Digest) -> Result<(Vec<u8>, Vec<u8>), ReadError> {
     Ok((keys::digest(), value))
 }
 
-fn hash(key: &[u8], value: &[u8]) -> impl Iterator<Item = u64> {
-    let mut hasher = blake3::Hasher::new();
+fn hash(key: &[u8], value: &[u8]) -> Digest {
     // The length keeps (key, value) apart from any other division of the same bytes.
-    hasher.update(&(key.len() as u64).to_le_bytes());
-    hasher.update(key);
-    hasher.update(value);
-    let hash = *hasher.finalize().as_bytes();
-    let words: Vec<u64> = hash
-        .as_chunks::<8>()
-        .0
-        .iter()
-        .map(|word| u64::from_le_bytes(*word))
-        .collect();
-    words.into_iter()
+    let parts: [&[u8]; 3] = [&(key.len() as u64).to_le_bytes(), key, value];
+    let mut buffer = [0; SHORT_ROW_BYTES];
+    let hash = match buffer.get_mut(..parts.iter().map(|part| part.len()).sum()) {
+        Some(joined) => {
+            let mut rest = &mut *joined;
+            for part in parts {
+                let (filled, after) = rest.split_at_mut(part.len());
+                filled.copy_from_slice(part);
+                rest = after;
+            }
+            blake3::hash(joined)
+        }
+        None => {
+            let mut hasher = blake3::Hasher::new();
+            parts
+                .iter()
+                .fold(&mut hasher, |hasher, part| hasher.update(part))
+                .finalize()
+        }
+    };
+    let mut words = Digest::default();
+    for (word, bytes) in words.iter_mut().zip(hash.as_bytes().as_chunks::<8>().0) {
+        *word = u64::from_le_bytes(*bytes);
+    }
+    words
 }
+
+/// Rows up to this size are joined on the stack and hashed in one call, which is faster than an incremental hasher.
+const SHORT_ROW_BYTES: usize = 256;
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_and_long_rows_are_hashed_alike() {
+        for length in 0..2 * SHORT_ROW_BYTES {
+            let value = vec![7; length];
+            let expected = blake3::hash(&[&3_u64.to_le_bytes()[..], b"key", &value].concat());
+            assert_eq!(
+                hash(b"key", &value).map(u64::to_le_bytes).as_flattened(),
+                expected.as_bytes()
+            );
+        }
+    }
 
     #[test]
     fn a_digest_knows_rows_but_not_their_order() {
