@@ -21,6 +21,7 @@ mod merge_records;
 mod messages;
 mod prune;
 mod queue;
+mod read_cache;
 mod records;
 pub(crate) mod recovery;
 mod refusal_codes;
@@ -40,6 +41,7 @@ pub use group::FEATURE_LEVEL;
 pub use recovery::recover;
 
 use crate::apply::idempotency::Admission;
+use crate::apply::read_cache::ReadCache;
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::command::{Command, MailboxOp, Op};
 use crate::outcome::{Effect, Outcome, Refusal};
@@ -156,6 +158,7 @@ enum Side {
 }
 
 fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command) -> Result<Applied, ApplyError> {
+    let view = &ReadCache::new(view);
     let mut state = Overlay::new(view);
     let mut meta: GroupMetaRow = store::load(view, &keys::meta())?.unwrap_or_default();
     let time = op_time(meta.time, command.time);
