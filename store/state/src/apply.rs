@@ -181,7 +181,7 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
             });
         }
         Admission::Full(refusal) => {
-            return finish(view, state, Outcome::Refused(refusal), Vec::new());
+            return finish(view, state, Outcome::Refused(refusal), Vec::new(), None);
         }
     };
     meta.time = Some(time);
@@ -190,18 +190,18 @@ fn apply_as(view: &dyn KvRead, kind: MachineKind, side: Side, command: &Command)
     let (mut tx, may_decide) = begin(&state, side, level, time, command);
     let tx_level = tx.level;
     let (outcome, changed) = match run(&mut tx, kind, may_decide, &command.op) {
-        Ok(outcome) => (outcome, Some(tx.finish()?)),
+        Ok(outcome) => (outcome, Some((tx.message_sums, tx.finish()?))),
         Err(Halt::Refused(refusal)) => (Outcome::Refused(refusal), None),
         Err(Halt::Failed(error)) => return Err(error),
     };
-    let mut effects = Vec::new();
-    if let Some((batch, caused)) = changed {
+    let (mut effects, mut message_sums) = (Vec::new(), None);
+    if let Some((sums, (batch, caused))) = changed {
         state.append(batch);
-        effects = caused;
+        (effects, message_sums) = (caused, sums);
     }
     let stored = refusal_codes::stored_form(&outcome, tx_level);
     idempotency::remember(&mut state, command.op_id, op_digest, stored)?;
-    finish(view, state, outcome, effects)
+    finish(view, state, outcome, effects, message_sums)
 }
 
 /// Starts a command's transaction. Also returns whether this side may run ops that need a quorum.
@@ -375,10 +375,11 @@ fn finish(
     state: Overlay<'_>,
     outcome: Outcome,
     effects: Vec<Effect>,
+    message_sums: Option<digest::MessageSums>,
 ) -> Result<Applied, ApplyError> {
     let mut batch = state.into_batch();
     if !batch.is_empty() {
-        digest::update(view, &mut batch)?;
+        digest::update(view, &mut batch, message_sums)?;
     }
     Ok(Applied {
         batch,

@@ -8,7 +8,9 @@ use core_types::{AccountId, Batch, KvRead, MailboxGuid};
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{self, Space};
+use crate::rows::encoded::encode_message;
 use crate::rows::{MailboxRow, MessageRow};
+use crate::runs;
 use crate::store::{self, ReadError};
 
 /// A sum of hashes of rows.
@@ -28,16 +30,14 @@ pub(crate) fn subtract(digest: &mut Digest, key: &[u8], value: &[u8]) {
     }
 }
 
-/// Adds a message as [`MailboxRow::digest`] counts it. A row that does not encode is in no mailbox.
+/// Adds a message as [`MailboxRow::digest`] counts it.
 pub fn add_message(digest: &mut Digest, mailbox: MailboxGuid, message: &MessageRow) {
-    let row = store::encode(message).unwrap_or_default();
-    add(digest, &keys::message(mailbox, message.uid), &row);
+    add(digest, &keys::message(mailbox, message.uid), &encode_message(message));
 }
 
 /// Takes away what [`add_message`] added.
 pub fn subtract_message(digest: &mut Digest, mailbox: MailboxGuid, message: &MessageRow) {
-    let row = store::encode(message).unwrap_or_default();
-    subtract(digest, &keys::message(mailbox, message.uid), &row);
+    subtract(digest, &keys::message(mailbox, message.uid), &encode_message(message));
 }
 
 /// The digest of a group's state as it is stored.
@@ -121,21 +121,35 @@ pub fn of_mailboxes(view: &dyn KvRead) -> Result<Vec<MailboxDigest>, ReadError> 
     Ok(digests)
 }
 
+/// A mailbox's digest before and after an op that changes no other message rows than that mailbox's. The group's digest
+/// sums the same hashes, so these rows need not be read and hashed again.
+#[derive(Clone, Copy)]
+pub(crate) struct MessageSums {
+    pub(crate) before: Digest,
+    pub(crate) after: Digest,
+}
+
 /// Makes the digest in `batch` that of the state of which `view` is the old one.
-pub(crate) fn update(view: &dyn KvRead, batch: &mut Batch) -> Result<(), ReadError> {
+pub(crate) fn update(view: &dyn KvRead, batch: &mut Batch, messages: Option<MessageSums>) -> Result<(), ReadError> {
     let mut digest = stored(view)?;
-    for (key, value) in batch.iter() {
-        let old = view.get(key)?;
-        if old.as_deref() == value {
-            continue;
-        }
-        if let Some(old) = old {
-            subtract(&mut digest, key, &old);
-        }
-        if let Some(value) = value {
-            add(&mut digest, key, value);
+    if let Some(MessageSums { before, after }) = messages {
+        for ((sum, before), after) in digest.iter_mut().zip(before).zip(after) {
+            *sum = sum.wrapping_sub(before).wrapping_add(after);
         }
     }
+    let is_summed = |key: &[u8]| messages.is_some() && key.first() == Some(&(Space::Message as u8));
+    let changes: Vec<_> = batch.iter().filter(|(key, _)| !is_summed(key)).collect();
+    runs::get_sorted(view, &changes, |&(key, new), old| {
+        if old == new {
+            return;
+        }
+        if let Some(old) = old {
+            subtract(&mut digest, key, old);
+        }
+        if let Some(new) = new {
+            add(&mut digest, key, new);
+        }
+    })?;
     let (key, value) = row(&digest)?;
     batch.put(key, value);
     Ok(())

@@ -28,6 +28,7 @@ pub mod records;
 pub mod recovery;
 pub mod relocation;
 pub mod rows;
+mod runs;
 mod store;
 
 pub use apply::{

@@ -6,7 +6,7 @@
 use core_types::limits::{DELIVERY_MEMORY, MESSAGES_PER_OP_MAX};
 use core_types::{AccountId, BlobId, EmailId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
 
-use crate::apply::tx::{self, Halt, Tx, refuse};
+use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{keywords, millis};
 use crate::digest;
 use crate::island::SharedFlagsRow;
@@ -14,6 +14,7 @@ use crate::keys;
 use crate::lanes;
 use crate::manifest;
 use crate::outcome::Refusal;
+use crate::rows::encoded::{EncodedMessage, encode_flags, encode_message};
 use crate::rows::{ChangeRow, Doomed, GuidRow, MailboxRow, MessageRow};
 
 /// What of a message does not depend on the mailbox.
@@ -109,11 +110,11 @@ pub(crate) fn enter_at(
         flags,
         modseq,
     };
-    let bytes = tx::encoded(&entered)?;
+    let bytes = encode_message(&entered);
     let key = keys::message(mailbox, uid);
     let row = tx.mailbox(account, mailbox)?;
     digest::add(&mut row.digest, &key, &bytes);
-    count(row, &entered, Change::In);
+    count(row, size, entered.flags.system, Change::In);
     let owner = tx.account(account)?;
     owner.used_bytes = owner.used_bytes.saturating_add(size);
     owner.message_count += 1;
@@ -133,10 +134,10 @@ pub(crate) fn leave(
 ) -> Result<(), Halt> {
     let modseq = tx.modseq(account, mailbox)?;
     let key = keys::message(mailbox, message.uid);
-    let bytes = tx::encoded(message)?;
+    let bytes = encode_message(message);
     let row = tx.mailbox(account, mailbox)?;
     digest::subtract(&mut row.digest, &key, &bytes);
-    count(row, message, Change::Out);
+    count(row, message.size, message.flags.system, Change::Out);
     let owner = tx.account(account)?;
     owner.used_bytes = owner.used_bytes.saturating_sub(message.size);
     owner.message_count = owner.message_count.saturating_sub(1);
@@ -159,27 +160,56 @@ pub(crate) fn set_flags(
     old: &MessageRow,
     flags: Flags,
 ) -> Result<(), Halt> {
+    let bytes = encode_message(old);
+    let encoded = EncodedMessage::parse(&keys::message(mailbox, old.uid), &bytes)?;
+    update_flags(tx, account, mailbox, &encoded, &FlagUpdate::new(&old.flags, &flags))
+}
+
+/// What is common to all messages that go from one set of flags to another.
+pub(crate) struct FlagUpdate {
+    old_system: u8,
+    new_system: u8,
+    encoded: Vec<u8>,
+    words: String,
+}
+
+impl FlagUpdate {
+    pub(crate) fn new(old: &Flags, new: &Flags) -> Self {
+        let mut encoded = Vec::new();
+        encode_flags(new, &mut encoded);
+        Self {
+            old_system: old.system,
+            new_system: new.system,
+            encoded,
+            words: manifest::flag_words(new),
+        }
+    }
+}
+
+/// [`set_flags`] on a stored row.
+pub(crate) fn update_flags(
+    tx: &mut Tx<'_>,
+    account: AccountId,
+    mailbox: MailboxGuid,
+    old: &EncodedMessage<'_>,
+    update: &FlagUpdate,
+) -> Result<(), Halt> {
     let modseq = tx.modseq(account, mailbox)?;
-    let new = MessageRow {
-        flags,
-        modseq,
-        ..old.clone()
-    };
     let key = keys::message(mailbox, old.uid);
-    let (old_bytes, new_bytes) = (tx::encoded(old)?, tx::encoded(&new)?);
+    let bytes = old.with_flags(&update.encoded, modseq);
     let row = tx.mailbox(account, mailbox)?;
-    digest::subtract(&mut row.digest, &key, &old_bytes);
-    digest::add(&mut row.digest, &key, &new_bytes);
-    count(row, old, Change::Out);
-    count(row, &new, Change::In);
-    tx.put_bytes(key, new_bytes);
+    digest::subtract(&mut row.digest, &key, old.bytes);
+    digest::add(&mut row.digest, &key, &bytes);
+    count(row, old.size, update.old_system, Change::Out);
+    count(row, old.size, update.new_system, Change::In);
+    tx.put_bytes(key, bytes);
     if tx.slot != lanes::TRUNK {
         // As it was: what is handed in after a restart has only rows that the island wrote.
         tx.put(keys::guid(account, old.guid), &GuidRow::Live { mailbox, uid: old.uid })?;
     }
     tx.delete(keys::change(mailbox, old.modseq, old.uid));
-    tx.put(keys::change(mailbox, modseq, new.uid), &ChangeRow::Live)?;
-    tx.manifest(manifest::flags(account, new.guid, &manifest::flag_words(&new.flags)));
+    tx.put(keys::change(mailbox, modseq, old.uid), &ChangeRow::Live)?;
+    tx.manifest(manifest::flags(account, old.guid, &update.words));
     Ok(())
 }
 
@@ -202,7 +232,7 @@ enum Change {
     Out,
 }
 
-fn count(row: &mut MailboxRow, message: &MessageRow, change: Change) {
+fn count(row: &mut MailboxRow, size: u64, system_flags: u8, change: Change) {
     let step = |counter: &mut u32, counts: bool| {
         if counts {
             *counter = match change {
@@ -212,10 +242,10 @@ fn count(row: &mut MailboxRow, message: &MessageRow, change: Change) {
         }
     };
     step(&mut row.message_count, true);
-    step(&mut row.unseen_count, !message.flags.has(Flags::SEEN));
-    step(&mut row.deleted_count, message.flags.has(Flags::DELETED));
+    step(&mut row.unseen_count, system_flags & Flags::SEEN == 0);
+    step(&mut row.deleted_count, system_flags & Flags::DELETED != 0);
     row.size_bytes = match change {
-        Change::In => row.size_bytes.saturating_add(message.size),
-        Change::Out => row.size_bytes.saturating_sub(message.size),
+        Change::In => row.size_bytes.saturating_add(size),
+        Change::Out => row.size_bytes.saturating_sub(size),
     };
 }

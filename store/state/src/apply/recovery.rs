@@ -54,7 +54,7 @@ pub fn recover(
         Halt::Refused(refusal) => ApplyError::Corrupt(refusal.to_string()),
     })?;
     let (mut batch, _) = tx.finish()?;
-    digest::update(view, &mut batch)?;
+    digest::update(view, &mut batch, None)?;
     Ok(batch)
 }
 

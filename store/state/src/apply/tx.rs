@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::codec::CodecError;
 use core_types::{
-    AccountId, KvError, KvRead, MailboxGuid, MessageGuid, ModSeq, NodeId, OpId, QueueId, Slot, UnixMillis,
+    AccountId, KvError, KvRead, MailboxGuid, MessageGuid, ModSeq, NodeId, OpId, QueueId, Slot, Uid, UnixMillis,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::apply::ApplyError;
+use crate::digest::MessageSums;
 use crate::island::{ForkMailbox, NoteRow};
 use crate::outcome::{Effect, ManifestEntry, Refusal};
 use crate::overlay::Overlay;
@@ -94,6 +95,8 @@ pub(crate) struct Tx<'a> {
     pub(crate) claimed_time: UnixMillis,
     /// The group's feature level. An existing op may change its behaviour only from a new level on.
     pub(crate) level: u32,
+    /// Set by an op that has summed all its changes of message rows.
+    pub(crate) message_sums: Option<MessageSums>,
     accounts: BTreeMap<AccountId, AccountRow>,
     mailboxes: BTreeMap<MailboxGuid, Edited>,
     lists: BTreeSet<AccountId>,
@@ -115,6 +118,7 @@ impl<'a> Tx<'a> {
             time,
             claimed_time,
             level: 1,
+            message_sums: None,
             accounts: BTreeMap::new(),
             mailboxes: BTreeMap::new(),
             lists: BTreeSet::new(),
@@ -333,13 +337,24 @@ impl<'a> Tx<'a> {
         mailbox: MailboxGuid,
         message: MessageGuid,
     ) -> Result<Option<MessageRow>, Halt> {
+        let found = self.encoded_message(account, mailbox, message)?;
+        let row = found.map(|(uid, bytes)| store::decode(&keys::message(mailbox, uid), &bytes));
+        Ok(row.transpose()?)
+    }
+
+    /// The UID and the stored row of a message, if it is in this mailbox.
+    pub(crate) fn encoded_message(
+        &self,
+        account: AccountId,
+        mailbox: MailboxGuid,
+        message: MessageGuid,
+    ) -> Result<Option<(Uid, Vec<u8>)>, Halt> {
         match self.load(&keys::guid(account, message))? {
             Some(GuidRow::Live { mailbox: place, uid }) if place == mailbox => {
                 let key = keys::message(mailbox, uid);
-                let row = self.load(&key)?;
-                Ok(Some(row.ok_or_else(|| {
-                    store::corrupt(&key, "a GUID of a message that is not there")
-                })?))
+                let bytes = self.rows.get(&key)?;
+                let bytes = bytes.ok_or_else(|| store::corrupt(&key, "a GUID of a message that is not there"))?;
+                Ok(Some((uid, bytes)))
             }
             _ => Ok(None),
         }

@@ -58,3 +58,90 @@ fn a_delivery_reads_no_row_twice() {
     assert_eq!(gets.iter().collect::<BTreeSet<_>>().len(), gets.len());
     assert!(gets.len() <= 13 && scans <= 1, "{} reads, {scans} scans", gets.len());
 }
+
+/// Ann's INBOX with 250 messages, whose flags differ.
+fn filled() -> Group {
+    let mut group = Group::with_ann();
+    for number in 1..=250 {
+        group.deliver(number);
+        if number % 3 == 0 {
+            group.ask(store_keyword(number, ["a", "B"][usize::from(number % 2)]));
+        }
+    }
+    group
+}
+
+fn store(numbers: &[u8], change: FlagChange, unchanged_since: Option<ModSeq>) -> MailboxOp {
+    let mut flags = Flags::system(Flags::SEEN | Flags::DELETED);
+    flags.keywords.extend(Keyword::parse("b"));
+    MailboxOp::StoreFlags {
+        account: ANN,
+        mailbox: INBOX,
+        messages: numbers.iter().map(|number| message(*number)).collect(),
+        change,
+        flags,
+        unchanged_since,
+    }
+}
+
+#[test]
+fn flags_on_a_range_are_read_by_scans_and_scattered_ones_by_point_reads() {
+    let mut group = filled();
+    let range: Vec<u8> = (11..=210).collect();
+    let (gets, (scans, rows)) = reads(&mut group, store(&range, FlagChange::Add, None));
+    assert!(
+        gets.len() < 20 && scans < 8 && rows < 450,
+        "{} {scans} {rows}",
+        gets.len()
+    );
+    let scattered: Vec<u8> = (1..=250).step_by(6).collect();
+    let (_, (scans, rows)) = reads(&mut group, store(&scattered, FlagChange::Remove, None));
+    assert!(scans < 12 && rows < 60, "{scans} {rows}");
+}
+
+#[test]
+fn flags_on_many_messages_come_out_as_one_by_one() {
+    let orders: [Vec<u8>; 4] = [
+        (1..=255).collect(),
+        (1..=255).rev().collect(),
+        (1..=255).filter(|number| number % 40 < 30 && number % 7 != 0).collect(),
+        (100..=200).chain(50..=150).chain([252, 252]).collect(),
+    ];
+    let changes = [FlagChange::Add, FlagChange::Remove, FlagChange::Replace];
+    let (mut together, mut singly) = (filled(), filled());
+    for group in [&mut together, &mut singly] {
+        group.ask(expunge(&[1, 20, 21, 120]));
+    }
+    let state = |group: &Group| {
+        let row = group.reader().mailbox(INBOX).unwrap().unwrap();
+        let messages = group.reader().messages(INBOX, Uid(0), usize::MAX).unwrap();
+        let messages: Vec<_> = messages
+            .iter()
+            .map(|row| (row.uid, row.guid, row.flags.clone()))
+            .collect();
+        format!("{:?}", (row.unseen_count, row.deleted_count, row.keywords, messages))
+    };
+    let left_out = |outcome: Outcome| match outcome {
+        Outcome::Stored { modified, missing, .. } => (modified, missing),
+        other => panic!("{other:?}"),
+    };
+    for (round, (order, change)) in orders.iter().cycle().zip(changes.iter().cycle()).take(12).enumerate() {
+        // Only in the first round do both groups have the same MODSEQs.
+        let since = (round == 0).then_some(ModSeq(200));
+        let (mut modified, mut missing, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+        for number in order.iter().filter(|number| seen.insert(**number)) {
+            let (newer, gone) = left_out(singly.ask(store(&[*number], *change, since)));
+            modified.extend(newer);
+            missing.extend(gone);
+        }
+        assert_eq!(
+            left_out(together.ask(store(order, *change, since))),
+            (modified, missing)
+        );
+        assert_eq!(state(&together), state(&singly), "round {round}");
+        assert_eq!(
+            together.reader().digest().unwrap(),
+            digest::recomputed(&together.engine).unwrap()
+        );
+    }
+}
