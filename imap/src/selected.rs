@@ -83,7 +83,7 @@ impl Mailbox {
     }
 
     async fn pull_changes(&mut self, mail: &AccountMail, expected: &Expected) -> Result<(), Failure> {
-        let Some(next) = mail.refresh_view(&self.pulled).await? else {
+        let Some(next) = mail.refresh_view_expecting(&self.pulled, expected).await? else {
             return Err(End::Bye("The selected mailbox was deleted").into());
         };
         if next.mailbox.uid_validity != self.pulled.mailbox.uid_validity {

@@ -9,14 +9,14 @@ pub(crate) mod list;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{MailboxGuid, ModSeq, Uid};
+use core_types::{Flags, MailboxGuid, ModSeq, Uid};
 use state::Refusal;
 use state::mailbox::Changes;
-use state::rows::{Change, MailboxRow};
+use state::rows::{Change, MailboxRow, MessageRow};
 
 pub use self::list::{Edits, Entry, Message, MessageList};
 use crate::cache::OpenMailbox;
@@ -67,6 +67,19 @@ impl AccountMail {
     /// # Errors
     /// [`StoreError`].
     pub async fn refresh_view(&self, old: &MailboxView) -> Result<Option<MailboxView>, StoreError> {
+        self.refresh_view_expecting(old, &BTreeMap::new()).await
+    }
+
+    /// The same after the caller's own change of flags, which should have given these messages these flags. If that is
+    /// all that happened, no message is read.
+    ///
+    /// # Errors
+    /// [`StoreError`].
+    pub async fn refresh_view_expecting(
+        &self,
+        old: &MailboxView,
+        expected: &BTreeMap<Uid, Flags>,
+    ) -> Result<Option<MailboxView>, StoreError> {
         let mut row = self.mailbox(old.mailbox.guid).await?;
         let went_back = |row: &MailboxRow| row.highest_modseq < old.mailbox.highest_modseq;
         if row.as_ref().is_some_and(went_back) {
@@ -74,10 +87,9 @@ impl AccountMail {
             self.sync().await?;
             row = self.mailbox(old.mailbox.guid).await?;
         }
-        match row {
-            Some(row) => self.open_view(row).await,
-            None => Ok(None),
-        }
+        let Some(row) = row else { return Ok(None) };
+        old.publish_expected(&row, expected);
+        self.open_view(row).await
     }
 
     async fn load_view(&self, mut row: MailboxRow) -> Result<MailboxView, StoreError> {
@@ -216,6 +228,29 @@ impl MailboxView {
     #[must_use]
     pub fn column(&self, name: &str) -> crate::Column {
         self.open.column(name)
+    }
+
+    /// Shares this view's list with the `expected` flags, if that is the list of `row`.
+    fn publish_expected(&self, row: &MailboxRow, expected: &BTreeMap<Uid, Flags>) {
+        let modseq = row.highest_modseq;
+        let is_next_op = self.mailbox.highest_modseq.0.checked_add(1) == Some(modseq.0);
+        if expected.is_empty() || !is_next_op || self.open.matching(|known| known.matches(row), modseq).is_some() {
+            return;
+        }
+        let edits = expected.iter().filter_map(|(&uid, flags)| {
+            let old = self.messages.get(self.messages.count_below(uid))?;
+            (old.entry.uid == uid && old.flags != flags).then(|| {
+                let entry = old.entry;
+                let row = Message { entry, flags }.row();
+                (uid, Some(MessageRow { modseq, ..row }))
+            })
+        });
+        let list = Arc::clone(&self.messages);
+        let mut version = Version { list, modseq };
+        version.edit(row.guid, edits.collect());
+        if version.matches(row) {
+            self.open.publish(version);
+        }
     }
 }
 

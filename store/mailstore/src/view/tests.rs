@@ -1,10 +1,9 @@
 //! Views against fresh reads, also when the history changes under them.
 
 use consensus::Consensus;
-use core_types::{Batch, Flags, Keyword, KvRead, MailboxName, MessageGuid};
+use core_types::{Batch, Keyword, KvRead, MailboxName, MessageGuid};
 use platform::SeededEntropy;
 use state::command::FlagChange;
-use state::rows::MessageRow;
 
 use super::list::tests::below;
 use super::*;
@@ -174,6 +173,38 @@ async fn an_update_reads_only_the_messages_that_changed() {
     let view = inbox.mail.refresh_view(&view).await.unwrap().unwrap();
     let keywords = |message: Message<'_>| (message.entry.uid.0, message.flags.keywords.len());
     assert!(view.messages.iter().map(keywords).eq([(1, 0), (2, 1), (4, 0)]));
+}
+
+#[tokio::test]
+async fn an_own_change_of_flags_reads_no_message_and_a_wrong_expectation_does_no_harm() {
+    let inbox = Inbox::with(3).await;
+    let (mut view, guids) = (inbox.view().await, inbox.guids(0, 2).await);
+    let expect = |keyword: &str| {
+        let mut flags = Flags::default();
+        flags.keywords.extend(Keyword::parse(keyword));
+        BTreeMap::from([(Uid(1), flags.clone()), (Uid(2), flags)])
+    };
+    // Another keyword, and another spelling than the mailbox has.
+    for (stored, expected) in [("a", "x"), ("b", "b"), ("A", "A")] {
+        inbox.set_keyword(&guids, stored).await;
+        view = inbox
+            .mail
+            .refresh_view_expecting(&view, &expect(expected))
+            .await
+            .unwrap()
+            .unwrap();
+        inbox.check(&view).await;
+    }
+    inbox.set_keyword(&guids, "c").await;
+    let rows = inbox.rows().await;
+    inbox.overwrite(&rows[0], b"does not decode").await;
+    view = inbox
+        .mail
+        .refresh_view_expecting(&view, &expect("c"))
+        .await
+        .unwrap()
+        .unwrap();
+    assert!(view.messages.iter().map(|message| message.row()).eq(rows));
 }
 
 #[tokio::test]
