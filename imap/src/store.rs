@@ -28,7 +28,7 @@ impl Session {
         check_keywords(mailbox, &numbers, op, &flags)?;
         let mut some_gone = false;
         let mut steps = Steps::default();
-        for step in numbers.chunks(IMAP_STEP_MESSAGES_MAX) {
+        for step in numbers.chunks(STORE_STEP_MESSAGES) {
             steps.next(client).await?;
             let messages = mailbox.guids(step);
             some_gone |= messages.len() < step.len();
@@ -84,15 +84,23 @@ impl Session {
     }
 }
 
+/// Messages per op of a STORE. Reason: a message costs a fraction of one that is copied or expunged, and each step waits
+/// for a commit.
+const STORE_STEP_MESSAGES: usize = 4 * IMAP_STEP_MESSAGES_MAX;
+
 pub(crate) const TOO_MANY_KEYWORDS: &str = "Too many keywords for one message";
 
 /// Refuses, before any step, a STORE that would give a message too many keywords.
 fn check_keywords(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags) -> Result<(), Answer> {
-    if flags.keywords.is_empty() {
+    if flags.keywords.is_empty() || matches!(op, StoreOp::Remove) {
         return Ok(());
     }
+    let mut checked = None;
     for message in mailbox.present(numbers) {
         let before = message.flags;
+        if checked.replace(before) == Some(before) {
+            continue;
+        }
         let after = changed(before.clone(), op, flags);
         // One that has too many, from a merge, may be changed otherwise.
         if !after.fit_one_message() && !after.keywords.is_subset(&before.keywords) {
