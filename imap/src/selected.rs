@@ -86,6 +86,18 @@ impl Mailbox {
         let Some(next) = mail.refresh_view_expecting(&self.pulled, expected).await? else {
             return Err(End::Bye("The selected mailbox was deleted").into());
         };
+        self.advance(next, expected)
+    }
+
+    /// Takes every change that was acknowledged anywhere into the view, if that is cheaper than a commit; whether it did.
+    pub(crate) async fn pull_confirmed(&mut self, mail: &AccountMail) -> Result<bool, Failure> {
+        let Some(next) = mail.confirmed_view(&self.pulled).await else {
+            return Ok(false);
+        };
+        self.advance(next, &Expected::new()).map(|()| true)
+    }
+
+    fn advance(&mut self, next: MailboxView, expected: &Expected) -> Result<(), Failure> {
         if next.mailbox.uid_validity != self.pulled.mailbox.uid_validity {
             return Err(cannot_show());
         }

@@ -6,9 +6,11 @@ use core_types::Flags;
 use core_types::limits::IMAP_STEP_MESSAGES_MAX;
 use imap_proto::command::StoreOp;
 use imap_proto::{Code, SequenceSet};
+use mailstore::AccountMail;
 use state::command::FlagChange;
 
-use crate::errors::{Answer, Failure};
+use crate::client::Client;
+use crate::errors::{Answer, End, Failure};
 use crate::selected::{Expected, Mailbox};
 use crate::session::Session;
 use crate::steps::Steps;
@@ -26,9 +28,11 @@ impl Session {
         mailbox.check_writable()?;
         let numbers: Vec<u32> = mailbox.numbers_to_change(set, uid)?.into_iter().flatten().collect();
         check_keywords(mailbox, &numbers, op, &flags)?;
+        let pending = without_unchanged(mailbox, mail, &numbers, op, &flags).await?;
+        let mut untold = if silent { &[] } else { numbers.as_slice() };
         let mut some_gone = false;
         let mut steps = Steps::default();
-        for step in numbers.chunks(STORE_STEP_MESSAGES) {
+        for step in pending.chunks(STORE_STEP_MESSAGES) {
             steps.next(client).await?;
             let messages = mailbox.guids(step);
             some_gone |= messages.len() < step.len();
@@ -39,15 +43,11 @@ impl Session {
             let stored = mail.store_flags(mailbox.guid, &messages, change(op), &flags).await?;
             some_gone |= !stored.missing.is_empty();
             mailbox.pull(mail, &expected).await?;
-            if silent {
-                continue;
-            }
-            // RFC 3501 7.2.6: FLAGS names a keyword before a FETCH response uses it.
-            mailbox.tell_keywords(client).await?;
-            for &number in step {
-                mailbox.tell_flags(client, number, uid).await?;
-            }
+            let (done, rest) = untold.split_at(untold.partition_point(|number| Some(number) <= step.last()));
+            tell_flags(client, mailbox, done, uid).await?;
+            untold = rest;
         }
+        tell_flags(client, mailbox, untold, uid).await?;
         // RFC 2180 4.2: whoever counts in sequence numbers does not know yet that some are gone.
         Ok(Answer::ok("STORE completed").noting_expunged(some_gone && !uid))
     }
@@ -87,8 +87,52 @@ impl Session {
 /// Messages per op of a STORE. Reason: a message costs a fraction of one that is copied or expunged, and each step waits
 /// for a commit.
 const STORE_STEP_MESSAGES: usize = 4 * IMAP_STEP_MESSAGES_MAX;
+/// Messages that have their flags already, from which on leaving them out saves more than the read barrier costs.
+const UNCHANGED_MESSAGES_MIN: usize = 200;
 
 pub(crate) const TOO_MANY_KEYWORDS: &str = "Too many keywords for one message";
+
+/// The messages that a STORE has to commit.
+///
+/// The session's view may lag, so it only suggests that messages have their flags already. They are left out if they
+/// still have them after a read barrier: for them the STORE takes effect at that read.
+async fn without_unchanged(
+    mailbox: &mut Mailbox,
+    mail: &AccountMail,
+    numbers: &[u32],
+    op: StoreOp,
+    flags: &Flags,
+) -> Result<Vec<u32>, Failure> {
+    let is_unchanged = |mailbox: &Mailbox, number: u32| {
+        let message = mailbox.view.by_sequence_number(number);
+        message.is_some_and(|message| !message.gone && has_no_effect(message.flags, op, flags))
+    };
+    let mut pending = numbers.to_vec();
+    let unchanged = numbers.iter().filter(|number| is_unchanged(mailbox, **number)).count();
+    if unchanged >= numbers.len().clamp(1, UNCHANGED_MESSAGES_MIN) && mailbox.pull_confirmed(mail).await? {
+        pending.retain(|number| !is_unchanged(mailbox, *number));
+    }
+    Ok(pending)
+}
+
+fn has_no_effect(before: &Flags, op: StoreOp, flags: &Flags) -> bool {
+    match op {
+        StoreOp::Replace => before == flags,
+        StoreOp::Add => before.has(flags.system) && flags.keywords.is_subset(&before.keywords),
+        StoreOp::Remove => before.system & flags.system == 0 && flags.keywords.is_disjoint(&before.keywords),
+    }
+}
+
+async fn tell_flags(client: &mut Client, mailbox: &mut Mailbox, numbers: &[u32], uid: bool) -> Result<(), End> {
+    if !numbers.is_empty() {
+        // RFC 3501 7.2.6: FLAGS names a keyword before a FETCH response uses it.
+        mailbox.tell_keywords(client).await?;
+    }
+    for &number in numbers {
+        mailbox.tell_flags(client, number, uid).await?;
+    }
+    Ok(())
+}
 
 /// Refuses, before any step, a STORE that would give a message too many keywords.
 fn check_keywords(mailbox: &Mailbox, numbers: &[u32], op: StoreOp, flags: &Flags) -> Result<(), Answer> {

@@ -22,3 +22,4 @@ mod model;
 mod robustness;
 mod search;
 mod sharing;
+mod unchanged;

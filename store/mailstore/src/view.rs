@@ -3,7 +3,7 @@
 //! A list is trusted for its content alone. It is handed out if its digest is the one in the mailbox's row, which the
 //! session has just read from its own source. So nothing has to tell the cache of a merge, a recovery, a snapshot or a
 //! move. The changes since the list's MODSEQ are only a shortcut: if they do not lead to the digest, it is rebuilt.
-//! Not here: sequence numbers, read barriers before a command, what is evicted ([`crate::cache`]).
+//! Not here: sequence numbers, which commands need a read barrier, what is evicted ([`crate::cache`]).
 
 pub(crate) mod list;
 #[cfg(test)]
@@ -90,6 +90,24 @@ impl AccountMail {
         let Some(row) = row else { return Ok(None) };
         old.publish_expected(&row, expected);
         self.open_view(row).await
+    }
+
+    /// The view with every change that a quorum acknowledged before the call, so that a change which would leave it as
+    /// it is needs no commit. `None` where a commit is the better or the only way to know; that also reports any error.
+    pub async fn confirmed_view(&self, old: &MailboxView) -> Option<MailboxView> {
+        self.check_writable().ok()?;
+        let (store, group) = (self.store(), self.group());
+        // At another site a barrier and a read take longer than a commit. An island may have to note even an op that
+        // changes nothing there, for the merge.
+        let has_quorum_here = || self.group() == group && self.is_local() && store.groups().alone(group).is_none();
+        has_quorum_here().then_some(())?;
+        store
+            .sync_account(group, self.account().id, CONFIRM_TIMEOUT)
+            .await
+            .ok()?;
+        has_quorum_here().then_some(())?;
+        let view = self.refresh_view(old).await.ok()??;
+        has_quorum_here().then_some(view)
     }
 
     async fn load_view(&self, mut row: MailboxRow) -> Result<MailboxView, StoreError> {
@@ -269,5 +287,7 @@ const PAGE: usize = 2000;
 /// How often a list is compared with a row that has moved on, and how often it is rebuilt.
 const ROUNDS_MAX: u32 = 4;
 const REBUILDS_MAX: u32 = 2;
+/// How long a read barrier may take before the change is proposed instead, which waits longer.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a session waits for another one that updates the same list.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
