@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use core_types::{BlobId, Disk, DiskErrorKind, Entropy, File, OpenMode};
 use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::time::Instant;
 
 use crate::BlobConfig;
 use crate::error::BlobError;
@@ -53,6 +54,7 @@ struct Index {
     /// Why files cannot be written at the moment.
     filing_error: Option<BlobError>,
     free_slots: Vec<u32>,
+    last_commit: Option<Instant>,
 }
 
 struct Segment {
@@ -225,6 +227,11 @@ impl Journal {
         (index.places.len() as u64, index.backlog_bytes)
     }
 
+    /// When the latest batch became durable.
+    pub(crate) fn last_commit(&self) -> Option<Instant> {
+        lock(&self.index).last_commit
+    }
+
     /// Why files cannot be written at the moment.
     pub(crate) fn flush_error(&self) -> Option<BlobError> {
         lock(&self.index).filing_error.clone()
@@ -371,11 +378,17 @@ impl Journal {
                     if let Some(segment) = index.segments.get_mut(&current.seq) {
                         segment.end = current.position;
                     }
+                    index.last_commit = Some(Instant::now());
                 }
                 for append in batch {
                     let _ = append.done.send(Ok(()));
                 }
-                self.filing_wanted.notify_one();
+                let capacity = u64::from(self.config.journal_segment_bytes) * u64::from(self.config.journal_segments);
+                if self.backlog().1 >= capacity / 2 {
+                    self.hurry();
+                } else {
+                    self.filing_wanted.notify_one();
+                }
             }
             Err(error) => {
                 for append in batch {

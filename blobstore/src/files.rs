@@ -151,13 +151,17 @@ impl Files {
     pub(crate) fn prepare(&self, stored: &Stored) -> Result<Prepared, BlobError> {
         if self.compress && stored.table.kind == Kind::Zstd {
             let temp = self.create_temp()?;
-            let mut offset = 0;
-            for index in 0..stored.table.frames.len() {
-                let bytes = stored.encoded(index)?;
-                temp.file.write_at(offset, &bytes)?;
-                offset += bytes.len() as u64;
+            if let Source::Memory(file) = &stored.source {
+                temp.file.write_at(0, file)?;
+            } else {
+                let mut offset = 0;
+                for index in 0..stored.table.frames.len() {
+                    let bytes = stored.encoded(index)?;
+                    temp.file.write_at(offset, &bytes)?;
+                    offset += bytes.len() as u64;
+                }
+                temp.file.write_at(offset, &stored.table.encode_skippable())?;
             }
-            temp.file.write_at(offset, &stored.table.encode_skippable())?;
             return Ok(Prepared {
                 id: stored.id,
                 file: Arc::new(temp),

@@ -3,12 +3,16 @@
 //! A blob leaves the journal's index only when its file is synced, has its name, and the directory is synced. Errors that
 //! may pass (no space) are tried again; puts go on as long as the journal has room. A record that the disk does not read is
 //! tried some times, while the others go on; then it is a damaged one, and the blob is to be fetched from a replica.
+//!
+//! During a burst of puts the files wait, for [`LAG_MAX`] at most or until the journal is half full. Their syncs would delay
+//! those of the journal, for which clients wait.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::BlobId;
+use tokio::time::{Instant, timeout_at};
 
 use crate::committer::{Journal, Position};
 use crate::error::BlobError;
@@ -28,14 +32,25 @@ pub(crate) async fn flush_all(files: Arc<Files>, journal: Arc<Journal>, health: 
         let is_full = batch.len() == BATCH_BLOBS;
         match journal.note(flush_batch(&files, &journal, &health, batch, &mut attempts).await) {
             Ok(()) if is_full => {}
-            // Lets the next batch grow, since its syncs cost about the same whatever its size.
-            Ok(()) => drop(tokio::time::timeout(PAUSE, journal.filing_urgent.notified()).await),
+            Ok(()) => pause(&journal).await,
             Err(BlobError::SyncFailed(_) | BlobError::Closed) => return,
             Err(error) => {
                 tracing::warn!(%error, "cannot write blob files; the blobs remain in the journal");
                 journal.flush_failed(error);
                 tokio::time::sleep(RETRY).await;
             }
+        }
+    }
+}
+
+/// Lets the next batch grow while puts keep coming, since its syncs cost about the same whatever its size.
+async fn pause(journal: &Journal) {
+    let latest = Instant::now() + LAG_MAX;
+    let mut until = Instant::now() + PAUSE;
+    while timeout_at(until, journal.filing_urgent.notified()).await.is_err() {
+        until = journal.last_commit().map_or(until, |last| latest.min(last + PAUSE));
+        if until <= Instant::now() {
+            return;
         }
     }
 }
@@ -125,8 +140,10 @@ fn ready(files: &Files, records: &[(BlobId, Position)]) -> Result<PreparedBatch,
 
 /// Each blob of a batch holds a file open until the batch is synced; two without compression.
 const BATCH_BLOBS: usize = 256;
-/// Between two batches that are not full. The blobs are durable in the journal meanwhile.
+/// The time without a put after which a burst is over. The blobs are durable in the journal meanwhile.
 const PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause between two batches. A backup of `blobs/` lacks the messages of this time.
+const LAG_MAX: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_secs(1);
 /// After so many attempts a record that the disk does not read counts as damaged.
 const READ_ATTEMPTS: u32 = 5;
@@ -160,5 +177,28 @@ mod tests {
             _ => None,
         });
         assert_eq!(steps.collect::<String>(), "s".repeat(20) + &"r".repeat(20));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn files_wait_for_the_end_of_a_burst_but_not_for_ever() {
+        let store = open(&FaultyDisk::new()).await;
+        put(&store, &message(100, 0)).await.unwrap();
+        let mut backlogs = Vec::new();
+        for seed in 1..=50 {
+            tokio::time::sleep(LAG_MAX * 2 / 81).await;
+            put(&store, &message(100, seed)).await.unwrap();
+            backlogs.push(store.status().journal_blobs);
+        }
+        assert_eq!(backlogs, (1..=40).chain(1..=10).collect::<Vec<u64>>());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn files_do_not_wait_once_the_journal_is_half_full() {
+        let store = open(&FaultyDisk::new()).await;
+        for seed in 0..40 {
+            put(&store, &message(14_000, seed)).await.unwrap();
+            tokio::time::sleep(PAUSE / 100).await;
+            assert!(store.status().journal_bytes < 3 * 64 * 1024 / 2, "{seed}");
+        }
     }
 }
