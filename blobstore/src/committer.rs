@@ -25,7 +25,17 @@ use crate::run::run;
 pub(crate) struct Append {
     pub(crate) id: BlobId,
     pub(crate) file: Bytes,
-    pub(crate) done: oneshot::Sender<Result<(), BlobError>>,
+    /// No record is written if the blob has a file.
+    pub(crate) skip_if_filed: bool,
+    pub(crate) done: oneshot::Sender<Result<Appended, BlobError>>,
+}
+
+/// The result of an [`Append`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Appended {
+    Durable,
+    /// The blob has a file, which was not verified.
+    Skipped,
 }
 
 /// What the journal holds, shared by its writer, the filing task and readers.
@@ -227,6 +237,11 @@ impl Journal {
         (index.places.len() as u64, index.backlog_bytes)
     }
 
+    /// Whether a segment takes records now.
+    pub(crate) fn has_open_segment(&self) -> bool {
+        lock(&self.index).segments.values().any(|segment| !segment.closed)
+    }
+
     /// When the latest batch became durable.
     pub(crate) fn last_commit(&self) -> Option<Instant> {
         lock(&self.index).last_commit
@@ -362,6 +377,14 @@ impl Journal {
         let (files, shared) = (Arc::clone(&self.files), Arc::clone(self));
         let job = run(&self.files.pool, move || {
             let mut current = current;
+            let is_skipped = |append: &Append| append.skip_if_filed && files.is_named(append.id);
+            let (skipped, batch): (Vec<_>, Vec<_>) = batch.into_iter().partition(is_skipped);
+            for append in skipped {
+                let _ = append.done.send(Ok(Appended::Skipped));
+            }
+            if batch.is_empty() {
+                return (current, batch, Ok(Vec::new()));
+            }
             let result = shared
                 .check_space(files.disk.as_ref(), &batch)
                 .and_then(|()| write_batch(&mut current, &batch, number));
@@ -381,7 +404,7 @@ impl Journal {
                     index.last_commit = Some(Instant::now());
                 }
                 for append in batch {
-                    let _ = append.done.send(Ok(()));
+                    let _ = append.done.send(Ok(Appended::Durable));
                 }
                 let capacity = u64::from(self.config.journal_segment_bytes) * u64::from(self.config.journal_segments);
                 if self.backlog().1 >= capacity / 2 {
@@ -547,7 +570,7 @@ impl Position {
 }
 
 fn write_batch(current: &mut Current, batch: &[Append], number: u64) -> Result<Vec<Position>, BlobError> {
-    let mut bytes = Vec::new();
+    let mut bytes = Vec::with_capacity(batch.iter().map(|append| journal::record_len(append.file.len())).sum());
     let mut places = Vec::with_capacity(batch.len());
     for append in batch {
         let start = bytes.len();

@@ -134,7 +134,8 @@ impl Files {
         self.is_named(id) && (lock(&self.synced).contains(&key(id)) || self.sync_directory_of(id).is_ok())
     }
 
-    fn is_named(&self, id: BlobId) -> bool {
+    /// Whether there is a file, durable or not.
+    pub(crate) fn is_named(&self, id: BlobId) -> bool {
         let paths = [compressed_path(id), plain_path(id)];
         paths.iter().any(|path| self.disk.open(path, OpenMode::Read).is_ok())
     }

@@ -87,7 +87,7 @@ impl BlobService {
     }
 
     async fn put(&self, id: BlobId, file: Bytes) -> Result<Response, BlobError> {
-        let _permit = self.verifies.acquire().await.map_err(|_| BlobError::Closed)?;
+        let permit = self.verifies.acquire().await.map_err(|_| BlobError::Closed)?;
         let wrong = move |_| BlobError::WrongHash(id);
         let stored = Stored::from_memory(id, file.clone()).map_err(wrong)?;
         let sealed = compute(
@@ -101,7 +101,10 @@ impl BlobService {
                 Ok::<_, BlobError>(Sealed::memory(id, table, file))
             },
         );
-        self.store.put(&sealed.await??).await?;
+        let sealed = sealed.await??;
+        // Held any longer, it would limit how many puts share a sync.
+        drop(permit);
+        self.store.put(&sealed).await?;
         Ok(Response::Stored)
     }
 

@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use core_types::limits::{
     BLOB_BATCH_BYTES_MAX, BLOB_GRACE, BLOB_INLINE_BYTES_MAX, BLOB_JOURNAL_SEGMENT_BYTES, BLOB_JOURNAL_SEGMENTS,
     BLOB_RESERVE_BYTES, MESSAGE_MEMORY_BYTES_MAX,
@@ -16,7 +17,7 @@ use core_types::{BlobId, BlockingPool, Disk, Entropy};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 
-use crate::committer::{Append, Journal};
+use crate::committer::{Append, Appended, Journal};
 use crate::error::BlobError;
 use crate::files::{Files, Stored};
 use crate::flush::flush_all;
@@ -155,39 +156,59 @@ impl BlobStore {
         let id = sealed.id();
         self.0.journal.check()?;
         self.0.pins.pin(id).await;
-        if self.is_whole(id).await? {
-            return Ok(());
-        }
         match sealed.encoded() {
-            Encoded::Memory(file) if file.len() <= self.0.config.inline_bytes_max => {
-                let (done, answer) = oneshot::channel();
-                let append = Append {
-                    id,
-                    file: file.clone(),
-                    done,
-                };
-                self.0.appends.send(append).await.map_err(|_| BlobError::Closed)?;
-                answer.await.map_err(|_| BlobError::Closed)??;
-            }
-            encoded => {
-                let (files, stored, encoded) = (Arc::clone(&self.0.files), sealed.stored().clone(), encoded.clone());
-                let reserve = self.0.config.reserve_bytes;
-                let length = sealed.encoded_len();
-                let placed = run(&self.0.files.pool, move || {
-                    if files.disk.free_bytes()? < reserve {
-                        return Err(BlobError::Full);
-                    }
-                    let prepared = match &encoded {
-                        Encoded::Memory(_) => files.prepare(&stored)?,
-                        Encoded::TempFile(temp) => files.prepare_temp(&stored, &temp.0)?,
-                    };
-                    files.place(&[prepared])
-                });
-                self.0.journal.note(placed.await?)?;
-                self.0.health.added(1, length);
-            }
+            Encoded::Memory(file) if file.len() <= self.0.config.inline_bytes_max => self.put_small(id, file).await?,
+            _ if self.is_whole(id).await? => {}
+            _ => self.put_large(sealed).await?,
         }
         self.0.pins.pin(id).await;
+        Ok(())
+    }
+
+    async fn put_small(&self, id: BlobId, file: &Bytes) -> Result<(), BlobError> {
+        // Nearly every blob is new. The journal's writer finds that out in the job that writes the batch, which saves
+        // each put a job of its own. No segment is opened just for that.
+        let is_likely_new = self.0.journal.has_open_segment() && !self.is_in_journal(id);
+        if is_likely_new && self.append(id, file, true).await? == Appended::Durable {
+            return Ok(());
+        }
+        if !self.is_whole(id).await? {
+            self.append(id, file, false).await?;
+        }
+        Ok(())
+    }
+
+    async fn append(&self, id: BlobId, file: &Bytes, skip_if_filed: bool) -> Result<Appended, BlobError> {
+        let (done, answer) = oneshot::channel();
+        let append = Append {
+            id,
+            file: file.clone(),
+            skip_if_filed,
+            done,
+        };
+        self.0.appends.send(append).await.map_err(|_| BlobError::Closed)?;
+        answer.await.map_err(|_| BlobError::Closed)?
+    }
+
+    async fn put_large(&self, sealed: &Sealed) -> Result<(), BlobError> {
+        let (files, stored, encoded) = (
+            Arc::clone(&self.0.files),
+            sealed.stored().clone(),
+            sealed.encoded().clone(),
+        );
+        let reserve = self.0.config.reserve_bytes;
+        let placed = run(&self.0.files.pool, move || {
+            if files.disk.free_bytes()? < reserve {
+                return Err(BlobError::Full);
+            }
+            let prepared = match &encoded {
+                Encoded::Memory(_) => files.prepare(&stored)?,
+                Encoded::TempFile(temp) => files.prepare_temp(&stored, &temp.0)?,
+            };
+            files.place(&[prepared])
+        });
+        self.0.journal.note(placed.await?)?;
+        self.0.health.added(1, sealed.encoded_len());
         Ok(())
     }
 

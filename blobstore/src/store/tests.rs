@@ -346,6 +346,28 @@ async fn a_put_of_what_is_there_makes_no_second_copy() {
 }
 
 #[tokio::test]
+async fn a_filed_blob_is_verified_and_not_journaled_again_while_a_segment_is_open() {
+    let disk = FaultyDisk::new();
+    let store = open(&disk).await;
+    let raw = message(500, 1);
+    let id = put(&store, &raw).await.unwrap();
+    store.flush().await.unwrap();
+    store.0.filing.abort();
+    assert!(store.0.journal.has_open_segment());
+    disk.start_trace();
+    put(&store, &raw).await.unwrap();
+    assert!(disk.trace().iter().all(|call| matches!(call, DiskCall::SyncDir(_))));
+
+    let other = message(500, 2);
+    let (known, new) = tokio::join!(put(&store, &raw), put(&store, &other));
+    assert!(!store.is_in_journal(known.unwrap()) && store.is_in_journal(new.unwrap()));
+
+    disk.flip_bit(&compressed_path(id), 60, 1);
+    put(&store, &raw).await.unwrap();
+    assert!(get(&store, id).await.unwrap() == raw, "a wrong copy is replaced");
+}
+
+#[tokio::test]
 async fn a_large_blob_that_went_bad_is_replaced_by_the_next_put_of_the_same_bytes() {
     let disk = FaultyDisk::new();
     let store = open(&disk).await;
