@@ -17,7 +17,7 @@ use crate::error::BlobError;
 use crate::files::lock;
 
 /// Ends with when it was there.
-type Put = Shared<BoxFuture<'static, Result<Instant, BlobError>>>;
+pub(crate) type Put = Shared<BoxFuture<'static, Result<Instant, BlobError>>>;
 
 /// See the module. Clones are of the same message.
 #[derive(Clone, Default)]
@@ -25,27 +25,18 @@ pub(crate) struct Puts(Arc<Mutex<BTreeMap<NodeId, Put>>>);
 
 impl Puts {
     /// Makes the message durable on a node by `begin`, unless that is under way, or was done a moment ago.
-    pub(crate) async fn put(
-        &self,
-        node: NodeId,
-        begin: impl FnOnce() -> BoxFuture<'static, Result<(), BlobError>>,
-    ) -> Result<(), BlobError> {
-        let put = {
-            let mut puts = lock(&self.0);
-            match puts.get(&node) {
-                Some(known) if is_good(known) => known.clone(),
-                _ => {
-                    // It goes on when who asked first does not wait any more.
-                    let begun = begin();
-                    let task = tokio::spawn(async move { begun.await.map(|()| Instant::now()) });
-                    let put = async move { task.await.unwrap_or(Err(BlobError::Closed)) };
-                    let put = put.boxed().shared();
-                    puts.insert(node, put.clone());
-                    put
-                }
-            }
-        };
-        put.await.map(drop)
+    /// The put goes on whether or not the result is awaited.
+    pub(crate) fn put(&self, node: NodeId, begin: impl FnOnce() -> BoxFuture<'static, Result<(), BlobError>>) -> Put {
+        let mut puts = lock(&self.0);
+        if let Some(known) = puts.get(&node).filter(|known| is_good(known)) {
+            return known.clone();
+        }
+        let begun = begin();
+        let task = tokio::spawn(async move { begun.await.map(|()| Instant::now()) });
+        let put = async move { task.await.unwrap_or(Err(BlobError::Closed)) };
+        let put = put.boxed().shared();
+        puts.insert(node, put.clone());
+        put
     }
 }
 

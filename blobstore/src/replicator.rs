@@ -14,9 +14,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use core_types::limits::{BLOB_COPIES, BLOB_FETCH_FAR_TIMEOUT, BLOB_LOCAL_TIMEOUT, BLOB_PUT_TIMEOUT};
 use core_types::mutants::{self, Mutant};
 use core_types::{Entropy, GroupId, Incarnation, NodeId};
-use futures_util::FutureExt as _;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use state::command::Receipts;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 use transport::{Class, Rpc};
 
@@ -24,6 +24,7 @@ use crate::BlobStore;
 use crate::error::BlobError;
 use crate::fetch::ask;
 use crate::files::Stored;
+use crate::puts::Put;
 use crate::run::run;
 use crate::unresponsive::UnresponsiveVoters;
 use crate::wire::{Request, Response};
@@ -69,13 +70,13 @@ impl Replicator {
         // Some other put tries these already.
         let mut left_out: Vec<NodeId> = Vec::new();
         let mut under_way: BTreeSet<NodeId> = voters.iter().copied().collect();
-        let (sender, mut results) = mpsc::channel(voters.len().max(1));
+        let mut results = FuturesUnordered::new();
         for voter in voters {
             if silent.contains(voter) && !self.silent.begin_to_try(*voter) {
                 left_out.push(*voter);
                 under_way.remove(voter);
             } else {
-                self.put_aside(*voter, sealed, &sender);
+                results.push(self.put_aside(*voter, sealed));
             }
         }
         let (mut nodes, mut skipped) = (BTreeSet::new(), silent.clone());
@@ -89,13 +90,13 @@ impl Replicator {
                 // Without them it is refused: they have to be waited for, as if they had never been silent.
                 for voter in left_out.drain(..) {
                     under_way.insert(voter);
-                    self.put_aside(voter, sealed, &sender);
+                    results.push(self.put_aside(voter, sealed));
                 }
             }
             if under_way.is_empty() {
                 break;
             }
-            let Some((voter, result)) = results.recv().await else {
+            let Some((voter, result)) = results.next().await else {
                 break;
             };
             under_way.remove(&voter);
@@ -119,16 +120,23 @@ impl Replicator {
         })
     }
 
-    /// In a task of its own: it goes on when there are copies enough, and when the asker is gone.
-    fn put_aside(&self, voter: NodeId, sealed: &Sealed, results: &mpsc::Sender<(NodeId, Result<(), BlobError>)>) {
-        let (this, sealed, results) = (self.clone(), sealed.clone(), results.clone());
-        tokio::spawn(async move {
-            if mutants::is_planted(Mutant::ReceiptsNotChecked) && voter != this.rpc.node() {
-                let _ = results.send((voter, Ok(()))).await;
-            }
-            let result = this.put_on(voter, &sealed).await;
-            let _ = results.send((voter, result)).await;
-        });
+    /// Starts the puts that a [`Self::store`] within the next moment will wait for.
+    pub fn begin_store(&self, sealed: &Sealed, voters: &[NodeId]) {
+        let silent = self.silent.among(voters);
+        for voter in voters.iter().filter(|voter| !silent.contains(voter)) {
+            drop(self.begin_put(*voter, sealed));
+        }
+    }
+
+    /// The put goes on when there are copies enough, and when the asker is gone.
+    fn put_aside(
+        &self,
+        voter: NodeId,
+        sealed: &Sealed,
+    ) -> impl Future<Output = (NodeId, Result<(), BlobError>)> + use<> {
+        let is_assumed = mutants::is_planted(Mutant::ReceiptsNotChecked) && voter != self.rpc.node();
+        let put = self.begin_put(voter, sealed);
+        async move { (voter, if is_assumed { Ok(()) } else { put.await.map(drop) }) }
     }
 
     /// Makes a blob durable on one node.
@@ -136,11 +144,14 @@ impl Replicator {
     /// # Errors
     /// Why it is not known to be there.
     pub async fn put_on(&self, voter: NodeId, sealed: &Sealed) -> Result<(), BlobError> {
-        let begin = || {
+        self.begin_put(voter, sealed).await.map(drop)
+    }
+
+    fn begin_put(&self, voter: NodeId, sealed: &Sealed) -> Put {
+        sealed.puts().put(voter, || {
             let (this, sealed) = (self.clone(), sealed.apart());
             async move { this.put_apart(voter, &sealed).await }.boxed()
-        };
-        sealed.puts().put(voter, begin).await
+        })
     }
 
     async fn put_apart(&self, voter: NodeId, sealed: &Sealed) -> Result<(), BlobError> {
