@@ -5,7 +5,7 @@
 //!
 //! Not here: other nodes (see `replicator`), which blobs are wanted.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,10 +16,11 @@ use core_types::limits::{
 use core_types::{BlobId, BlockingPool, Disk, Entropy};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
+use tokio::time::Instant;
 
 use crate::committer::{Append, Appended, Journal};
 use crate::error::BlobError;
-use crate::files::{Files, Stored};
+use crate::files::{Files, Stored, lock};
 use crate::flush::flush_all;
 use crate::health::{BlobStatus, CorruptHook, Health};
 use crate::pins::Pins;
@@ -46,6 +47,8 @@ pub struct BlobConfig {
     pub reserve_bytes: u64,
     /// How long a put protects a blob, and how long an unreferenced one stays.
     pub grace: Duration,
+    /// How long [`BlobStore::has_free`] relies on a measurement that showed ample space.
+    pub free_space_age_max: Duration,
 }
 
 impl Default for BlobConfig {
@@ -59,6 +62,7 @@ impl Default for BlobConfig {
             batch_bytes_max: BLOB_BATCH_BYTES_MAX,
             reserve_bytes: BLOB_RESERVE_BYTES,
             grace: BLOB_GRACE,
+            free_space_age_max: Duration::from_secs(1),
         }
     }
 }
@@ -75,6 +79,8 @@ struct Inner {
     health: Arc<Health>,
     config: BlobConfig,
     filing: AbortHandle,
+    /// The latest measurement, in octets.
+    free_space: Mutex<Option<(Instant, u64)>>,
 }
 
 impl Drop for Inner {
@@ -133,6 +139,7 @@ impl BlobStore {
             health,
             config,
             filing,
+            free_space: Mutex::default(),
         })))
     }
 
@@ -212,13 +219,23 @@ impl BlobStore {
         Ok(())
     }
 
-    /// Octets that are free on the disk, those that are left free included.
+    /// Whether so many octets are free on the disk, those that are left free included. A disk that is nearly full is
+    /// measured each time. Puts check for themselves.
     ///
     /// # Errors
     /// Errors of the disk.
-    pub async fn free_bytes(&self) -> Result<u64, BlobError> {
-        let files = Arc::clone(&self.0.files);
-        Ok(run(self.pool(), move || files.disk.free_bytes()).await??)
+    pub async fn has_free(&self, bytes: u64) -> Result<bool, BlobError> {
+        let known = *lock(&self.0.free_space);
+        if let Some((measured, free)) = known
+            && measured.elapsed() < self.0.config.free_space_age_max
+            && free >= bytes.saturating_add(AMPLE_BYTES)
+        {
+            return Ok(true);
+        }
+        let (files, measured) = (Arc::clone(&self.0.files), Instant::now());
+        let free = run(self.pool(), move || files.disk.free_bytes()).await??;
+        *lock(&self.0.free_space) = Some((measured, free));
+        Ok(free >= bytes)
     }
 
     /// Whether a blob is here, without looking into it.
@@ -415,6 +432,8 @@ impl BlobStore {
     }
 }
 
+/// Free space beyond what is asked for that counts as ample: more than a node writes while a measurement is relied on.
+const AMPLE_BYTES: u64 = 1024 * 1024 * 1024;
 const APPENDS_WAITING_MAX: usize = 1024;
 /// What a segment and a record take besides the payload, rounded up.
 const RECORD_OVERHEAD_BYTES: usize = 8192;

@@ -428,6 +428,21 @@ async fn a_full_disk_refuses_puts_and_takes_them_again_when_there_is_space() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn free_space_is_measured_each_time_unless_it_was_ample_a_moment_ago() {
+    let disk = FaultyDisk::new();
+    let store = open(&disk).await;
+    assert!(store.has_free(1000).await.unwrap());
+    disk.set_capacity(Some(0));
+    assert!(store.has_free(1000).await.unwrap());
+    tokio::time::sleep(config().free_space_age_max).await;
+    assert!(!store.has_free(1000).await.unwrap());
+    disk.set_capacity(Some(AMPLE_BYTES));
+    assert!(store.has_free(1000).await.unwrap());
+    disk.set_capacity(Some(0));
+    assert!(!store.has_free(1000).await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_journal_without_room_waits_for_its_files() {
     let disk = FaultyDisk::new();
     let store = open(&disk).await;

@@ -36,14 +36,19 @@ pub struct Ingested {
 }
 
 impl MailStore {
-    /// Whether this node has room for a message of so many octets: what a front end asks before the client sends it. A look
-    /// at the disk each time, so that mail is taken again as soon as there is room.
+    /// Whether this node has room for a message of so many octets: what a front end asks before the client sends it. Mail
+    /// is taken again as soon as there is room.
     ///
     /// # Errors
     /// [`StoreError::Full`]; [`StoreError::Internal`].
     pub async fn check_room(&self, bytes: u64) -> Result<(), StoreError> {
         // Below the reserve the groups that this node leads would refuse the op after the client has sent everything.
-        if self.inner.blobs.free_bytes().await? < bytes.saturating_add(PROPOSE_RESERVE_BYTES) {
+        if !self
+            .inner
+            .blobs
+            .has_free(bytes.saturating_add(PROPOSE_RESERVE_BYTES))
+            .await?
+        {
             return Err(StoreError::Full);
         }
         Ok(())

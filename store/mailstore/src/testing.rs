@@ -299,7 +299,12 @@ impl TestStore {
 
 async fn open_blobs(disk: &FaultyDisk, entropy: &Arc<dyn Entropy>) -> BlobStore {
     let disk = Arc::new(disk.clone());
-    BlobStore::open(BlobConfig::default(), disk, Arc::new(InlinePool), Arc::clone(entropy))
+    let config = BlobConfig {
+        // Tests fill the disk in no time.
+        free_space_age_max: std::time::Duration::ZERO,
+        ..BlobConfig::default()
+    };
+    BlobStore::open(config, disk, Arc::new(InlinePool), Arc::clone(entropy))
         .await
         .expect("the blob store opens")
 }
