@@ -360,9 +360,9 @@ thread_local! {
 /// Decompresses into exactly `raw_len` octets; whatever the bytes announce, no more memory is used.
 fn decompress(encoded: &[u8], raw_len: usize) -> Result<Vec<u8>, BlobError> {
     let refused = |error: std::io::Error| BlobError::Malformed(format!("zstd: {error}"));
-    let mut raw = vec![0; raw_len];
+    let mut raw = Vec::with_capacity(raw_len);
     let length = DECOMPRESSOR
-        .with_borrow_mut(|decompressor| decompressor.decompress_to_buffer(encoded, raw.as_mut_slice()))
+        .with_borrow_mut(|decompressor| decompressor.decompress_to_buffer(encoded, &mut raw))
         .map_err(refused)?;
     if length == raw_len {
         Ok(raw)

@@ -15,8 +15,8 @@ use futures_util::Stream;
 use crate::BlobStore;
 use crate::error::BlobError;
 use crate::fetch::RemoteBlob;
-use crate::files::{Stored, lock};
-use crate::run::run;
+use crate::files::{Source, Stored, lock};
+use crate::run::{compute, run};
 use crate::writer::Encoded;
 
 /// An open blob. Clones share the last frame that was read.
@@ -131,7 +131,10 @@ impl BlobReader {
             Origin::Remote(remote) => remote.frame(index).await?,
             Origin::Local { store, stored, .. } => {
                 let job = stored.clone();
-                let frame = run(store.pool(), move || job.frame(index)).await?;
+                let frame = match stored.source {
+                    Source::Memory(_) => compute(store.pool(), self.len, move || job.frame(index)).await?,
+                    Source::File(_) => run(store.pool(), move || job.frame(index)).await?,
+                };
                 if matches!(frame, Err(BlobError::Corrupt(_))) {
                     store.quarantine_if_corrupt(self.id).await?;
                 }

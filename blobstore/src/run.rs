@@ -15,12 +15,20 @@ pub async fn run<T: Send + 'static>(
     pool: &Arc<dyn BlockingPool>,
     job: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, BlobError> {
+    start(pool, job).await
+}
+
+/// As [`run`], but the job starts before its result is awaited.
+pub(crate) fn start<T: Send + 'static, Job: FnOnce() -> T + Send + 'static>(
+    pool: &Arc<dyn BlockingPool>,
+    job: Job,
+) -> impl Future<Output = Result<T, BlobError>> + Send + use<T, Job> {
     let (sender, receiver) = oneshot::channel();
     pool.execute(Box::new(move || {
         // Nobody waits any more: the job's own effects are all that it was for.
         let _ = sender.send(job());
     }));
-    receiver.await.map_err(|_| BlobError::Closed)
+    async move { receiver.await.map_err(|_| BlobError::Closed) }
 }
 
 /// Runs a job that only computes, on `bytes` bytes. A small one runs in place, which is cheaper than two thread switches.

@@ -25,7 +25,7 @@ use crate::flush::flush_all;
 use crate::health::{BlobStatus, CorruptHook, Health};
 use crate::pins::Pins;
 use crate::reader::BlobReader;
-use crate::run::run;
+use crate::run::{run, start};
 use crate::writer::{BlobWriter, Encoded, Sealed};
 
 /// What can be chosen; the default is for production.
@@ -274,8 +274,8 @@ impl BlobStore {
     }
 
     /// Reads and verifies blobs of one frame, all in one job of the pool. `None` for any other, and for one that is
-    /// missing or fails: [`BlobStore::open_blob`] tells why.
-    pub async fn read_small(&self, ids: Vec<BlobId>) -> Vec<Option<bytes::Bytes>> {
+    /// missing or fails: [`BlobStore::open_blob`] tells why. The job starts before its result is awaited.
+    pub fn read_small(&self, ids: Vec<BlobId>) -> impl Future<Output = Vec<Option<Bytes>>> + Send + use<> {
         let (files, journal) = (Arc::clone(&self.0.files), Arc::clone(&self.0.journal));
         let count = ids.len();
         let read = move |id: BlobId| {
@@ -285,8 +285,8 @@ impl BlobStore {
             };
             (stored.table.frames.len() == 1).then(|| stored.frame(0).ok())?
         };
-        let blobs = run(self.pool(), move || ids.into_iter().map(read).collect()).await;
-        blobs.unwrap_or_else(|_| vec![None; count])
+        let blobs = start(self.pool(), move || ids.into_iter().map(read).collect());
+        async move { blobs.await.unwrap_or_else(|_| vec![None; count]) }
     }
 
     /// Verifies a blob's file to the last octet; octets of its frames on disk. A wrong one is quarantined.

@@ -1,15 +1,15 @@
-//! Reading a run of messages: structures and small blobs in batches, the next batch of blobs while one is used.
+//! Reading a run of messages: structures and small blobs in batches, the next batches of blobs while one is used.
 //!
 //! Whatever a batch lacks is read by itself, which also finds the error, repairs and asks other nodes.
-//! Memory: [`BATCH_MESSAGES_MAX`] structures, and twice [`BATCH_BYTES_MAX`].
+//! Memory: [`BATCH_MESSAGES_MAX`] structures, and three times [`BATCH_BYTES_MAX`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use mime::Structure;
 use state::rows::MessageRow;
-use tokio::task::JoinHandle;
 
 use crate::{AccountMail, MessageBytes, StoreError};
 
@@ -17,6 +17,8 @@ use crate::{AccountMail, MessageBytes, StoreError};
 const BATCH_MESSAGES_MAX: usize = 32;
 /// Octets of the blobs of one batch. A larger message is streamed.
 const BATCH_BYTES_MAX: u64 = 512 * 1024;
+/// Batches that are read while one is used. Verifying a message takes longer than sending it.
+const BATCHES_AHEAD: usize = 2;
 
 /// The blobs of a batch, as far as they could be read.
 type Blobs = Vec<Option<Bytes>>;
@@ -27,7 +29,7 @@ pub struct ReadAhead<'a> {
     rows: &'a [MessageRow],
     structures: BTreeMap<usize, Option<Vec<u8>>>,
     blobs: BTreeMap<usize, Option<Bytes>>,
-    next: Option<(Range<usize>, JoinHandle<Blobs>)>,
+    next: VecDeque<(Range<usize>, BoxFuture<'static, Blobs>)>,
 }
 
 impl<'a> ReadAhead<'a> {
@@ -39,7 +41,7 @@ impl<'a> ReadAhead<'a> {
             rows,
             structures: BTreeMap::new(),
             blobs: BTreeMap::new(),
-            next: None,
+            next: VecDeque::new(),
         }
     }
 
@@ -83,18 +85,20 @@ impl<'a> ReadAhead<'a> {
 
     async fn read_blobs(&mut self, index: usize) {
         self.blobs.clear();
-        let (batch, blobs) = match self.next.take().filter(|(batch, _)| batch.contains(&index)) {
-            Some((batch, task)) => (batch, task.await.unwrap_or_default()),
-            None => {
-                let batch = self.batch_from(index);
-                (batch.clone(), self.read(batch).await)
-            }
-        };
-        let next = self.batch_from(batch.end);
-        if !next.is_empty() {
-            self.next = Some((next.clone(), tokio::spawn(self.read(next))));
+        self.next.retain(|(batch, _)| batch.end > index);
+        if !self.next.front().is_some_and(|(batch, _)| batch.contains(&index)) {
+            self.next.clear();
         }
-        self.blobs = batch.zip(blobs).collect();
+        while self.next.len() <= BATCHES_AHEAD {
+            let batch = self.batch_from(self.next.back().map_or(index, |(last, _)| last.end));
+            if batch.is_empty() {
+                break;
+            }
+            self.next.push_back((batch.clone(), Box::pin(self.read(batch))));
+        }
+        if let Some((batch, blobs)) = self.next.pop_front() {
+            self.blobs = batch.zip(blobs.await).collect();
+        }
     }
 
     fn batch_from(&self, start: usize) -> Range<usize> {
@@ -109,8 +113,7 @@ impl<'a> ReadAhead<'a> {
     fn read(&self, batch: Range<usize>) -> impl Future<Output = Blobs> + Send + use<> {
         let rows = self.rows.get(batch).unwrap_or_default();
         let ids: Vec<_> = rows.iter().map(|row| row.blob).collect();
-        let blobs = self.mail.store().blobs().clone();
-        async move { blobs.read_small(ids).await }
+        self.mail.store().blobs().read_small(ids)
     }
 
     fn split_at(&self, index: usize) -> Result<(&'a MessageRow, &'a [MessageRow]), StoreError> {
