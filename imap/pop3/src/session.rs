@@ -1,7 +1,8 @@
 //! One connection: carries out what the machine asks for.
 //!
-//! Invariants: one task; answers in the order of the commands; nothing is deleted but by [`Action::Commit`]; a message
-//! is in memory only piece by piece; what an idle session holds is its maildrop's list and a few KiB.
+//! Invariants: answers in the order of the commands; nothing is deleted but by [`Action::Commit`]; a large
+//! message is in memory only piece by piece; what an idle session holds is its maildrop's list, a few KiB, and at most one
+//! small message that was read ahead.
 //!
 //! Not here: what is answered to which command ([`crate::proto`]).
 
@@ -17,7 +18,7 @@ use listener::{BoxStream, Connection, Output, OutputError, Permit, ServerTls, Sh
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
-use self::maildrop::{MaildropSource, OpenMessage, PIECE_BYTES};
+use self::maildrop::{MaildropSource, OpenMessage};
 use crate::Context;
 use crate::proto::{Action, Config, Input, Machine, MessageEncoder, Password, Refusal, Tls, Verdict};
 use crate::refusal;
@@ -286,10 +287,11 @@ impl Session {
     }
 
     async fn open_message(&mut self, index: usize) -> Result<Verdict, Refusal> {
-        let (Some(maildrop), Some(guid)) = (&self.maildrop, self.machine.guid(index)) else {
+        let (Some(maildrop), Some(guid)) = (&mut self.maildrop, self.machine.guid(index)) else {
             return Err(Refusal::Temporary);
         };
-        self.message = Some(maildrop.open_message(guid).await?);
+        let next = self.machine.guid(index.saturating_add(1));
+        self.message = Some(maildrop.open_message(guid, next).await?);
         Ok(Verdict::Accepted)
     }
 
@@ -298,7 +300,7 @@ impl Session {
         let Some(mut message) = self.message.take() else {
             return Ok(Step::verdict(Err(Refusal::Temporary)));
         };
-        let mut encoded = Vec::with_capacity(PIECE_BYTES);
+        let mut encoded = Vec::new();
         while !encoder.is_done() {
             let piece = match message.next().await {
                 Ok(Some(piece)) => piece,

@@ -528,6 +528,33 @@ async fn a_message_whose_bytes_are_lost_is_refused_and_the_session_goes_on() {
     assert_eq!(client.quit().await, "+OK\r\n");
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_next_message_is_read_ahead_and_served_only_if_asked_for_and_not_deleted() {
+    let (test, context) = store(1).await;
+    let message = |number: u32| format!("Subject: {number}\r\n\r\n").into_bytes();
+    for number in 1..=5 {
+        test.deliver(&test.accounts[0], &message(number)).await;
+    }
+    let mut client = Client::logged_in(&context, 1).await;
+    let mut other = Client::logged_in(&context, 1).await;
+    for number in [1, 3, 4] {
+        assert!(client.ask(&format!("RETR {number}")).await.starts_with("+OK"));
+        assert_eq!(client.message().await, message(number));
+    }
+    other.ask("DELE 5").await;
+    other.quit().await;
+    assert!(client.ask("RETR 5").await.starts_with("-ERR the message was deleted"));
+    client.ask("RETR 1").await;
+    client.message().await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    test.disk
+        .paths()
+        .iter()
+        .for_each(|path| test.disk.make_unreadable(path));
+    assert!(client.ask("RETR 2").await.starts_with("+OK"));
+    assert_eq!(client.message().await, message(2));
+}
+
 #[tokio::test]
 async fn sessions_of_one_account_do_not_shut_each_other_out() {
     let (_test, context) = store_with(2).await;

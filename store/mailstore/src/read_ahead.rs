@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
+use core_types::MessageGuid;
 use futures_util::future::BoxFuture;
 use mime::Structure;
 use state::rows::MessageRow;
@@ -19,6 +20,22 @@ const BATCH_MESSAGES_MAX: usize = 32;
 const BATCH_BYTES_MAX: u64 = 512 * 1024;
 /// Batches that are read while one is used. Verifying a message takes longer than sending it.
 const BATCHES_AHEAD: usize = 2;
+
+/// The size of a message that is read before any command names it. An idle session may hold that much.
+const UNASKED_BYTES_MAX: u64 = 128 * 1024;
+
+impl AccountMail {
+    /// Reads a message that a client will probably ask for next. `None` unless it is small and readable on this node.
+    pub async fn read_ahead(&self, guid: MessageGuid) -> Option<MessageBytes> {
+        if !self.is_local() {
+            return None;
+        }
+        let row = self.read(|reader| reader.message_by_guid(self.account().id, guid));
+        let (_, row) = row.await.ok()?.filter(|(_, row)| row.size <= UNASKED_BYTES_MAX)?;
+        let mut blobs = self.store().blobs().read_small(vec![row.blob]).await;
+        blobs.pop()?.map(MessageBytes::in_memory)
+    }
+}
 
 /// The blobs of a batch, as far as they could be read.
 type Blobs = Vec<Option<Bytes>>;

@@ -46,6 +46,9 @@ impl MessageEncoder {
 
     /// Encodes the next octets of the stored message. Those behind the last wanted line are dropped.
     pub fn encode(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
+        if self.lines.is_none() {
+            return self.encode_all(bytes, out);
+        }
         for line in bytes.split_inclusive(|byte| *byte == b'\n') {
             if self.is_done() {
                 return;
@@ -54,11 +57,7 @@ impl MessageEncoder {
                 out.push(b'.');
             }
             out.extend_from_slice(line);
-            self.last = match *line {
-                [.., before, last] => [before, last],
-                [last] => [self.last[1], last],
-                [] => self.last,
-            };
+            self.note_sent(line);
             let ended = line.ends_with(b"\n");
             let content = line.strip_suffix(b"\n").unwrap_or(line);
             self.line_is_blank = self.line_is_blank && (content.is_empty() || (content == b"\r" && self.line_start));
@@ -67,6 +66,31 @@ impl MessageEncoder {
                 self.end_line();
             }
         }
+    }
+
+    /// Where no lines are counted, only those that begin with a dot are looked at.
+    fn encode_all(&mut self, bytes: &[u8], out: &mut Vec<u8>) {
+        out.reserve(bytes.len());
+        if self.last[1] == b'\n' && bytes.starts_with(b".") {
+            out.push(b'.');
+        }
+        let mut rest = bytes;
+        while let Some(line_end) = memchr::memmem::find(rest, b"\n.") {
+            let lines;
+            (lines, rest) = rest.split_at(line_end + 1);
+            out.extend_from_slice(lines);
+            out.push(b'.');
+        }
+        out.extend_from_slice(rest);
+        self.note_sent(bytes);
+    }
+
+    fn note_sent(&mut self, bytes: &[u8]) {
+        self.last = match *bytes {
+            [.., before, last] => [before, last],
+            [last] => [self.last[1], last],
+            [] => self.last,
+        };
     }
 
     fn end_line(&mut self) {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use core_types::{MailboxGuid, MailboxName, MessageGuid, Uid};
 use directory::Account;
 use mailstore::{AccountMail, MessageBytes, StoreError};
+use tokio::task::JoinHandle;
 
 use crate::Context;
 use crate::context::Admitted;
@@ -16,6 +17,8 @@ use crate::refusal::of_store;
 pub(super) struct MaildropSource {
     mail: AccountMail,
     inbox: MailboxGuid,
+    /// The message after the last one that was opened. It is read while the client takes that one.
+    next: Option<(MessageGuid, JoinHandle<Option<MessageBytes>>)>,
     /// Counts the session.
     _admitted: Admitted,
 }
@@ -39,6 +42,7 @@ impl MaildropSource {
                 Self {
                     mail,
                     inbox,
+                    next: None,
                     _admitted: admitted,
                 },
                 entries,
@@ -51,13 +55,25 @@ impl MaildropSource {
         }
     }
 
-    /// Opens a message, wherever in the account it is by now.
-    pub(super) async fn open_message(&self, guid: MessageGuid) -> Result<OpenMessage, Refusal> {
+    /// Opens a message, wherever in the account it is by now, and begins to read `next`.
+    pub(super) async fn open_message(
+        &mut self,
+        guid: MessageGuid,
+        next: Option<MessageGuid>,
+    ) -> Result<OpenMessage, Refusal> {
+        let ahead = self.next.take().filter(|(expected, _)| *expected == guid);
         let opened = async {
             let Some((_, row)) = self.mail.message_by_guid(guid).await? else {
                 return Ok(None);
             };
-            let bytes = self.mail.open(&row).await?;
+            let ahead = match ahead {
+                Some((_, task)) => task.await.ok().flatten(),
+                None => None,
+            };
+            let bytes = match ahead {
+                Some(bytes) => bytes,
+                None => self.mail.open(&row).await?,
+            };
             let first = bytes.read(0..PIECE_BYTES as u64).await?;
             let message = OpenMessage {
                 bytes,
@@ -66,7 +82,12 @@ impl MaildropSource {
             };
             Ok(Some(message))
         };
-        match opened.await {
+        let opened = opened.await;
+        self.next = next.map(|guid| {
+            let mail = self.mail.clone();
+            (guid, tokio::spawn(async move { mail.read_ahead(guid).await }))
+        });
+        match opened {
             Ok(message) => message.ok_or(Refusal::Gone),
             Err(error) => Err(logged(guid, &error)),
         }
@@ -155,7 +176,7 @@ fn logged(guid: MessageGuid, error: &StoreError) -> Refusal {
 }
 
 /// Octets of a message that are read, encoded and written at once.
-pub(super) const PIECE_BYTES: usize = 64 * 1024;
+const PIECE_BYTES: usize = 64 * 1024;
 /// Rows that are read at once.
 const PAGE_MESSAGES: usize = 1000;
 /// How often the INBOX is read before the client is asked to come back.
