@@ -1,12 +1,14 @@
 //! APPEND (RFC 3501 6.3.11), with APPENDUID (RFC 4315 3). The message goes to the blob store as it comes in.
 //!
-//! What can be refused is refused before the client sends its message. A message that does not come to its end leaves
-//! nothing behind. A bare LF is stored as CRLF; every other octet is stored as it is.
+//! What can be refused is refused before the client sends its message. A client that does not wait for that (RFC 7888) has
+//! the mailbox of a small message looked up afterwards, while the blob is replicated. A message that does not come to its
+//! end leaves nothing behind. A bare LF is stored as CRLF; every other octet is stored as it is.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
-use core_types::limits::{SMTP_DATA_RATE_MIN, SMTP_DATA_RATE_WINDOW};
-use core_types::{Flags, MailboxGuid, UnixMillis};
+use core_types::limits::{MESSAGE_MEMORY_BYTES_MAX, SMTP_DATA_RATE_MIN, SMTP_DATA_RATE_WINDOW};
+use core_types::{Flags, MailboxGuid, MailboxName, UnixMillis};
 use imap_proto::command::Append;
 use imap_proto::date::DateTime;
 use imap_proto::{Code, Refusal, Status, Tag};
@@ -23,13 +25,20 @@ use crate::store::TOO_MANY_KEYWORDS;
 pub(crate) struct Appending {
     tag: Tag,
     mail: AccountMail,
-    mailbox: MailboxGuid,
+    target: Target,
     flags: Flags,
     date: Option<UnixMillis>,
     ingest: Ingest,
     /// Whether the last octet so far is CR.
     after_cr: bool,
     pub(crate) pace: Pace,
+}
+
+/// The mailbox of an APPEND.
+enum Target {
+    Checked(MailboxGuid),
+    /// With the announced size.
+    Unchecked(MailboxName, u64),
 }
 
 /// How fast a message comes in. Only the time in which we wait for the client counts.
@@ -85,16 +94,18 @@ impl Session {
             flags,
             date,
             size,
+            sync,
             ..
         } = append;
         let mail = self.mail()?;
         if size == 0 {
             return Err(Answer::no(Code::Cannot, "A message without any octet").into());
         }
-        let row = self.target(&mailbox).await?;
-        if !mail.has_room_for(size).await? {
-            return Err(Answer::no(Code::OverQuota, "Over quota").into());
-        }
+        let target = if sync || size > MESSAGE_MEMORY_BYTES_MAX as u64 {
+            Target::Checked(self.check_target(&mail, &mailbox, size).await?)
+        } else {
+            Target::Unchecked(mailbox, size)
+        };
         if !flags.fit_one_message() {
             return Err(Answer::no(Code::Limit, TOO_MANY_KEYWORDS).into());
         }
@@ -104,13 +115,27 @@ impl Session {
         Ok(Appending {
             tag,
             mail,
-            mailbox: row.guid,
+            target,
             flags,
             date: date.map(unix_millis),
             ingest,
             after_cr: false,
             pace: Pace::default(),
         })
+    }
+
+    /// The mailbox of this name, if the account has room for `size` octets. Waits for a read barrier.
+    async fn check_target(
+        &mut self,
+        mail: &AccountMail,
+        name: &MailboxName,
+        size: u64,
+    ) -> Result<MailboxGuid, Failure> {
+        let row = self.target(name).await?;
+        if !mail.has_room_for(size).await? {
+            return Err(Answer::no(Code::OverQuota, "Over quota").into());
+        }
+        Ok(row.guid)
     }
 
     pub(crate) async fn append_octets(&mut self, octets: &[u8]) -> Result<(), End> {
@@ -145,11 +170,18 @@ impl Session {
         let message = self.context.mail.finish_ingest(appending.ingest).await?;
         let Appending {
             mail,
-            mailbox,
+            target,
             flags,
             date,
             ..
         } = appending;
+        let mailbox = match target {
+            Target::Checked(mailbox) => mailbox,
+            Target::Unchecked(name, size) => {
+                mail.begin_append(&name, &message).await;
+                self.check_target(&mail, &name, size).await?
+            }
+        };
         let placed = mail.append(mailbox, &message, flags, date).await?;
         if let Ok((_, _, selected)) = self.selected()
             && selected.guid == mailbox
@@ -182,7 +214,15 @@ impl Session {
 }
 
 /// The next piece of a message with a CR before each bare LF (RFC 3501 6.3.11, RFC 5322 2.3).
-fn with_crlf(octets: &[u8], after_cr: &mut bool) -> Vec<u8> {
+fn with_crlf<'a>(octets: &'a [u8], after_cr: &mut bool) -> Cow<'a, [u8]> {
+    let ends_with_cr = |end: usize| {
+        end.checked_sub(1)
+            .map_or(*after_cr, |last| octets.get(last) == Some(&b'\r'))
+    };
+    if memchr::memchr_iter(b'\n', octets).all(ends_with_cr) {
+        *after_cr = ends_with_cr(octets.len());
+        return Cow::Borrowed(octets);
+    }
     let mut stored = Vec::with_capacity(octets.len());
     for line in octets.split_inclusive(|&octet| octet == b'\n') {
         match line {
@@ -196,7 +236,7 @@ fn with_crlf(octets: &[u8], after_cr: &mut bool) -> Vec<u8> {
         }
         *after_cr = line.ends_with(b"\r");
     }
-    stored
+    Cow::Owned(stored)
 }
 
 /// Times before 1970 cannot be stored.
@@ -216,7 +256,9 @@ mod tests {
         for size in 1..12 {
             let mut after_cr = false;
             let pieces = b"\na\r\n\nb\rc\n\r\r\nd\r".chunks(size);
-            let stored: Vec<u8> = pieces.flat_map(|piece| with_crlf(piece, &mut after_cr)).collect();
+            let stored: Vec<u8> = pieces
+                .flat_map(|piece| with_crlf(piece, &mut after_cr).into_owned())
+                .collect();
             assert_eq!(stored, b"\r\na\r\n\r\nb\rc\r\n\r\r\nd\r", "{size}");
         }
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use consensus::ProposeError;
 use core_types::limits::SMTP_RECIPIENTS_MAX;
-use core_types::{AccountId, Address, EmailId, Flags, GroupId, MessageGuid, NodeId, QueueId, UnixMillis};
+use core_types::{AccountId, Address, EmailId, Flags, GroupId, MailboxName, MessageGuid, NodeId, QueueId, UnixMillis};
 use directory::Account;
 use state::command::{Delivery, DeliveryTarget, NewMessage, Receipts};
 use state::outcome::Placed;
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::enqueue::Waiting;
 use crate::plan::Plans;
 use crate::remote::Redirects;
-use crate::{GROUP_TIMEOUT, Ingested, MailStore, StoreError};
+use crate::{AccountMail, GROUP_TIMEOUT, Ingested, MailStore, StoreError};
 
 /// One accepted recipient of a transaction.
 #[derive(Clone, Debug)]
@@ -339,6 +339,30 @@ impl MailStore {
             .store(&message.sealed, group, membership.incarnation, membership.index, voters)
             .await?;
         Ok(receipts)
+    }
+}
+
+impl AccountMail {
+    /// Begins to replicate a small message that is about to be appended, without waiting. Does nothing unless the replica
+    /// here, which may be behind, has the mailbox and room in the quota: a refused message is to leave no blob.
+    pub async fn begin_append(&self, name: &MailboxName, message: &Ingested) {
+        if !self.is_local() || self.check_writable().is_err() {
+            return;
+        }
+        let account = self.account().id;
+        let is_likely = self.read(|reader| {
+            let limit = reader
+                .quota(account)?
+                .and_then(|quota| Some((quota.used_bytes, quota.limit_bytes?)));
+            let fits = limit.is_none_or(|(used, limit)| used.saturating_add(message.size()) <= limit);
+            Ok(fits && reader.mailbox_by_name(account, name)?.is_some())
+        });
+        let inner = &self.store().inner;
+        if is_likely.await.unwrap_or(false)
+            && let Ok(membership) = inner.groups.membership(self.group())
+        {
+            inner.replicator.begin_store(&message.sealed, &membership.voters);
+        }
     }
 }
 

@@ -39,6 +39,23 @@ async fn what_is_delivered_is_read_byte_for_byte() {
     assert_eq!(structure.envelope().unwrap().subject.as_deref(), Some(&b"hello"[..]));
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_append_is_replicated_early_only_if_it_will_probably_be_accepted() {
+    let test = TestStore::new(1).await;
+    let small = test.add_account("small@example.test", Some(10)).await;
+    let message = test.ingest(MESSAGE).await;
+    for (account, name, is_stored) in [
+        (&small, "INBOX", false),
+        (&test.accounts[0], "Missing", false),
+        (&test.accounts[0], "Sent", true),
+    ] {
+        let name = MailboxName::parse(name).unwrap();
+        test.store.account(account).begin_append(&name, &message).await;
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        assert_eq!(test.store.blobs().has(message.blob()).await.unwrap(), is_stored);
+    }
+}
+
 #[tokio::test]
 async fn a_message_damaged_here_while_it_is_read_is_read_on_from_another_node() {
     let test = TestStore::with_peer(1).await;
