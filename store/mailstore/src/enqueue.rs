@@ -8,6 +8,7 @@
 //! groups would send them twice, or report twice to their sender. An entry for another domain waits there for that same group.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::limits::{
@@ -60,6 +61,22 @@ struct NotQueued {
 impl From<StoreError> for NotQueued {
     fn from(error: StoreError) -> Self {
         Self { error, doubted: None }
+    }
+}
+
+/// When each group last took a message from this node into its queue.
+#[derive(Default)]
+pub(crate) struct LastEnqueued(Mutex<BTreeMap<GroupId, Instant>>);
+
+impl LastEnqueued {
+    fn note(&self, group: GroupId) {
+        let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        groups.insert(group, Instant::now());
+    }
+
+    fn is_recent(&self, group: GroupId) -> bool {
+        let groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        groups.get(&group).is_some_and(|at| at.elapsed() < QUORUM_ASSUMED_FOR)
     }
 }
 
@@ -315,6 +332,9 @@ impl MailStore {
             let left = until.saturating_duration_since(Instant::now());
             let asked = asked.unwrap_or_default().iter();
             let asked = asked.filter(|group| took_none != Some(**group)).map(|group| async {
+                if self.inner.last_enqueued.is_recent(*group) {
+                    return Ok(*group);
+                }
                 let answer = self.inner.groups.read_barrier(*group, left).await;
                 answer.map(|()| *group)
             });
@@ -328,7 +348,10 @@ impl MailStore {
                     }
                 };
                 match self.enqueue_in(group, message, entries, false).await {
-                    Ok(()) => return Ok(()),
+                    Ok(()) => {
+                        self.inner.last_enqueued.note(group);
+                        return Ok(());
+                    }
                     Err(error @ StoreError::Unknown) => {
                         let doubted = Some(group);
                         return Err(NotQueued { error, doubted });
@@ -479,3 +502,6 @@ const STEP_BYTES_MAX: usize = ENTRY_BYTES_MAX as usize - 2 * STRUCTURE_BYTES_MAX
 const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long the first group is asked alone whether it has a majority.
 const FIRST_GROUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long after a commit a group is not asked whether it has a quorum. If it has lost it since, the message may be
+/// spooled, as when the quorum is lost right after the question.
+const QUORUM_ASSUMED_FOR: Duration = Duration::from_millis(100);

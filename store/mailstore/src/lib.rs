@@ -79,6 +79,7 @@ struct Inner {
     watchers: Arc<watch::Watchers>,
     cache: Arc<cache::Cache>,
     counted_here: submission::LocalCounts,
+    last_enqueued: enqueue::LastEnqueued,
     /// Groups without a replica here.
     asking: remote::RemotePeers,
     listening: remote::Subscriptions,
@@ -156,6 +157,7 @@ impl MailStore {
             intake: Intake::default(),
             planner: RwLock::default(),
             counted_here: submission::LocalCounts::default(),
+            last_enqueued: enqueue::LastEnqueued::default(),
             asking: remote::RemotePeers::default(),
             listening: remote::Subscriptions::default(),
             structures: remote::Structures::default(),
