@@ -120,10 +120,7 @@ impl ContentReader {
                 (At::Text, b'\r') => self.at = At::Cr { in_text: true },
                 (At::LineStart(_) | At::Text, b'\n') => self.end_line(Break::Lf, out),
                 (At::LineStart(_) | At::Text, _) => {
-                    let end = input
-                        .iter()
-                        .position(|byte| matches!(byte, b'\r' | b'\n'))
-                        .unwrap_or(input.len());
+                    let end = memchr::memchr2(b'\r', b'\n', input).unwrap_or(input.len());
                     let (text, rest) = input.split_at(end);
                     self.emit(text, out);
                     self.at = At::Text;

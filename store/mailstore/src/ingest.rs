@@ -136,14 +136,13 @@ impl TransportNeeds {
         if self.long_lines {
             return;
         }
-        let mut pieces = bytes.split(|octet| *octet == b'\n').peekable();
-        while let Some(piece) = pieces.next() {
-            self.line = self.line.saturating_add(piece.len());
-            self.long_lines |= self.line > LINE_BYTES_MAX;
-            if pieces.peek().is_some() {
-                self.line = 0;
-            }
+        let mut start = 0;
+        for end in memchr::memchr_iter(b'\n', bytes) {
+            self.long_lines |= std::mem::take(&mut self.line) + (end - start) > LINE_BYTES_MAX;
+            start = end + 1;
         }
+        self.line += bytes.len() - start;
+        self.long_lines |= self.line > LINE_BYTES_MAX;
     }
 }
 
