@@ -301,7 +301,7 @@ async fn open_blobs(disk: &FaultyDisk, entropy: &Arc<dyn Entropy>) -> BlobStore 
     let disk = Arc::new(disk.clone());
     let config = BlobConfig {
         // Tests fill the disk in no time.
-        free_space_age_max: std::time::Duration::ZERO,
+        free_space_age_max: Duration::ZERO,
         ..BlobConfig::default()
     };
     BlobStore::open(config, disk, Arc::new(InlinePool), Arc::clone(entropy))
