@@ -1,0 +1,58 @@
+//! Clients that have recently delivered mail on port 25. They get their greeting without the delay that detects early
+//! talkers, as with the temporary allowlist of Postfix's postscreen.
+//!
+//! The list is local to a node and lost at a restart. Memory: about 60 octets for each of [`CLIENTS_MAX`] addresses.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// When each address last had a message accepted. Clones share the list.
+#[derive(Clone, Default)]
+pub struct KnownClients(Arc<Mutex<BTreeMap<IpAddr, Instant>>>);
+
+impl KnownClients {
+    pub(crate) fn contains(&self, client: IpAddr) -> bool {
+        let clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        clients.get(&client).is_some_and(|at| at.elapsed() < KNOWN_FOR)
+    }
+
+    pub(crate) fn insert(&self, client: IpAddr) {
+        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if clients.len() >= CLIENTS_MAX && !clients.contains_key(&client) {
+            // Being forgotten costs a client one delay.
+            clients.clear();
+        }
+        clients.insert(client, Instant::now());
+    }
+}
+
+/// Addresses that are remembered. One more starts the list anew.
+const CLIENTS_MAX: usize = 4096;
+/// How long an address is remembered after its last message. Dynamic addresses change hands.
+const KNOWN_FOR: Duration = Duration::from_secs(3600);
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv6Addr;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_list_is_bounded_in_size_and_time() {
+        let (known, address) = (KnownClients::default(), |number: usize| {
+            IpAddr::V6(Ipv6Addr::from(number as u128))
+        });
+        (0..CLIENTS_MAX)
+            .chain([5])
+            .for_each(|number| known.insert(address(number)));
+        assert!(known.contains(address(0)));
+        known.insert(address(CLIENTS_MAX));
+        assert!(!known.contains(address(0)) && known.contains(address(CLIENTS_MAX)));
+        tokio::time::sleep(KNOWN_FOR).await;
+        assert!(!known.contains(address(CLIENTS_MAX)));
+    }
+}
