@@ -47,6 +47,7 @@ pub(crate) fn bind_all<'a>(
                 store: cluster.store.clone(),
                 hostname: Arc::clone(&hostname),
                 role,
+                known_clients: smtp::KnownClients::default(),
             };
             let serve = move |connection: Connection| smtp::serve(connection, context.clone());
             bind.serve(service, implicit_tls, smtp::BUSY, serve, listeners).await?;

@@ -124,6 +124,7 @@ impl Story {
             store: self.site.running[&node].store.clone(),
             hostname: "mx.example.test".into(),
             role,
+            known_clients: smtp::KnownClients::default(),
         };
         tokio::spawn(smtp::serve(connection, context));
         let mut stream = BufReader::new(ours);

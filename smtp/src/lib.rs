@@ -14,6 +14,7 @@ mod envelope;
 mod finish;
 mod from;
 mod header;
+mod known_clients;
 mod log;
 mod message;
 mod policy;
@@ -21,5 +22,6 @@ mod posting;
 mod rate;
 mod session;
 
+pub use known_clients::KnownClients;
 pub use session::{BUSY, Context, serve};
 pub use smtp_proto::Role;

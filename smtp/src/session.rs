@@ -22,7 +22,7 @@ use tokio::time::{Duration, Instant};
 use crate::message::Message;
 use crate::policy::Resolved;
 use crate::posting::Author;
-use crate::{finish, log, policy, rate};
+use crate::{KnownClients, finish, log, policy, rate};
 
 /// What all connections of a listener share.
 #[derive(Clone)]
@@ -33,6 +33,8 @@ pub struct Context {
     pub hostname: Arc<str>,
     /// The dialect.
     pub role: Role,
+    /// Clients that need not wait for the greeting.
+    pub known_clients: KnownClients,
 }
 
 /// Serves a connection until it ends.
@@ -139,6 +141,7 @@ impl Session {
     /// RFC 5321 4.3.1: a client waits for the greeting. One that does not is a program that does not listen.
     async fn wait_for_early_talker(&mut self) -> Event {
         let wait = match self.context.role {
+            Role::Relay if self.context.known_clients.contains(self.peer) => Duration::ZERO,
             Role::Relay => SMTP_EARLY_TALKER_WAIT,
             // Mail programs and our own mail system: whoever has spoken already is caught, nobody is kept waiting.
             Role::Submission | Role::Lmtp => Duration::ZERO,
@@ -289,6 +292,9 @@ impl Session {
             }
             Action::EndOfData => {
                 let replies = self.end_data().await;
+                if self.context.role == Role::Relay && replies.iter().any(|reply| reply.code == 250) {
+                    self.context.known_clients.insert(self.peer);
+                }
                 self.verdict(Verdict::Data(replies), todo);
             }
             Action::AbortMessage => self.message = None,

@@ -48,6 +48,8 @@ impl Output {
     /// [`OutputError`].
     pub async fn flush(&mut self, stream: &mut (impl AsyncWrite + Unpin + ?Sized)) -> Result<(), OutputError> {
         self.drain(stream).await?;
+        // An idle session is not to keep the memory of one large answer.
+        self.buffer.shrink_to(KEPT_BYTES);
         match tokio::time::timeout(WRITE_TIMEOUT, stream.flush()).await {
             Ok(result) => Ok(result?),
             Err(_) => Err(OutputError::Timeout),
@@ -66,8 +68,6 @@ impl Output {
         }
         write(stream, &self.buffer).await?;
         self.buffer.clear();
-        // An idle session is not to keep the memory of one large answer.
-        self.buffer.shrink_to(KEPT_BYTES);
         Ok(())
     }
 }

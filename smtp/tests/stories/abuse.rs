@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use core_types::limits::{SMTP_COMMAND_TIMEOUT, SMTP_DATA_RATE_WINDOW};
+use core_types::limits::{SMTP_COMMAND_TIMEOUT, SMTP_DATA_RATE_WINDOW, SMTP_EARLY_TALKER_WAIT};
 use listener::{Limiter, Listening, PlainLogin};
 use mailstore::testing::TestStore;
-use smtp::Role;
+use smtp::{KnownClients, Role};
 use tokio::time::Instant;
 
 use super::support::{Client, Setup, inbox};
@@ -20,6 +20,33 @@ async fn smtp_early_talker_over_the_wire() {
         assert!(client.reply().await.starts_with("554 5.5.0"));
         client.expect_closed().await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_client_that_has_delivered_mail_is_greeted_at_once() {
+    let (test, known) = (TestStore::new(1).await, KnownClients::default());
+    let setup = |peer| Setup {
+        peer,
+        known_clients: known.clone(),
+        ..Setup::new(&test, Role::Relay)
+    };
+    for (peer, is_delayed, delivers) in [
+        ("192.0.2.1:1", true, false),
+        ("192.0.2.1:2", true, true),
+        ("192.0.2.1:3", false, false),
+        ("192.0.2.2:1", true, false),
+    ] {
+        let began = Instant::now();
+        let mut client = setup(peer).greeted().await;
+        assert_eq!(began.elapsed() >= SMTP_EARLY_TALKER_WAIT, is_delayed, "{peer}");
+        if delivers {
+            let reply = client.message("a@example.org", &["user1@example.test"], "Subject: x\r\n\r\nx\r\n");
+            assert!(reply.await.starts_with("250"));
+        }
+    }
+    let mut client = setup("192.0.2.1:4").connect();
+    client.send("EHLO client.example\r\n").await;
+    assert!(client.reply().await.starts_with("554 5.5.0"));
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ use core_types::MailboxName;
 use directory::Account;
 use listener::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
 use mailstore::testing::TestStore;
-use smtp::{Context, Role};
+use smtp::{Context, KnownClients, Role};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
@@ -19,6 +19,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) tls: Option<Arc<ServerTls>>,
     pub(crate) plain_login: bool,
     pub(crate) shutdown: Shutdown,
+    pub(crate) known_clients: KnownClients,
 }
 
 impl<'a> Setup<'a> {
@@ -30,6 +31,7 @@ impl<'a> Setup<'a> {
             tls: None,
             plain_login: true,
             shutdown: Shutdown::never(),
+            known_clients: KnownClients::default(),
         }
     }
 
@@ -38,6 +40,7 @@ impl<'a> Setup<'a> {
             store: self.test.store.clone(),
             hostname: "mx.example.test".into(),
             role: self.role,
+            known_clients: self.known_clients.clone(),
         }
     }
 
