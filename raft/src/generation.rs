@@ -49,6 +49,12 @@ const SCAN_ROWS_MIN: usize = 16;
 /// Changed rows from which on a write takes longer than others may wait for this thread: some 10 ms.
 const LONG_WRITE_ROWS: usize = 2048;
 
+/// The logical key in an engine's key, if that is of a row of some base.
+pub(crate) fn logical_key(key: &[u8]) -> Option<&[u8]> {
+    let ([version, .., space], logical) = key.split_first_chunk::<10>()?;
+    (*version == KEY_VERSION && space & 0xF0 == SPACE_ROWS).then_some(logical)
+}
+
 /// The rows of one replica of one group.
 pub(crate) struct GroupRows {
     engine: Arc<dyn KvEngine>,

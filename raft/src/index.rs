@@ -1,5 +1,6 @@
 //! The engines behind [`core_types::KvEngine`]. The one in memory belongs to the crate `state`.
 
+mod layout;
 mod sled_engine;
 mod sled_files;
 #[cfg(test)]

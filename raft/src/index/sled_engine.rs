@@ -18,6 +18,8 @@
 //! During a batch sled blocks all readers, and keeps a copy of the page around each changed row. So a large batch goes to a redo
 //! file first and then to sled row by row; after a crash it is written again. Readers see it in part meanwhile.
 //!
+//! A new index has the packed layout ([`super::layout`]). One that an older version made keeps its plain layout.
+//!
 //! sled takes a real path: it cannot work on [`core_types::Disk`].
 //! Not used: `flush_async` and its threads, merge operators, subscribers, compression.
 
@@ -35,7 +37,8 @@ use core_types::limits::{
 use core_types::{Batch, KvEngine, KvError, KvRead};
 use tokio::time::Instant;
 
-use super::sled_files::{self, Left, Redo};
+use super::layout::{Packed, Storage, Visit};
+use super::sled_files::{self, Layout, Left, Redo};
 use super::verify::verify;
 use super::watch::{self, Writing};
 
@@ -45,6 +48,7 @@ pub struct SledEngine {
     /// sled's data file, which a checkpoint syncs.
     data: fs::File,
     directory: PathBuf,
+    layout: Layout,
     is_closed: AtomicBool,
     /// Held for a whole batch or checkpoint.
     redo: Mutex<Redo>,
@@ -111,6 +115,7 @@ impl SledEngine {
             db,
             data,
             directory: directory.to_owned(),
+            layout: Layout::Plain,
             is_closed: AtomicBool::new(false),
             redo: Mutex::new(Redo::open(directory).map_err(from_io)?),
             unfinished: OnceLock::new(),
@@ -123,14 +128,29 @@ impl SledEngine {
             if let Left::Writing(batch) = &left {
                 engine.write_rows(batch)?;
             }
+            engine.layout = engine.find_layout()?;
             engine.checkpoint()
         })?;
         Ok((engine, matches!(left, Left::Closed)))
     }
 
+    /// An index without entries becomes a packed one.
+    fn find_layout(&self) -> Result<Layout, KvError> {
+        match self.guarded(|| self.db.get(LAYOUT_KEY))? {
+            None if self.guarded(|| self.db.first())?.is_some() => Ok(Layout::Plain),
+            None => {
+                let mut batch = Batch::default();
+                batch.put(LAYOUT_KEY, PACKED);
+                self.write_atomically(&batch).map(|()| Layout::Packed)
+            }
+            Some(value) if value == PACKED => Ok(Layout::Packed),
+            Some(value) => Err(KvError::Damaged(format!("unknown layout {:02x?}", &*value))),
+        }
+    }
+
     /// The engine, unless `check` fails.
-    fn checked(self, check: impl FnOnce(&Self) -> Result<(), KvError>) -> Result<Self, KvError> {
-        match check(&self) {
+    fn checked(mut self, check: impl FnOnce(&mut Self) -> Result<(), KvError>) -> Result<Self, KvError> {
+        match check(&mut self) {
             Ok(()) => Ok(self),
             Err(error) => {
                 // What sled does with a damaged index when it is closed is of no interest.
@@ -161,7 +181,7 @@ impl SledEngine {
                 }
                 engine.verify()?;
             }
-            sled_files::mark_open(directory, boot_id).map_err(from_io)
+            sled_files::mark_open(directory, boot_id.map(|id| (id, engine.layout))).map_err(from_io)
         })
     }
 
@@ -311,31 +331,69 @@ impl SledEngine {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), KvError> {
         while let Some((key, value)) = self.guarded(|| entries.next().transpose())? {
-            if !visit(&key, &value) {
+            if value.len() >= LARGE_VALUE_BYTES {
+                self.count_accesses(&key, 1)?;
+            }
+            if key != LAYOUT_KEY && !visit(&key, &value) {
                 break;
             }
         }
         Ok(())
     }
+
+    /// sled charges a page to its cache only after 64 accesses to the page's shard, of which there are 256. So up to 16,384
+    /// pages that were read once stay in memory besides the cache. Repeated accesses to large pages leave room for fewer.
+    fn count_accesses(&self, key: &[u8], times: usize) -> Result<(), KvError> {
+        (0..times).try_for_each(|_| self.guarded(|| self.db.contains_key(key)).map(drop))
+    }
+
+    /// Calls `read` with the rows, whatever their layout.
+    fn with_rows<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, KvError>) -> Result<T, KvError> {
+        match self.layout {
+            Layout::Plain => read(&Entries(self)),
+            Layout::Packed => read(&Packed(&Entries(self))).inspect_err(|error| self.note_error(error)),
+        }
+    }
 }
 
 impl KvRead for SledEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
-        Ok(self.guarded(|| self.db.get(key))?.map(|value| value.to_vec()))
+        self.with_rows(|rows| rows.get(key))
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), KvError> {
+        self.with_rows(|rows| rows.scan(from, to, visit))
+    }
+
+    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut Visit<'_>) -> Result<(), KvError> {
+        self.with_rows(|rows| rows.scan_back(from, to, visit))
+    }
+}
+
+/// What sled holds.
+struct Entries<'a>(&'a SledEngine);
+
+impl KvRead for Entries<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        let value = self.0.guarded(|| self.0.db.get(key))?;
+        if Storage::of(key) == Storage::Compressed {
+            self.0.count_accesses(key, STRUCTURE_ACCESSES)?;
+        }
+        Ok(value.map(|value| value.to_vec()))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
         if from >= to {
             return Ok(()); // sled panics on an inverted range.
         }
-        self.visit_all(self.db.range(from..to), visit)
+        self.0.visit_all(self.0.db.range(from..to), visit)
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
         if from >= to {
             return Ok(());
         }
-        self.visit_all(self.db.range(from..to).rev(), visit)
+        self.0.visit_all(self.0.db.range(from..to).rev(), visit)
     }
 }
 
@@ -345,7 +403,10 @@ impl KvEngine for SledEngine {
         if self.is_closed.load(Ordering::Acquire) {
             return Err(KvError::Io("the index is closed".to_owned()));
         }
-        if batch.len() <= ATOMIC_ROWS_MAX {
+        let packed = (self.layout == Layout::Packed).then(|| Packed(&Entries(self)).pack(batch));
+        let packed = packed.transpose().inspect_err(|error| self.note_error(error))?;
+        let batch = packed.as_ref().unwrap_or(batch);
+        if batch.len() <= ATOMIC_ROWS_MAX && batch.iter().map(row_bytes).sum::<usize>() <= INDEX_BACKLOG_BYTES_MAX {
             redo.begin_atomic().map_err(from_io)?;
             return self.write_atomically(batch);
         }
@@ -363,14 +424,19 @@ impl KvEngine for SledEngine {
 
     fn checkpoint(&self) -> Result<(), KvError> {
         let mut redo = self.lock_redo()?;
+        // Touching a file would invalidate the mark of a closed index.
+        if self.is_closed.load(Ordering::Acquire) && redo.is_idle() {
+            return Ok(());
+        }
         self.sync(&mut redo)
     }
 
     fn close(&self) -> Result<(), KvError> {
         self.is_closed.store(true, Ordering::Release);
-        self.checkpoint()?;
+        let mut redo = self.lock_redo()?;
+        self.sync(&mut redo)?;
         match self.damage.get() {
-            None => sled_files::mark_closed(&self.directory).map_err(from_io),
+            None => sled_files::mark_closed(&self.directory, self.layout).map_err(from_io),
             // Without the mark it is verified when it is opened again.
             Some(reason) => Err(KvError::Damaged(reason.clone())),
         }
@@ -409,7 +475,9 @@ fn in_pieces<'b>(batch: &'b Batch, write: &mut WritePiece<'_, 'b>) -> Result<(),
 
 /// What a row may cost in sled's log.
 fn row_bytes((key, value): Row<'_>) -> usize {
-    ROW_BYTES + key.len() + value.map_or(0, <[u8]>::len)
+    let bytes = value.map_or(0, <[u8]>::len);
+    let is_large_bucket = bytes >= LARGE_VALUE_BYTES && matches!(Storage::of(key), Storage::Bucket { .. });
+    ROW_BYTES + key.len() + if is_large_bucket { BUCKET_COST * bytes } else { bytes }
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -431,10 +499,18 @@ pub(crate) fn reopen(directory: &Path, cache_bytes: u64) -> SledEngine {
     panic!("sled does not let go of its lock");
 }
 
+/// The first entry of a packed index. Versions without that layout take it for corruption, and rebuild the index.
+const LAYOUT_KEY: &[u8] = &[0];
+const PACKED: &[u8] = &[1];
+/// See [`SledEngine::count_accesses`]: values that make a page large, and the further accesses after reading a structure.
+const LARGE_VALUE_BYTES: usize = 256;
+const STRUCTURE_ACCESSES: usize = 3;
 /// Rows that sled takes as one atomic batch. Reason: all readers wait meanwhile, for about a millisecond.
 const ATOMIC_ROWS_MAX: usize = 128;
 /// What a row costs in sled beside its octets: now and then the whole page around it is written again.
 const ROW_BYTES: usize = 512;
+/// The same for a bucket, as a multiple of its size: its page holds up to 16 like it.
+const BUCKET_COST: usize = 4;
 
 /// The index holds password hashes and the key of the cluster's authority, and sled creates world-readable files.
 fn restrict(path: &Path, mode: u32) {
@@ -463,296 +539,4 @@ fn from_io(error: io::Error) -> KvError {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::os::unix::fs::MetadataExt as _;
-    use std::time::Duration;
-
-    use super::*;
-
-    const CACHE: u64 = 4 * 1024 * 1024;
-
-    fn batch(puts: &[(&str, &str)], deletes: &[&str]) -> Batch {
-        let mut batch = Batch::default();
-        for (key, value) in puts {
-            batch.put(*key, *value);
-        }
-        for key in deletes {
-            batch.delete(*key);
-        }
-        batch
-    }
-
-    #[test]
-    fn an_index_is_private_even_if_it_was_world_readable() {
-        let directory = tempfile::tempdir().unwrap();
-        let paths = [directory.path().join("index"), directory.path().join("index/db")];
-        for _ in 0..2 {
-            drop(SledEngine::open(&paths[0], CACHE).unwrap());
-            let modes = paths.each_ref().map(|path| fs::metadata(path).unwrap().mode() & 0o777);
-            assert_eq!(modes, [0o700, 0o600]);
-            for path in &paths {
-                fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
-            }
-        }
-    }
-
-    #[test]
-    fn what_a_checkpoint_covered_is_there_after_a_restart() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("index");
-        {
-            let engine = SledEngine::open(&path, CACHE).unwrap();
-            engine
-                .write(&batch(&[("a", "1"), ("b", "2"), ("c", "3")], &[]))
-                .unwrap();
-            engine.write(&batch(&[("c", "4")], &["b"])).unwrap();
-            engine.checkpoint().unwrap();
-        }
-        let engine = reopen(&path, CACHE);
-        assert_eq!(engine.get(b"a").unwrap(), Some(b"1".to_vec()));
-        assert_eq!(engine.get(b"b").unwrap(), None);
-        let mut seen = Vec::new();
-        engine
-            .scan_back(b"a", b"d", &mut |key, value| {
-                seen.push((key.to_vec(), value.to_vec()));
-                true
-            })
-            .unwrap();
-        assert_eq!(seen, [(b"c".to_vec(), b"4".to_vec()), (b"a".to_vec(), b"1".to_vec())]);
-        engine
-            .scan(b"b", b"a", &mut |_, _| panic!("an inverted range is empty"))
-            .unwrap();
-    }
-
-    #[test]
-    fn sled_never_has_much_to_write() {
-        let directory = tempfile::tempdir().unwrap();
-        let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-        let backlog = |bytes: usize| {
-            engine.write(&batch(&[("key", &"x".repeat(bytes))], &[])).unwrap();
-            *locked(&engine.backlog)
-        };
-        for batches in 1..INDEX_BACKLOG_BATCHES_MAX {
-            assert_eq!(backlog(1000).batches, batches);
-        }
-        assert_eq!(backlog(1000), Backlog::default());
-        assert_ne!(backlog(INDEX_BACKLOG_BYTES_MAX / 2), Backlog::default());
-        assert_eq!(backlog(INDEX_BACKLOG_BYTES_MAX / 2), Backlog::default());
-        assert_ne!(backlog(1), Backlog::default());
-        engine.checkpoint().unwrap();
-        assert_eq!(*locked(&engine.backlog), Backlog::default());
-    }
-
-    #[test]
-    fn a_write_that_does_not_end_is_damage() {
-        let directory = tempfile::tempdir().unwrap();
-        let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-        let since = |ago| *locked(&engine.writing) = Instant::now().checked_sub(ago);
-        since(INDEX_WRITE_TIME_MAX / 2);
-        assert_eq!(engine.damage(), None);
-        since(INDEX_WRITE_TIME_MAX);
-        assert_eq!(engine.damage().as_deref(), Some("a write has been blocked for 60 s"));
-        engine.write(&batch(&[("a", "1")], &[])).unwrap();
-        assert_eq!(engine.damage(), None);
-    }
-
-    /// The only thread of the runtime is the one that hangs.
-    #[tokio::test]
-    async fn a_write_that_holds_the_runtime_is_noticed_from_outside() {
-        let directory = tempfile::tempdir().unwrap();
-        let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-        let timeout = watch::StallLimits {
-            most: Duration::from_millis(200),
-            pause: Duration::from_millis(10),
-        };
-        let (tell, told) = std::sync::mpsc::channel();
-        let end = move |reason: &str| tell.send(reason.to_owned()).unwrap();
-        watch::start(Arc::downgrade(&engine.writing), timeout, end).unwrap();
-        engine.write(&batch(&[("a", "1")], &[])).unwrap();
-        assert!(told.recv_timeout(timeout.most * 2).is_err(), "nobody writes");
-        let mut reason = None;
-        engine
-            .write_alone(|_| {
-                reason = told.recv_timeout(Duration::from_secs(60)).ok();
-                Ok(())
-            })
-            .unwrap();
-        assert!(reason.unwrap().contains("a write has been blocked"));
-    }
-
-    #[test]
-    fn the_thread_that_watches_ends_with_the_engine() {
-        let directory = tempfile::tempdir().unwrap();
-        let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-        let (tell, told) = std::sync::mpsc::channel::<()>();
-        engine.watch(move |_| drop(tell)).unwrap();
-        drop(engine);
-        let ended = told.recv_timeout(Duration::from_secs(60));
-        assert_eq!(ended, Err(std::sync::mpsc::RecvTimeoutError::Disconnected));
-    }
-
-    /// An index with a row that belongs to no replica, which only a verification notices.
-    fn with_a_row_that_cannot_be(path: &Path) -> SledEngine {
-        let engine = SledEngine::open(path, CACHE).unwrap();
-        engine.write(&batch(&[("no replica's", "row")], &[])).unwrap();
-        engine
-    }
-
-    /// Opens an index that this process had open, see [`reopen`].
-    fn open_again(path: &Path) -> (SledEngine, Option<Quarantined>) {
-        for _ in 0..500 {
-            match SledEngine::open_or_quarantine(path, CACHE) {
-                Err(error) if error.to_string().contains("lock") => {
-                    std::thread::sleep(Duration::from_millis(10));
-                }
-                opened => return opened.unwrap(),
-            }
-        }
-        panic!("sled does not let go of its lock");
-    }
-
-    #[test]
-    fn more_rows_than_are_written_at_once_are_all_written() {
-        let directory = tempfile::tempdir().unwrap();
-        let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-        let rows = u32::try_from(2 * INDEX_BATCH_ROWS_MAX).unwrap();
-        for more in [0, 1] {
-            let mut batch = Batch::default();
-            (0..rows + more).for_each(|row| batch.put(row.to_be_bytes(), [more as u8]));
-            engine.write(&batch).unwrap();
-            let mut read = 0;
-            let visit = &mut |_: &[u8], value: &[u8]| {
-                read += u32::from(value == [more as u8]);
-                true
-            };
-            engine.scan(&[0], &[1], visit).unwrap();
-            assert_eq!(read, rows + more);
-        }
-    }
-
-    #[test]
-    fn changes_that_are_written_in_part_are_damage_and_others_may_pass() {
-        for (rows, is_damage) in [(INDEX_BATCH_ROWS_MAX, false), (INDEX_BATCH_ROWS_MAX + 1, true)] {
-            let mut batch = Batch::default();
-            (0..rows as u32).for_each(|row| batch.put(row.to_be_bytes(), []));
-            let mut left = rows.div_ceil(INDEX_BATCH_ROWS_MAX);
-            let written = in_pieces(&batch, &mut |_, _| {
-                left -= 1;
-                if left == 0 { Err(KvError::Full) } else { Ok(()) }
-            });
-            assert_eq!(matches!(written, Err(KvError::Damaged(_))), is_damage, "{written:?}");
-        }
-    }
-
-    #[test]
-    fn an_index_is_verified_unless_it_was_closed_in_order() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("index");
-        let engine = with_a_row_that_cannot_be(&path);
-        engine.close().unwrap();
-        assert!(engine.write(&batch(&[("b", "1")], &[])).is_err());
-        drop(engine);
-        let (engine, aside) = open_again(&path);
-        assert_eq!(aside, None);
-        drop(engine);
-        // Now it was not.
-        let (_, aside) = open_again(&path);
-        assert!(aside.unwrap().reason.contains("invalid key"));
-    }
-
-    #[test]
-    fn damage_that_is_met_while_the_index_is_used_is_remembered_and_verified_at_the_next_opening() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("index");
-        let engine = SledEngine::open(&path, CACHE).unwrap();
-        for round in 0..3000_u32 {
-            let value = format!("{round} ").repeat(200);
-            engine.write(&batch(&[(&format!("key {round}"), &value)], &[])).unwrap();
-        }
-        engine.close().unwrap();
-        assert_eq!(engine.damage(), None);
-        drop(engine);
-        reopen(&path, 1 << 18).close().unwrap();
-        // A disk that rots says nothing: neither the length nor the time changes.
-        let file = path.join("db");
-        let written = fs::metadata(&file).unwrap().modified().unwrap();
-        let mut bytes = fs::read(&file).unwrap();
-        let used = bytes.len() / 2;
-        for place in (5000..used).step_by(1009) {
-            bytes[place] ^= 0x10;
-        }
-        fs::write(&file, bytes).unwrap();
-        fs::File::options()
-            .write(true)
-            .open(&file)
-            .unwrap()
-            .set_modified(written)
-            .unwrap();
-        let engine = match SledEngine::open_told(&path, 1 << 18) {
-            Ok((engine, was_closed)) => {
-                assert!(was_closed);
-                engine
-            }
-            // sled saw it at once.
-            Err(KvError::Damaged(_)) => return,
-            Err(error) => panic!("{error}"),
-        };
-        let seen = engine.scan(b"a", b"z", &mut |_, _| true);
-        assert!(matches!(seen, Err(KvError::Damaged(_))), "{seen:?}");
-        assert!(engine.damage().is_some());
-        assert!(matches!(engine.close(), Err(KvError::Damaged(_))));
-        drop(engine);
-        let (_, aside) = open_again(&path);
-        assert!(aside.is_some());
-    }
-
-    #[test]
-    fn an_index_whose_file_was_put_back_since_it_was_closed_is_verified() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("index");
-        let engine = with_a_row_that_cannot_be(&path);
-        engine.checkpoint().unwrap();
-        let older = fs::read(path.join("conf")).unwrap();
-        engine.close().unwrap();
-        drop(engine);
-        // The same octets, as a copy has them.
-        fs::write(path.join("conf"), older).unwrap();
-        let (_, aside) = open_again(&path);
-        assert!(aside.unwrap().reason.contains("invalid key"));
-    }
-
-    #[test]
-    fn an_index_that_has_other_files_than_when_it_was_closed_is_verified() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("index");
-        let engine = with_a_row_that_cannot_be(&path);
-        engine.close().unwrap();
-        drop(engine);
-        fs::write(path.join("conf.copy"), []).unwrap();
-        let (_, aside) = open_again(&path);
-        assert!(aside.unwrap().reason.contains("invalid key"));
-    }
-
-    #[test]
-    fn a_damaged_index_is_set_aside_and_an_empty_one_takes_its_place() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("index");
-        {
-            let engine = SledEngine::open(&path, CACHE).unwrap();
-            for round in 0..200_u32 {
-                engine
-                    .write(&batch(&[(&format!("key {round}"), &"x".repeat(2000))], &[]))
-                    .unwrap();
-            }
-            engine.checkpoint().unwrap();
-        }
-        drop(reopen(&path, CACHE));
-        drop(reopen(&path, CACHE));
-        fs::write(path.join("conf"), [0x5A; 100]).unwrap();
-        let error = SledEngine::open(&path, CACHE).err();
-        assert!(matches!(error, Some(KvError::Damaged(_))), "{error:?}");
-        let (engine, aside) = SledEngine::open_or_quarantine(&path, CACHE).unwrap();
-        assert_eq!(aside.unwrap().directory, directory.path().join("index.damaged-1"));
-        assert_eq!(engine.get(b"key 1").unwrap(), None);
-    }
-}
+mod tests;

@@ -1,7 +1,8 @@
 //! The two files beside sled's own that say how an index was left, and so whether it must be verified.
 //!
 //! `clean` lists the files of an index that was closed in order. While the index is open it holds `open` and, unless an
-//! error was seen, the id of the system's boot. Older versions delete it, which also invalidates `redo`.
+//! error was seen, the id of the system's boot. Older versions delete it, which also invalidates `redo`. The mark of a
+//! packed index ends with the line `packed`. Versions without that layout find no match, verify the index and rebuild it.
 //!
 //! `redo` is `state (1) | length (8) | BLAKE3 (32) | rows`. In state 0 nothing was written since the last checkpoint, and the
 //! hash is that of the list of files. In state 1 a write has begun, and length and hash are those of the rows to write
@@ -27,6 +28,24 @@ const DELETED: u32 = u32::MAX;
 /// The file is overwritten in place, so that a sync allocates nothing and a full disk seldom stops a write. It is cut to this size.
 const REDO_BYTES_KEPT: u64 = 8 * 1024 * 1024;
 
+/// How rows are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// One entry for each row, as it is.
+    Plain,
+    /// See [`super::layout`].
+    Packed,
+}
+
+impl Layout {
+    fn mark_suffix(self) -> &'static str {
+        match self {
+            Self::Plain => "",
+            Self::Packed => "packed\n",
+        }
+    }
+}
+
 /// What the last process left.
 pub(super) enum Left {
     /// It closed the index, and the files are unchanged.
@@ -41,7 +60,7 @@ pub(super) enum Left {
 
 impl Left {
     pub(super) fn read(directory: &Path) -> io::Result<Self> {
-        let mark = read_or_empty(&directory.join(MARK))?;
+        let mark = read_mark(directory)?;
         if !mark.is_empty() && mark == list_files(directory, &[MARK])?.as_bytes() {
             return Ok(Self::Closed);
         }
@@ -60,13 +79,16 @@ impl Left {
 /// everything that it wrote, so the files cannot be a mixture of old and new pages.
 pub(super) fn was_killed_in(directory: &Path, boot_id: &str) -> io::Result<bool> {
     Ok(directory.join("db").exists()
-        && read_or_empty(&directory.join(MARK))? == open_mark(directory, Some(boot_id))?.as_bytes()
+        && read_mark(directory)? == open_mark(directory, boot_id)?.as_bytes()
         && matches!(Left::read(directory)?, Left::Idle | Left::Writing(_)))
 }
 
 /// Marks the index as open. With a boot id it is known to be consistent.
-pub(super) fn mark_open(directory: &Path, boot_id: Option<&str>) -> io::Result<()> {
-    write_mark(directory, &open_mark(directory, boot_id)?)
+pub(super) fn mark_open(directory: &Path, trusted: Option<(&str, Layout)>) -> io::Result<()> {
+    match trusted {
+        Some((boot_id, layout)) => write_mark(directory, &(open_mark(directory, boot_id)? + layout.mark_suffix())),
+        None => write_mark(directory, OPEN),
+    }
 }
 
 /// Makes the next start verify the index. Works on a full disk.
@@ -77,8 +99,8 @@ pub(super) fn distrust(directory: &Path) {
     }
 }
 
-pub(super) fn mark_closed(directory: &Path) -> io::Result<()> {
-    write_mark(directory, &list_files(directory, &[MARK])?)
+pub(super) fn mark_closed(directory: &Path, layout: Layout) -> io::Result<()> {
+    write_mark(directory, &(list_files(directory, &[MARK])? + layout.mark_suffix()))
 }
 
 /// The file `redo` of an open index.
@@ -193,12 +215,16 @@ fn decode(redo: &[u8]) -> Option<Batch> {
 }
 
 /// Device and inode tell the index from a copy, which may have been made while it was being written.
-fn open_mark(directory: &Path, boot_id: Option<&str>) -> io::Result<String> {
-    let Some(boot_id) = boot_id else {
-        return Ok(OPEN.to_owned());
-    };
+fn open_mark(directory: &Path, boot_id: &str) -> io::Result<String> {
     let db = fs::metadata(directory.join("db"))?;
     Ok(format!("{OPEN} {boot_id} {} {}\n", db.dev(), db.ino()))
+}
+
+/// Without the layout, which the index itself records.
+fn read_mark(directory: &Path) -> io::Result<Vec<u8>> {
+    let mark = read_or_empty(&directory.join(MARK))?;
+    let suffix = Layout::Packed.mark_suffix().as_bytes();
+    Ok(mark.strip_suffix(suffix).unwrap_or(&mark).to_vec())
 }
 
 fn write_mark(directory: &Path, text: &str) -> io::Result<()> {
