@@ -26,6 +26,9 @@ const SCAN_ROWS_MIN: usize = 4;
 /// Buffered rows that a scan copies at a time, at most.
 const SCAN_ROWS_MAX: usize = 256;
 
+/// From a flush to the checkpoint that records the files again.
+const SETTLE_TIME: Duration = Duration::from_millis(250);
+
 /// When [`WriteBack`] flushes.
 #[derive(Clone, Copy, Debug)]
 pub struct FlushPolicy {
@@ -340,13 +343,26 @@ async fn flush_when_due(layer: Weak<WriteBack>, wake: Arc<Notify>, policy: Flush
             continue;
         }
         (since, writes_before) = (None, None);
-        let pool = Arc::clone(&layer.pool);
-        match blocking::run(&*pool, move || Ok(layer.flush())).await {
-            Ok(Ok(())) => {}
+        let (pool, flushed) = (Arc::clone(&layer.pool), Arc::downgrade(&layer));
+        match blocking::run(&*pool, move || Ok(layer.flush().map(|()| layer.tables().freezes))).await {
+            Ok(Ok(freezes)) => drop(tokio::spawn(checkpoint_when_settled(flushed, freezes))),
             Ok(Err(KvError::Full)) | Err(_) => tokio::time::sleep(policy.age).await,
             Ok(Err(_)) => return,
         }
     }
+}
+
+/// sled may cut its file just after a flush. A start after a kill verifies the whole index unless a checkpoint has seen that.
+async fn checkpoint_when_settled(layer: Weak<WriteBack>, freezes: u64) {
+    tokio::time::sleep(SETTLE_TIME).await;
+    let Some(layer) = layer.upgrade() else { return };
+    if layer.tables().freezes != freezes || layer.tables().is_closed || layer.check_failure().is_err() {
+        return;
+    }
+    let pool = Arc::clone(&layer.pool);
+    let checkpoint = move || Ok(layer.engine.checkpoint().inspect_err(|error| layer.note_failure(error)));
+    // `damage` reports a failure.
+    let _ = blocking::run(&*pool, checkpoint).await;
 }
 
 fn row_bytes(key: &[u8], value: Option<&[u8]>) -> usize {

@@ -185,6 +185,7 @@ async fn a_row_that_is_deleted_before_its_flush_leaves_nothing() {
 struct Failing {
     rows: MemoryEngine,
     error: Mutex<Option<KvError>>,
+    checkpoints: Mutex<u32>,
 }
 
 impl KvRead for Failing {
@@ -208,12 +209,26 @@ impl KvEngine for Failing {
     }
 
     fn checkpoint(&self) -> Result<(), KvError> {
+        *self.checkpoints.lock().unwrap() += 1;
         Ok(())
     }
 
     fn size_bytes(&self) -> Result<u64, KvError> {
         self.rows.size_bytes()
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_flush_is_followed_by_one_more_checkpoint() {
+    let engine = Arc::new(Failing::default());
+    let layer = over(engine.clone(), 1000);
+    for value in ["1", "2"] {
+        put(&layer, "a", value).unwrap();
+        tokio::time::sleep(3 * layer.policy.pause).await;
+    }
+    assert_eq!(*engine.checkpoints.lock().unwrap(), 2);
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(*engine.checkpoints.lock().unwrap(), 3);
 }
 
 #[tokio::test(start_paused = true)]
