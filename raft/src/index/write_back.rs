@@ -26,6 +26,9 @@ const SCAN_ROWS_MIN: usize = 4;
 /// Buffered rows that a scan copies at a time, at most.
 const SCAN_ROWS_MAX: usize = 256;
 
+/// Deletions of one batch that are checked for needing no tombstone. Reason: each costs a read of the engine, and the
+/// short-lived rows that it is meant for sort first.
+const CHECKED_DELETIONS_MAX: usize = 256;
 /// From a flush to the checkpoint that records the files again.
 const SETTLE_TIME: Duration = Duration::from_millis(250);
 
@@ -169,7 +172,7 @@ impl WriteBack {
                 && tables.frozen.as_ref().is_none_or(|frozen| !frozen.contains_key(*key))
         };
         let deleted = batch.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
-        let candidates: Vec<&[u8]> = deleted.filter(is_new).collect();
+        let candidates: Vec<&[u8]> = deleted.take(CHECKED_DELETIONS_MAX).filter(is_new).collect();
         let freezes = tables.freezes;
         drop(tables);
         let mut keys = Vec::new();
