@@ -208,7 +208,7 @@ pub(crate) fn verify(disk: &dyn Disk, path: &str) -> Result<SnapshotFile, DiskEr
 
 fn verify_open(path: &str, file: Arc<dyn File>) -> Result<SnapshotFile, DiskError> {
     let mut reader = RowReader::open(path, Arc::clone(&file))?;
-    while !reader.next_rows(BUFFER_BYTES)?.is_empty() {}
+    while reader.next_row()?.is_some() {}
     let Some(hash) = reader.verified else {
         return Err(reader.damaged("the rows are incomplete"));
     };
@@ -425,6 +425,8 @@ pub(crate) fn unmark(disk: &dyn Disk, group: GroupId, incarnation: Incarnation) 
     }
 }
 
+type KeyAndValue<'a> = (&'a [u8], &'a [u8]);
+
 /// Reads the rows of a file from its beginning.
 pub(crate) struct RowReader {
     path: String,
@@ -433,7 +435,7 @@ pub(crate) struct RowReader {
     /// Where the next bytes are read from the file.
     offset: u64,
     buffer: Vec<u8>,
-    /// Up to where `buffer` is used.
+    /// Up to where `buffer` is used. That part is hashed when it is dropped: BLAKE3 is far faster on large pieces.
     used: usize,
     hasher: blake3::Hasher,
     rows: u64,
@@ -475,32 +477,40 @@ impl RowReader {
     pub(crate) fn next_rows(&mut self, bytes: usize) -> Result<Rows, DiskError> {
         let mut rows = Vec::new();
         let mut taken = 0;
-        while taken < bytes && self.verified.is_none() {
-            let key_length = self.number()?;
-            if key_length == END_OF_ROWS {
-                self.end()?;
-                break;
-            }
-            let value_length = self.number()?;
-            if key_length > FIELD_BYTES_MAX || value_length > FIELD_BYTES_MAX {
-                return Err(self.damaged("length of a row"));
-            }
-            let key = self.take(key_length as usize)?;
-            let value = self.take(value_length as usize)?;
+        while taken < bytes
+            && let Some((key, value)) = self.next_row()?
+        {
             taken += key.len() + value.len() + 8;
-            rows.push((key, value));
-            self.rows += 1;
+            rows.push((key.to_vec(), value.to_vec()));
         }
         Ok(rows)
     }
 
+    fn next_row(&mut self) -> Result<Option<KeyAndValue<'_>>, DiskError> {
+        if self.verified.is_some() {
+            return Ok(None);
+        }
+        let key_length = self.number()?;
+        if key_length == END_OF_ROWS {
+            return self.end().map(|()| None);
+        }
+        let value_length = self.number()?;
+        if key_length > FIELD_BYTES_MAX || value_length > FIELD_BYTES_MAX {
+            return Err(self.damaged("length of a row"));
+        }
+        self.rows += 1;
+        let row = self.take(key_length as usize + value_length as usize)?;
+        Ok(row.split_at_checked(key_length as usize))
+    }
+
     fn end(&mut self) -> Result<(), DiskError> {
-        let count = self.take(8)?;
-        if count != self.rows.to_le_bytes() {
+        let count = self.rows.to_le_bytes();
+        if self.take(count.len())? != count {
             return Err(self.damaged("number of rows"));
         }
+        self.hash_used();
         let computed = *self.hasher.finalize().as_bytes();
-        if self.take(32)? != computed {
+        if self.take(computed.len())? != computed {
             return Err(self.damaged("hash"));
         }
         if self.used != self.buffer.len() || self.file.len()? != self.offset {
@@ -514,10 +524,9 @@ impl RowReader {
         Ok(self.take(4)?.try_into().map(u32::from_le_bytes).unwrap_or_default())
     }
 
-    fn take(&mut self, count: usize) -> Result<Vec<u8>, DiskError> {
+    fn take(&mut self, count: usize) -> Result<&[u8], DiskError> {
         while self.buffer.len() - self.used < count {
-            self.buffer.drain(..self.used);
-            self.used = 0;
+            self.hash_used();
             let old = self.buffer.len();
             self.buffer.resize(old + BUFFER_BYTES, 0);
             let got = self
@@ -529,14 +538,13 @@ impl RowReader {
                 return Err(self.damaged("unexpected end of file"));
             }
         }
-        let bytes = self
-            .buffer
-            .get(self.used..self.used + count)
-            .unwrap_or_default()
-            .to_vec();
         self.used += count;
-        self.hasher.update(&bytes);
-        Ok(bytes)
+        Ok(self.buffer.get(self.used - count..self.used).unwrap_or_default())
+    }
+
+    fn hash_used(&mut self) {
+        self.hasher.update(self.buffer.drain(..self.used).as_slice());
+        self.used = 0;
     }
 
     fn damaged(&self, what: &str) -> DiskError {
