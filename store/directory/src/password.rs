@@ -75,30 +75,15 @@ pub fn hash_password(cost: PasswordCost, password: &[u8], salt: &[u8; 16]) -> Re
     Ok(hash.to_string())
 }
 
-pub(crate) async fn hash_on_pool(
-    pool: &Arc<dyn BlockingPool>,
-    cost: PasswordCost,
-    password: Vec<u8>,
-    salt: [u8; 16],
-) -> Result<String, PasswordError> {
-    let (done, result) = oneshot::channel();
-    pool.execute(Box::new(move || {
-        let _ = done.send(hash_password(cost, &password, &salt));
-    }));
-    result
-        .await
-        .unwrap_or_else(|_| Err(PasswordError::Failed("the node is stopping".to_owned())))
-}
-
-/// Verifies passwords, [`CONCURRENT_MAX`] at a time.
+/// Hashes and verifies passwords, together [`CONCURRENT_MAX`] at a time.
 pub(crate) struct Passwords {
     cost: PasswordCost,
     pool: Arc<dyn BlockingPool>,
-    permits: Semaphore,
+    permits: Arc<Semaphore>,
     /// What an unknown account is verified against, so that it costs the same.
     decoy: String,
     /// Hashes that were computed to verify a password.
-    pub(crate) runs: AtomicU64,
+    pub(crate) runs: Arc<AtomicU64>,
 }
 
 impl Passwords {
@@ -107,32 +92,41 @@ impl Passwords {
         Self {
             cost,
             pool,
-            permits: Semaphore::new(CONCURRENT_MAX),
+            permits: Arc::new(Semaphore::new(CONCURRENT_MAX)),
             decoy,
-            runs: AtomicU64::new(0),
+            runs: Arc::default(),
         }
     }
 
-    pub(crate) fn cost(&self) -> PasswordCost {
-        self.cost
+    /// Hashes a new password.
+    pub(crate) async fn hash(&self, password: &[u8], salt: [u8; 16]) -> Result<String, PasswordError> {
+        let (cost, password) = (self.cost, password.to_vec());
+        let hashed = self.run(move || hash_password(cost, &password, &salt)).await;
+        hashed.unwrap_or_else(|| Err(PasswordError::Failed("the node is stopping".to_owned())))
     }
 
     /// Whether the password is the one that `phc` was made of; with `None` the same work is done and the answer is no.
     pub(crate) async fn verify(&self, phc: Option<&str>, password: &[u8]) -> bool {
-        let Ok(_permit) = self.permits.acquire().await else {
-            return false;
-        };
-        self.runs.fetch_add(1, Ordering::Relaxed);
         let known = phc.is_some();
         let phc = phc.unwrap_or(&self.decoy).to_owned();
         let password = password.to_vec();
+        let runs = Arc::clone(&self.runs);
+        let matches = self.run(move || {
+            runs.fetch_add(1, Ordering::Relaxed);
+            PasswordHash::new(&phc).is_ok_and(|hash| Argon2::default().verify_password(&password, &hash).is_ok())
+        });
+        matches.await.unwrap_or(false) && known
+    }
+
+    /// The job holds the permit, since it goes on when its client disconnects.
+    async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
         let (done, result) = oneshot::channel();
         self.pool.execute(Box::new(move || {
-            let matches =
-                PasswordHash::new(&phc).is_ok_and(|hash| Argon2::default().verify_password(&password, &hash).is_ok());
-            let _ = done.send(matches);
+            let _ = done.send(job());
+            drop(permit);
         }));
-        result.await.unwrap_or(false) && known
+        result.await.ok()
     }
 }
 
@@ -152,6 +146,40 @@ mod tests {
         assert!(!passwords.verify(Some(&phc), b"Secret").await);
         assert!(!passwords.verify(None, b"decoy").await);
         assert!(!passwords.verify(Some("not a hash"), b"x").await);
+    }
+
+    /// Holds its jobs.
+    #[derive(Default)]
+    struct Stalled(std::sync::Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+
+    impl BlockingPool for Stalled {
+        fn execute(&self, job: Box<dyn FnOnce() + Send>) {
+            self.0.lock().unwrap().push(job);
+        }
+    }
+
+    #[test]
+    fn hashes_of_both_kinds_stay_bounded_when_their_callers_leave() {
+        let pool = Arc::new(Stalled::default());
+        let passwords = Passwords::new(PasswordCost::cheap(), pool.clone());
+        let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+        for _ in 0..2 {
+            for _ in 0..40 {
+                assert!(
+                    std::pin::pin!(passwords.verify(None, b"x"))
+                        .poll(&mut context)
+                        .is_pending()
+                );
+                assert!(
+                    std::pin::pin!(passwords.hash(b"x", [1; 16]))
+                        .poll(&mut context)
+                        .is_pending()
+                );
+            }
+            let jobs = std::mem::take(&mut *pool.0.lock().unwrap());
+            assert_eq!(jobs.len(), CONCURRENT_MAX);
+            jobs.into_iter().for_each(|job| job());
+        }
     }
 
     #[test]
