@@ -40,7 +40,12 @@ impl<'a> Request<'a> {
         let mut items: Vec<_> = asked.iter().map(Item::new).collect();
         let cached = items.iter_mut().filter_map(|item| Some((item.column_name()?, item)));
         for (name, item) in cached.take(COLUMNS_MAX) {
-            item.column = Some(mailbox.column(&name));
+            let is_structure = matches!(
+                item.asked,
+                FetchItem::Envelope | FetchItem::Body | FetchItem::BodyStructure
+            );
+            let column = mailbox.column(&name);
+            item.column = Some(if is_structure { column.cheap() } else { column });
         }
         let first_seen = asked.iter().position(FetchItem::sets_seen);
         Self {

@@ -2,6 +2,7 @@
 //!
 //! Both share one budget, and the least recently used goes first. A column goes value by value from its lowest UID, so a
 //! scan that is larger than the budget keeps its newest messages. Views in use are not counted: eviction frees nothing.
+//! Columns that the index can give again do not displace those that cost a file read per message, beyond their share.
 //! Not here: whether a view is current ([`crate::view`]), what a value means.
 
 use std::collections::BTreeMap;
@@ -11,9 +12,10 @@ use core_types::{BlobId, MailboxGuid, ModSeq, Uid};
 
 use crate::view::{Entry, MessageList, Version};
 
-/// The default budget of the mailbox cache. Reason: it holds the view of 500,000 messages, or the view and a client's
-/// list of 100,000.
-pub const MAILBOX_CACHE_BYTES_DEFAULT: usize = 64 * 1024 * 1024;
+/// The budget of a cache where none is configured.
+pub(crate) const BYTES_DEFAULT: usize = 80 * 1024 * 1024;
+/// In a full cache, cheap columns go first while they have more than this fraction of it.
+const CHEAP_SHARE: usize = 4;
 /// Octets of one cached value. Larger ones are derived each time.
 const VALUE_BYTES_MAX: usize = 8 * 1024;
 /// What the maps and the allocator take for a value, and for a view or column.
@@ -42,6 +44,15 @@ pub(crate) struct OpenMailbox {
 pub struct Column {
     cache: Arc<Cache>,
     key: Key,
+    cost: Cost,
+}
+
+/// What it costs to derive an item again.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Cost {
+    Low,
+    #[default]
+    High,
 }
 
 /// A mailbox, and the name of a column or none for the view.
@@ -51,14 +62,17 @@ type Key = (MailboxGuid, Option<Arc<str>>);
 struct State {
     open: BTreeMap<MailboxGuid, Weak<OpenMailbox>>,
     items: BTreeMap<Key, Item>,
-    /// The items by their last use.
-    order: BTreeMap<u64, Key>,
+    /// The items by their cost and last use.
+    order: BTreeMap<(Cost, u64), Key>,
     clock: u64,
     bytes: usize,
+    /// The part of `bytes` that has a low cost.
+    cheap_bytes: usize,
 }
 
 #[derive(Default)]
 struct Item {
+    cost: Cost,
     used: u64,
     bytes: usize,
     view: Option<Version>,
@@ -115,6 +129,7 @@ impl OpenMailbox {
         Column {
             cache: Arc::clone(&self.cache),
             key: (self.guid, Some(name.into())),
+            cost: Cost::High,
         }
     }
 }
@@ -131,7 +146,7 @@ impl Drop for OpenMailbox {
         if let Some(version) = version.filter(fits) {
             let key = (self.guid, None);
             state.remove(&key);
-            state.change(&key, |item| {
+            state.change(&key, Cost::High, |item| {
                 item.bytes += version.list.bytes();
                 item.view = Some(version);
             });
@@ -141,6 +156,15 @@ impl Drop for OpenMailbox {
 }
 
 impl Column {
+    /// Declares that the values are derived from the index alone, without reading the messages.
+    #[must_use]
+    pub fn cheap(self) -> Self {
+        Self {
+            cost: Cost::Low,
+            ..self
+        }
+    }
+
     /// The cached value of each of these messages.
     #[must_use]
     pub fn values<'a>(&self, messages: impl Iterator<Item = &'a Entry>) -> Vec<Option<Value>> {
@@ -148,7 +172,7 @@ impl Column {
         if !state.items.contains_key(&self.key) {
             return messages.map(|_| None).collect();
         }
-        state.change(&self.key, |item| {
+        state.change(&self.key, self.cost, |item| {
             let value = |message: &Entry| match item.values.get(&message.uid) {
                 Some((blob, value)) if *blob == fingerprint(&message.blob) => Some(Arc::clone(value)),
                 _ => None,
@@ -164,7 +188,7 @@ impl Column {
         }
         let value = Value::from(value);
         let mut state = lock(&self.cache.state);
-        state.change(&self.key, |item| {
+        state.change(&self.key, self.cost, |item| {
             item.bytes += value_bytes(&value);
             if let Some((_, old)) = item.values.insert(message.uid, (fingerprint(&message.blob), value)) {
                 item.bytes -= value_bytes(&old);
@@ -176,33 +200,48 @@ impl Column {
 
 impl State {
     /// Uses an item, a new one if there is none.
-    fn change<T>(&mut self, key: &Key, change: impl FnOnce(&mut Item) -> T) -> T {
+    fn change<T>(&mut self, key: &Key, cost: Cost, change: impl FnOnce(&mut Item) -> T) -> T {
         let item = self.items.entry(key.clone()).or_default();
         let before = item.bytes;
         if item.used == 0 {
+            item.cost = cost;
             item.bytes = ITEM_OVERHEAD_BYTES + key.1.as_deref().map_or(0, str::len);
         }
         if item.used == 0 || item.used != self.clock {
-            self.order.remove(&item.used);
+            self.order.remove(&(item.cost, item.used));
             self.clock += 1;
             item.used = self.clock;
-            self.order.insert(item.used, key.clone());
+            self.order.insert((item.cost, item.used), key.clone());
         }
         let result = change(item);
         self.bytes = self.bytes + item.bytes - before;
+        if item.cost == Cost::Low {
+            self.cheap_bytes = self.cheap_bytes + item.bytes - before;
+        }
         result
     }
 
     fn remove(&mut self, key: &Key) -> Option<Item> {
         let item = self.items.remove(key)?;
-        self.order.remove(&item.used);
+        self.order.remove(&(item.cost, item.used));
         self.bytes -= item.bytes;
+        if item.cost == Cost::Low {
+            self.cheap_bytes -= item.bytes;
+        }
         Some(item)
+    }
+
+    fn victim(&self, bytes_max: usize) -> Option<Key> {
+        // Both are the oldest item if all have the same cost.
+        let cheap = self.order.first_key_value()?;
+        let costly = self.order.range((Cost::High, 0)..).next().unwrap_or(cheap);
+        let is_cheap = self.cheap_bytes > bytes_max / CHEAP_SHARE || cheap.0.1 < costly.0.1;
+        Some(if is_cheap { cheap.1 } else { costly.1 }.clone())
     }
 
     fn evict(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max
-            && let Some(key) = self.order.values().next().cloned()
+            && let Some(key) = self.victim(bytes_max)
             && let Some(item) = self.items.get_mut(&key)
         {
             while self.bytes > bytes_max
@@ -210,6 +249,9 @@ impl State {
             {
                 item.bytes -= value_bytes(&value);
                 self.bytes -= value_bytes(&value);
+                if item.cost == Cost::Low {
+                    self.cheap_bytes -= value_bytes(&value);
+                }
             }
             if item.values.is_empty() {
                 self.remove(&key);
@@ -287,6 +329,25 @@ mod tests {
             assert_eq!(cache.bytes(), cache.bytes_max);
         }
         assert!(!is_cached(&cache, 1));
+    }
+
+    #[test]
+    fn a_cheap_column_displaces_a_costly_one_only_up_to_its_share() {
+        for (costly_count, costly_left) in [(70, 70..=70), (100, 73..=76)] {
+            let cache = Cache::new(100 * value_bytes(&[0; 4000]));
+            let (mailbox, all) = (cache.open(MAILBOX), list(300));
+            let (costly, cheap) = (mailbox.column("x"), mailbox.column("y").cheap());
+            for (column, count) in [(&costly, costly_count), (&cheap, 300)] {
+                all.iter()
+                    .take(count)
+                    .for_each(|message| column.keep(message.entry, &[0; 4000]));
+            }
+            let left = [&costly, &cheap].map(|column| cached_uids(column, &all).len());
+            assert!(costly_left.contains(&left[0]) && left[0] + left[1] == 99, "{left:?}");
+            let mut state = lock(&cache.state);
+            state.evict(0);
+            assert_eq!((state.bytes, state.cheap_bytes), (0, 0));
+        }
     }
 
     #[test]
