@@ -15,8 +15,6 @@ use tokio::sync::{OnceCell, Semaphore};
 use super::cache::Cache;
 use crate::{AccountMail, MessageBytes, StoreError};
 
-/// Octets of messages that are kept here.
-const KEPT_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Octets of a message that is kept. Reason: a reader holds one frame, and so all of it.
 const MESSAGE_BYTES_MAX: usize = BLOB_FRAME_BYTES / 4;
 /// Octets that a message takes here beside its own: its reader, and who has it.
@@ -35,10 +33,10 @@ pub(crate) struct Bodies {
     ahead: Arc<Semaphore>,
 }
 
-impl Default for Bodies {
-    fn default() -> Self {
+impl Bodies {
+    pub(crate) fn up_to(bytes_max: usize) -> Self {
         Self {
-            kept: Mutex::new(Cache::up_to(KEPT_BYTES_MAX)),
+            kept: Mutex::new(Cache::up_to(bytes_max)),
             ahead: Arc::new(Semaphore::new(AHEAD_KIB_MAX)),
         }
     }

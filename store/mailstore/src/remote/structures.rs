@@ -11,8 +11,6 @@ use super::cache::Cache;
 use super::wire::Query;
 use crate::{AccountMail, StoreError};
 
-/// Octets of structures that are kept here.
-const KEPT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Messages of one answer, and octets of their structures, the last one not counted. Reason: over a line that loses a packet in a hundred it
 /// takes two seconds.
 const TOGETHER_MAX: usize = 200;
@@ -21,13 +19,11 @@ const TOGETHER_BYTES_MAX: usize = 128 * 1024;
 /// See the module.
 pub(crate) struct Structures(Mutex<Cache<Vec<u8>>>);
 
-impl Default for Structures {
-    fn default() -> Self {
-        Self(Mutex::new(Cache::up_to(KEPT_BYTES_MAX)))
-    }
-}
-
 impl Structures {
+    pub(crate) fn up_to(bytes_max: usize) -> Self {
+        Self(Mutex::new(Cache::up_to(bytes_max)))
+    }
+
     fn get(&self, blob: BlobId) -> Option<Vec<u8>> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.get(blob).cloned()

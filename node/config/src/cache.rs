@@ -1,0 +1,42 @@
+//! How `cache_mib` is divided among a node's caches.
+
+use crate::Config;
+
+const MIB: u64 = 1024 * 1024;
+/// Reason: a flush of the index, and the log that a restart replays, should stay short with a large budget too.
+const FLUSH_BYTES_MAX: u64 = 16 * MIB;
+
+/// What each cache is told, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CacheSizes {
+    /// Views of closed mailboxes, and header fields: 6/16 of the budget.
+    pub mailboxes: usize,
+    /// Messages and structures from other sites: 5/16.
+    pub remote: usize,
+    /// sled's cache: 2/16. sled is told half, since it counts a page by its size on disk.
+    pub index: u64,
+    /// The size at which the write-back table is flushed: 2/16 hold two tables of twice that size.
+    pub index_flush: usize,
+    /// Recent log entries: 1/16. The log is told half, since an entry may keep a larger buffer alive.
+    pub log: usize,
+}
+
+impl Config {
+    /// The shares of `cache_mib`.
+    #[must_use]
+    pub fn cache_sizes(&self) -> CacheSizes {
+        let sixteenth = self.cache_mib.saturating_mul(MIB) / 16;
+        let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        CacheSizes {
+            mailboxes: bytes(6 * sixteenth),
+            remote: bytes(5 * sixteenth),
+            // sled panics on a cache of nothing.
+            index: self
+                .index_cache_mib
+                .map_or(sixteenth, |mib| mib.saturating_mul(MIB))
+                .max(MIB),
+            index_flush: bytes((sixteenth / 2).clamp(MIB / 4, FLUSH_BYTES_MAX)),
+            log: bytes(sixteenth / 2),
+        }
+    }
+}
