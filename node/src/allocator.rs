@@ -1,0 +1,50 @@
+//! Returns freed memory to the system.
+//!
+//! mimalloc does that only while a thread allocates. A node that has become idle would keep its peak.
+
+use std::cell::Cell;
+use std::time::Duration;
+
+use core_types::BlockingPool;
+use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_purge_delay};
+use tokio::time::Instant;
+
+/// How long freed memory is kept for reuse. Reason: memory that is used again costs a page fault for each 4 KiB.
+const DELAY_MS: u16 = 250;
+
+/// Shortens mimalloc's delay, which is four seconds, unless the operator has chosen one.
+pub(crate) fn configure() {
+    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        mimalloc::option_set(mi_option_purge_delay, DELAY_MS.into());
+        mimalloc::option_set(mi_option_arena_purge_mult, 1);
+    }
+}
+
+/// Frees this thread's empty pages and purges what has been free for the delay. For a thread that is about to wait.
+pub(crate) fn release() {
+    thread_local! {
+        static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
+    }
+    let now = Instant::now();
+    let delay = Duration::from_millis(DELAY_MS.into());
+    if LAST.get().is_none_or(|last| now.duration_since(last) >= delay) {
+        LAST.set(Some(now));
+        mimalloc::collect(false);
+    }
+}
+
+/// A pool whose threads call [`release`] after a job.
+pub(crate) struct Releasing<P>(pub(crate) P);
+
+impl<P: BlockingPool> BlockingPool for Releasing<P> {
+    fn execute(&self, job: Box<dyn FnOnce() + Send>) {
+        self.0.execute(Box::new(move || {
+            job();
+            release();
+        }));
+    }
+
+    fn run_here(&self, job: &mut dyn FnMut()) {
+        self.0.run_here(job);
+    }
+}
