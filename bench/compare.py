@@ -15,7 +15,7 @@ import time
 from pathlib import Path
 
 from comparison import table
-from comparison.processes import Failure, supervised
+from comparison.processes import Failure, note, supervised
 from comparison.servers import Everpost, NextHop, Server, install_packages, start_dovecot
 from comparison.workloads import LARGE_STORE, Bench, Workload, memory
 
@@ -31,6 +31,7 @@ def parse_arguments() -> tuple[argparse.Namespace, Bench, list[Workload]]:
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--big", action="store_true", help="add a mailbox of 100,000 messages")
     mode.add_argument("--large", action="store_true", help="compare a store of 1,000,000 messages with an empty one")
+    add("--nodes", type=int, choices=(1, 3), default=3, help="nodes of each Everpost (default: %(default)s)")
     add("--scale", type=float, default=1.0, help="factor for all counts; 0.01 makes a smoke run")
     add("--rounds", type=int, default=3, help="a figure is the median of so many rounds (default: %(default)s)")
     add("--json", metavar="FILE", nargs="?", const="-", help="also write JSON to FILE; without one, print only JSON")
@@ -72,7 +73,7 @@ def start_servers(args: argparse.Namespace, bench: Bench, directory: Path) -> li
     for index, (label, binary) in enumerate(binaries.items()):
         # Ports that are 200 higher fit between those of the first quickstart.
         site, base_port = directory / f"everpost-{index + 1}", args.base_port + 200 * index
-        servers.append(Everpost(label, binary.resolve(), site, bench.users, base_port))
+        servers.append(Everpost(label, binary.resolve(), site, bench.users, base_port, args.nodes))
     return servers
 
 
@@ -104,11 +105,13 @@ def report(args: argparse.Namespace, servers: list[Server], rows: list[table.Row
     if args.json != "-":
         print(table.markdown(rows, labels))
         versions = "; ".join(server.version for server in servers)
-        print(f"\n{versions}. Cores: {os.cpu_count()}. Scale: {args.scale:g}. Rounds: {args.rounds}.", flush=True)
+        setting = f"Cores: {os.cpu_count()}. Nodes: {args.nodes}. Scale: {args.scale:g}. Rounds: {args.rounds}."
+        print(f"\n{versions}. {setting}", flush=True)
     if args.json:
         result = {
             "version": 1,
             "cores": os.cpu_count(),
+            "nodes": args.nodes,
             "scale": args.scale,
             "rounds": args.rounds,
             "seconds": seconds,
@@ -122,10 +125,6 @@ def report(args: argparse.Namespace, servers: list[Server], rows: list[table.Row
             Path(args.json).write_text(text + "\n")
 
 
-def note(text: str) -> None:
-    print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
-
-
 def main() -> int:
     args, bench, workloads = parse_arguments()
     begin = time.monotonic()
@@ -137,10 +136,14 @@ def main() -> int:
     try:
         with supervised():
             servers = start_servers(args, bench, directory)
-            for workload in workloads:
-                run_in_turns(workload, bench, servers, args.rounds)
-            rows = [row for workload in workloads for row in workload.rows]
-            report(args, servers, rows, time.monotonic() - begin)
+            rows: list[table.Row] = []
+            try:
+                for workload in workloads:
+                    run_in_turns(workload, bench, servers, args.rounds)
+                    rows += workload.rows
+            finally:
+                # An interrupted run still reports the workloads that it finished.
+                report(args, servers, rows, time.monotonic() - begin)
     finally:
         if not args.keep:
             shutil.rmtree(directory, ignore_errors=True)

@@ -50,6 +50,11 @@ def stop_descendants(number: signal.Signals, seconds: float) -> None:
                 pass
 
 
+def note(text: str) -> None:
+    """Prints a progress line."""
+    print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
+
+
 def run(*command: object, timeout: float = 600) -> str:
     """Runs a command to its end, and returns its output."""
     words = [str(word) for word in command]

@@ -42,9 +42,9 @@ class Server:
 
 
 class Everpost(Server):
-    """A quickstart of three nodes."""
+    """A quickstart of one site."""
 
-    def __init__(self, label: str, binary: Path, directory: Path, users: int, base_port: int) -> None:
+    def __init__(self, label: str, binary: Path, directory: Path, users: int, base_port: int, nodes: int) -> None:
         self.directory = directory
         self.command = [binary, "--dir", directory]
         # Every process of the quickstart inherits these. No query or message leaves the machine.
@@ -52,7 +52,7 @@ class Everpost(Server):
         os.environ["EVERPOST_RELAY__PORT"] = str(SINK_PORT)
         os.environ["EVERPOST_RELAY__ALLOW_PRIVATE"] = "true"
         options = ["--users", users, "--domain", DOMAIN, "--password", PASSWORD, "--base-port", base_port]
-        run(*self.command, "quickstart", *options, "--detach")
+        run(*self.command, "quickstart", *options, "--nodes", nodes, "--detach")
         run(*self.command, "setting", "set", "submission.recipients_per_5min", 1_000_000_000)
         services = ("imap", "pop3", "lmtp", "smtp", "submission")
         addresses = {service: self.of_nodes(service) for service in services}

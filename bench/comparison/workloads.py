@@ -6,12 +6,14 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from .processes import Failure, cpu_seconds, listens, resident_megabytes, run, wait_for
+from .processes import Failure, cpu_seconds, listens, note, resident_megabytes, run, wait_for
 from .servers import DOMAIN, PASSWORD, Everpost, NextHop, Server
 from .table import Row
 
 Figures = dict[str, float]
 LARGE_STORE = "Large store"
+# Messages of the large store between two progress lines.
+FILL_PIECE = 50_000
 # The steps of `everpost-bench workload folder`, in their order: title, and required ratio for 10,000 messages.
 FOLDER_STEPS: dict[str, tuple[str, float | None]] = {
     "select": ("SELECT", 1.0),
@@ -98,10 +100,10 @@ class Bench:
             complete[server.label] = False
             self.fill(server, reader, "INBOX", small, "--sizes", "small")
             if server.label == LARGE_STORE:
-                half, spread = self.scaled(500_000), self.recipients[:32]
-                options = ["--sizes", "small", "--connections", len(spread)]
-                self.load(server, "fill", spread, half, "--mailbox", "Archive", "--seed", 101, *options)
-                self.fill(server, owner, "INBOX", half, "--seed", 102, *options)
+                half = self.scaled(500_000)
+                self.fill_in_pieces(server, self.recipients[:32], "Archive", half, 1000)
+                self.fill_in_pieces(server, [owner], "INBOX", half, 100_000)
+                self.filled[server.label] = owner, "INBOX", half
             complete[server.label] = True
 
         def select(server: Server, _: int) -> Figures:
@@ -199,8 +201,14 @@ class Bench:
             return {f"{name}/{step}": figure for step, figure in figures.items()}
 
         rows = [Row(f"{name}/{s}", f"{count:,} messages: {FOLDER_STEPS[s][0]}", "ms", r) for s, r in ratios.items()]
-        options = [*sizes, "--connections", 8 if big else 1]
-        return Workload(name, rows, measure, lambda server: self.fill(server, user, name, count, *options))
+
+        def prepare(server: Server) -> None:
+            # Everpost commits concurrent APPENDs together, while Dovecot makes them wait for the mailbox's lock.
+            connections = (32 if isinstance(server, Everpost) else 8) if big else 1
+            note(f"{name}: filling {server.label} with {count:,} messages")
+            self.fill(server, user, name, count, *sizes, "--connections", connections)
+
+        return Workload(name, rows, measure, prepare)
 
     def memory(self, name: str, title: str, limit: float) -> Workload:
         row = Row(name, title, "MB", figure_max=limit)
@@ -238,6 +246,14 @@ class Bench:
     def fill(self, server: Server, user: int, mailbox: str, count: int, *options: object) -> None:
         self.load(server, "fill", [user], count, "--mailbox", mailbox, *options)
         self.filled[server.label] = user, mailbox, count
+
+    def fill_in_pieces(self, server: Server, users: Sequence[int], mailbox: str, count: int, seed: int) -> None:
+        """Each piece has a seed of its own, so no two messages are alike."""
+        for done in range(0, count, FILL_PIECE):
+            piece = min(FILL_PIECE, count - done)
+            options = ["--sizes", "small", "--connections", 32, "--seed", seed + done // FILL_PIECE]
+            rate = self.load(server, "fill", users, piece, "--mailbox", mailbox, *options)["fill"]
+            note(f"filling {mailbox}: {done + piece:,} of {count:,}, {rate:.0f}/s; node of {memory(server):.0f} MB")
 
     def select(self, server: Server, user: int, mailbox: str, count: int, times: int = 1) -> float:
         """The median time of SELECT at the first node."""
