@@ -3,6 +3,7 @@
 //! The only crate that builds the whole. Not here: a rule of mail, of Raft, of the cluster or of a protocol.
 
 mod admin_listeners;
+mod allocator;
 mod certificate;
 pub mod cli;
 pub mod commands;

@@ -18,6 +18,8 @@ use cluster::StartError;
 use cluster::environment::{AnyListener, Environment, Network, Tuning};
 use config::Config;
 
+use crate::allocator::Releasing;
+
 /// The sockets of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SystemNetwork;
@@ -121,14 +123,18 @@ pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
         let data_dir = disk.root().display();
         tracing::warn!(%data_dir, %error, "other users can list the data directory; give the node its own, with mode 0700");
     }
-    let pool = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
+    let pool = Arc::new(Releasing(TokioPool::new(tokio::runtime::Handle::current())));
     let directory = disk.root().join("index");
-    let cache_bytes = config.index_cache_mib.saturating_mul(1024 * 1024);
-    let engine = open_index(&directory, cache_bytes, &*pool, index_timeout(&directory)).await?;
+    let caches = config.cache_sizes();
+    let engine = open_index(&directory, caches.index, &*pool, index_timeout(&directory)).await?;
     engine
         .watch(end_process)
         .map_err(|error| StartError::Storage("index", error.to_string()))?;
-    let engine = WriteBack::start(engine, pool.clone(), FlushPolicy::default());
+    let policy = FlushPolicy {
+        bytes: caches.index_flush,
+        ..FlushPolicy::default()
+    };
+    let engine = WriteBack::start(engine, pool.clone(), policy);
     let environment = Environment {
         disk: Arc::new(disk),
         pool,

@@ -74,7 +74,8 @@ fn config(data_dir: &std::path::Path) -> Config {
         tls: None,
         plain_login: PlainLogin::Always,
         log: Log::default(),
-        index_cache_mib: 1,
+        cache_mib: config::CACHE_MIB_DEFAULT,
+        index_cache_mib: Some(1),
         password: PasswordHash {
             memory_kib: 8,
             passes: 1,

@@ -682,7 +682,8 @@ impl Host {
             tls: None,
             plain_login: PlainLogin::Always,
             log: config::Log::default(),
-            index_cache_mib: 1,
+            cache_mib: config::CACHE_MIB_DEFAULT,
+            index_cache_mib: Some(1),
             password: PasswordHash {
                 memory_kib: 8,
                 passes: 1,

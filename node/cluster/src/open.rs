@@ -65,7 +65,7 @@ impl Cluster {
         let (disk, sync_failure) = watched(disk);
         let identity = load_identity(disk.as_ref(), &config.data_dir)?;
         let node = identity.node();
-        let log = open_log(node, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
+        let log = open_log(node, &config, tuning.log_segment_bytes, &disk, &pool, entropy.as_ref())?;
         let members = Arc::new(load_members(node, disk.as_ref())?);
         let transport = Arc::new(start_transport(
             &config,
@@ -108,7 +108,7 @@ impl Cluster {
         });
         let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
         let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
-        let store = MailStore::new(mailstore::Dependencies {
+        let parts = mailstore::Dependencies {
             groups: consensus,
             directory,
             blobs: blobs.clone(),
@@ -119,7 +119,8 @@ impl Cluster {
             clock: Arc::clone(&clock),
             entropy: Arc::clone(&entropy),
             op_ids,
-        });
+        };
+        let store = MailStore::with_cache(parts, config.cache_sizes().mailboxes, config.cache_sizes().remote);
         answer_for(&store, &transport);
         let cluster = Arc::new(Self {
             moves: watch::Sender::new(0),
@@ -233,6 +234,7 @@ fn start_transport(
 
 fn open_log(
     node: NodeId,
+    config: &Config,
     segment_bytes: u64,
     disk: &Arc<dyn Disk>,
     pool: &Arc<dyn BlockingPool>,
@@ -240,6 +242,7 @@ fn open_log(
 ) -> Result<SharedLog, StartError> {
     let config = LogConfig {
         segment_bytes,
+        cache_bytes: config.cache_sizes().log,
         ..LogConfig::new(node)
     };
     SharedLog::open(Arc::clone(disk), Arc::clone(pool), entropy, config)

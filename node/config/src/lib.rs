@@ -3,6 +3,7 @@
 //! What is not the node's own (domains, accounts, policies) is in the directory group and never here. A wrong key or
 //! value names the file, the line and what is allowed.
 
+mod cache;
 mod floating;
 mod listen;
 mod log;
@@ -20,6 +21,7 @@ use core_types::limits::UPLINKS_MAX;
 use directory::PasswordCost;
 use serde::{Deserialize, Deserializer, Serialize, de};
 
+pub use self::cache::CacheSizes;
 pub use self::listen::{Listen, Selector};
 pub use self::log::Log;
 pub use self::review::Finding;
@@ -47,9 +49,13 @@ pub struct Config {
     /// What the log says.
     #[serde(default)]
     pub log: Log,
-    /// The index engine's cache in MiB.
+    /// The budget of all caches together, in MiB.
     #[serde(default = "default_cache_mib", deserialize_with = "size::<_, _, 20>")]
-    pub index_cache_mib: u64,
+    #[serde(skip_serializing_if = "is_default_cache_mib")]
+    pub cache_mib: u64,
+    /// The index engine's cache in MiB, in place of its share of `cache_mib`.
+    #[serde(default, deserialize_with = "some_mib", skip_serializing_if = "Option::is_none")]
+    pub index_cache_mib: Option<u64>,
     /// What hashing a password costs.
     #[serde(default)]
     pub password: PasswordHash,
@@ -491,8 +497,20 @@ fn default_roles() -> Vec<Role> {
     vec![Role::Store, Role::Front]
 }
 
+/// The default of `cache_mib`. Reason: its mailbox cache holds the view of 500,000 messages, or a client's list of 100,000.
+pub const CACHE_MIB_DEFAULT: u64 = 256;
+
 fn default_cache_mib() -> u64 {
-    64
+    CACHE_MIB_DEFAULT
+}
+
+/// A written file omits the key, which older versions refuse.
+fn is_default_cache_mib(mib: &u64) -> bool {
+    *mib == CACHE_MIB_DEFAULT
+}
+
+fn some_mib<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    size::<_, _, 20>(deserializer).map(Some)
 }
 
 #[cfg(test)]
@@ -671,7 +689,10 @@ mod tests {
     fn sizes_take_units_and_name_servers_need_no_port() {
         let more = "index_cache_mib = '1 GiB'\npassword.memory_kib = '32M'\nrelay.dns = ['192.0.2.53', '::1']";
         let config = parse(&format!("{more}\n{SMALL}"), &[]).unwrap();
-        assert_eq!((config.index_cache_mib, config.password.memory_kib), (1024, 32_768));
+        assert_eq!(
+            (config.index_cache_mib, config.password.memory_kib),
+            (Some(1024), 32_768)
+        );
         assert_eq!(
             config.relay.dns,
             ["192.0.2.53:53", "[::1]:53"].map(|text| text.parse().unwrap())
@@ -679,6 +700,19 @@ mod tests {
         for wrong in ["index_cache_mib = -1", "index_cache_mib = 'much'", "relay.dns = 53"] {
             assert!(parse(&format!("{wrong}\n{SMALL}"), &[]).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn the_caches_share_one_budget_and_the_index_may_have_its_own() {
+        let sizes = |more: &str| parse(&format!("{more}\n{SMALL}"), &[]).unwrap().cache_sizes();
+        for (more, mib) in [("", 256), ("cache_mib = 16", 16), ("cache_mib = '512MiB'", 512)] {
+            let sizes = sizes(more);
+            let doubled = sizes.index as usize + 2 * sizes.index_flush + sizes.log;
+            assert_eq!(sizes.mailboxes + sizes.remote + 2 * doubled, mib << 20);
+        }
+        let index = 64 << 20;
+        assert_eq!(sizes("index_cache_mib = 64"), CacheSizes { index, ..sizes("") });
+        assert!(!toml::to_string(&parse(SMALL, &[]).unwrap()).unwrap().contains("cache"));
     }
 
     #[test]
@@ -722,7 +756,7 @@ mod tests {
         assert_eq!(config.listen.imap, Some("127.0.0.1:10143".parse().unwrap()));
         assert_eq!(
             (config.hostname.as_str(), config.index_cache_mib),
-            ("mx.example.org", 128)
+            ("mx.example.org", Some(128))
         );
         assert!(!config.has_role(Role::Front));
         let relay = Relay {

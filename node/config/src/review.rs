@@ -190,12 +190,16 @@ impl Config {
     }
 
     fn review_numbers(&self, found: &mut Vec<Finding>) {
-        if !(1..=CACHE_MIB_MAX).contains(&self.index_cache_mib) {
-            let message = format!(
-                "{} MiB is not a usable cache size: the default is 64",
-                self.index_cache_mib
-            );
-            found.push(Finding::error("index_cache_mib", message));
+        let caches = [
+            ("cache_mib", Some(self.cache_mib), CACHE_MIB_MIN),
+            ("index_cache_mib", self.index_cache_mib, 1),
+        ];
+        for (key, mib, least) in caches {
+            if let Some(mib) = mib.filter(|mib| !(least..=CACHE_MIB_MAX).contains(mib)) {
+                let message =
+                    format!("{mib} MiB is not a usable cache size: give {least} to {CACHE_MIB_MAX}, or remove the key");
+                found.push(Finding::error(key, message));
+            }
         }
         match self.relay.port {
             25 => {}
@@ -215,6 +219,8 @@ impl Config {
     }
 }
 
+/// Reason: the smallest shares are then 1 MiB.
+const CACHE_MIB_MIN: u64 = 16;
 /// A tebibyte. A larger number is a size in bytes.
 const CACHE_MIB_MAX: u64 = 1 << 20;
 
@@ -265,6 +271,8 @@ mod tests {
             ("hostname = 'my mail server'", "", "hostname"),
             ("hostname = ''", "", "hostname"),
             ("hostname = 'b\u{fc}cher.example'", "", "hostname"),
+            ("cache_mib = 15", "", "cache_mib"),
+            ("cache_mib = 268435456", "", "cache_mib"),
             ("index_cache_mib = 0", "", "index_cache_mib"),
             ("index_cache_mib = 67108864", "", "index_cache_mib"),
             ("relay.port = 0", "", "relay.port"),

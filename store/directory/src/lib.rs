@@ -44,7 +44,6 @@ pub struct Directory {
 
 struct Inner {
     groups: Arc<dyn Consensus>,
-    pool: Arc<dyn BlockingPool>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
     op_ids: Arc<OpIds>,
@@ -84,13 +83,12 @@ impl Directory {
             cost,
         } = dependencies;
         let logins = login::LoginCache::new(entropy.bytes());
-        let passwords = password::Passwords::new(cost, Arc::clone(&pool));
+        let passwords = password::Passwords::new(cost, pool);
         let throttle = throttle::Throttle::default();
         let known = KnownLogins::new(Arc::clone(&clock), op_ids.boot());
         Self {
             inner: Arc::new(Inner {
                 groups,
-                pool,
                 clock,
                 entropy,
                 op_ids,
@@ -140,7 +138,7 @@ impl Directory {
     /// [`PasswordError`].
     pub async fn hash_password(&self, password: &[u8]) -> Result<String, PasswordError> {
         let salt = self.inner.entropy.bytes();
-        password::hash_on_pool(&self.inner.pool, self.inner.passwords.cost(), password.to_vec(), salt).await
+        self.inner.passwords.hash(password, salt).await
     }
 }
 

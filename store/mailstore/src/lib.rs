@@ -31,7 +31,7 @@ pub mod view;
 mod watch;
 
 pub use account::{AccountMail, Selected};
-pub use cache::{Column, MAILBOX_CACHE_BYTES_DEFAULT, Value};
+pub use cache::{Column, Value};
 pub use deliver::{DeliverTo, Delivered, EnvelopeFrom};
 pub use error::StoreError;
 pub use ingest::{Ingest, Ingested};
@@ -121,12 +121,13 @@ impl MailStore {
     /// heard of.
     #[must_use]
     pub fn new(dependencies: Dependencies) -> Self {
-        Self::with_cache(dependencies, MAILBOX_CACHE_BYTES_DEFAULT)
+        Self::with_cache(dependencies, cache::BYTES_DEFAULT, cache::BYTES_DEFAULT)
     }
 
-    /// The same with a budget of `cache_bytes` for the views of closed mailboxes and for cached header fields.
+    /// The same with a budget of `cache_bytes` for the views of closed mailboxes and for cached header fields, and
+    /// one of `remote_bytes` for messages and structures from other sites.
     #[must_use]
-    pub fn with_cache(dependencies: Dependencies, cache_bytes: usize) -> Self {
+    pub fn with_cache(dependencies: Dependencies, cache_bytes: usize, remote_bytes: usize) -> Self {
         let Dependencies {
             groups,
             directory,
@@ -160,8 +161,8 @@ impl MailStore {
             last_enqueued: enqueue::LastEnqueued::default(),
             asking: remote::RemotePeers::default(),
             listening: remote::Subscriptions::default(),
-            structures: remote::Structures::default(),
-            bodies: remote::Bodies::default(),
+            structures: remote::Structures::up_to(remote_bytes / 5),
+            bodies: remote::Bodies::up_to(remote_bytes / 5 * 4),
             coming: remote::InFlight::default(),
             told,
             moving: tokio::sync::Semaphore::new(relocate::MOVES_TOGETHER),
