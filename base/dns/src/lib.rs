@@ -1,12 +1,16 @@
 //! DNS lookups: the [`Dns`] interface, which a simulation can implement, and the real [`Resolver`].
 
+mod publish;
 mod resolver;
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::Domain;
 
+pub use hickory_proto::rr::{RData, RecordType};
+pub use publish::{RecordSource, ZoneRecord};
 pub use resolver::Resolver;
 
 /// DNS as far as mail to other domains needs it.
@@ -32,6 +36,35 @@ pub trait Dns: Send + Sync {
         Err(DnsError::Unavailable(format!(
             "this resolver does no reverse lookup for {address}"
         )))
+    }
+
+    /// The records of one type, after following CNAMEs. They are not validated.
+    ///
+    /// # Errors
+    /// [`DnsError`].
+    async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
+        Err(DnsError::Unavailable(format!(
+            "this resolver does not look up {kind} records of {name}"
+        )))
+    }
+}
+
+/// The answer to a [`Dns::lookup`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Answer {
+    /// Empty if the name exists and has no record of the type.
+    pub records: Vec<RData>,
+    /// How long the answer may be cached.
+    pub ttl: Duration,
+}
+
+impl Answer {
+    /// The TXT records, each with its strings joined (RFC 7208 3.3).
+    pub fn texts(&self) -> impl Iterator<Item = Vec<u8>> {
+        self.records.iter().filter_map(|record| match record {
+            RData::TXT(text) => Some(text.txt_data.concat()),
+            _ => None,
+        })
     }
 }
 

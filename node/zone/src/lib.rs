@@ -1,0 +1,1 @@
+//! The DNS records that domains need, and the authoritative server.

@@ -1,0 +1,1 @@
+//! DMARC aggregate reports and TLS reports, sent and received.

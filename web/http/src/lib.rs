@@ -1,0 +1,1 @@
+//! The HTTP and HTTPS listeners, and client autoconfiguration.
