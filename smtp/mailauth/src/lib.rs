@@ -1,5 +1,34 @@
 //! Mail authentication: SPF, DKIM, DMARC, ARC and SRS.
+//!
+//! Incoming mail streams through a [`Scan`] and is judged by a [`Verifier`]. Outgoing mail streams through a [`Signer`],
+//! whose keys the [`Keyring`] keeps in the directory.
+//!
+//! The `mail-auth` crate parses records and signatures, canonicalises header fields and does the cryptography. The
+//! procedures around that are here, because its own need the whole message in memory, a real resolver and the system
+//! clock. Not here: SMTP replies, aggregate reports.
 
+mod arc;
+mod body;
+mod dkim;
+mod dmarc;
+mod field;
+mod keys;
+mod lookup;
+mod neutralize;
+mod origin;
 mod results;
+mod scan;
+mod sign;
+mod spf;
+pub mod srs;
+#[cfg(feature = "testing")]
+pub mod testing;
+mod verify;
 
+pub use keys::{KeyError, Keyring};
+pub use neutralize::Neutralizer;
+pub use origin::{Origin, TRUSTED_MARK};
 pub use results::{Dkim, Dmarc, DmarcRecord, Observer, Policy, Results, Spf, Verdict};
+pub use scan::Scan;
+pub use sign::Signer;
+pub use verify::{Authors, DnsVerifier, Request, Verifier};

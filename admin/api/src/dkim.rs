@@ -1,0 +1,34 @@
+//! The public DKIM keys of the local domains.
+
+use serde::{Deserialize, Serialize};
+
+/// For [`crate::endpoints::DKIM_KEYS`]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DkimKey {
+    /// The domain.
+    pub domain: String,
+    /// The selector.
+    pub selector: String,
+    /// `rsa` or `ed25519`.
+    pub algorithm: String,
+    /// Whether it signs.
+    pub state: DkimState,
+    /// When it entered that state, in milliseconds since 1970.
+    pub since: u64,
+    /// The name of its TXT record.
+    pub name: String,
+    /// The text of that record.
+    pub value: String,
+}
+
+/// The state of a [`DkimKey`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DkimState {
+    /// It signs.
+    Active,
+    /// It will sign once DNS shows it.
+    Pending,
+    /// It no longer signs, and should stay published.
+    Retired,
+}

@@ -1,0 +1,120 @@
+//! DKIM signing (RFC 6376 5) with an RSA and an Ed25519 key, which share one pass over the message.
+
+use admin_api::settings::{DKIM_SIGN, OFF};
+use core_types::{Domain, UnixMillis};
+use directory::Directory;
+use mail_auth::common::crypto::{DkimKey, SigningKey};
+use mail_auth::dkim::{Canonicalization, Signature};
+
+use crate::scan::{HEADER_BYTES_MAX, Header};
+use crate::{KeyError, Origin, Scan, keys};
+
+/// Fields that are signed even where they are missing, so that nobody can add them (RFC 6376 8.15).
+const ALWAYS_SIGNED: [&str; 5] = ["from", "to", "cc", "subject", "reply-to"];
+/// Fields that are signed where the message has them.
+const SIGNED: [&str; 11] = [
+    "date",
+    "message-id",
+    "sender",
+    "in-reply-to",
+    "references",
+    "mime-version",
+    "content-type",
+    "content-transfer-encoding",
+    "list-id",
+    "list-unsubscribe",
+    "list-unsubscribe-post",
+];
+/// Fields of one name that are signed. RFC 5322 allows one.
+const REPEATS_MAX: usize = 8;
+
+/// The keys that sign one message.
+pub struct Signer {
+    domain: Domain,
+    /// With their selectors.
+    keys: Vec<(String, DkimKey)>,
+}
+
+impl Signer {
+    /// The signer for a queued message; `None` if it is not ours to sign, or its domain has no keys yet. `beginning`
+    /// is the start of the message, and `size` its whole size.
+    ///
+    /// # Errors
+    /// [`KeyError`], if the keys cannot be read.
+    pub async fn for_message(
+        directory: &Directory,
+        origin: Origin,
+        beginning: &[u8],
+        size: u64,
+    ) -> Result<Option<Self>, KeyError> {
+        if origin == Origin::Elsewhere || !is_enabled(directory).await? {
+            return Ok(None);
+        }
+        // A From field beyond what is seen here would be signed without having been checked.
+        let length: usize = mime::fields(beginning).map(|field| field.raw.len()).sum();
+        if length + 2 > HEADER_BYTES_MAX || (length + 2 > beginning.len() && size > beginning.len() as u64) {
+            return Ok(None);
+        }
+        let Some(domain) = origin.signing_domain(directory, beginning).await? else {
+            return Ok(None);
+        };
+        let keys = keys::signing_keys(directory, &domain).await?;
+        Ok(keys.map(|keys| Self { domain, keys }))
+    }
+
+    /// The domain that signs.
+    #[must_use]
+    pub fn domain(&self) -> &Domain {
+        &self.domain
+    }
+
+    /// Takes the message in the form in which it is sent.
+    #[must_use]
+    pub fn scan(&self) -> Scan {
+        Scan::for_signing()
+    }
+
+    /// The DKIM-Signature fields for the message that went through `message`, which [`Signer::scan`] made.
+    ///
+    /// # Errors
+    /// Why there are none.
+    pub fn sign(&self, mut message: Scan, now: UnixMillis) -> Result<Vec<u8>, String> {
+        message.finish();
+        let header = message.header().ok_or("its header is too large")?;
+        let names = signed_names(&header);
+        let mut signed = Vec::new();
+        Canonicalization::Relaxed.canonicalize_headers(header.select(&names).into_iter(), &mut signed);
+        let mut fields = Vec::new();
+        for (selector, key) in &self.keys {
+            let mut signature = Signature {
+                v: 1,
+                a: key.algorithm(),
+                d: self.domain.to_string(),
+                s: selector.clone(),
+                t: now.0 / 1000,
+                h: names.clone(),
+                bh: message.body_hash(Canonicalization::Relaxed).unwrap_or_default(),
+                ch: Canonicalization::Relaxed,
+                cb: Canonicalization::Relaxed,
+                ..Signature::default()
+            };
+            let mut input = signed.clone();
+            signature.write(&mut input, false);
+            signature.b = key.sign(input.as_slice()).map_err(|error| error.to_string())?;
+            signature.write(&mut fields, true);
+        }
+        Ok(fields)
+    }
+}
+
+pub(crate) async fn is_enabled(directory: &Directory) -> Result<bool, KeyError> {
+    let value = directory.query(|reader| reader.setting(DKIM_SIGN.name)).await?;
+    Ok(value.as_deref() != Some(OFF))
+}
+
+/// Each name once more than the header has it, so that a second field breaks the signature.
+fn signed_names(header: &Header<'_>) -> Vec<String> {
+    let present = SIGNED.into_iter().filter(|name| !header.named(name).is_empty());
+    let repeated = |name: &str| vec![name.to_owned(); header.named(name).len().min(REPEATS_MAX) + 1];
+    ALWAYS_SIGNED.into_iter().chain(present).flat_map(repeated).collect()
+}

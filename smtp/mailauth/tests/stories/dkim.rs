@@ -1,0 +1,204 @@
+//! DKIM and ARC.
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use mail_auth::arc::{ArcSealer, Set};
+use mail_auth::common::headers::{Header, HeaderWriter};
+use mail_auth::dkim::Canonicalization;
+use mail_auth::{ArcOutput, AuthenticatedMessage, AuthenticationResults, DkimResult};
+use mailauth::testing::FakeDns;
+use mailauth::{Results, Verdict};
+
+use crate::support::{MAIL, MESSAGE, Mail, key, key_record, signature};
+
+async fn check(text: &str, record: &str) -> Results {
+    Mail { text, ..MAIL }.check(&FakeDns::with(&[record])).await
+}
+
+/// The result for [`MESSAGE`] with one signature.
+async fn outcome(field: &str, record: &str) -> (Verdict, &'static str) {
+    let results = check(&format!("{field}{MESSAGE}"), record).await;
+    assert_eq!(results.dkim.len(), 1);
+    (results.dkim[0].verdict, results.dkim[0].reason.unwrap_or_default())
+}
+
+/// A field with a signature of so many bytes, which is not valid.
+fn field_of(algorithm: &str, bytes: usize) -> String {
+    let data = STANDARD.encode(vec![1; bytes]);
+    format!("DKIM-Signature: v=1; a={algorithm}; d=a.test; s=s; h=from; bh=AAAA; b={data}\r\n")
+}
+
+/// The record of an RSA key of this size.
+fn rsa_record(bits: usize) -> String {
+    let element = |tag: u8, content: Vec<u8>| {
+        let length = u16::try_from(content.len()).unwrap().to_be_bytes();
+        [vec![tag, 0x82], length.to_vec(), content].concat()
+    };
+    let modulus = element(2, [vec![0], vec![0xFF; bits / 8]].concat());
+    let key = element(0x30, [modulus, vec![2, 3, 1, 0, 1]].concat());
+    format!("s._domainkey.a.test TXT p={}", STANDARD.encode(key))
+}
+
+#[tokio::test]
+async fn a_signature_holds_for_exactly_what_its_form_allows() {
+    for form in [Canonicalization::Simple, Canonicalization::Relaxed] {
+        let field = signature("a.test", |it| (it.ch, it.cb) = (form, form));
+        let is_relaxed = form == Canonicalization::Relaxed;
+        for (old, new, holds) in [
+            ("bob@", "eve@", true),
+            ("text\r\n", "text\r\n\r\n", true),
+            ("text\r\n", "text \r\n \r\n", is_relaxed),
+            ("Subject:  two\r\n", "SUBJECT : two", is_relaxed),
+            ("two", "three", false),
+            ("some", "other", false),
+        ] {
+            let text = format!("{field}{}", MESSAGE.replace(old, new));
+            let verdict = check(&text, &key_record("a.test")).await.dkim[0].verdict;
+            let expected = if holds { Verdict::Pass } else { Verdict::Fail };
+            assert_eq!(verdict, expected, "{form:?} {new:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn weak_signatures_and_wrong_keys_do_not_pass() {
+    let (good, record) = (signature("a.test", |_| {}), key_record("a.test"));
+    let in_subdomain = signature("a.test", |it| it.i = "@x.a.test".to_owned());
+    assert_eq!(outcome(&in_subdomain, &record).await.0, Verdict::Pass);
+    for (field, record, reason) in [
+        (&signature("a.test", |it| it.l = 1), &record, "part of the body"),
+        (&field_of("rsa-sha1", 128), &record, "SHA-1"),
+        (&good.replace("v=1;", "v=1; x=5;"), &record, "expired"),
+        (&good.replace("d=a.test", "d=a.test(x)"), &record, "malformed"),
+        (
+            &signature("a.test", |it| it.i = "@xa.test".to_owned()),
+            &record,
+            "identity",
+        ),
+        (&in_subdomain, &format!("{record}; t=s"), "identity"),
+        (&good, &format!("{record}; h=sha1"), "key type"),
+        (&good, &rsa_record(2048), "key type"),
+        (&good, &"s._domainkey.a.test TXT v=DKIM1; p=".to_owned(), "revoked"),
+        (&good, &key_record("b.test"), "missing"),
+    ] {
+        let (verdict, said) = outcome(field, record).await;
+        assert!(verdict != Verdict::Pass && said.contains(reason), "{reason}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn dnsauth_dkim_b_short() {
+    for (algorithm, record) in [
+        ("rsa-sha256", rsa_record(2048)),
+        ("ed25519-sha256", key_record("a.test")),
+    ] {
+        for bytes in [0, 1] {
+            assert_eq!(
+                outcome(&field_of(algorithm, bytes), &record).await.0,
+                Verdict::PermError
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn dnsauth_dkim_rsa_512() {
+    for (bits, bytes, expected) in [
+        (512, 64, Verdict::PermError),
+        (512, 128, Verdict::PermError),
+        (1024, 128, Verdict::Fail),
+    ] {
+        assert_eq!(
+            outcome(&field_of("rsa-sha256", bytes), &rsa_record(bits)).await.0,
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn dnsauth_dkim_rsa_64k() {
+    for (bits, bytes, expected) in [
+        (65_536, 8192, Verdict::PermError),
+        (65_536, 1024, Verdict::PermError),
+        (8192, 1024, Verdict::Fail),
+    ] {
+        assert_eq!(
+            outcome(&field_of("rsa-sha256", bytes), &rsa_record(bits)).await.0,
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn dnsauth_dkim_no_from() {
+    let field = signature("a.test", |it| it.h = vec!["Subject".to_owned()]);
+    let expected = (Verdict::PermError, "From is not signed");
+    assert_eq!(outcome(&field, &key_record("a.test")).await, expected);
+}
+
+#[tokio::test]
+async fn of_hundreds_of_signatures_the_authors_is_among_the_few_that_are_verified() {
+    let others = (0..300).map(|number| signature(&format!("d{number}.test"), |_| {}));
+    let text = &format!("{}{}{MESSAGE}", String::from_iter(others), signature("a.test", |_| {}));
+    let dns = FakeDns::with(&[&key_record("a.test")]);
+    let results = Mail { text, ..MAIL }.check(&dns).await;
+    assert_eq!((results.dkim.len(), results.dkim[7].verdict), (8, Verdict::Pass));
+    assert_eq!(dns.asked().iter().filter(|name| name.contains("_domainkey")).count(), 8);
+}
+
+#[tokio::test]
+async fn a_header_that_is_too_large_is_not_verified() {
+    let field = signature("a.test", |_| {}) + &"X: y\r\n".repeat(30_000);
+    let expected = (Verdict::PermError, "header too large");
+    assert_eq!(outcome(&field, &key_record("a.test")).await, expected);
+}
+
+/// [`MESSAGE`] with so many ARC sets, made by the library's own sealer.
+fn sealed(sets: usize) -> String {
+    fn borrowed<'a, T>(field: &'a Header<'a, T>) -> Header<'a, &'a T> {
+        let (name, value, header) = (field.name, field.value, &field.header);
+        Header { name, value, header }
+    }
+    let sealer = ArcSealer::from_key(key()).domain("a.test").selector("s");
+    let sealer = sealer.headers(["From", "Subject"]);
+    (0..sets).fold(MESSAGE.to_owned(), |text, _| {
+        let message = AuthenticatedMessage::parse(text.as_bytes()).unwrap();
+        let mut chain = ArcOutput::default().with_result(DkimResult::Pass);
+        for index in 0..message.as_headers.len() {
+            chain = chain.with_set(Set {
+                signature: borrowed(&message.ams_headers[index]),
+                seal: borrowed(&message.as_headers[index]),
+                results: borrowed(&message.aar_headers[index]),
+            });
+        }
+        let results = AuthenticationResults::new("mx.a.test");
+        sealer.seal(&message, &results, &chain).unwrap().to_header() + &text
+    })
+}
+
+#[tokio::test]
+async fn an_arc_chain_passes_until_something_in_it_changes() {
+    let (text, record) = (sealed(3), key_record("a.test"));
+    assert_eq!(check(MESSAGE, &record).await.arc, Verdict::None);
+    assert_eq!(check(&text, &record).await.arc, Verdict::Pass);
+    assert_eq!(check(&text, &key_record("b.test")).await.arc, Verdict::Fail);
+    for (old, new) in [("some", "other"), ("two", "three"), ("i=1; mx.a", "i=1; mx.b")] {
+        assert_eq!(
+            check(&text.replace(old, new), &record).await.arc,
+            Verdict::Fail,
+            "{old}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn dnsauth_arc_51_sets() {
+    let (longest, record) = (sealed(50), key_record("a.test"));
+    assert_eq!(check(&longest, &record).await.arc, Verdict::Pass);
+    let one_more = sealed(1).replace(MESSAGE, "").replace("i=1;", "i=51;") + &longest;
+    for text in [one_more, sealed(2).replace("i=2;", "i=3;")] {
+        let dns = FakeDns::with(&[&record]);
+        assert_eq!(Mail { text: &text, ..MAIL }.check(&dns).await.arc, Verdict::Fail);
+        assert!(!dns.asked().iter().any(|name| name.contains("_domainkey")));
+    }
+}
