@@ -134,6 +134,7 @@ pub(crate) fn envelope_from(transaction: &Transaction, submitter: Option<Account
         smtputf8: transaction.smtputf8,
         require_tls: transaction.require_tls,
         submitter,
+        quarantine: false,
     }
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use core_types::Address;
+use mailauth::Policy;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, Ingested, StoreError};
 use queue::{Action, Elsewhere, Origin, Reported, Reporter, Status};
 use smtp_proto::{Enhanced, Reply, Role};
@@ -25,16 +26,22 @@ use tokio::time::Instant;
 use crate::envelope::{Envelope, Named, Purpose};
 use crate::log::{self, MessageLog};
 use crate::message::Message;
-use crate::{Context, policy};
+use crate::{Context, checks, policy};
 
 type Taken = Result<Delivered, StoreError>;
 
 /// Delivers a complete message; the replies in the order of the transaction's recipients, or one for SMTP.
 pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Message) -> Vec<Reply> {
     let recipients = message.recipients();
-    let from = message.envelope_from();
+    let began = Instant::now();
+    let (message, authentication) = Box::pin(message.authenticate()).await;
+    if let Some(reply) = authentication.as_ref().and_then(checks::refusal) {
+        return vec![reply];
+    }
+    let mut from = message.envelope_from();
+    from.quarantine = authentication.as_ref().map(|it| it.dmarc.applied) == Some(Policy::Quarantine);
     let envelopes = message.envelopes(&from);
-    let (id, began) = (message.id().to_owned(), Instant::now());
+    let id = message.id().to_owned();
     let ingested = match message.finish().await {
         Ok(ingested) => ingested,
         Err(error) => {
@@ -43,6 +50,9 @@ pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Messag
         }
     };
     let lines = MessageLog::new(context, peer, &id, &from, &ingested).await;
+    if let Some(results) = &authentication {
+        lines.checked(results);
+    }
     lines.expanded(&recipients, &envelopes);
     let results = deliver(context, &ingested, &envelopes, recipients.len()).await;
     report_success(context, &ingested, &from, &recipients, &results).await;

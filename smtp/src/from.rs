@@ -1,4 +1,5 @@
-//! The check of the From field on submission: an address in a local domain must be one that the account may use.
+//! The From field: its authors for DMARC, and the check on submission that an address in a local domain is one that
+//! the account may use.
 //!
 //! The fields are taken from the message as it is stored, and parsed by the scanner behind IMAP's ENVELOPE. Unlike
 //! ENVELOPE, the check reads every From field, since mail clients differ in which one they show.
@@ -7,6 +8,7 @@ use std::collections::BTreeSet;
 
 use core_types::{AccountId, Address, Domain, LocalPart};
 use directory::{Directory, LookupError};
+use mailauth::Authors;
 use smtp_proto::{Enhanced, Reply};
 
 const NOT_YOURS: Reply = Reply::new(
@@ -17,7 +19,7 @@ const NOT_YOURS: Reply = Reply::new(
 const TOO_LONG: Reply = Reply::new(550, Enhanced(5, 7, 1), "The From field is too long to be checked");
 
 /// Collects the From fields of a message that streams by. Memory: twice [`FROM_BYTES_MAX`].
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct FromFields {
     /// The start of the current field, unfolded.
     field: Vec<u8>,
@@ -61,6 +63,18 @@ impl FromFields {
             }
         }
         self.field.clear();
+    }
+
+    /// The authors, for DMARC.
+    pub(crate) fn into_authors(mut self) -> Authors {
+        self.end_field();
+        let authors: BTreeSet<_> = self.values.iter().flat_map(|value| authors(value)).collect();
+        let is_truncated = self.total_bytes > FROM_BYTES_MAX;
+        Authors {
+            is_ambiguous: is_truncated || self.values.len() > 1 || authors.len() > 1,
+            domains: authors.into_iter().map(|(_, domain)| domain).collect(),
+            is_truncated,
+        }
     }
 
     /// Why the account may not send this message; `None` if it may.

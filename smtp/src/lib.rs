@@ -10,6 +10,7 @@
 //! Not here: the grammar and the order of commands (crate `smtp_proto`), sockets (crate `wire`), retries (crate `queue`),
 //! sending to other servers.
 
+mod checks;
 mod envelope;
 mod finish;
 mod from;
@@ -22,6 +23,7 @@ mod posting;
 mod rate;
 mod session;
 
+pub use checks::Checks;
 pub use known_clients::KnownClients;
 pub use session::{BUSY, Context, serve};
 pub use smtp_proto::Role;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use core_types::Address;
 use directory::Account;
+use mailauth::Results;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, HeaderKeys, Ingested, StoreError};
 use queue::Reported;
 use smtp_proto::{Refused, Role};
@@ -80,6 +81,25 @@ impl<'a> MessageLog<'a> {
             header: message.header_keys(),
             message,
         }
+    }
+
+    /// Logs the results of the authentication checks.
+    pub(crate) fn checked(&self, results: &Results) {
+        let signatures = results.dkim.iter().map(|it| format!("{} {}", it.verdict, it.domain));
+        let dkim = signatures.collect::<Vec<_>>().join(", ");
+        tracing::info!(
+            event = "checked",
+            id = %self.id,
+            iprev = %results.iprev,
+            spf = %results.spf.verdict,
+            dkim = if dkim.is_empty() { "none" } else { dkim.trim_end() },
+            arc = %results.arc,
+            dmarc = %results.dmarc.verdict,
+            policy = %results.dmarc.requested,
+            applied = %results.dmarc.applied,
+            blob = %self.message.blob(),
+            "message checked"
+        );
     }
 
     /// Logs who is behind each alias, forwarding account and list.

@@ -7,10 +7,12 @@ use std::net::IpAddr;
 
 use core_types::{AccountId, Domain, UnixMillis};
 use directory::Account;
+use mailauth::{Neutralizer, Results, TRUSTED_MARK};
 use mailstore::{EnvelopeFrom, Ingest, Ingested, MailStore, StoreError};
 use smtp_proto::{ForwardPath, Reply, ReversePath, Role, Transaction};
 
 use crate::Context;
+use crate::checks::{Checking, ClientRules};
 use crate::envelope::{self, Envelope, Named};
 use crate::from::FromFields;
 use crate::header::{HeaderRepair, Missing};
@@ -28,6 +30,10 @@ pub(crate) struct Message {
     repair: HeaderRepair,
     /// Collected if there is a submitter.
     from: Option<FromFields>,
+    /// `None` over LMTP, where the mail system in front of us adds the results.
+    neutralizer: Option<Neutralizer>,
+    /// For mail from outside.
+    checking: Option<Box<Checking>>,
 }
 
 impl Message {
@@ -54,7 +60,18 @@ impl Message {
         }));
         let return_path = envelope::return_path(&transaction, &recipients);
         let stays_here = recipients.iter().all(|it| it.foreign.is_empty() && it.lists.is_empty());
-        let trace = trace_fields(&transaction, stays_here, &return_path, peer, &hostname, &id, now);
+        let mut trace = trace_fields(&transaction, stays_here, &return_path, peer, &hostname, &id, now);
+        let rules = ClientRules::of(context, peer).await;
+        // A gateway that only hands in mail for our own addresses does not vouch for it.
+        if rules.is_trusted && (context.role == Role::Submission || recipients.iter().any(Resolved::is_external)) {
+            trace = trace.replacen("\r\n\tby ", &format!("{TRUSTED_MARK}\r\n\tby "), 1);
+        }
+        let neutralizer = (context.role != Role::Lmtp).then(|| Neutralizer::new(&hostname, !rules.is_exempt));
+        let is_checked = context.role == Role::Relay && submitter.is_none() && !rules.is_exempt;
+        let checking = context.checks.as_ref().filter(|_| is_checked).map(|checks| {
+            let trace = std::mem::take(&mut trace);
+            Box::new(Checking::new(checks, rules, peer, &transaction, hostname, trace))
+        });
         let mut message = Self {
             ingest: Ok(store.ingest()),
             store,
@@ -64,6 +81,8 @@ impl Message {
             recipients,
             repair,
             from: submitter.map(|_| FromFields::default()),
+            neutralizer,
+            checking,
         };
         message.store_bytes(trace.as_bytes()).await;
         message
@@ -73,17 +92,30 @@ impl Message {
     pub(crate) async fn write(&mut self, bytes: &[u8]) {
         let mut repaired = Vec::with_capacity(bytes.len());
         self.repair.push(bytes, &mut repaired);
-        self.store_bytes(&repaired).await;
+        self.take_repaired(repaired).await;
+    }
+
+    async fn take_repaired(&mut self, mut bytes: Vec<u8>) {
+        if let Some(from) = &mut self.from {
+            from.push(&bytes);
+        }
+        // A signature may cover a field that is renamed below.
+        if let Some(checking) = &mut self.checking {
+            checking.scan(&bytes);
+        }
+        if let Some(neutralizer) = &mut self.neutralizer {
+            bytes = neutralizer.push(bytes);
+        }
+        self.store_bytes(&bytes).await;
     }
 
     async fn store_bytes(&mut self, bytes: &[u8]) {
-        if let Some(from) = &mut self.from {
-            from.push(bytes);
-        }
-        if let Ok(ingest) = &mut self.ingest
-            && !bytes.is_empty()
-            && let Err(error) = ingest.write(bytes).await
-        {
+        let written = match (&mut self.ingest, &mut self.checking) {
+            (Ok(ingest), Some(checking)) => checking.write(&self.store, ingest, bytes).await,
+            (Ok(ingest), None) if !bytes.is_empty() => ingest.write(bytes).await,
+            _ => Ok(()),
+        };
+        if let Err(error) = written {
             self.ingest = Err(error);
         }
     }
@@ -104,12 +136,28 @@ impl Message {
     async fn end_header(&mut self) {
         let mut rest = Vec::new();
         self.repair.finish(&mut rest);
-        self.store_bytes(&rest).await;
+        self.take_repaired(rest).await;
+        let held = self.neutralizer.as_mut().map(Neutralizer::finish);
+        self.store_bytes(&held.unwrap_or_default()).await;
     }
 
-    /// The message is complete.
-    pub(crate) async fn finish(mut self) -> Result<Ingested, StoreError> {
+    /// At the end of data: completes the authentication checks, if the message is subject to them.
+    pub(crate) async fn authenticate(mut self) -> (Self, Option<Results>) {
         self.end_header().await;
+        let mut results = None;
+        self.ingest = match (self.ingest, self.checking.take()) {
+            (Ok(ingest), Some(checking)) => {
+                let (found, ingest) = checking.finish(&self.store, ingest).await;
+                results = Some(found);
+                ingest
+            }
+            (ingest, _) => ingest,
+        };
+        (self, results)
+    }
+
+    /// The message is complete and [authenticated](Self::authenticate).
+    pub(crate) async fn finish(self) -> Result<Ingested, StoreError> {
         self.store.finish_ingest(self.ingest?).await
     }
 

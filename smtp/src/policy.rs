@@ -11,6 +11,7 @@ use std::net::IpAddr;
 
 use core_types::Address;
 use directory::{Account, List, Login, LookupError, Recipient, Revoked};
+use mailauth::srs;
 use mailstore::StoreError;
 use smtp_proto::{Enhanced, ForwardPath, Reply, ReversePath, Role, Verdict};
 use state::Refusal;
@@ -158,6 +159,12 @@ pub(crate) async fn check_recipient(
 ) -> Result<Resolved, Reply> {
     let user = author.account.filter(|_| context.role == Role::Submission);
     let may_relay = user.is_some() || is_trusted(context, author.peer).await?;
+    // Only reports go to an SRS address. Otherwise whoever has seen one could relay any mail to the sender behind it.
+    if let (ReversePath::Null, ForwardPath::Mailbox(address)) = (author.reverse_path, &recipient.forward_path)
+        && let Some(found) = look_up_srs(context, address).await?
+    {
+        return check_lists(context, author, known(address.clone(), found)?).await;
+    }
     let (address, found, is_unconfirmed) = match &recipient.forward_path {
         ForwardPath::Mailbox(address) if may_relay => {
             let (found, is_unconfirmed) = look_up_for_user(context, address, accepted).await?;
@@ -183,6 +190,27 @@ pub(crate) async fn check_recipient(
         rate::check_recipient(context, account, accepted).await?;
     }
     Ok(resolved)
+}
+
+/// Who gets a bounce of mail that we forwarded; `None` unless the address is a valid SRS address of ours.
+async fn look_up_srs(context: &Context, address: &Address) -> Result<Option<Recipient>, Reply> {
+    let directory = context.store.directory();
+    let found = async {
+        let sender = srs::reverse(directory, address, context.store.clock().now()).await;
+        let Some(sender) = sender.map_err(|error| LookupError(error.to_string()))? else {
+            return Ok(None);
+        };
+        // The sender's domain may have become ours since.
+        if directory.is_local(&sender.domain).await? {
+            return directory.recipient(&sender).await.map(Some);
+        }
+        Ok(Some(Recipient::Known {
+            accounts: Vec::new(),
+            foreign: vec![sender],
+            lists: Vec::new(),
+        }))
+    };
+    found.await.map_err(|error| lookup_refusal(&error))
 }
 
 /// As the directory says it; but where its majority does not answer, a domain that this node does not know is not ours, and then

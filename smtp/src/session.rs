@@ -22,7 +22,7 @@ use tokio::time::{Duration, Instant};
 use crate::message::Message;
 use crate::policy::Resolved;
 use crate::posting::Author;
-use crate::{KnownClients, finish, log, policy, rate};
+use crate::{Checks, KnownClients, finish, log, policy, rate};
 
 /// What all connections of a listener share.
 #[derive(Clone)]
@@ -35,6 +35,8 @@ pub struct Context {
     pub role: Role,
     /// Clients that need not wait for the greeting.
     pub known_clients: KnownClients,
+    /// The authentication checks of mail from outside. Only [`Role::Relay`] runs them.
+    pub checks: Option<Checks>,
 }
 
 /// Serves a connection until it ends.

@@ -5,6 +5,8 @@
 mod abuse;
 #[path = "stories/access.rs"]
 mod access;
+#[path = "stories/authentication.rs"]
+mod authentication;
 #[path = "stories/delivery.rs"]
 mod delivery;
 #[path = "stories/list_members.rs"]

@@ -20,6 +20,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) plain_login: bool,
     pub(crate) shutdown: Shutdown,
     pub(crate) known_clients: KnownClients,
+    pub(crate) checks: Option<smtp::Checks>,
 }
 
 impl<'a> Setup<'a> {
@@ -32,6 +33,7 @@ impl<'a> Setup<'a> {
             plain_login: true,
             shutdown: Shutdown::never(),
             known_clients: KnownClients::default(),
+            checks: None,
         }
     }
 
@@ -41,6 +43,7 @@ impl<'a> Setup<'a> {
             hostname: "mx.example.test".into(),
             role: self.role,
             known_clients: self.known_clients.clone(),
+            checks: self.checks.clone(),
         }
     }
 

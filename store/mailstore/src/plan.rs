@@ -118,6 +118,21 @@ impl Default for DeliveryPlan {
 }
 
 impl DeliveryPlan {
+    /// The mailbox for junk, which is created if the account has none.
+    #[must_use]
+    pub fn junk() -> Self {
+        let junk = Filing {
+            special_use: Some(SpecialUse::Junk),
+            name: MailboxName::parse("Junk").unwrap_or_else(|_| MailboxName::inbox()),
+            create: true,
+            flags: Flags::default(),
+        };
+        Self {
+            copies: vec![junk],
+            ..Self::discard()
+        }
+    }
+
     /// The message is accepted and stored nowhere.
     #[must_use]
     pub fn discard() -> Self {
@@ -167,7 +182,7 @@ impl MailStore {
         recipients: &[DeliverTo],
         guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
     ) -> Plans {
-        if self.planner().is_none() {
+        if self.planner().is_none() && !from.quarantine {
             return Plans::new();
         }
         let mut requests = BTreeMap::new();
@@ -189,8 +204,11 @@ impl MailStore {
         for request in requests.values() {
             calls.push(self.ask_planner(*request));
         }
-        let verdicts = join_all(calls).await;
+        let mut verdicts = join_all(calls).await;
         let default = Verdict::Ready(DeliveryPlan::default());
+        for verdict in verdicts.iter_mut().filter(|it| from.quarantine && **it == default) {
+            *verdict = Verdict::Ready(DeliveryPlan::junk());
+        }
         let plans = requests.values().zip(verdicts);
         plans
             .filter(|(_, verdict)| *verdict != default)

@@ -64,6 +64,7 @@ impl MailStore {
                 smtputf8: entry.smtputf8,
                 require_tls: entry.require_tls,
                 submitter: entry.submitter,
+                quarantine: false,
             },
             fan_out: stored.fan_out,
         };
