@@ -11,6 +11,8 @@ use core_types::BlobId;
 use core_types::limits::RELAY_PIECE_BYTES;
 use mailstore::{MailStore, MessageBytes, StoreError};
 
+use crate::identity::Signing;
+
 /// See the module.
 pub(crate) struct QueuedBody {
     bytes: MessageBytes,
@@ -20,14 +22,16 @@ pub(crate) struct QueuedBody {
     pub(crate) message_id: Option<String>,
     /// Whether the header is known to need no SMTPUTF8.
     pub(crate) has_ascii_header: bool,
+    /// `None` if the message is not signed.
+    pub(crate) signing: Option<Signing>,
 }
 
 impl QueuedBody {
-    /// Opens a message.
+    /// Opens a message, and returns its first piece too.
     ///
     /// # Errors
     /// As [`MailStore::open_blob`] and [`MessageBytes::read`].
-    pub(crate) async fn open(store: &MailStore, blob: BlobId) -> Result<Self, StoreError> {
+    pub(crate) async fn open(store: &MailStore, blob: BlobId) -> Result<(Self, Bytes), StoreError> {
         let bytes = store.open_blob(blob).await?;
         let beginning = bytes.read(0..bytes.size().min(RELAY_PIECE_BYTES)).await?;
         let mut scanner = mime::Scanner::new();
@@ -35,12 +39,14 @@ impl QueuedBody {
         let structure = scanner.finish();
         let message_id = structure.envelope().and_then(|envelope| envelope.message_id.as_deref());
         let skipped = return_path_length(&beginning);
-        Ok(Self {
+        let body = Self {
             skipped,
             has_ascii_header: is_ascii_header(&beginning, skipped),
             message_id: message_id.map(|id| String::from_utf8_lossy(id).into_owned()),
             bytes,
-        })
+            signing: None,
+        };
+        Ok((body, beginning))
     }
 }
 
@@ -62,6 +68,10 @@ impl relay::Body for QueuedBody {
         }
         // A piece of its own: the blob's would keep a whole frame in memory for as long as the other side takes.
         Ok(Bytes::copy_from_slice(&piece))
+    }
+
+    fn signer(&self) -> Option<Box<dyn relay::Signer + '_>> {
+        self.signing.as_ref().map(Signing::begin)
     }
 }
 

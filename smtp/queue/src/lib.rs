@@ -15,6 +15,7 @@ mod counters;
 mod dsn;
 mod due;
 mod finish;
+mod identity;
 mod local;
 mod probe;
 mod rate_limit;

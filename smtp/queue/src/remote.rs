@@ -5,17 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{Domain, GroupId, NodeId, QueueId};
+use core_types::{Address, Domain, GroupId, NodeId, QueueId};
 use mailstore::MailStore;
 use relay::{Envelope, Fate, Outcome, Permission, Recipient, Status, Task};
 use state::mailbox::Reader;
 use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::time::Instant;
 
-use crate::body::QueuedBody;
-use crate::claim;
 use crate::route::route_to;
 use crate::worker::{Leads, Worker};
+use crate::{claim, identity};
 
 /// The result of relaying a message.
 pub(crate) struct RelayResult {
@@ -46,11 +45,11 @@ pub(crate) async fn hand_over(
         Ok(route) => route,
         Err(reason) => return not_tried(Status(4, 3, 5), reason),
     };
-    let body = match QueuedBody::open(&worker.store, entry.blob).await {
-        Ok(body) => body,
+    let (body, reverse_path) = match identity::open(worker, entry, waiting).await {
+        Ok(opened) => opened,
         Err(error) => return not_tried(Status(4, 3, 0), error.to_string()),
     };
-    let mut envelope = envelope(entry, waiting);
+    let mut envelope = envelope(entry, reverse_path, waiting);
     // RFC 6531 3.4: the sender's program may have said it for nothing.
     envelope.smtputf8 &= !body.has_ascii_header;
     let permission = LeadershipCheck {
@@ -118,7 +117,7 @@ pub(crate) const fn later(status: Status, reply: String) -> Outcome {
     }
 }
 
-fn envelope(entry: &QueueEntry, waiting: &[(u32, &QueuedRecipient)]) -> Envelope {
+fn envelope(entry: &QueueEntry, reverse_path: Option<Address>, waiting: &[(u32, &QueuedRecipient)]) -> Envelope {
     let recipients = waiting.iter().map(|(_, recipient)| Recipient {
         address: recipient.address.clone(),
         notify: recipient.notify & !QueuedRecipient::RETURN_HEADERS,
@@ -126,7 +125,7 @@ fn envelope(entry: &QueueEntry, waiting: &[(u32, &QueuedRecipient)]) -> Envelope
     });
     Envelope {
         queue_id: entry.id.to_string(),
-        reverse_path: entry.reverse_path.clone(),
+        reverse_path,
         smtputf8: entry.smtputf8,
         eight_bit: entry.eight_bit,
         long_lines: entry.long_lines,
