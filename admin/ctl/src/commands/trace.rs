@@ -92,6 +92,16 @@ fn detail(event: &TraceEvent) -> String {
     let phrases: &[(&str, &str)] = match event.event.as_str() {
         "accepted" => &[CLIENT, PROTOCOL, USER, ("id", ", ID {}")],
         "refused" => &[("command", "{} "), CLIENT, PROTOCOL, USER, REPLY, ("error", ": {}")],
+        "checked" => &[
+            ("spf", "SPF {}"),
+            ("dkim", "; DKIM {}"),
+            ("arc", "; ARC {}"),
+            ("iprev", "; iprev {}"),
+            ("dmarc", "; DMARC {}"),
+            ("applied", ", policy applied: {}"),
+        ],
+        "signed" => &[("domain", "by {}"), ("destination", " for {}")],
+        "rewritten" => &[("reverse_path", "sender {}"), ("destination", " for {}")],
         "expanded" => &[("targets", "to {}"), ("owner", " (a list owned by {})")],
         "queued" | "spooled" | "unspooled" => &[("queue_id", "as {}")],
         "delivered" => &[("account", "to the mailbox of {}")],

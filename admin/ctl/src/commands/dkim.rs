@@ -1,0 +1,55 @@
+//! `everpost dkim`: lists and rotates signing keys.
+
+use admin_api::dkim::{DkimKey, DkimState};
+use admin_api::endpoints;
+use admin_api::values::format_time;
+
+use super::Session;
+use crate::cli::Dkim;
+use crate::{Failure, output};
+
+impl Session {
+    pub(super) async fn dkim(&self, command: Dkim) -> Result<(), Failure> {
+        let keys = self.client.call(match &command {
+            Dkim::List { domain: None } => endpoints::ALL_DKIM_KEYS,
+            Dkim::List { domain: Some(domain) } => endpoints::DKIM_KEYS.at(domain),
+            Dkim::Rotate { domain } => endpoints::ROTATE_DKIM_KEYS.at(domain),
+        });
+        let keys = keys.await?;
+        if self.json {
+            return output::json(&keys);
+        }
+        let rows: Vec<_> = keys.iter().map(row).collect();
+        let empty = "no keys: they need a domain, the setting dkim.sign, and feature level 2";
+        output::table(&["DOMAIN", "SELECTOR", "STATE", "SINCE"], &rows, empty);
+        if keys.is_empty() || matches!(command, Dkim::List { domain: None }) {
+            return Ok(());
+        }
+        output::line("");
+        keys.iter().for_each(|key| output::line(&zone_line(key)));
+        if let Some(key) = keys.iter().find(|key| key.state == DkimState::Pending) {
+            output::note(&format!(
+                "The pending keys sign an hour after DNS shows their records. To switch as soon as it does: \
+                 everpost dkim rotate {}",
+                key.domain
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn row(key: &DkimKey) -> Vec<String> {
+    let state = match key.state {
+        DkimState::Active => "active",
+        DkimState::Pending => "pending",
+        DkimState::Retired => "retired",
+    };
+    let (domain, selector) = (key.domain.clone(), key.selector.clone());
+    vec![domain, selector, state.to_owned(), format_time(key.since)]
+}
+
+/// A string in a TXT record has at most 255 bytes (RFC 1035 3.3).
+fn zone_line(key: &DkimKey) -> String {
+    let strings: Vec<_> = key.value.as_bytes().chunks(255).map(String::from_utf8_lossy).collect();
+    format!("{}. IN TXT \"{}\"", key.name, strings.join("\" \""))
+}
