@@ -1,0 +1,216 @@
+"""DKIM against dkimpy and OpenDKIM in both directions, DMARC policies, key rotation and SRS, with BIND as DNS."""
+
+import contextlib
+import itertools
+import json
+import re
+import shutil
+import smtplib
+import time
+
+from limits import LARGE_EXTRA_MIB_MAX, peaks, reset_peaks
+from outside import NameServer, OutsideSite, Sink
+from signers import ALGORITHMS, Signers, split_signatures, txt
+from testsite import DOMAIN, Run, find_message, message, wait_for
+
+PARTNER = "partner.test"
+SINKS = {"modern": ("127.0.7.1",), "old": ("127.0.7.2", "-8")}
+ZONE = [
+    "modern MX 10 mx.modern",
+    "mx.modern A 127.0.7.1",
+    "old MX 10 mx.old",
+    "mx.old A 127.0.7.2",
+    txt("modern.test", "v=spf1 ip4:127.0.0.0/8 -all"),
+    txt(f"_dmarc.{PARTNER}", "v=DMARC1; p=reject"),
+    txt("_dmarc.shop.test", "v=DMARC1; p=quarantine"),
+]
+
+
+def letter(ident, author, size=2000):
+    return message(ident, size).replace(b"sender@outside.test", author.encode(), 1)
+
+
+class World:
+    def __init__(self, site, stack):
+        self.site, self.dns, self.idents = site, None, (f"auth-{number}" for number in itertools.count())
+        self.signers = Signers(site.outside, PARTNER)
+        self.sinks = {name: stack.enter_context(Sink(site, *options)) for name, options in SINKS.items()}
+        stack.callback(lambda: self.dns and self.dns.stop())
+        self.publish()
+        site.everpost("setting", "clear", "checks.exempt_networks")
+        site.everpost("alias", "set", f"away@{DOMAIN}", "home@old.test")
+        site.wait_equal()
+
+    def keys(self, state=None, verb="list"):
+        keys = json.loads(self.site.everpost("--json", "dkim", verb, DOMAIN))
+        return {key["name"]: key["value"] for key in keys if state in (None, key["state"])}
+
+    def publish(self):
+        """Starts DNS with the records that `dkim list` prints."""
+        ours = [line for line in self.site.everpost("dkim", "list", DOMAIN).splitlines() if " IN TXT " in line]
+        if self.dns:
+            self.dns.stop()
+            shutil.rmtree(self.site.outside / "dns")
+        self.dns = NameServer(self.site, [*ZONE, *self.signers.records(), *ours])
+
+    def send(self, sender, recipient, text, node=1):
+        with contextlib.closing(self.site.smtp(node)) as client:
+            client.sendmail(sender, [recipient], text, ["BODY=8BITMIME"])
+
+    def receive(self, ident, text, sender=f"ann@{PARTNER}", mailbox="INBOX"):
+        """Delivers a message to the first user, and returns our Authentication-Results."""
+        self.send(sender, self.site.user(1), text)
+        with self.site.imap(2, 1, select=mailbox) as client:
+            stored = find_message(client, ident)
+        assert stored.endswith(text)
+        return re.search(rb"(?s)\r\nAuthentication-Results: (.*?)\r\nReceived: ", stored)[1].decode()
+
+    def arrived(self, sink, ident):
+        def found():
+            texts = (text for _, text in self.sinks[sink].transactions())
+            return next((text for text in texts if f"X-E2E-Id: {ident}\n".encode() in text), None)
+
+        # smtp-sink has written all of it once it has answered.
+        wait_for(f"{ident} at {sink}", lambda: found() and not self.site.queued(), 60, 0.2)
+        return found()
+
+    def submit(self, sink):
+        ident = next(self.idents)
+        self.site.submit(1, [f"bob@{sink}.test"], letter(ident, self.site.user(1)), node=2)
+        return self.arrived(sink, ident)
+
+    def assert_signed(self, text):
+        """Each program verifies each signature by itself with the active keys, and notices a change."""
+        keys, (fields, rest) = self.keys("active"), split_signatures(text)
+        assert [re.search(rb"a=(\w+)-sha256", field)[1].decode() for field in fields] == list(ALGORITHMS), fields
+        verifiers = (self.signers.dkimpy_verifies, self.signers.opendkim_verifies)
+        for field, verifies in itertools.product(fields, verifiers):
+            assert verifies(field + rest, keys), (verifies.__name__, field, rest)
+            assert not verifies(field + rest + b"more\r\n", keys), verifies.__name__
+
+
+def they_verify_what_we_sign(world):
+    text = world.submit("modern")
+    assert not text.isascii()
+    world.assert_signed(text)
+
+
+def they_verify_it_in_seven_bits(world):
+    text = world.submit("old")
+    assert text.isascii() and b"quoted-printable" in text
+    world.assert_signed(text)
+
+
+def a_bounce_is_signed(world):
+    ident = next(world.idents)
+    world.site.everpost("alias", "set", f"lost@{DOMAIN}", "nobody@nowhere.test")
+    world.site.wait_equal()
+    world.send("ann@modern.test", f"lost@{DOMAIN}", letter(ident, "ann@modern.test"))
+    world.assert_signed(world.arrived("modern", ident))
+
+
+def they_verify_it_after_a_rotation(world):
+    old = world.keys("active")
+    new = world.keys("pending", "rotate")
+    assert len(new) == 2 and world.keys("active", "rotate") == old
+    world.assert_signed(world.submit("modern"))
+    world.publish()
+    wait_for("the new keys", lambda: world.keys("active", "rotate") == new, 60, 1)
+    assert world.keys("retired") == old
+    world.site.wait_equal()
+    world.assert_signed(world.submit("modern"))
+
+
+def we_verify_what_they_sign(world):
+    signers = (world.signers.dkimpy_sign, world.signers.opendkim_sign)
+    for sign, algorithm, form in itertools.product(signers, ALGORITHMS, ("relaxed/relaxed", "simple/simple")):
+        if (sign, algorithm, form) == (world.signers.opendkim_sign, "ed25519", "simple/simple"):
+            # In its test mode, OpenDKIM 2.11 makes a signature of this kind that neither it nor dkimpy verifies.
+            form = "relaxed/simple"
+        ident = next(world.idents)
+        text = sign(letter(ident, f"ann@{PARTNER}"), algorithm, form)
+        results = world.receive(ident, text)
+        expected = f"dkim=pass header.d={PARTNER} header.s={algorithm}"
+        assert expected in results and "dmarc=pass" in results, (sign.__name__, form, results)
+        assert_rejected(world, text + b"more\r\n")
+
+
+def assert_rejected(world, text):
+    try:
+        world.send(f"ann@{PARTNER}", world.site.user(1), text)
+    except smtplib.SMTPDataError as error:
+        assert error.smtp_code == 550 and b"5.7.1" in error.smtp_error and PARTNER.encode() in error.smtp_error, error
+    else:
+        raise AssertionError("a forged message was accepted")
+
+
+def policies_are_applied_and_traced(world):
+    assert_rejected(world, letter("forged", f"ann@{PARTNER}"))
+    results = world.receive("junk", letter("junk", "ann@shop.test"), "ann@modern.test", "Junk")
+    assert "spf=pass smtp.mailfrom=modern.test" in results and "dmarc=fail" in results, results
+    expected, command = "DMARC fail, policy applied: quarantine", ("trace", "--message-id", "junk@outside.test")
+    wait_for("the trace", lambda: expected in world.site.everpost(*command), 30, 0.5)
+
+
+def silent_dns_does_not_stop_mail(world):
+    begin = time.monotonic()
+    results = world.receive("silent", letter("silent", "ann@silent.test"), "ann@silent.test")
+    assert "spf=temperror" in results and "dmarc=temperror" in results, results
+    assert time.monotonic() - begin < 20
+
+
+def forwarded_mail_is_rewritten_and_not_signed(world):
+    world.send("ann@modern.test", f"away@{DOMAIN}", letter("forwarded", world.site.user(1)))
+    text = world.arrived("old", "forwarded")
+    assert b"DKIM-Signature" not in text
+    sender = re.search(rb"X-Mail-Args: <([^>]*)>", text)[1].decode()
+    assert re.fullmatch(rf"SRS0=\w+=\w\w=modern\.test=ann@{DOMAIN}", sender), sender
+    world.send("", sender, letter("returned", "MAILER-DAEMON@old.test"), node=3)
+    assert b"X-Rcpt-Args: <ann@modern.test>" in world.arrived("modern", "returned")
+    with contextlib.closing(world.site.smtp(1)) as client:
+        client.mail("")
+        assert client.rcpt(sender.replace("=ann@", "=bob@"))[0] == 550
+
+
+def a_large_message_needs_little_memory(world):
+    """The second one is changed at its very end, so that it is stored twice."""
+    text = world.signers.opendkim_sign(letter("large", "ann@partner.test", 45_000_000), "rsa", "relaxed/relaxed")
+    world.site.everpost("setting", "set", "dmarc.enforce", "off")
+    for user, sent, expected in ((2, text, b"dkim=pass"), (3, text + b"more\r\n", b"dkim=fail")):
+        before = reset_peaks(world.site)
+        with contextlib.closing(world.site.smtp(1, timeout=300)) as client:
+            client.sendmail(f"ann@{PARTNER}", [world.site.user(user)], sent, ["BODY=8BITMIME"])
+        shown, extra = peaks(world.site, before)
+        print(f"        extra MiB at the nodes: {shown}", flush=True)
+        assert extra < LARGE_EXTRA_MIB_MAX, shown
+        with world.site.imap(1, user, select="INBOX") as client:
+            stored = find_message(client, "large")
+        assert stored.endswith(sent) and expected in stored[:1000], stored[:1000]
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    with contextlib.ExitStack() as stack:
+        site = stack.enter_context(run.site(OutsideSite, users=3))
+        only, run.args.only = run.args.only, None
+        world = site and run.case("the outside starts", World, site, stack)
+        run.args.only = only
+        if world:
+            for case in (
+                they_verify_what_we_sign,
+                they_verify_it_in_seven_bits,
+                a_bounce_is_signed,
+                they_verify_it_after_a_rotation,
+                we_verify_what_they_sign,
+                policies_are_applied_and_traced,
+                silent_dns_does_not_stop_mail,
+                forwarded_mail_is_rewritten_and_not_signed,
+                a_large_message_needs_little_memory,
+            ):
+                run.case(case.__name__.replace("_", " "), case, world)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
