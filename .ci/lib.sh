@@ -126,9 +126,10 @@ missing_packages() {
     local pair
     for pair in swaks:swaks isync:mbsync mpop:mpop fetchmail:fetchmail curl:curl zstd:zstd python3:python3 \
         openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip xz-utils:xz \
-        fail2ban:fail2ban-regex; do
+        fail2ban:fail2ban-regex opendkim:opendkim python3-dkim:dkimsign; do
         command -v "${pair#*:}" >/dev/null || echo "${pair%%:*}"
     done
+    /usr/bin/python3 -c 'import nacl' 2>/dev/null || echo python3-nacl
     # swaks needs it for TLS.
     perl -MNet::SSLeay -e 1 2>/dev/null || echo libnet-ssleay-perl
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime

@@ -48,7 +48,9 @@ pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<a
 
 pub(crate) async fn add_domain(State(context): State<Context>, Body(request): Body<api::NewDomain>) -> Answer<()> {
     let domain = parse_domain(&request.domain)?;
-    change(&context, DirectoryOp::AddDomain { domain }).await
+    let added = change(&context, DirectoryOp::AddDomain { domain: domain.clone() }).await?;
+    crate::dkim::provide(&context, &domain).await;
+    Ok(added)
 }
 
 pub(crate) async fn remove_domain(State(context): State<Context>, Path(domain): Path<String>) -> Answer<()> {

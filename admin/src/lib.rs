@@ -8,6 +8,7 @@
 
 mod access;
 mod addresses;
+mod dkim;
 mod error;
 mod handlers;
 mod mirrors;

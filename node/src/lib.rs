@@ -4,6 +4,7 @@
 
 mod admin_listeners;
 mod allocator;
+mod authentication;
 mod certificate;
 pub mod cli;
 pub mod commands;

@@ -36,6 +36,7 @@ pub(crate) fn bind_all<'a>(
             bound: Vec::new(),
         };
         let hostname: Arc<str> = cluster.config.hostname.as_str().into();
+        let checks = crate::authentication::checks(cluster)?;
         let roles = [
             ("smtp", false, Role::Relay),
             ("submission", false, Role::Submission),
@@ -48,6 +49,7 @@ pub(crate) fn bind_all<'a>(
                 hostname: Arc::clone(&hostname),
                 role,
                 known_clients: smtp::KnownClients::default(),
+                checks: Some(checks.clone()),
             };
             let serve = move |connection: Connection| smtp::serve(connection, context.clone());
             bind.serve(service, implicit_tls, smtp::BUSY, serve, listeners).await?;

@@ -177,6 +177,12 @@ async fn make_nodes(layout: &Layout, plan: &Plan, children: &mut process::Childr
 }
 
 async fn add_users(client: &Client, plan: &Plan) -> Result<(), Failure> {
+    // Mail from this machine needs no DNS.
+    let exempt = api::Setting {
+        name: api::settings::EXEMPT_NETWORKS.name.to_owned(),
+        value: Some("127.0.0.0/8, ::1".to_owned()),
+    };
+    client.send(endpoints::SET_SETTING, &exempt).await?;
     let domain = api::NewDomain {
         domain: plan.domain.clone(),
     };

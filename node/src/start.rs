@@ -152,6 +152,7 @@ impl Node {
     async fn open(config: Config, environment: Environment) -> Result<Self, StartError> {
         let pool = Arc::clone(&environment.pool);
         let (cluster, guard) = Cluster::open(config, environment).await?;
+        let keyring = crate::authentication::keyring(&cluster, Arc::clone(&pool))?;
         let (recorder, disk) = (Recorder::installed().unwrap_or_default(), Arc::clone(&cluster.disk));
         let trace = Arc::new(trace::Store::new(recorder, disk, pool, Arc::clone(&cluster.clock)));
         cluster
@@ -167,6 +168,7 @@ impl Node {
             cluster: Arc::clone(&cluster),
             egress: Arc::new(Egress::new(&cluster)?),
             queue_counters: Arc::default(),
+            keyring,
             trace,
             listeners: OnceLock::new(),
             host_checks: Box::new(host_checks),
@@ -193,6 +195,9 @@ impl Node {
             let worker = cluster.workers.register("trace");
             self.tasks.spawn(Arc::clone(&self.backend.trace).run(worker));
         }
+        let keyring = Arc::clone(&self.backend.keyring);
+        self.tasks
+            .spawn(crate::authentication::maintain_keys(Arc::clone(cluster), keyring));
         egress::offer(&self.backend.egress, &mut self.tasks, &mut self.queue);
         let groups = cluster.groups.clone();
         let worker = queue::Worker {

@@ -125,6 +125,7 @@ impl Story {
             hostname: "mx.example.test".into(),
             role,
             known_clients: smtp::KnownClients::default(),
+            checks: None,
         };
         tokio::spawn(smtp::serve(connection, context));
         let mut stream = BufReader::new(ours);

@@ -57,7 +57,12 @@ const LAYERS: &[(&str, u32)] = &[
 ];
 
 /// Imports inside one layer.
-const SIDEWAYS: &[(&str, &str)] = &[("mailstore", "directory"), ("queue", "relay"), ("raft", "consensus")];
+const SIDEWAYS: &[(&str, &str)] = &[
+    ("mailstore", "directory"),
+    ("queue", "relay"),
+    ("queue", "mailauth"),
+    ("raft", "consensus"),
+];
 
 /// Crates that do no IO, read no clock and spawn nothing.
 const PURE: &[&str] = &["core_types", "state", "mime", "imap_proto", "smtp_proto"];

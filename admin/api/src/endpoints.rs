@@ -43,6 +43,13 @@ endpoints! {
     /// Set or clear the home site of new accounts (`domain set --site`).
     SET_DOMAIN_SITE = Put "/v1/domains/{domain}/site", str, DomainHome => ();
 
+    /// List the public DKIM keys of all domains (`dkim list`).
+    ALL_DKIM_KEYS = Get "/v1/dkim", (), () => Vec<dkim::DkimKey>;
+    /// List the public DKIM keys of a domain (`dkim list`).
+    DKIM_KEYS = Get "/v1/domains/{domain}/dkim", str, () => Vec<dkim::DkimKey>;
+    /// Make pending keys, or activate them if DNS shows them (`dkim rotate`).
+    ROTATE_DKIM_KEYS = Post "/v1/domains/{domain}/dkim/rotate", str, () => Vec<dkim::DkimKey>;
+
     /// List the accounts (`account list`).
     ACCOUNTS = Get "/v1/accounts", (), () => Vec<Account>;
     /// Add an account (`account add`).

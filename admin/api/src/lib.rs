@@ -3,6 +3,7 @@
 
 pub mod access;
 mod addresses;
+pub mod dkim;
 mod endpoint;
 pub mod endpoints;
 mod groups;

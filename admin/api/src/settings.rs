@@ -6,6 +6,11 @@ use std::time::Duration;
 
 /// Every setting.
 pub const ALL: &[Definition] = &[
+    EXEMPT_NETWORKS,
+    DKIM_ROTATE_AFTER,
+    DKIM_SIGN,
+    DMARC_ENFORCE,
+    SRS,
     ALLOWED_NETWORKS,
     DEFAULT_DOMAIN,
     PACE,
@@ -17,6 +22,61 @@ pub const ALL: &[Definition] = &[
     SUBMISSION_LIMIT,
     SURVIVOR_AFTER,
 ];
+
+/// The clients whose mail is not checked.
+pub const EXEMPT_NETWORKS: Definition = Definition {
+    name: "checks.exempt_networks",
+    scope: Scope::Cluster,
+    value: ValueType::Networks,
+    default: Unset::Means("none"),
+    secret: false,
+    help: "The clients whose mail skips SPF, DKIM, DMARC and the other checks that need DNS.",
+    guide: "guides/mail-authentication.md#exempt-networks",
+};
+
+/// The lifetime of DKIM keys.
+pub const DKIM_ROTATE_AFTER: Definition = Definition {
+    name: "dkim.rotate_after",
+    scope: Scope::Cluster,
+    value: ValueType::Seconds { min: 24 * 3600 },
+    default: Unset::Number(180 * 24 * 3600),
+    secret: false,
+    help: "The age at which a domain gets new DKIM keys. They are used once DNS shows them.",
+    guide: "guides/mail-authentication.md#key-rotation",
+};
+
+/// The switch for DKIM signing.
+pub const DKIM_SIGN: Definition = Definition {
+    name: "dkim.sign",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("on"),
+    secret: false,
+    help: "Whether domains get DKIM keys and outgoing mail is signed.",
+    guide: "guides/mail-authentication.md#signing",
+};
+
+/// The switch for DMARC enforcement.
+pub const DMARC_ENFORCE: Definition = Definition {
+    name: "dmarc.enforce",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::InitiallyOn,
+    secret: false,
+    help: "Whether mail that fails DMARC is rejected or filed as junk, as its domain asks. Results are always recorded.",
+    guide: "guides/mail-authentication.md#dmarc-policies",
+};
+
+/// The switch for sender rewriting.
+pub const SRS: Definition = Definition {
+    name: "forwarding.srs",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::InitiallyOn,
+    secret: false,
+    help: "Whether forwarded mail leaves under an SRS sender address, so that it passes SPF.",
+    guide: "guides/mail-authentication.md#forwarding",
+};
 
 /// The allow list of the login throttle.
 pub const ALLOWED_NETWORKS: Definition = Definition {
@@ -278,7 +338,7 @@ impl fmt::Display for Unset {
             Self::Means(text) => f.write_str(text),
             Self::Initial(number) => write!(f, "{number} in a new cluster; this setting cannot be cleared"),
             Self::InitiallyOn => {
-                f.write_str("on in a new cluster, off in one from before version 0.3; it cannot be cleared")
+                f.write_str("on in a new cluster, off in one that is older than the setting; it cannot be cleared")
             }
         }
     }

@@ -1,6 +1,7 @@
 //! The grammar of the command line: `everpost NOUN VERB`.
 
 mod accounts;
+mod dkim;
 mod examples;
 mod local;
 mod queue;
@@ -12,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use accounts::{Account, Ban, Password};
+pub use dkim::Dkim;
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use sites::{Mirror, Site, Whose};
@@ -132,6 +134,9 @@ pub enum Command {
     /// Manage local mail domains.
     #[command(subcommand)]
     Domain(Domain),
+    /// List and rotate the keys that sign outgoing mail.
+    #[command(subcommand)]
+    Dkim(Dkim),
     /// Manage user accounts.
     #[command(subcommand)]
     Account(Account),

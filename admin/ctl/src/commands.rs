@@ -4,6 +4,7 @@ mod access;
 mod accounts;
 mod addresses;
 mod by_group;
+mod dkim;
 mod drills;
 mod islands;
 mod matrix;
@@ -216,6 +217,7 @@ impl Session {
             Command::Setting(command) => self.setting(command).await,
             Command::Check => self.check().await,
             Command::Domain(command) => self.domain(command).await,
+            Command::Dkim(command) => self.dkim(command).await,
             Command::Account(command) => self.account(command).await,
             Command::Ban(command) => self.ban(command).await,
             Command::Alias(command) => self.alias(command).await,

@@ -32,6 +32,8 @@ pub struct Backend {
     pub egress: Arc<Egress>,
     /// What this node's queue worker has done.
     pub queue_counters: Arc<queue::Counters>,
+    /// The DKIM keys.
+    pub keyring: Arc<mailauth::Keyring>,
     /// This node's message trace.
     pub trace: Arc<trace::Store>,
     /// The service and the connection counts of each listener for clients, once they are bound.
@@ -151,6 +153,10 @@ impl admin::Node for Backend {
 
     async fn trace(&self, search: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError> {
         crate::trace::search(self, search).await
+    }
+
+    fn keyring(&self) -> Option<Arc<mailauth::Keyring>> {
+        Some(Arc::clone(&self.keyring))
     }
 
     fn workers(&self) -> Vec<api::Worker> {

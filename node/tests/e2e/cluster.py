@@ -85,6 +85,9 @@ class Cluster(OutsideSite, ProcessSite):
         run_program(self.binary, *command, "--config", self.config(number), env={**os.environ, **self.node_environment})
         self.start(number)
         self.wait_for_leaders(number)
+        if number == 1:
+            # A released binary may not know this setting.
+            self.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8", check=False)
 
     def add_users(self, users, *options):
         for user in users:

@@ -58,6 +58,7 @@ class Machines(Site):
         try:
             for number in range(1, nodes + 1):
                 self.set_up(number)
+            self.everpost("setting", "set", "checks.exempt_networks", "10.0.0.0/8,127.0.0.0/8,198.18.0.0/16")
             self.everpost("domain", "add", DOMAIN)
             for user in range(1, users + 1):
                 self.add_user(user)

@@ -129,6 +129,15 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
     } else {
         join(world, &hosts[1..]).await?;
     }
+    // The oracle compares messages and senders with what was sent, and an RSA key would slow every seed.
+    for (name, value) in [
+        ("checks.exempt_networks", "192.168.0.0/16"),
+        ("dkim.sign", "off"),
+        ("forwarding.srs", "off"),
+    ] {
+        let body = format!("{{\"name\":\"{name}\",\"value\":\"{value}\"}}");
+        patient(nodes[0], "PUT", "/v1/settings", &body).await?;
+    }
     patient(nodes[0], "POST", "/v1/domains", "{\"domain\":\"example.test\"}").await?;
     for (number, account) in (0..).zip((1..=world.users).map(address).chain([SENDER.to_owned()])) {
         let home = site(number % world.site.places());

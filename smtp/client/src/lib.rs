@@ -22,7 +22,9 @@ pub use dns::{Addresses, Dns, DnsError, MailExchanger};
 pub use listener::Fingerprint;
 pub use network::Outbound;
 pub use reach::is_public;
-pub use task::{Body, Envelope, Fate, Login, Outcome, Permission, Recipient, Route, RouteTls, SmartHost, Status, Task};
+pub use task::{
+    Body, Envelope, Fate, Login, Outcome, Permission, Recipient, Route, RouteTls, Signer, SmartHost, Status, Task,
+};
 pub use tls::ClientTls;
 
 use async_trait::async_trait;

@@ -1,7 +1,7 @@
 //! A message in the form in which one server gets it: as stored, or converted if the server cannot take it so.
 //!
 //! The message is never held in memory. A conversion reads it three times before it is sent: for its MIME structure, for
-//! what each part contains, and for its new size.
+//! what each part contains, and for its new size. Signing reads it once more.
 
 use bytes::Bytes;
 use smtp_proto::client::Extensions;
@@ -13,6 +13,8 @@ use crate::{Body, Envelope};
 pub(crate) struct Outgoing<'a> {
     body: &'a dyn Body,
     plan: Option<Plan>,
+    /// Header fields that are sent first.
+    signatures: Bytes,
     pub(crate) size: u64,
     /// Whether it must be announced as 8BITMIME.
     pub(crate) eight_bit: bool,
@@ -23,6 +25,7 @@ pub(crate) struct Outgoing<'a> {
 /// Reads an [`Outgoing`] message from its start.
 pub(crate) struct Reader<'a> {
     body: &'a dyn Body,
+    signatures: Bytes,
     offset: u64,
     converter: Option<Converter<'a>>,
 }
@@ -36,6 +39,7 @@ impl<'a> Outgoing<'a> {
         let mut outgoing = Self {
             body,
             plan: None,
+            signatures: Bytes::new(),
             size: body.size(),
             eight_bit: envelope.eight_bit,
             long_lines: envelope.long_lines,
@@ -47,13 +51,18 @@ impl<'a> Outgoing<'a> {
         if target.seven_bit || (envelope.long_lines && !offered.chunking) {
             outgoing.convert(target).await?;
         }
-        // The octets are final from here on. A signature belongs here, computed over `outgoing.reader()`.
+        if let Some(mut signer) = body.signer() {
+            outgoing.reader().for_each(|piece| signer.push(piece)).await?;
+            outgoing.signatures = signer.finish().into();
+            outgoing.size += outgoing.signatures.len() as u64;
+        }
         Ok(outgoing)
     }
 
     pub(crate) fn reader(&self) -> Reader<'_> {
         Reader {
             body: self.body,
+            signatures: self.signatures.clone(),
             offset: 0,
             converter: self.plan.as_ref().map(Converter::new),
         }
@@ -90,6 +99,10 @@ impl Reader<'_> {
             self.offset += piece.len() as u64;
             if let Some(converter) = &mut self.converter {
                 piece = converter.push(&piece).into();
+            }
+            // In one piece with what follows, so that a small message still leaves in one write.
+            if !self.signatures.is_empty() {
+                piece = [std::mem::take(&mut self.signatures), piece].concat().into();
             }
             if !piece.is_empty() {
                 return Ok(Some(piece));

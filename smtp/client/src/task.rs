@@ -80,6 +80,20 @@ pub trait Body: Send + Sync {
     /// # Errors
     /// Why it cannot be read now.
     async fn read(&self, range: Range<u64>) -> Result<Bytes, String>;
+
+    /// What signs the message, if anything does. It is asked for each transaction, after any conversion.
+    fn signer(&self) -> Option<Box<dyn Signer + '_>> {
+        None
+    }
+}
+
+/// Signs a message in the form in which one server gets it.
+pub trait Signer: Send {
+    /// Takes the next octets.
+    fn push(&mut self, bytes: &[u8]);
+
+    /// The header fields to put in front of the message, in ASCII and with short lines.
+    fn finish(self: Box<Self>) -> Vec<u8>;
 }
 
 /// Whether the message may still be handed over: asked right before the end of data, so that no two nodes send it.

@@ -94,6 +94,10 @@ impl Relay for FakeRelay {
                 Err(reason) => return vec![answer(Fate::Later, Status(4, 3, 0), &reason, None); recipients.len()],
             }
         }
+        if let Some(mut signer) = task.body.signer() {
+            signer.push(&bytes);
+            bytes.splice(..0, signer.finish());
+        }
         if !task.permission.may_finish().await {
             return vec![answer(Fate::Later, Status(4, 3, 0), "given up", None); recipients.len()];
         }

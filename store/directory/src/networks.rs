@@ -46,7 +46,9 @@ impl Directory {
 }
 
 impl Networks {
-    pub(crate) fn contains(&self, peer: IpAddr) -> bool {
+    /// Whether an address is in one of the networks.
+    #[must_use]
+    pub fn contains(&self, peer: IpAddr) -> bool {
         self.covers(peer.to_canonical().into())
     }
 

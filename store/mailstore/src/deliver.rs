@@ -53,6 +53,8 @@ pub struct EnvelopeFrom {
     pub require_tls: bool,
     /// The account that submitted it, if one did.
     pub submitter: Option<AccountId>,
+    /// The sender's domain disowns the message (DMARC): an account with the default plan gets it in Junk.
+    pub quarantine: bool,
 }
 
 /// How a message is delivered to the accounts of one group.

@@ -106,12 +106,10 @@ impl Ingest {
     }
 
     /// Takes the bytes of another message, `blob`, from `start` on.
-    pub(crate) async fn copy_from(
-        &mut self,
-        bytes: &MessageBytes,
-        blob: BlobId,
-        mut start: u64,
-    ) -> Result<(), StoreError> {
+    ///
+    /// # Errors
+    /// As [`Ingest::write`] and [`MessageBytes::read`].
+    pub async fn copy_from(&mut self, bytes: &MessageBytes, blob: BlobId, mut start: u64) -> Result<(), StoreError> {
         while start < bytes.size() {
             let piece = bytes.read(start..bytes.size()).await?;
             if piece.is_empty() {

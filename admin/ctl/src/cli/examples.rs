@@ -13,6 +13,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "status --groups",
     "domain add example.org",
     "domain set example.org --catch-all ann@example.org",
+    "dkim list example.org",
+    "dkim rotate example.org",
     "account add ann@example.org --password-file ann.txt --quota 5GB",
     "account show ann@example.org",
     "account passwd ann@example.org",
