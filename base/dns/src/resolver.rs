@@ -18,12 +18,12 @@ use core_types::Domain;
 use core_types::limits::RELAY_DNS_TIMEOUT;
 use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
-use hickory_resolver::net::{DnsError as Answer, NetError, NoRecords};
+use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use hickory_resolver::{TokioResolver, system_conf};
 
-use crate::{Addresses, Dns, DnsError, MailExchanger};
+use crate::{Addresses, Answer, Dns, DnsError, MailExchanger};
 
 /// See the module.
 pub struct Resolver {
@@ -75,6 +75,10 @@ impl Resolver {
     }
 
     async fn records(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, DnsError> {
+        Ok(self.answer(name, kind).await?.records)
+    }
+
+    async fn answer(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
         let name = Name::from_ascii(name).map_err(|_| DnsError::NoSuchName)?;
         let servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let found = servers.records(name.clone(), kind).await;
@@ -130,7 +134,7 @@ impl Servers {
         })
     }
 
-    async fn records(&self, name: Name, kind: RecordType) -> Result<Vec<RData>, DnsError> {
+    async fn records(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
         let mut failure = DnsError::Unavailable("no name server is configured".to_owned());
         for _ in 0..self.rounds {
             for server in self.in_order.iter() {
@@ -145,36 +149,45 @@ impl Servers {
 }
 
 impl Server {
-    async fn records(&self, name: Name, kind: RecordType) -> Result<Vec<RData>, DnsError> {
+    async fn records(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
         match self.ask(name, kind).await {
-            Ok(records) => Ok(records),
-            Err(NetError::Dns(Answer::NoRecordsFound(nothing))) => self.nothing(&nothing, kind).await,
+            Ok(answer) => Ok(answer),
+            Err(NetError::Dns(ResponseError::NoRecordsFound(nothing))) => self.nothing(&nothing, kind).await,
             Err(error) => Err(DnsError::Unavailable(error.to_string())),
         }
     }
 
-    async fn ask(&self, mut name: Name, kind: RecordType) -> Result<Vec<RData>, NetError> {
+    async fn ask(&self, mut name: Name, kind: RecordType) -> Result<Answer, NetError> {
         name.set_fqdn(true);
         let found = self.resolver.lookup(name, kind).await?;
         let of_kind = found.answers().iter().filter(|record| record.record_type() == kind);
-        Ok(of_kind.map(|record| record.data.clone()).collect())
+        Ok(Answer {
+            records: of_kind.map(|record| record.data.clone()).collect(),
+            ttl: seconds(found.answers().iter().map(|record| record.ttl).min()),
+        })
     }
 
     /// Whether there is nothing because the name has nothing.
-    async fn nothing(&self, answer: &NoRecords, kind: RecordType) -> Result<Vec<RData>, DnsError> {
+    async fn nothing(&self, answer: &NoRecords, kind: RecordType) -> Result<Answer, DnsError> {
+        let empty = Answer {
+            records: Vec::new(),
+            ttl: seconds(answer.negative_ttl),
+        };
         match answer.response_code {
             ResponseCode::NXDomain => Err(DnsError::NoSuchName),
-            ResponseCode::NoError if answer.soa.is_some() => Ok(Vec::new()),
+            ResponseCode::NoError if answer.soa.is_some() => Ok(empty),
             ResponseCode::NoError => {
                 // hickory gives up after 8 CNAME records, and says so in no other way: the last name has one, too.
                 let last = self.ask(answer.query.name().clone(), RecordType::CNAME).await;
-                if last.is_ok_and(|aliases| !aliases.is_empty()) {
+                if last.is_ok_and(|aliases| !aliases.records.is_empty()) {
                     return Err(DnsError::Unavailable("its CNAME records do not end".to_owned()));
                 }
                 match kind {
-                    // Its addresses decide.
-                    RecordType::MX => Ok(Vec::new()),
-                    _ => Err(DnsError::Unavailable("an empty answer that proves nothing".to_owned())),
+                    RecordType::A | RecordType::AAAA | RecordType::PTR => {
+                        Err(DnsError::Unavailable("an empty answer that proves nothing".to_owned()))
+                    }
+                    // Small routers drop the SOA record, and no mail bounces for want of these types.
+                    _ => Ok(empty),
                 }
             }
             code => Err(DnsError::Unavailable(code.to_string())),
@@ -235,6 +248,14 @@ impl Dns for Resolver {
         });
         Ok(names.collect())
     }
+
+    async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
+        self.answer(name, kind).await
+    }
+}
+
+fn seconds(ttl: Option<u32>) -> Duration {
+    Duration::from_secs(ttl.unwrap_or(0).into())
 }
 
 fn addresses(config: &ResolverConfig) -> Vec<SocketAddr> {
@@ -479,7 +500,7 @@ mod tests {
             options.timeout = Duration::from_secs(1);
             let servers = Servers::new(ResolverConfig::from_parts(None, Vec::new(), servers), options).unwrap();
             let found = servers.records(name("x.example."), RecordType::MX).await;
-            assert_eq!(found.map(|records| records.len()), Ok(2), "{code:?}");
+            assert_eq!(found.map(|answer| answer.records.len()), Ok(2), "{code:?}");
             assert!(questions.load(Ordering::Relaxed) > 0);
         }
     }

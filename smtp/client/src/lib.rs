@@ -6,6 +6,7 @@
 mod attempt;
 mod client;
 mod convert;
+pub mod https;
 mod idle;
 mod mx;
 mod network;

@@ -40,15 +40,27 @@ impl ClientTls {
     /// # Errors
     /// [`TlsError::Certificate`] where the text holds no certificate, or one that cannot be read.
     pub fn new(authorities: Option<&[u8]>) -> Result<Self, TlsError> {
+        Self::trusting(authorities.is_none(), authorities)
+    }
+
+    /// Trusts the authorities that browsers trust, and those of a PEM file.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_extra_authorities(authorities: Option<&[u8]>) -> Result<Self, TlsError> {
+        Self::trusting(true, authorities)
+    }
+
+    fn trusting(public: bool, authorities: Option<&[u8]>) -> Result<Self, TlsError> {
         let wrong = |error: &dyn std::fmt::Display| TlsError::Certificate(error.to_string());
         let mut roots = RootCertStore::empty();
-        match authorities {
-            None => roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()),
-            Some(file) => {
-                for (number, certificate) in (1..).zip(pem::certificates(file).map_err(TlsError::Certificate)?) {
-                    let added = roots.add(certificate);
-                    added.map_err(|_| wrong(&format!("certificate {number} is corrupt: copy or remove it")))?;
-                }
+        if public {
+            roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+        }
+        if let Some(file) = authorities {
+            for (number, certificate) in (1..).zip(pem::certificates(file).map_err(TlsError::Certificate)?) {
+                let added = roots.add(certificate);
+                added.map_err(|_| wrong(&format!("certificate {number} is corrupt: copy or remove it")))?;
             }
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());

@@ -1,0 +1,147 @@
+//! A small HTTPS client: one HTTP/1.1 request per connection, bounded in time and size.
+//!
+//! It resolves and connects through [`Dns`] and [`Outbound`]. It follows no redirect and uses no proxy.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use hyper::header::{CONNECTION, HOST, HeaderValue, USER_AGENT};
+pub use hyper::{Request, Response};
+use hyper_util::rt::TokioIo;
+use listener::{BoxStream, TlsError};
+use tokio::time::timeout;
+
+use crate::tls::Certificate;
+use crate::{ClientTls, Dns, DnsError, Outbound, is_public};
+
+/// See the module.
+#[derive(Clone)]
+pub struct Client {
+    /// The trusted authorities.
+    pub tls: ClientTls,
+    /// Resolves host names.
+    pub dns: Arc<dyn Dns>,
+    /// Makes connections.
+    pub outbound: Arc<dyn Outbound>,
+    /// The time for a whole request, from the DNS lookup to the end of the response.
+    pub timeout: Duration,
+    /// The size of the largest response body.
+    pub body_bytes_max: usize,
+    /// Whether loopback, private and link-local addresses are used. Not for URLs that strangers choose.
+    pub allow_private: bool,
+}
+
+/// Why a request got no response.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The URL is not `https://HOST...`.
+    #[error("the URL does not start with https:// and a host name")]
+    Url,
+    /// The host has no address, or DNS did not answer.
+    #[error("cannot resolve the host name: {0}")]
+    Dns(String),
+    /// The host has private addresses only.
+    #[error("the host has the private address {0}")]
+    PrivateAddress(IpAddr),
+    /// No address took a connection.
+    #[error("cannot connect to {0}: {1}")]
+    Connect(SocketAddr, String),
+    /// The handshake failed, or the certificate is not trusted.
+    #[error(transparent)]
+    Tls(TlsError),
+    /// The response is not HTTP, or ends early.
+    #[error("HTTP failed: {0}")]
+    Http(String),
+    /// The response body exceeds [`Client::body_bytes_max`].
+    #[error("the response is larger than {0} bytes")]
+    TooLarge(usize),
+    /// The request exceeded [`Client::timeout`].
+    #[error("no complete response within {0:?}")]
+    Timeout(Duration),
+}
+
+impl Client {
+    /// Sends a request with an absolute `https` URL. A response of any status is a success.
+    ///
+    /// # Errors
+    /// [`Error`].
+    pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+        let sent = timeout(self.timeout, self.exchange(request)).await;
+        sent.map_err(|_| Error::Timeout(self.timeout))?
+    }
+
+    async fn exchange(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+        let (mut head, body) = request.into_parts();
+        let url = std::mem::take(&mut head.uri);
+        let is_https = url.scheme_str() == Some("https");
+        let authority = url.authority().filter(|_| is_https).ok_or(Error::Url)?;
+        let host = authority.host().trim_matches(['[', ']']);
+        let target = url.path_and_query().map_or("/", |target| target.as_str());
+        head.uri = target.parse().map_err(|_| Error::Url)?;
+        let authority_value = HeaderValue::from_str(authority.as_str()).map_err(|_| Error::Url)?;
+        head.headers.insert(HOST, authority_value);
+        head.headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        let agent = HeaderValue::from_static(AGENT);
+        head.headers.entry(USER_AGENT).or_insert(agent);
+
+        let stream = self.connect(host, authority.port_u16().unwrap_or(HTTPS_PORT)).await?;
+        let secured = self.tls.connect(stream, host, Certificate::Good).await;
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(secured.map_err(Error::Tls)?));
+        let failed = |error: hyper::Error| Error::Http(error.to_string());
+        let (mut sender, connection) = handshake.await.map_err(failed)?;
+        let response = async {
+            let response = sender.send_request(Request::from_parts(head, Full::new(body))).await;
+            let (head, body) = response.map_err(failed)?.into_parts();
+            match Limited::new(body, self.body_bytes_max).collect().await {
+                Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+                Err(error) if error.is::<LengthLimitError>() => Err(Error::TooLarge(self.body_bytes_max)),
+                Err(error) => Err(Error::Http(error.to_string())),
+            }
+        };
+        // The connection's errors reach the response too.
+        let driven = async {
+            let _ = connection.await;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            response = response => response,
+            never = driven => never,
+        }
+    }
+
+    /// Connects to an address that was checked, so that a second lookup cannot lead elsewhere.
+    async fn connect(&self, host: &str, port: u16) -> Result<BoxStream, Error> {
+        let known = match host.parse::<IpAddr>() {
+            Ok(address) => vec![address],
+            Err(_) => match self.dns.addresses(host).await {
+                Ok(addresses) => addresses.known,
+                Err(DnsError::NoSuchName) => Vec::new(),
+                Err(DnsError::Unavailable(why)) => return Err(Error::Dns(why)),
+            },
+        };
+        let mut failure = match known.first() {
+            Some(address) => Error::PrivateAddress(*address),
+            None => Error::Dns(format!("{host} has no address")),
+        };
+        let allowed = known
+            .iter()
+            .filter(|address| self.allow_private || is_public(**address));
+        let (four, six): (Vec<IpAddr>, Vec<IpAddr>) = allowed.partition(|address| address.is_ipv4());
+        for address in [four, six].into_iter().flat_map(|kind| kind.into_iter().take(2)) {
+            let address = SocketAddr::new(address, port);
+            failure = match timeout(self.timeout / 4, self.outbound.connect(address)).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(error)) => Error::Connect(address, error.to_string()),
+                Err(_) => Error::Connect(address, "no answer".to_owned()),
+            };
+        }
+        Err(failure)
+    }
+}
+
+const HTTPS_PORT: u16 = 443;
+const AGENT: &str = concat!("Everpost/", env!("CARGO_PKG_VERSION"));
