@@ -6,6 +6,7 @@
 //! Not here: mailboxes, protocols, the group's state machine (crate `state`).
 
 mod access;
+mod host_names;
 mod json;
 mod known;
 mod login;
@@ -18,6 +19,7 @@ mod sessions;
 mod throttle;
 
 pub use access::{Access, CHECK_FROM_SETTING, SendAs};
+pub use host_names::{HOSTNAME_SETTING, HostNames, is_reserved_name};
 pub use json::{JsonError, RecordType, Typed};
 pub use known::{KnownLogin, KnownLogins, LoginCursor};
 pub use login::{Account, DEFAULT_DOMAIN_SETTING, Login, LoginError};

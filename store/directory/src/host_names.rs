@@ -1,0 +1,121 @@
+//! The host names under which the cluster is reached from the Internet.
+//!
+//! One name, the primary, has the addresses of all nodes and uplinks. MX records point to it and mail clients use it,
+//! so neither has to change when a node or an ISP does. It is the setting [`HOSTNAME_SETTING`], or else `mail.` and the
+//! first domain. Reads use the local replica only.
+
+use std::collections::BTreeSet;
+
+use core_types::Domain;
+use serde::{Deserialize, Serialize};
+use state::records::{MergePolicy, Scope};
+
+use crate::{Directory, RecordError, RecordType};
+
+/// The setting that overrides the primary host name.
+pub const HOSTNAME_SETTING: &str = "hostname";
+
+/// The cluster's public host names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostNames {
+    /// The name that mail clients use.
+    pub client: Domain,
+    /// Every name that an MX record may point to, for certificates, TLSA records and the MTA-STS policy: `client`, then
+    /// the host names of the uplinks. It does not depend on which of them work.
+    pub mx: Vec<Domain>,
+}
+
+/// The domain that gave the cluster its name. It is stored so that adding another domain does not rename the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct FirstDomain {
+    domain: String,
+}
+
+impl RecordType for FirstDomain {
+    const KIND: &'static str = "first-domain";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl Directory {
+    /// The cluster's host names; `None` while it has neither a domain nor the setting.
+    ///
+    /// # Errors
+    /// [`RecordError`], if the local replica cannot be read.
+    pub async fn host_names(&self) -> Result<Option<HostNames>, RecordError> {
+        let read = self.query(|reader| Ok((reader.setting(HOSTNAME_SETTING)?, reader.exits()?)));
+        let (setting, exits) = read.await?;
+        let client = match setting.and_then(|name| Domain::parse(&name).ok()) {
+            Some(name) => Some(name),
+            None => {
+                let stored = self.load::<FirstDomain>(&Scope::Cluster, "").await?;
+                let first = self.first_domain(&stored.value).await?;
+                first.and_then(|domain| Domain::parse(&format!("mail.{domain}")).ok())
+            }
+        };
+        let Some(client) = client else { return Ok(None) };
+        let uplinks = exits.iter().flat_map(|row| &row.exits);
+        let uplinks = uplinks.filter_map(|exit| Domain::parse(&exit.hostname).ok());
+        let others: BTreeSet<Domain> = uplinks.filter(|name| *name != client).collect();
+        let mx = std::iter::once(client.clone()).chain(others).collect();
+        Ok(Some(HostNames { client, mx }))
+    }
+
+    /// Stores which domain names the cluster, unless that is stored already.
+    ///
+    /// # Errors
+    /// [`RecordError`].
+    pub async fn pin_host_name(&self) -> Result<(), RecordError> {
+        let mut stored = self.load::<FirstDomain>(&Scope::Cluster, "").await?;
+        match self.first_domain(&stored.value).await? {
+            Some(first) if first.as_str() != stored.value.domain => {
+                stored.value.domain = first.to_string();
+                self.save(&Scope::Cluster, stored).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn first_domain(&self, stored: &FirstDomain) -> Result<Option<Domain>, RecordError> {
+        if let Ok(domain) = Domain::parse(&stored.domain)
+            && !is_reserved_name(domain.as_str())
+            && self.is_local(&domain).await?
+        {
+            return Ok(Some(domain));
+        }
+        let domains = self.domains().await?.into_iter();
+        let first = domains.filter(|row| !row.domain.is_literal()).min_by_key(|row| {
+            let name = row.domain.as_str();
+            let size = std::cmp::Reverse(row.address_count);
+            (is_reserved_name(name), name != stored.domain, size)
+        });
+        Ok(first.map(|row| row.domain))
+    }
+}
+
+/// Whether a name in lower case cannot be anyone's in the public DNS: a single label, an address literal, or a name
+/// for examples, tests or private networks (RFC 6761, RFC 6762 appendix G, RFC 8375, RFC 9476).
+#[must_use]
+pub fn is_reserved_name(name: &str) -> bool {
+    const RESERVED: &str = "alt corp example example.com example.net example.org home home.arpa internal intranet \
+                            invalid lan local localdomain localhost onion private test";
+    let is_under = |suffix| {
+        let rest = name.strip_suffix(suffix);
+        rest.is_some_and(|rest: &str| rest.is_empty() || rest.ends_with('.'))
+    };
+    !name.contains('.') || name.starts_with('[') || RESERVED.split(' ').any(is_under)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_labels_make_a_name_reserved() {
+        for name in ["example.org", "mail.example.org", "a.test", "localhost", "[192.0.2.1]"] {
+            assert!(is_reserved_name(name), "{name}");
+        }
+        for name in ["myexample.org", "test.org", "a.latest"] {
+            assert!(!is_reserved_name(name), "{name}");
+        }
+    }
+}
