@@ -1,21 +1,32 @@
 //! TLS towards clients (rustls with ring; TLS 1.2 and 1.3). No session is resumed: tickets would have to be bound to
 //! their listener, and a full handshake is cheap for connections that live as long as mail's do.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
 use core_types::UnixMillis;
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::crypto::ring::default_provider;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
-use x509_parser::prelude::{X509Certificate, parse_x509_certificate};
+use x509_parser::prelude::{GeneralName, X509Certificate, parse_x509_certificate};
 use x509_parser::public_key::PublicKey;
 use x509_parser::time::ASN1Time;
 
 use crate::{BoxStream, Fingerprint, pem};
 
-/// A certificate with its key, ready to accept. It may be renewed while connections come.
+/// The certificates of a node, ready to accept. They may be replaced while connections come.
 pub struct ServerTls {
-    loaded: RwLock<(TlsAcceptor, CertificateInfo)>,
+    acceptor: TlsAcceptor,
+    certificates: Arc<Resolver>,
+}
+
+/// A chain with its key. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct ServerCertificate {
+    key: Arc<CertifiedKey>,
+    info: Arc<CertificateInfo>,
 }
 
 /// What a server's certificate says of itself.
@@ -29,6 +40,8 @@ pub struct CertificateInfo {
     pub expiry_date: String,
     /// Whether its issuer is its subject.
     pub is_self_signed: bool,
+    /// Its DNS names, in lower case.
+    pub names: Vec<String>,
 }
 
 /// Why a chain and a key cannot be used. Each text has the cause and the cure.
@@ -62,35 +75,83 @@ pub enum TlsError {
     Timeout,
 }
 
-impl ServerTls {
+impl CertificateInfo {
+    /// Whether it is for this host name, in lower case. A wildcard stands for one label (RFC 9525 6.3).
+    #[must_use]
+    pub fn covers(&self, host: &str) -> bool {
+        let parent = host.split_once('.').map(|(_, parent)| parent);
+        let is_match = |name: &String| name == host || (parent.is_some() && name.strip_prefix("*.") == parent);
+        self.names.iter().any(is_match)
+    }
+}
+
+impl ServerCertificate {
     /// Of a chain (the server's certificate first) and its key, in PEM or DER.
     ///
     /// # Errors
     /// [`LoadError`].
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, LoadError> {
-        load(chain, key).map(|loaded| Self {
-            loaded: RwLock::new(loaded),
+        load(chain, key)
+    }
+
+    /// Describes it.
+    #[must_use]
+    pub fn info(&self) -> &CertificateInfo {
+        &self.info
+    }
+}
+
+impl ServerTls {
+    /// With the node's own certificate: a chain (the server's certificate first) and its key, in PEM or DER.
+    ///
+    /// # Errors
+    /// [`LoadError`].
+    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, LoadError> {
+        let certificates = Arc::new(Resolver(RwLock::new(Certificates {
+            own: load(chain, key)?,
+            by_name: BTreeMap::new(),
+            default: None,
+        })));
+        let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| LoadError::Key(error.to_string()))?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::<Resolver>::clone(&certificates));
+        config.send_tls13_tickets = 0;
+        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+        Ok(Self {
+            acceptor: TlsAcceptor::from(Arc::new(config)),
+            certificates,
         })
     }
 
-    /// New connections get this certificate from now on; those that are open keep theirs.
+    /// Replaces the node's own certificate. Open connections keep theirs.
     ///
     /// # Errors
     /// [`LoadError`]; the old one stays.
     pub fn renew(&self, chain: &[u8], key: &[u8]) -> Result<(), LoadError> {
         let renewed = load(chain, key)?;
-        *self.loaded.write().unwrap_or_else(PoisonError::into_inner) = renewed;
+        self.certificates.write().own = renewed;
         Ok(())
     }
 
-    /// Describes the certificate that new connections get.
-    #[must_use]
-    pub fn info(&self) -> CertificateInfo {
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner).1.clone()
+    /// Replaces the certificates that clients choose by server name (RFC 6066 3). A client that asks for no name or for
+    /// another gets `default`, or else the node's own certificate.
+    pub fn serve_by_name(&self, by_name: BTreeMap<String, ServerCertificate>, default: Option<ServerCertificate>) {
+        let mut certificates = self.certificates.write();
+        (certificates.by_name, certificates.default) = (by_name, default);
     }
 
-    fn current(&self) -> TlsAcceptor {
-        self.loaded.read().unwrap_or_else(PoisonError::into_inner).0.clone()
+    /// Describes the certificate for clients that ask for no name.
+    #[must_use]
+    pub fn info(&self) -> CertificateInfo {
+        self.info_for(None)
+    }
+
+    /// Describes the certificate for clients that ask for this name.
+    #[must_use]
+    pub fn info_for(&self, name: Option<&str>) -> CertificateInfo {
+        CertificateInfo::clone(&self.certificates.choose(name).info)
     }
 
     /// Shakes hands.
@@ -99,7 +160,7 @@ impl ServerTls {
     /// [`TlsError`]; the connection is to be closed without another word.
     pub async fn accept(&self, stream: BoxStream) -> Result<BoxStream, TlsError> {
         // Not part of the session, which is much smaller.
-        let accepting = Box::pin(self.current().accept(stream));
+        let accepting = Box::pin(self.acceptor.accept(stream));
         match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, accepting).await {
             Ok(Ok(stream)) => Ok(Box::new(stream)),
             Ok(Err(error)) => Err(error.into()),
@@ -108,15 +169,43 @@ impl ServerTls {
     }
 }
 
-fn load(chain: &[u8], key: &[u8]) -> Result<(TlsAcceptor, CertificateInfo), LoadError> {
+#[derive(Debug)]
+struct Resolver(RwLock<Certificates>);
+
+#[derive(Debug)]
+struct Certificates {
+    own: ServerCertificate,
+    by_name: BTreeMap<String, ServerCertificate>,
+    default: Option<ServerCertificate>,
+}
+
+impl Resolver {
+    fn choose(&self, name: Option<&str>) -> ServerCertificate {
+        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let named = name.and_then(|name| all.by_name.get(name.trim_end_matches('.')));
+        named.or(all.default.as_ref()).unwrap_or(&all.own).clone()
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Certificates> {
+        self.0.write().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        // rustls gives the name in lower case.
+        Some(self.choose(hello.server_name()).key)
+    }
+}
+
+fn load(chain: &[u8], key: &[u8]) -> Result<ServerCertificate, LoadError> {
     let chain = pem::certificates(chain).map_err(LoadError::Chain)?;
     let key = pem::private_key(key).map_err(LoadError::Key)?;
     let Some(Ok((_, leaf))) = chain.first().map(|first| parse_x509_certificate(first)) else {
         let text = "the first certificate is corrupt: copy the whole file again";
         return Err(LoadError::Chain(text.to_owned()));
     };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let key = provider
+    let key = default_provider()
         .key_provider
         .load_private_key(key)
         .map_err(|_| unsupported(&leaf))?;
@@ -134,15 +223,23 @@ fn load(chain: &[u8], key: &[u8]) -> Result<(TlsAcceptor, CertificateInfo), Load
         not_after: millis(validity.not_after),
         expiry_date: validity.not_after.to_datetime().date().to_string(),
         is_self_signed: leaf.issuer().as_raw() == leaf.subject().as_raw(),
+        names: dns_names(&leaf),
     };
-    let mut config = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| LoadError::Key(error.to_string()))?
-        .with_no_client_auth()
-        .with_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain.clone(), key))));
-    config.send_tls13_tickets = 0;
-    config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
-    Ok((TlsAcceptor::from(Arc::new(config)), info))
+    Ok(ServerCertificate {
+        key: Arc::new(CertifiedKey::new(chain.clone(), key)),
+        info: Arc::new(info),
+    })
+}
+
+fn dns_names(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let Ok(Some(extension)) = certificate.subject_alternative_name() else {
+        return Vec::new();
+    };
+    let dns_name = |name: &GeneralName<'_>| match name {
+        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+        _ => None,
+    };
+    extension.value.general_names.iter().filter_map(dns_name).collect()
 }
 
 /// rustls does not say why it refuses a key, but the certificate shows its type.
@@ -168,6 +265,33 @@ impl std::fmt::Debug for ServerTls {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_client_gets_the_certificate_for_the_name_that_it_asks_for() {
+        let make = |name: &str| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let (own, named) = (make("*.own.example"), make("mail.example"));
+        let tls = ServerTls::from_pem(own.cert.der(), &own.signing_key.serialize_der()).unwrap();
+        let loaded = ServerCertificate::from_pem(named.cert.der(), &named.signing_key.serialize_der()).unwrap();
+        let by_name = BTreeMap::from([("mail.example".to_owned(), loaded.clone())]);
+        let mut roots = rustls::RootCertStore::empty();
+        roots.add_parsable_certificates([own.cert.der().clone(), named.cert.der().clone()]);
+        let config = rustls::ClientConfig::builder_with_provider(Arc::new(default_provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let config = config.with_root_certificates(roots).with_no_client_auth();
+        let connector = tokio_rustls::TlsConnector::from(Arc::new(config));
+        let verifies = async |name: &'static str| {
+            let (client, server) = tokio::io::duplex(16 * 1024);
+            let connecting = connector.connect(name.try_into().unwrap(), client);
+            tokio::join!(connecting, tls.accept(Box::new(server))).0.is_ok()
+        };
+        assert!(!verifies("mail.example").await);
+        tls.serve_by_name(by_name.clone(), None);
+        assert!(verifies("MAIL.example").await && verifies("a.own.example").await);
+        let covered = ["a.own.example", "own.example", "a.b.own.example", "a"].map(|name| tls.info().covers(name));
+        assert_eq!(covered, [true, false, false, false]);
+        tls.serve_by_name(by_name, Some(loaded));
+        assert_eq!(tls.info().names, ["mail.example"]);
+    }
 
     #[test]
     fn files_are_read_as_tools_and_editors_save_them() {

@@ -1,0 +1,251 @@
+//! The PROXY protocol, version 2 (HAProxy's `proxy-protocol.txt`), by which a proxy passes on its client's address.
+//!
+//! A listed proxy must start every connection with the header, and nobody else's header is read (section 2: a receiver
+//! must not guess). Limits, logs and servers then see only the client's address.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::task::JoinSet;
+
+use crate::{BoxStream, Listener};
+
+/// A listener that reports the client behind a proxy as the peer.
+pub struct ProxyListener<L, F> {
+    inner: L,
+    is_proxy: F,
+    /// Connections whose header is being read. A slow one delays no other.
+    pending: JoinSet<Option<(BoxStream, SocketAddr)>>,
+}
+
+impl<L, F> ProxyListener<L, F> {
+    /// Expects a header from the addresses that `is_proxy` accepts.
+    pub fn new(inner: L, is_proxy: F) -> Self {
+        Self {
+            inner,
+            is_proxy,
+            pending: JoinSet::new(),
+        }
+    }
+}
+
+#[async_trait]
+impl<L: Listener, F: Fn(IpAddr) -> bool + Send + 'static> Listener for ProxyListener<L, F> {
+    async fn accept(&mut self) -> io::Result<(BoxStream, SocketAddr)> {
+        loop {
+            let (stream, peer) = tokio::select! {
+                biased;
+                Some(read) = self.pending.join_next() => match read {
+                    Ok(Some(accepted)) => return Ok(accepted),
+                    _ => continue,
+                },
+                accepted = self.inner.accept() => accepted?,
+            };
+            if !(self.is_proxy)(peer.ip()) {
+                return Ok((stream, peer));
+            } else if self.pending.len() < PENDING_MAX {
+                self.pending.spawn(identify(stream, peer));
+            } else {
+                tracing::info!(proxy = %peer, "connection refused: too many connections without a PROXY header");
+            }
+        }
+    }
+}
+
+async fn identify(mut stream: BoxStream, proxy: SocketAddr) -> Option<(BoxStream, SocketAddr)> {
+    let reason = match tokio::time::timeout(HEADER_TIMEOUT, read_header(&mut stream)).await {
+        Ok(Ok(client)) => return Some((stream, client.unwrap_or(proxy))),
+        Ok(Err(HeaderError::Closed(error))) => {
+            // A health check that only connects.
+            tracing::debug!(%proxy, %error, "connection closed before its PROXY header");
+            return None;
+        }
+        Ok(Err(HeaderError::Invalid(reason))) => reason,
+        Err(_) => "none came in time",
+    };
+    let advice = "make the proxy send version 2, or remove it from listen.proxies";
+    tracing::warn!(%proxy, reason, advice, "connection refused: no valid PROXY header");
+    None
+}
+
+#[derive(Debug, thiserror::Error)]
+enum HeaderError {
+    #[error(transparent)]
+    Closed(#[from] io::Error),
+    #[error("{0}")]
+    Invalid(&'static str),
+}
+
+/// Reads the header and no byte more (section 2.2). `None` is a connection of the proxy itself.
+async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<SocketAddr>, HeaderError> {
+    // Byte by byte, so that a short command of another protocol is refused at once.
+    for expected in SIGNATURE {
+        match stream.read_u8().await? {
+            byte if byte == *expected => {}
+            b'P' => return Err(HeaderError::Invalid("it looks like version 1")),
+            _ => return Err(HeaderError::Invalid("the connection starts with other data")),
+        }
+    }
+    let mut fixed = [0; 4];
+    stream.read_exact(&mut fixed).await?;
+    let [command, family, high, low] = fixed;
+    let length = usize::from(u16::from_be_bytes([high, low]));
+    if !matches!(command, LOCAL | PROXY) {
+        return Err(HeaderError::Invalid("its version or command is unknown"));
+    } else if length > HEADER_BYTES_MAX {
+        return Err(HeaderError::Invalid("it is too long"));
+    }
+    // The addresses are followed by extensions, which are ignored.
+    let mut rest = vec![0; length];
+    stream.read_exact(&mut rest).await?;
+    let client = match (command, family) {
+        (LOCAL, _) => return Ok(None),
+        (_, TCP_IPV4) => source::<4>(&rest),
+        (_, TCP_IPV6) => source::<16>(&rest),
+        // The proxy's own address must not stand in for an unknown client: it may be trusted.
+        _ => return Err(HeaderError::Invalid("its client is not on TCP over IPv4 or IPv6")),
+    };
+    client
+        .map(Some)
+        .ok_or(HeaderError::Invalid("its addresses are cut short"))
+}
+
+/// The source, of: source address, destination address, source port, destination port.
+fn source<const BYTES: usize>(block: &[u8]) -> Option<SocketAddr>
+where
+    IpAddr: From<[u8; BYTES]>,
+{
+    let (address, rest) = block.split_first_chunk::<BYTES>()?;
+    let [high, low, _, _] = *rest.get(BYTES..)?.first_chunk::<4>()?;
+    let address = IpAddr::from(*address).to_canonical();
+    Some(SocketAddr::new(address, u16::from_be_bytes([high, low])))
+}
+
+const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+const LOCAL: u8 = 0x20;
+const PROXY: u8 = 0x21;
+const TCP_IPV4: u8 = 0x11;
+const TCP_IPV6: u8 = 0x21;
+
+/// The time for a header. Section 2 asks for at least 3 s, to cover a retransmission.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bytes of addresses and extensions. Proxies send a few hundred at most.
+const HEADER_BYTES_MAX: usize = 4096;
+/// Connections of one listener that wait for their header.
+const PENDING_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+    use tokio::sync::mpsc;
+
+    use super::*;
+    use crate::{Connection, Limiter, Listening, PlainLogin, Shutdown, serve_listener};
+
+    fn header(command: u8, family: u8, block: &[u8]) -> Vec<u8> {
+        let length = u16::try_from(block.len()).unwrap().to_be_bytes();
+        [SIGNATURE, &[command, family], &length, block].concat()
+    }
+
+    fn from(host: u8) -> Vec<u8> {
+        header(PROXY, TCP_IPV4, &[192, 0, 2, host, 10, 0, 0, 1, 1, 0, 0, 25])
+    }
+
+    #[tokio::test]
+    async fn a_header_gives_the_source_and_leaves_the_data() {
+        let six = |source: &str| {
+            let source: std::net::Ipv6Addr = source.parse().unwrap();
+            let extension = [4, 0, 2, 0, 0];
+            let block = [&source.octets()[..], &[0; 16], &[1, 0, 0, 25], &extension].concat();
+            header(PROXY, TCP_IPV6, &block)
+        };
+        for (header, client) in [
+            (from(7), Some("192.0.2.7:256")),
+            (six("2001:db8::7"), Some("[2001:db8::7]:256")),
+            (six("::ffff:192.0.2.7"), Some("192.0.2.7:256")),
+            (header(LOCAL, 0, &[]), None),
+            (header(LOCAL, TCP_IPV4, &[1; HEADER_BYTES_MAX]), None),
+        ] {
+            let bytes = [&header, b"EHLO".as_slice()].concat();
+            let mut rest = bytes.as_slice();
+            let read = read_header(&mut rest).await.unwrap();
+            assert_eq!(read.map(|address| address.to_string()).as_deref(), client);
+            assert_eq!(rest, b"EHLO");
+        }
+    }
+
+    #[tokio::test]
+    async fn anything_else_is_refused() {
+        for (bytes, expected) in [
+            (b"PROXY TCP4 192.0.2.7 10.0.0.1 256 25\r\n".to_vec(), "version 1"),
+            (b"a NOOP\r\n".to_vec(), "other data"),
+            (header(0x31, TCP_IPV4, &[0; 12]), "version or command"),
+            (header(0x22, TCP_IPV4, &[0; 12]), "version or command"),
+            (header(PROXY, 0, &[]), "not on TCP"),
+            (header(PROXY, 0x12, &[0; 12]), "not on TCP"),
+            (header(PROXY, TCP_IPV4, &[0; 11]), "cut short"),
+            (header(PROXY, TCP_IPV6, &[0; 35]), "cut short"),
+            (header(PROXY, TCP_IPV4, &[0; HEADER_BYTES_MAX + 1]), "too long"),
+        ] {
+            let error = read_header(&mut bytes.as_slice()).await.unwrap_err();
+            assert!(error.to_string().contains(expected), "{error}");
+        }
+    }
+
+    struct Queue(mpsc::UnboundedReceiver<(BoxStream, SocketAddr)>);
+
+    #[async_trait]
+    impl Listener for Queue {
+        async fn accept(&mut self) -> io::Result<(BoxStream, SocketAddr)> {
+            Ok(self.0.recv().await.unwrap())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn limits_and_plain_login_follow_the_client_and_only_a_proxy_is_believed() {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        let listener = ProxyListener::new(Queue(receiver), |peer: IpAddr| peer.is_loopback());
+        let listening = Listening {
+            tls: None,
+            implicit_tls: false,
+            plain_login: PlainLogin::Loopback,
+        };
+        let greet = |mut connection: Connection| async move {
+            let text = format!("{} {}", connection.peer.ip(), connection.plain_login);
+            connection.stream.write_all(text.as_bytes()).await.unwrap();
+            connection.shutdown.stopped().await;
+            drop(connection);
+        };
+        let (limiter, never) = (Limiter::new(10, 1), Shutdown::never());
+        tokio::spawn(serve_listener(listener, listening, limiter, b"busy", never, greet));
+        let connect = async |peer: &str, first: &[u8]| {
+            let (mut client, server) = duplex(1024);
+            client.write_all(first).await.unwrap();
+            let accepted: (BoxStream, SocketAddr) = (Box::new(server), peer.parse().unwrap());
+            assert!(sender.send(accepted).is_ok());
+            client
+        };
+        let answer = async |mut client: DuplexStream| {
+            let mut text = Vec::with_capacity(64);
+            client.read_buf(&mut text).await.unwrap();
+            String::from_utf8(text).unwrap()
+        };
+        let began = tokio::time::Instant::now();
+        let silent = connect("127.0.0.1:1", b"").await;
+        for (peer, first, expected) in [
+            ("127.0.0.1:2", from(7), "192.0.2.7 false"),
+            ("127.0.0.1:3", from(8), "192.0.2.8 false"),
+            ("127.0.0.1:4", from(7), "busy"),
+            ("127.0.0.1:5", header(LOCAL, 0, &[]), "127.0.0.1 true"),
+            ("127.0.0.1:6", b"EHLO\r\n".to_vec(), ""),
+            ("198.51.100.1:7", from(9), "198.51.100.1 false"),
+        ] {
+            assert_eq!(answer(connect(peer, &first).await).await, expected, "{peer}");
+        }
+        assert!(began.elapsed() < HEADER_TIMEOUT, "the silent one delays nobody");
+        assert_eq!(answer(silent).await, "");
+    }
+}
