@@ -1,0 +1,112 @@
+//! ACME certificates and the MTA-STS policy that the cluster serves: requests, responses and settings.
+
+use serde::{Deserialize, Serialize};
+
+use crate::settings::{Definition, Scope, Unset, ValueType};
+
+/// For [`crate::endpoints::CERTIFICATES`]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificates {
+    /// The URL of the CA's directory; `null` while ACME is off.
+    pub directory: Option<String>,
+    /// By name.
+    pub certificates: Vec<Certificate>,
+}
+
+/// The certificate for one host name. Times are milliseconds since 1970.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Certificate {
+    /// The host name.
+    pub name: String,
+    /// `pending`, `ordering`, `valid`, `failing`, `expired`, or `unused` if it is no longer renewed.
+    pub state: String,
+    /// When it expires; `null` before the first is issued.
+    pub expires: Option<u64>,
+    /// When it is ordered next.
+    pub next_order: Option<u64>,
+    /// The SHA-256 hash of its public key, as in a TLSA record.
+    pub key_sha256: Option<String>,
+    /// The node that is ordering it.
+    pub ordering_node: Option<u64>,
+    /// Why the last order failed.
+    pub error: Option<String>,
+}
+
+/// For [`crate::endpoints::RENEW_CERTIFICATES`]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renew {
+    /// The host name; `null` for all.
+    pub name: Option<String>,
+    /// Whether to change to the next key.
+    #[serde(default)]
+    pub new_key: bool,
+}
+
+/// The directory of Let's Encrypt.
+pub const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+/// The switch of ACME.
+pub const ACME_DIRECTORY: Definition = Definition {
+    name: "acme.directory",
+    scope: Scope::Cluster,
+    value: ValueType::HttpsUrl,
+    default: Unset::Means("none, and no certificates are ordered"),
+    secret: false,
+    help: "The ACME directory of the certificate authority. Setting it accepts the authority's terms of service.",
+    guide: "guides/https-and-certificates.md#certificates-by-acme",
+};
+
+/// The contact of the ACME account.
+pub const ACME_CONTACT: Definition = Definition {
+    name: "acme.contact",
+    scope: Scope::Cluster,
+    value: ValueType::Address,
+    default: Unset::Means("none"),
+    secret: false,
+    help: "The address at which the certificate authority can reach you.",
+    guide: "guides/https-and-certificates.md#certificates-by-acme",
+};
+
+/// The type of challenge.
+pub const ACME_CHALLENGE: Definition = Definition {
+    name: "acme.challenge",
+    scope: Scope::Cluster,
+    value: ValueType::OneOf(&["http-01", "dns-01"]),
+    default: Unset::Means("`http-01` if a node has `listen.http`, otherwise `dns-01`"),
+    secret: false,
+    help: "How the cluster proves to the certificate authority that a name is its own.",
+    guide: "guides/https-and-certificates.md#certificates-by-acme",
+};
+
+/// More names.
+pub const ACME_EXTRA_NAMES: Definition = Definition {
+    name: "acme.extra_names",
+    scope: Scope::Cluster,
+    value: ValueType::HostNames,
+    default: Unset::Means("none"),
+    secret: false,
+    help: "Further host names to order certificates for.",
+    guide: "guides/https-and-certificates.md#names",
+};
+
+/// Fewer names.
+pub const ACME_SKIP_NAMES: Definition = Definition {
+    name: "acme.skip_names",
+    scope: Scope::Cluster,
+    value: ValueType::HostNames,
+    default: Unset::Means("none"),
+    secret: false,
+    help: "Host names not to order certificates for. A domain stands for all names in it.",
+    guide: "guides/https-and-certificates.md#names",
+};
+
+/// The mode of the cluster's own MTA-STS policy.
+pub const MTA_STS_MODE: Definition = Definition {
+    name: "mta_sts.served_mode",
+    scope: Scope::Cluster,
+    value: ValueType::OneOf(&["testing", "enforce", "none"]),
+    default: Unset::Means("`testing`"),
+    secret: false,
+    help: "The mode of the MTA-STS policy that the cluster serves for its domains.",
+    guide: "guides/https-and-certificates.md#the-mta-sts-policy",
+};

@@ -1,0 +1,32 @@
+//! The grammar of `everpost cert`.
+
+use clap::Subcommand;
+
+/// `everpost cert VERB`
+#[derive(Debug, Subcommand)]
+pub enum Cert {
+    /// Order and renew certificates for the cluster's host names. This accepts the authority's terms of service.
+    Enable {
+        /// The address at which the certificate authority can reach you.
+        #[arg(long)]
+        contact: Option<String>,
+        /// The URL of the authority's ACME directory (default: the one in use, or else Let's Encrypt).
+        #[arg(long, value_name = "URL")]
+        directory: Option<String>,
+        /// `http-01`, which needs port 80, or `dns-01`, which needs DNS that the cluster serves or updates.
+        #[arg(long)]
+        challenge: Option<String>,
+    },
+    /// Stop ordering certificates. Those that exist are served until they expire.
+    Disable,
+    /// List the certificates, each with its expiry and its last error.
+    List,
+    /// Order certificates again now, also if a failure has delayed the next attempt.
+    Renew {
+        /// The host name (default: all).
+        name: Option<String>,
+        /// Change the key, provided that any TLSA records in DNS include the next one.
+        #[arg(long)]
+        new_key: bool,
+    },
+}

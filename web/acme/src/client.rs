@@ -1,0 +1,286 @@
+//! The exchange with an ACME server (RFC 8555 7), through `instant_acme`.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use directory::Directory;
+use dns::{DnsError, RData, RecordType};
+use http_body_util::BodyExt;
+use instant_acme::{
+    Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType, Error, HttpClient,
+    Identifier, NewAccount, NewOrder, OrderStatus,
+};
+use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use relay::https::{self, Request};
+use state::records::Scope;
+use tokio::time::{sleep, timeout};
+
+use crate::lease::Challenge;
+use crate::plan::is_within;
+use crate::records::{self, hex};
+use crate::{Authority, DAY, Order, OrderError};
+
+/// The [`Authority`] that the settings name.
+pub struct Client {
+    https: https::Client,
+    directory: Directory,
+}
+
+impl Client {
+    /// A client that keeps its account in the directory.
+    #[must_use]
+    pub fn new(https: https::Client, directory: Directory) -> Self {
+        Self { https, directory }
+    }
+
+    async fn exchange(&self, order: &Order<'_>, http: &Http) -> Result<String, Error> {
+        let mut placed = match self.place(order, http, false).await {
+            Err(Error::Api(problem)) if problem.r#type.as_deref() == Some(NO_ACCOUNT) => {
+                self.place(order, http, true).await?
+            }
+            placed => placed?,
+        };
+        let is_published = self.answer(order, &mut placed).await?;
+        wait_while(&mut placed, OrderStatus::Pending).await?;
+        if placed.state().status == OrderStatus::Invalid {
+            let problem = why_invalid(&mut placed).await?;
+            return Err(match is_published {
+                true => problem,
+                false => failed(format!("{}; {NOT_PUBLISHED}", describe(problem))),
+            });
+        }
+        if placed.state().status == OrderStatus::Ready {
+            let key = KeyPair::from_pem(&order.key.pem).map_err(failed)?;
+            let mut params = CertificateParams::new([order.name.to_owned()]).map_err(failed)?;
+            params.distinguished_name = DistinguishedName::new();
+            let request = params.serialize_request(&key).map_err(failed)?;
+            placed.finalize_csr(request.der()).await?;
+        }
+        wait_while(&mut placed, OrderStatus::Processing).await?;
+        placed.certificate().await?.ok_or(Error::Str("the certificate"))
+    }
+
+    /// Places the order under the stored account. Registers one if there is none, or if the server has forgotten it.
+    async fn place(&self, order: &Order<'_>, http: &Http, is_forgotten: bool) -> Result<instant_acme::Order, Error> {
+        let (plan, builder) = (order.plan, Account::builder_with_http(Box::new(http.clone())));
+        let stored = self.directory.load::<records::Account>(&Scope::Cluster, &plan.url);
+        let mut stored = stored.await.map_err(failed)?;
+        let contact = plan.contact.as_ref().map(|address| format!("mailto:{address}"));
+        let contacts: Vec<&str> = contact.as_deref().into_iter().collect();
+        let is_new = is_forgotten || stored.value.credentials.is_empty();
+        let is_changed = is_new || stored.value.contact != plan.contact;
+        let account = if is_new {
+            let new = NewAccount {
+                contact: &contacts,
+                terms_of_service_agreed: true,
+                only_return_existing: false,
+            };
+            let (account, credentials) = builder.create(&new, plan.url.clone(), None).await?;
+            stored.value.credentials = serde_json::to_string(&credentials)?;
+            account
+        } else {
+            // The parser's message could quote the key.
+            let credentials = serde_json::from_str(&stored.value.credentials).map_err(|_| Error::KeyRejected)?;
+            let account = builder.from_credentials(credentials).await?;
+            if is_changed {
+                account.update_contacts(&contacts).await?;
+            }
+            account
+        };
+        if is_changed {
+            stored.value.contact.clone_from(&plan.contact);
+            self.directory.save(&Scope::Cluster, stored).await.map_err(failed)?;
+        }
+        let identifiers = [Identifier::Dns(order.name.to_owned())];
+        account.new_order(&NewOrder::new(&identifiers)).await
+    }
+
+    /// Publishes the challenge and tells the server. Returns `false` if its TXT record was never seen in DNS.
+    async fn answer(&self, order: &Order<'_>, placed: &mut instant_acme::Order) -> Result<bool, Error> {
+        let is_dns = order.plan.uses_dns;
+        let mut authorizations = placed.authorizations();
+        let mut authorization = authorizations.next().await.ok_or(Error::Str("an authorization"))??;
+        if authorization.status != AuthorizationStatus::Pending {
+            return Ok(true);
+        }
+        let kind = if is_dns {
+            ChallengeType::Dns01
+        } else {
+            ChallengeType::Http01
+        };
+        let challenge = authorization.challenge(kind);
+        let mut challenge = challenge.ok_or_else(|| failed("the authority does not offer this `acme.challenge`"))?;
+        let proof = challenge.key_authorization();
+        let published = Challenge {
+            is_dns,
+            token: challenge.token.clone(),
+            response: if is_dns {
+                proof.dns_value()
+            } else {
+                proof.as_str().to_owned()
+            },
+        };
+        order.lease.publish(&published).await.map_err(failed)?;
+        // The authority is asked anyway: this node's resolver may have an internal view, or a cached denial.
+        let is_published = !is_dns
+            || timeout(DNS_TIMEOUT, self.await_txt(order.name, &published))
+                .await
+                .is_ok();
+        // A node that was killed may have done this already.
+        if challenge.status == ChallengeStatus::Pending {
+            challenge.set_ready().await?;
+        }
+        Ok(is_published)
+    }
+
+    async fn await_txt(&self, name: &str, challenge: &Challenge) {
+        let name = format!("_acme-challenge.{name}");
+        // Before the first lookup too, since a denial would be cached.
+        sleep(DNS_PAUSE).await;
+        loop {
+            let answer = self.https.dns.lookup(&name, RecordType::TXT).await;
+            // Also after a success, for the other name servers.
+            sleep(DNS_PAUSE).await;
+            if answer.is_ok_and(|answer| answer.texts().any(|text| text == challenge.response.as_bytes())) {
+                return;
+            }
+        }
+    }
+
+    /// A new key may be used if DNS has no TLSA records, or if no cache can lack its record (RFC 7671 8.1).
+    async fn check_tlsa(&self, order: &Order<'_>) -> Result<(), Error> {
+        let name = format!("_25._tcp.{}", order.name);
+        let records = match self.https.dns.lookup(&name, RecordType::TLSA).await {
+            Ok(answer) => answer.records,
+            Err(DnsError::NoSuchName) => Vec::new(),
+            Err(DnsError::Unavailable(why)) => return Err(failed(format!("cannot look up {name}: {why}"))),
+        };
+        let hash = &order.key.sha256;
+        let is_new_key = |record: &RData| matches!(record, RData::TLSA(tlsa) if hex(&tlsa.cert_data) == *hash);
+        if records.is_empty() {
+            Ok(())
+        } else if !records.iter().any(is_new_key) {
+            Err(failed(format!(
+                "the new key needs the record `{name} TLSA 3 1 1 {hash}`"
+            )))
+        } else if order.began < order.key.created + DAY {
+            Err(failed("the TLSA record of the new key must be a day old first"))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// A challenge record is published only as part of a local domain.
+    async fn check_zone(&self, name: &str) -> Result<(), Error> {
+        let domains = self.directory.domains().await.map_err(failed)?;
+        match domains.iter().any(|row| is_within(name, row.domain.as_str())) {
+            true => Ok(()),
+            false => Err(failed("dns-01 works only for names in a local domain: use http-01")),
+        }
+    }
+}
+
+#[async_trait]
+impl Authority for Client {
+    async fn issue(&self, order: &Order<'_>) -> Result<String, OrderError> {
+        let http = Http {
+            client: self.https.clone(),
+            retry_after: Arc::default(),
+        };
+        let issued = async {
+            if order.plan.uses_dns {
+                self.check_zone(order.name).await?;
+            }
+            if order.is_new_key {
+                self.check_tlsa(order).await?;
+            }
+            self.exchange(order, &http).await
+        };
+        issued.await.map_err(|error| OrderError {
+            reason: describe(error),
+            retry_after: Duration::from_secs(http.retry_after.load(Ordering::Relaxed)),
+        })
+    }
+}
+
+async fn wait_while(order: &mut instant_acme::Order, status: OrderStatus) -> Result<(), Error> {
+    let mut pause = POLL_PAUSE_MIN;
+    while order.state().status == status {
+        sleep(pause).await;
+        pause = POLL_PAUSE_MAX.min(pause * 2);
+        order.refresh().await?;
+    }
+    Ok(())
+}
+
+/// The challenge has the details, and the order often none.
+async fn why_invalid(order: &mut instant_acme::Order) -> Result<Error, Error> {
+    let general = order.state().error.clone();
+    let mut authorizations = order.authorizations();
+    let authorization = authorizations.next().await.transpose()?;
+    let mut challenges = authorization.iter().flat_map(|authorization| &authorization.challenges);
+    let problem = challenges.find_map(|challenge| challenge.error.clone()).or(general);
+    Ok(problem.map_or_else(
+        || failed("the authority refused the order without a reason"),
+        Error::Api,
+    ))
+}
+
+fn failed(error: impl ToString) -> Error {
+    Error::Other(error.to_string().into())
+}
+
+fn describe(error: Error) -> String {
+    match error {
+        Error::Api(problem) => problem.to_string().replacen("API error", "the authority reports", 1),
+        Error::Json(_) => "the server's response is not ACME: check `acme.directory`".to_owned(),
+        other => other.to_string(),
+    }
+}
+
+/// Our HTTPS client as `instant_acme` wants it.
+#[derive(Clone)]
+struct Http {
+    client: https::Client,
+    /// The seconds that the server asked for when it refused a request (RFC 8555 6.6).
+    retry_after: Arc<AtomicU64>,
+}
+
+impl HttpClient for Http {
+    fn request(
+        &self,
+        request: Request<BodyWrapper<Bytes>>,
+    ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
+        let this = self.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let host = head.uri.host().unwrap_or_default().to_owned();
+            let request = Request::from_parts(head, body.collect().await.map_err(failed)?.to_bytes());
+            let response = this.client.send(request).await;
+            let response = response.map_err(|error| failed(format!("cannot reach {host}: {error}")))?;
+            let (parts, body) = response.into_parts();
+            if matches!(parts.status.as_u16(), 429 | 503) {
+                let value = parts.headers.get("retry-after").and_then(|value| value.to_str().ok());
+                let seconds = value.and_then(|value| value.trim().parse().ok());
+                this.retry_after
+                    .store(seconds.unwrap_or(RETRY_SECONDS), Ordering::Relaxed);
+            }
+            let body = Box::new(body);
+            Ok(BytesResponse { parts, body })
+        })
+    }
+}
+
+const NO_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
+const NOT_PUBLISHED: &str = "the TXT record did not appear: let the cluster serve or update this zone, or use http-01";
+/// How long a TXT record may take to appear.
+const DNS_TIMEOUT: Duration = Duration::from_secs(120);
+const DNS_PAUSE: Duration = Duration::from_secs(5);
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(500);
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(8);
+/// The pause after a refusal whose `Retry-After` is missing or a date.
+const RETRY_SECONDS: u64 = 3600;

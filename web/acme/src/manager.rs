@@ -1,0 +1,353 @@
+//! The worker on each node: serves the directory's certificates, reports which, and orders those that are due.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{Clock, Entropy, NodeId};
+use directory::{Directory, RecordError, RecordType, Typed};
+use listener::{ServerCertificate, ServerTls};
+use state::Refusal;
+use state::records::{Scope, Version};
+use tokio::time::Instant;
+use worker::Worker;
+
+use crate::lease::{Holder, LEASE_TIME, Lease, LeaseError, LeaseRecord};
+use crate::plan::Plan;
+use crate::records::{self, Certificate, Failure, Key, RETRY_MAX, Report, backoff, is_conflict};
+use crate::{Authority, Health, MINUTE, Order, OrderError};
+
+/// What a [`Manager`] is made of.
+pub struct Dependencies {
+    /// The directory.
+    pub directory: Directory,
+    /// Who issues certificates.
+    pub authority: Arc<dyn Authority>,
+    /// The wall clock.
+    pub clock: Arc<dyn Clock>,
+    /// For the ids of leases.
+    pub entropy: Arc<dyn Entropy>,
+    /// This node.
+    pub node: NodeId,
+    /// `None` on a node that serves no clients, which orders nothing either.
+    pub front: Option<Front>,
+    /// Where failures are reported.
+    pub health: Arc<Health>,
+}
+
+/// A node's listeners.
+pub struct Front {
+    /// Their certificates.
+    pub tls: Arc<ServerTls>,
+    /// Whether the node's own certificate is the administrator's. While valid, it is preferred for its names.
+    pub has_files: bool,
+    /// Whether the node can answer HTTP-01.
+    pub has_http: bool,
+}
+
+/// See the module.
+pub struct Manager {
+    parts: Dependencies,
+    /// The version of the cluster's records at which `stored` was read.
+    version: Option<Version>,
+    stored: BTreeMap<String, Stored>,
+    /// The version of the lease, and since when this node has seen it.
+    lease_seen: (Option<Version>, Instant),
+}
+
+struct Stored {
+    record: Typed<Certificate>,
+    loaded: Option<ServerCertificate>,
+}
+
+/// The result of a successful order.
+struct Issued {
+    chain: String,
+    key: Key,
+    /// The next key, in case the record needs one.
+    spare: Key,
+    not_before: u64,
+    not_after: u64,
+}
+
+impl Manager {
+    /// A manager that has read nothing yet.
+    #[must_use]
+    pub fn new(parts: Dependencies) -> Self {
+        Self {
+            parts,
+            version: None,
+            stored: BTreeMap::new(),
+            lease_seen: (None, Instant::now()),
+        }
+    }
+
+    /// Gives the listeners the certificates of the local replica, before the first client comes.
+    pub async fn load(&mut self) {
+        // `run` tries again, and reports the error.
+        if let Ok(plan) = Plan::read(&self.parts.directory).await {
+            let _ = self.serve(plan.as_ref()).await;
+        }
+    }
+
+    /// Runs until it is dropped.
+    pub async fn run(mut self, worker: Worker) {
+        loop {
+            let run = worker.start();
+            let result = self.step().await;
+            if let Err(LeaseError::Record(RecordError::Refused(refusal @ Refusal::NeedsLevel(_)))) = &result {
+                self.parts.health.set_blocked(refusal);
+            }
+            match result {
+                Ok(true) => continue,
+                Ok(false) => {}
+                Err(LeaseError::Record(error)) if is_conflict(&error) => {}
+                Err(error) => run.fail(&error),
+            }
+            run.finish();
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// One pass. Returns whether it made an order.
+    async fn step(&mut self) -> Result<bool, LeaseError> {
+        let directory = self.parts.directory.clone();
+        let Some(plan) = Plan::read(&directory).await? else {
+            self.parts.health.clear();
+            self.serve(None).await?;
+            return Ok(false);
+        };
+        // Before the certificates: whoever stores one also writes the lease, so no order rests on an outdated view.
+        let lease = LeaseRecord::load(&directory).await?;
+        let report = self.serve(Some(&plan)).await?;
+        let now = self.parts.clock.now().0;
+        let wanted = plan.names.iter();
+        let wanted = wanted.filter_map(|name| Some((name.as_str(), &self.stored.get(name)?.record.value)));
+        self.parts.health.assess(wanted, now);
+        let mut reported = directory.load(&Scope::Cluster, &self.parts.node.0.to_string()).await?;
+        if reported.version().is_none() || report != reported.value {
+            reported.value = report;
+            directory.save::<Report>(&Scope::Cluster, reported).await?;
+            // The plan depends on the reports.
+            return Ok(false);
+        }
+        self.prune(&plan, now).await?;
+        if self.lease_seen.0 != lease.version() {
+            self.lease_seen = (lease.version(), Instant::now());
+        }
+        let is_held = lease.value.holder.is_some();
+        if self.parts.front.is_none() || (is_held && self.lease_seen.1.elapsed() < LEASE_TIME) {
+            return Ok(false);
+        }
+        match self.most_urgent(&plan, now).filter(|_| lease.value.may_order(now)) {
+            Some(name) => self.order(name, &plan, lease).await.map(|()| true),
+            None if is_held => {
+                let mut lease = lease;
+                lease.value.holder = None;
+                directory.save(&Scope::Cluster, lease).await?;
+                Ok(false)
+            }
+            None => Ok(false),
+        }
+    }
+
+    /// Reads the certificates if any record has changed.
+    async fn refresh(&mut self) -> Result<(), RecordError> {
+        let directory = &self.parts.directory;
+        let first = directory.records(&Scope::Cluster, Certificate::KIND, "", None, 1);
+        let version = Some(first.await?.version);
+        if version == self.version {
+            return Ok(());
+        }
+        let records = records::certificates(directory).await?;
+        let mut old = std::mem::take(&mut self.stored);
+        for (name, record) in records {
+            let Certificate { chain, key, .. } = &record.value;
+            let loaded = match old.remove(&name) {
+                Some(old) if old.record.value.chain == *chain => old.loaded,
+                _ => ServerCertificate::from_pem(chain.as_bytes(), key.pem.as_bytes()).ok(),
+            };
+            self.stored.insert(name, Stored { record, loaded });
+        }
+        self.version = version;
+        Ok(())
+    }
+
+    /// Gives the listeners their certificates, and says which.
+    async fn serve(&mut self, plan: Option<&Plan>) -> Result<Report, RecordError> {
+        self.refresh().await?;
+        let Some(front) = &self.parts.front else {
+            return Ok(Report::default());
+        };
+        let now = self.parts.clock.now();
+        let files = front.has_files.then(|| front.tls.info());
+        let files_for = |name: &str| files.as_ref().filter(|files| files.covers(name));
+        let wanted: BTreeSet<&String> = plan.iter().flat_map(|plan| &plan.names).collect();
+        let (mut by_name, mut keys) = (BTreeMap::new(), BTreeMap::new());
+        for (name, stored) in &self.stored {
+            let Some(loaded) = &stored.loaded else { continue };
+            // An expired one still satisfies DANE (RFC 7672 3.1.1).
+            let is_usable = now < loaded.info().not_after || wanted.contains(name);
+            if is_usable && files_for(name).is_none_or(|files| files.not_after <= now) {
+                by_name.insert(name.clone(), loaded.clone());
+            }
+            // Files, even expired ones, can get another key at any time.
+            if plan.is_some_and(|plan| plan.mx.contains(name)) && files_for(name).is_none() {
+                keys.insert(name.clone(), stored.record.value.key.sha256.clone());
+            }
+        }
+        let mut default = None;
+        if files.is_none() && !by_name.is_empty() {
+            let hosts = self.parts.directory.host_names().await?;
+            let mut hosts = hosts.iter().flat_map(|hosts| &hosts.mx);
+            default = hosts.find_map(|host| by_name.get(host.as_str())).cloned();
+        }
+        front.tls.serve_by_name(by_name, default);
+        Ok(Report {
+            is_front: true,
+            has_http: front.has_http,
+            keys,
+        })
+    }
+
+    /// Deletes the records of names that are no longer wanted, once their certificates have expired.
+    async fn prune(&self, plan: &Plan, now: u64) -> Result<(), RecordError> {
+        let wanted: BTreeSet<&String> = plan.names.iter().collect();
+        let unused = self
+            .stored
+            .iter()
+            .filter(|(name, stored)| stored.record.value.not_after <= now && !wanted.contains(name));
+        let changes: Vec<_> = unused
+            .take(DELETIONS_MAX)
+            .map(|(_, stored)| records::delete(&stored.record))
+            .collect();
+        if !changes.is_empty() {
+            self.parts.directory.change_records(changes).await?;
+        }
+        Ok(())
+    }
+
+    /// The name to order now. Renewals come first, and names that keep failing last.
+    fn most_urgent<'a>(&self, plan: &'a Plan, now: u64) -> Option<&'a str> {
+        let urgency = |name: &'a String| {
+            let Some(certificate) = self.stored.get(name).map(|stored| &stored.record.value) else {
+                return Some(((true, 0), name));
+            };
+            let failure = certificate.failure.as_ref();
+            // The cause may be this node's own connection, so the others go first.
+            let yields = failure.is_some_and(|failure| {
+                failure.node == self.parts.node.0 && now.checked_sub(failure.retry_at).is_some_and(|late| late < MINUTE)
+            });
+            let rank = (!certificate.is_issued(), failure.map_or(0, |failure| failure.count));
+            (certificate.next_order(plan, now) <= now && !yields).then_some((rank, name))
+        };
+        let most = plan.names.iter().filter_map(urgency).min_by_key(|(rank, _)| *rank);
+        most.map(|(_, name)| name.as_str())
+    }
+
+    async fn order(&self, name: &str, plan: &Plan, seen: Typed<LeaseRecord>) -> Result<(), LeaseError> {
+        let Dependencies { clock, node, .. } = &self.parts;
+        let holder = Holder {
+            id: u64::from_be_bytes(self.parts.entropy.bytes()),
+            node: node.0,
+            name: name.to_owned(),
+            ..Holder::default()
+        };
+        let lease = Lease::acquire(&self.parts.directory, seen, holder, clock.now().0).await?;
+        tracing::info!(name, "ordering a certificate");
+        let result = tokio::select! {
+            biased;
+            result = self.issue(name, plan, &lease) => result,
+            () = lease.hold() => return Err(LeaseError::Lost),
+        };
+        let now = clock.now().0;
+        let update = |certificate: &mut Certificate| match &result {
+            Ok(issued) => issued.store(certificate, plan),
+            Err(error) => {
+                let count = certificate.failure.as_ref().map_or(0, |failure| failure.count) + 1;
+                let asked = u64::try_from(error.retry_after.as_millis()).unwrap_or(u64::MAX);
+                // The text may be the authority's.
+                let reason = error.reason.chars().filter(|c| !c.is_control());
+                certificate.failure = Some(Failure {
+                    count,
+                    reason: reason.take(REASON_CHARS_MAX).collect(),
+                    node: node.0,
+                    retry_at: now + backoff(count).max(asked).min(RETRY_MAX),
+                    method: plan.method(),
+                });
+            }
+        };
+        lease.release(&update).await?;
+        match &result {
+            Ok(_) => tracing::info!(name, "certificate issued"),
+            Err(error) => tracing::warn!(name, reason = error.reason, "certificate order failed"),
+        }
+        Ok(())
+    }
+
+    async fn issue(&self, name: &str, plan: &Plan, lease: &Lease) -> Result<Issued, OrderError> {
+        let generate = || Key::generate(self.parts.clock.now().0).map_err(OrderError::new);
+        let current = self.stored.get(name).map(|stored| &stored.record.value);
+        let (key, is_new_key) = match current.filter(|current| current.is_issued()) {
+            Some(current) if current.changes_key(self.parts.clock.now().0) => (current.next_key.clone(), true),
+            Some(current) => (current.key.clone(), false),
+            None => (generate()?, false),
+        };
+        let spare = generate()?;
+        let order = Order {
+            name,
+            key: &key,
+            is_new_key,
+            plan,
+            lease,
+            began: spare.created,
+        };
+        let chain = tokio::time::timeout(ORDER_TIMEOUT, self.parts.authority.issue(&order)).await;
+        let chain = chain.map_err(|_| OrderError::new("the authority did not finish the order in time"))??;
+        let unusable = |cause: &str| OrderError::new(format!("the issued certificate is unusable: {cause}"));
+        let loaded = ServerCertificate::from_pem(chain.as_bytes(), key.pem.as_bytes());
+        let loaded = loaded.map_err(|error| unusable(&error.to_string()))?;
+        let (not_before, not_after) = (loaded.info().not_before.0, loaded.info().not_after.0);
+        if !loaded.info().covers(name) {
+            return Err(unusable("it is for another name"));
+        } else if records::last_part(not_before, not_after, 3) <= self.parts.clock.now().0 {
+            // It would be ordered again at once, without end.
+            return Err(unusable("it is due for renewal already: check this node's clock"));
+        }
+        Ok(Issued {
+            chain,
+            key,
+            spare,
+            not_before,
+            not_after,
+        })
+    }
+}
+
+impl Issued {
+    fn store(&self, certificate: &mut Certificate, plan: &Plan) {
+        if certificate.key.sha256 != self.key.sha256 {
+            certificate.key = self.key.clone();
+            certificate.next_key = self.spare.clone();
+            certificate.wants_new_key = false;
+        }
+        certificate.chain.clone_from(&self.chain);
+        certificate.authority.clone_from(&plan.url);
+        (certificate.not_before, certificate.not_after) = (self.not_before, self.not_after);
+        // A new key may have been asked for during the order.
+        certificate.is_requested = certificate.wants_new_key;
+        certificate.failure = None;
+    }
+}
+
+/// Between two reads of the local replica.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The time for one order, including the wait for DNS.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// The records that one pass deletes.
+const DELETIONS_MAX: usize = 100;
+/// The length of a stored error.
+const REASON_CHARS_MAX: usize = 600;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,90 @@
+//! Which certificates the cluster wants, and how it gets them, from its settings and domains.
+
+use std::collections::BTreeSet;
+
+use admin_api::certificates::{ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EXTRA_NAMES, ACME_SKIP_NAMES};
+use core_types::Domain;
+use directory::{Directory, RecordError};
+
+use crate::records;
+
+/// The settings of ACME while it is on.
+pub(crate) struct Plan {
+    /// The authority's directory.
+    pub(crate) url: String,
+    pub(crate) contact: Option<String>,
+    /// DNS-01, or else HTTP-01.
+    pub(crate) uses_dns: bool,
+    /// The most important first.
+    pub(crate) names: Vec<String>,
+    /// Those of them that MX records may point to.
+    pub(crate) mx: Vec<String>,
+}
+
+impl Plan {
+    /// `None` while ACME is off.
+    pub(crate) async fn read(directory: &Directory) -> Result<Option<Self>, RecordError> {
+        let setting = |name: &'static str| directory.query(move |reader| reader.setting(name));
+        let Some(url) = setting(ACME_DIRECTORY.name).await? else {
+            return Ok(None);
+        };
+        let list = |text: Option<String>| text.and_then(|text| parse_names(&text)).unwrap_or_default();
+        let skipped = list(setting(ACME_SKIP_NAMES.name).await?);
+        let is_wanted = |name: &String| !skipped.iter().any(|skipped| is_within(name, skipped));
+        let hosts = directory.host_names().await?.into_iter().flat_map(|hosts| hosts.mx);
+        let mx: Vec<String> = hosts.map(|host| host.to_string()).filter(is_wanted).collect();
+        let mut names = [mx.clone(), list(setting(ACME_EXTRA_NAMES.name).await?)].concat();
+        for row in directory.domains().await? {
+            let labels = ["mta-sts", "autoconfig", "autodiscover"];
+            names.extend(labels.map(|label| format!("{label}.{}", row.domain)));
+        }
+        let mut seen = BTreeSet::new();
+        names.retain(|name| is_wanted(name) && Domain::parse(name).is_ok() && seen.insert(name.clone()));
+        let uses_dns = match setting(ACME_CHALLENGE.name).await? {
+            Some(challenge) => challenge == "dns-01",
+            None => {
+                let reports = records::reports(directory).await?;
+                !reports.iter().flatten().any(|report| report.has_http)
+            }
+        };
+        let contact = setting(ACME_CONTACT.name).await?;
+        Ok(Some(Self {
+            url,
+            contact,
+            uses_dns,
+            names,
+            mx,
+        }))
+    }
+
+    pub(crate) async fn is_on(directory: &Directory) -> Result<bool, RecordError> {
+        Ok(directory
+            .query(|reader| reader.setting(ACME_DIRECTORY.name))
+            .await?
+            .is_some())
+    }
+
+    /// The settings that decide whether an order succeeds.
+    pub(crate) fn method(&self) -> String {
+        let challenge = if self.uses_dns { "dns-01" } else { "http-01" };
+        format!("{challenge} {} {}", self.url, self.contact.as_deref().unwrap_or("-"))
+    }
+}
+
+/// The full host names in a list with commas or spaces between; `None` if it has none, or anything else.
+#[must_use]
+pub fn parse_names(text: &str) -> Option<Vec<String>> {
+    let words = admin_api::values::trim(text).split(|c: char| c == ',' || c.is_whitespace());
+    let name = |word| {
+        let name = Domain::parse(word).ok().filter(|name| !name.is_literal())?.to_string();
+        (name.contains('.') && name.parse::<std::net::IpAddr>().is_err()).then_some(name)
+    };
+    let names: Option<Vec<String>> = words.filter(|word| !word.is_empty()).map(name).collect();
+    names.filter(|names| !names.is_empty())
+}
+
+/// Whether a name is the domain, or below it.
+pub(crate) fn is_within(name: &str, domain: &str) -> bool {
+    name.strip_suffix(domain)
+        .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+}

@@ -1,0 +1,169 @@
+//! What the administrator sees and asks for: health checks, the list of certificates, and renewals.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use admin_api::certificates as api;
+use admin_api::values::format_time;
+use admin_api::{Check, HealthCode};
+use core_types::{Domain, UnixMillis};
+use directory::{Directory, RecordError};
+use state::records::Scope;
+
+use crate::lease::LeaseRecord;
+use crate::plan::Plan;
+use crate::records::{self, Certificate, is_conflict, last_part};
+
+/// The health checks of a node's [`crate::Manager`], as of its last pass.
+#[derive(Debug, Default)]
+pub struct Health(Mutex<Vec<Check>>);
+
+impl Health {
+    /// The checks that fail.
+    #[must_use]
+    pub fn checks(&self) -> Vec<Check> {
+        self.lock().clone()
+    }
+
+    pub(crate) fn clear(&self) {
+        self.lock().clear();
+    }
+
+    pub(crate) fn set_blocked(&self, cause: &dyn Display) {
+        *self.lock() = vec![HealthCode::AcmeFailing.check(format!("no certificate can be ordered: {cause}."))];
+    }
+
+    pub(crate) fn assess<'a>(&self, wanted: impl Iterator<Item = (&'a str, &'a Certificate)>, now: u64) {
+        let mut checks: Vec<Check> = wanted.filter_map(|(name, it)| check(name, it, now)).collect();
+        checks.sort_by_key(|check| std::cmp::Reverse(check.severity));
+        if let Some(more @ 1..) = checks.len().checked_sub(CHECKS_MAX) {
+            checks.truncate(CHECKS_MAX);
+            let message = format!("{more} more certificates need attention: see `everpost cert list`.");
+            checks.push(HealthCode::AcmeFailing.check(message));
+        }
+        *self.lock() = checks;
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Check>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn check(name: &str, certificate: &Certificate, now: u64) -> Option<Check> {
+    let Certificate {
+        not_before, not_after, ..
+    } = *certificate;
+    let is_late = certificate.is_issued() && now >= last_part(not_before, not_after, 4);
+    let reason = match &certificate.failure {
+        Some(failure) => failure.reason.trim_end_matches('.'),
+        None if is_late => "no node has completed an order; see `everpost worker list`",
+        None => return None,
+    };
+    let time = format_time(not_after);
+    Some(if !certificate.is_issued() {
+        HealthCode::AcmeFailing.check(format!("there is no certificate for {name}: {reason}."))
+    } else if now < not_after {
+        let message = format!("the certificate for {name} expires at {time} and was not renewed: {reason}.");
+        HealthCode::AcmeFailing.check(message)
+    } else {
+        Check {
+            severity: admin_api::Health::Error,
+            ..HealthCode::AcmeFailing.check(format!("the certificate for {name} expired at {time}: {reason}."))
+        }
+    })
+}
+
+/// The certificates that exist or are wanted.
+///
+/// # Errors
+/// [`RecordError`], if the local replica cannot be read.
+pub async fn list(directory: &Directory, UnixMillis(now): UnixMillis) -> Result<api::Certificates, RecordError> {
+    let plan = Plan::read(directory).await?;
+    let holder = LeaseRecord::load(directory).await?.value.holder;
+    let stored = records::certificates(directory).await?;
+    let wanted: BTreeSet<&String> = plan.iter().flat_map(|plan| &plan.names).collect();
+    let issued = stored.iter().filter(|(_, record)| record.value.is_issued());
+    let names: BTreeSet<&String> = issued.map(|(name, _)| name).chain(wanted.iter().copied()).collect();
+    let missing = Certificate::default();
+    let describe = |name: &String| {
+        let certificate = stored.get(name).map_or(&missing, |record| &record.value);
+        let (is_issued, plan) = (certificate.is_issued(), plan.as_ref().filter(|_| wanted.contains(name)));
+        let holder = holder.as_ref().filter(|holder| holder.name == *name);
+        let state = match plan {
+            None => "unused",
+            Some(_) if holder.is_some() => "ordering",
+            Some(_) if is_issued && certificate.not_after <= now => "expired",
+            Some(_) if certificate.failure.is_some() => "failing",
+            Some(_) if is_issued => "valid",
+            Some(_) => "pending",
+        };
+        api::Certificate {
+            name: name.clone(),
+            state: state.to_owned(),
+            expires: is_issued.then_some(certificate.not_after),
+            next_order: plan.map(|plan| certificate.next_order(plan, now)),
+            key_sha256: is_issued.then(|| certificate.key.sha256.clone()),
+            ordering_node: holder.map(|holder| holder.node),
+            error: certificate.failure.as_ref().map(|failure| failure.reason.clone()),
+        }
+    };
+    Ok(api::Certificates {
+        directory: plan.as_ref().map(|plan| plan.url.clone()),
+        certificates: names.into_iter().map(describe).collect(),
+    })
+}
+
+/// Why no renewal was requested.
+#[derive(Debug, thiserror::Error)]
+pub enum RenewError {
+    /// ACME is off.
+    #[error("ACME is off: switch it on with `everpost cert enable`")]
+    Off,
+    /// The cluster wants no certificate for the name.
+    #[error("no certificate is ordered for {0}: see `everpost cert list`, and the setting acme.extra_names")]
+    NoSuchName(Domain),
+    /// The directory failed.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+/// Makes one certificate, or all, due at once, and returns their names. It replaces any earlier request.
+///
+/// # Errors
+/// [`RenewError`].
+pub async fn request_renewal(
+    directory: &Directory,
+    name: Option<&Domain>,
+    new_key: bool,
+) -> Result<Vec<String>, RenewError> {
+    directory.confirm().await.map_err(RecordError::from)?;
+    let mut names = Plan::read(directory).await?.ok_or(RenewError::Off)?.names;
+    if let Some(name) = name {
+        names.retain(|wanted| wanted == name.as_str());
+        if names.is_empty() {
+            return Err(RenewError::NoSuchName(name.clone()));
+        }
+    }
+    for name in &names {
+        while let Err(error) = request(directory, name, new_key).await {
+            if !is_conflict(&error) {
+                return Err(error.into());
+            }
+            directory.confirm().await.map_err(RecordError::from)?;
+        }
+    }
+    Ok(names)
+}
+
+async fn request(directory: &Directory, name: &str, new_key: bool) -> Result<(), RecordError> {
+    let mut record = directory.load::<Certificate>(&Scope::Cluster, name).await?;
+    (record.value.is_requested, record.value.wants_new_key) = (true, new_key);
+    if let Some(failure) = &mut record.value.failure {
+        failure.retry_at = 0;
+    }
+    directory.save(&Scope::Cluster, record).await
+}
+
+/// The certificates that get a health check of their own.
+const CHECKS_MAX: usize = 5;
