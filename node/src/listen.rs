@@ -1,4 +1,4 @@
-//! Binding the sockets for mail programs and handing their connections to the servers.
+//! Binding the sockets for clients and handing their connections to the servers.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
 use futures_util::future::BoxFuture;
-use listener::{Connection, Limiter, Listening, ServerTls, serve_listener};
+use listener::{Connection, Limiter, Listening, ProxyListener, ServerTls, serve_listener};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
 use smtp::Role;
@@ -66,8 +66,26 @@ pub(crate) fn bind_all<'a>(
             let serve = move |connection: Connection| pop3::serve(connection, context.clone());
             bind.serve(service, implicit_tls, POP3_BUSY, serve, listeners).await?;
         }
+        let context = web_context(cluster);
+        let routers = [
+            ("https", true, web::https_router(context.clone())),
+            ("http", false, web::http_router(context)),
+        ];
+        for (service, implicit_tls, router) in routers {
+            let serve = move |connection: Connection| web::serve(connection, router.clone());
+            bind.serve(service, implicit_tls, web::BUSY, serve, listeners).await?;
+        }
         Ok(bind.bound)
     })
+}
+
+fn web_context(cluster: &Cluster) -> web::Context {
+    let listen = &cluster.config.listen;
+    web::Context {
+        directory: cluster.store.directory().clone(),
+        ports: Arc::new(listen.public_ports()),
+        is_localhost: cluster.config.hostname == "localhost" && listen.is_loopback_only(),
+    }
 }
 
 /// [`CONNECTIONS_MAX`], or fewer where the process may not have so many files open: each connection is one, and so is each message while it is
@@ -113,6 +131,8 @@ impl Binding {
                 continue;
             };
             tracing::debug!(service, %address, "listening");
+            let proxies = self.cluster.config.listen.proxies.clone();
+            let listener = ProxyListener::new(listener, move |peer| proxies.contains(peer));
             let has_tls = !self.cluster.config.listen.is_starttls_off(service, address);
             let listening = Listening {
                 tls: has_tls.then(|| Arc::clone(&self.tls)),

@@ -224,6 +224,7 @@ async fn start_existing(
         if process::runs(dir, entry) {
             continue;
         }
+        layout::add_https(dir, entry)?;
         children.start(dir, entry.id)?;
         entry.pid = children.pid(entry.id);
         output::note(&format!("node {}: started (pid {})", entry.id, entry.pid));
@@ -250,6 +251,7 @@ async fn start_one(dir: &Path, node: u64) -> Result<(), Failure> {
             format!("node {node} is already running (pid {})", entry.pid),
         ));
     }
+    layout::add_https(dir, entry)?;
     let mut children = process::Children::default();
     children.start(dir, node)?;
     entry.pid = children.pid(node);
@@ -346,6 +348,7 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
             port(&node.submissions),
             port(&node.smtp),
             port(&node.lmtp),
+            port(&node.https),
         ]
     };
     let headings = [
@@ -358,6 +361,7 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
         "SUBMISSIONS",
         "SMTP",
         "LMTP",
+        "HTTPS",
     ];
     output::table(
         &headings,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
@@ -38,6 +38,9 @@ pub(crate) struct NodeEntry {
     pub(crate) imaps: String,
     pub(crate) pop3: String,
     pub(crate) pop3s: String,
+    /// Empty in a quickstart of an earlier version, until [`add_https`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) https: String,
     pub(crate) metrics: String,
     pub(crate) cluster: String,
     #[serde(default)]
@@ -324,6 +327,7 @@ impl Layout {
             imaps: text(993),
             pop3: text(110),
             pop3s: text(995),
+            https: text(HTTPS_PORT),
             metrics: text(80),
             cluster: text(433),
             site: String::new(),
@@ -347,10 +351,9 @@ impl Layout {
                 imaps: at(993)?,
                 pop3: at(110)?,
                 pop3s: at(995)?,
-                additional: Vec::new(),
+                https: vec![self.address(node, HTTPS_PORT)?],
                 metrics: at(80)?,
-                floating: None,
-                no_starttls: Vec::new(),
+                ..Listen::default()
             },
             tls: Some(TlsFiles {
                 certificate: self.dir.join("tls").join("mail.pem"),
@@ -376,6 +379,28 @@ impl Layout {
         })?;
         Ok(SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
     }
+}
+
+/// Gives a stopped node of an earlier version's quickstart its HTTPS listener, if the port is free.
+pub(crate) fn add_https(dir: &Path, entry: &mut NodeEntry) -> Result<(), Failure> {
+    let (true, Ok(mut address)) = (entry.https.is_empty(), entry.imap.parse::<SocketAddr>()) else {
+        return Ok(());
+    };
+    address.set_port(address.port().saturating_add(HTTPS_PORT - 143));
+    let path = config_path(dir, entry.id);
+    let text = fs::read_to_string(&path).map_err(|error| at(&path, &error))?;
+    // The text is edited, so that the user's changes and comments stay.
+    let edited = text.replacen("[listen]\n", &format!("[listen]\nhttps = \"{address}\"\n"), 1);
+    let https = |text: &str| toml::from_str::<Config>(text).ok()?.listen.https.first().copied();
+    if let Some(address) = https(&text) {
+        entry.https = address.to_string();
+    } else if https(&edited).is_some() && TcpListener::bind(address).is_ok() {
+        let temporary = path.with_extension("new");
+        write_private(&temporary, edited.as_bytes())?;
+        fs::rename(&temporary, &path).map_err(|error| at(&path, &error))?;
+        entry.https = address.to_string();
+    }
+    Ok(())
 }
 
 pub(crate) fn config_path(dir: &Path, node: u64) -> PathBuf {
@@ -409,6 +434,8 @@ const NODES: u64 = 3;
 const USERS: u64 = 2;
 const DOMAIN: &str = "example.test";
 const BASE_PORT: u16 = 10_000;
+/// What is added to a node's thousand for HTTPS.
+const HTTPS_PORT: u16 = 444;
 /// The highest port that is added to a node's thousand (POP3S).
 const HIGHEST_PORT: u16 = 995;
 
@@ -424,6 +451,7 @@ mod tests {
             password: String::new(),
         };
         let entry = layout.entry(2, 7);
+        assert_eq!(entry.https, "127.0.0.1:12444");
         assert_eq!(
             (entry.imap.as_str(), entry.cluster.as_str()),
             ("127.0.0.1:12143", "127.0.0.1:12433")

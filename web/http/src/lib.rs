@@ -1,1 +1,124 @@
-//! The HTTP and HTTPS listeners, and client autoconfiguration.
+//! The HTTPS and HTTP listeners (HTTP/1.1), and the documents that they serve without a login.
+//!
+//! A feature adds its router in [`https_router`]. Its handlers get the client's address, also behind a PROXY-protocol
+//! proxy, from `ConnectInfo<SocketAddr>`. A route that takes large bodies sets its own `DefaultBodyLimit`.
+//!
+//! Not here: sockets, TLS and connection limits (`listener`); certificates (`acme`); the admin API and metrics.
+
+mod autoconfig;
+mod mta_sts;
+mod pace;
+mod plain;
+mod server;
+#[cfg(test)]
+mod tests;
+
+pub use mta_sts::MtaStsRecord;
+pub use server::{BUSY, serve};
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::DefaultBodyLimit;
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use core_types::Domain;
+use directory::{Directory, LookupError, RecordError};
+
+/// What the handlers work with.
+#[derive(Clone)]
+pub struct Context {
+    /// The directory.
+    pub directory: Directory,
+    /// The port that clients use for each service with TLS, by its key in `[listen]`.
+    pub ports: Arc<BTreeMap<&'static str, u16>>,
+    /// Whether the node has no name but `localhost` and serves only its own machine, as in the quickstart.
+    pub is_localhost: bool,
+}
+
+/// Everything that is served over HTTPS.
+pub fn https_router(context: Context) -> Router {
+    Router::new()
+        .merge(autoconfig::router())
+        .merge(mta_sts::router())
+        // For a web server in front that redirects all of HTTP.
+        .merge(plain::challenges())
+        .fallback(async || Refusal::NotFound)
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .with_state(context)
+}
+
+/// HTTP answers ACME challenges, and redirects everything else.
+pub fn http_router(context: Context) -> Router {
+    plain::challenges().fallback(plain::redirect).with_state(context)
+}
+
+impl Context {
+    /// The HTTPS URL of a path on a host; `None` if the node has no HTTPS listener.
+    fn https_url(&self, host: &str, path: &str) -> Option<String> {
+        Some(match self.ports.get("https")? {
+            443 => format!("https://{host}{path}"),
+            port => format!("https://{host}:{port}{path}"),
+        })
+    }
+}
+
+/// Why a request gets no document.
+#[derive(Debug)]
+enum Refusal {
+    BadRequest(&'static str),
+    NotFound,
+    NoSuchDomain,
+    Unavailable,
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let (status, text) = match self {
+            Self::BadRequest(text) => (StatusCode::BAD_REQUEST, text),
+            Self::NotFound => (StatusCode::NOT_FOUND, "not found"),
+            Self::NoSuchDomain => (StatusCode::NOT_FOUND, "this server does not host that mail domain"),
+            Self::Unavailable => (StatusCode::SERVICE_UNAVAILABLE, "try again later"),
+        };
+        (status, format!("{text}\n")).into_response()
+    }
+}
+
+impl From<RecordError> for Refusal {
+    fn from(error: RecordError) -> Self {
+        tracing::debug!(%error, "cannot read the directory for an HTTP request");
+        Self::Unavailable
+    }
+}
+
+impl From<LookupError> for Refusal {
+    fn from(error: LookupError) -> Self {
+        RecordError::from(error).into()
+    }
+}
+
+/// The `Host` field without its port (RFC 9112 3.2).
+fn host(headers: &HeaderMap) -> Result<String, Refusal> {
+    let authority = headers
+        .get(header::HOST)
+        .map(|value| Authority::try_from(value.as_bytes()));
+    match authority {
+        Some(Ok(authority)) if !authority.as_str().contains('@') && !authority.host().is_empty() => {
+            Ok(authority.host().to_ascii_lowercase())
+        }
+        _ => Err(Refusal::BadRequest("the Host field is missing or malformed")),
+    }
+}
+
+/// The domain, if it is local.
+async fn local_domain(directory: &Directory, name: &str) -> Result<Option<Domain>, Refusal> {
+    match Domain::parse(name) {
+        Ok(domain) if directory.is_local(&domain).await? => Ok(Some(domain)),
+        _ => Ok(None),
+    }
+}
+
+/// The size of a request body, unless a route sets another.
+const BODY_BYTES_MAX: usize = 64 * 1024;

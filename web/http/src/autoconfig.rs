@@ -1,0 +1,136 @@
+//! The documents from which mail clients configure themselves.
+//!
+//! They depend on the domain alone, so they do not reveal which accounts exist.
+
+mod apple;
+mod outlook;
+mod thunderbird;
+
+use axum::Router;
+use axum::http::{HeaderMap, Uri};
+use axum::routing::get;
+use core_types::{Address, Domain};
+use directory::HOSTNAME_SETTING;
+use percent_encoding::percent_decode_str;
+
+use crate::{Context, Refusal, host, local_domain};
+
+pub(crate) fn router() -> Router<Context> {
+    let mut router = Router::new()
+        .route("/mail/config-v1.1.xml", get(thunderbird::serve))
+        .route("/.well-known/autoconfig/mail/config-v1.1.xml", get(thunderbird::serve))
+        .route("/mail/apple.mobileconfig", get(apple::serve))
+        .route("/autodiscover/autodiscover.json", get(outlook::locate))
+        .route("/autodiscover/autodiscover.json/v1.0/{address}", get(outlook::locate));
+    // Exchange ignores case, and clients use all of these.
+    for directory in ["autodiscover", "Autodiscover", "AutoDiscover"] {
+        for file in ["autodiscover", "Autodiscover", "AutoDiscover"] {
+            let path = format!("/{directory}/{file}.xml");
+            router = router.route(&path, get(outlook::serve).post(outlook::serve));
+        }
+    }
+    router
+}
+
+/// What a client needs to know.
+struct Settings {
+    domain: Domain,
+    /// The user's address, if the client gave it.
+    address: Option<Address>,
+    host: String,
+    /// The preferred ones first: IMAP before POP3, and implicit TLS before STARTTLS (RFC 8314 3).
+    servers: Vec<Server>,
+}
+
+#[derive(Clone, Copy)]
+struct Server {
+    protocol: Protocol,
+    port: u16,
+    is_implicit_tls: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Protocol {
+    Imap,
+    Pop3,
+    Smtp,
+}
+
+impl Settings {
+    /// For the parameter `emailaddress`, or else the domain of the host that was asked.
+    async fn of_query(context: &Context, uri: &Uri, headers: &HeaderMap) -> Result<Self, Refusal> {
+        if let Some(address) = parameter(uri, "emailaddress") {
+            return Self::of_address(context, &address).await;
+        }
+        let host = host(headers)?;
+        let parent = host.split_once('.').map_or("", |(_, parent)| parent);
+        for name in [host.as_str(), parent] {
+            if let Some(domain) = local_domain(&context.directory, name).await? {
+                return Self::new(context, domain, None).await;
+            }
+        }
+        // The host may be an IP address. With one domain, there is no doubt what is meant.
+        match context.directory.domains().await?.as_slice() {
+            [only] if !host.starts_with("autoconfig.") => Self::new(context, only.domain.clone(), None).await,
+            _ => Err(Refusal::NoSuchDomain),
+        }
+    }
+
+    async fn of_address(context: &Context, text: &str) -> Result<Self, Refusal> {
+        let address = Address::parse(&admin_api::values::clean_address(text));
+        let address = address.map_err(|_| Refusal::BadRequest("the mail address is malformed"))?;
+        let domain = local_domain(&context.directory, address.domain.as_str()).await?;
+        Self::new(context, domain.ok_or(Refusal::NoSuchDomain)?, Some(address)).await
+    }
+
+    async fn new(context: &Context, domain: Domain, address: Option<Address>) -> Result<Self, Refusal> {
+        let directory = &context.directory;
+        let chosen = directory.query(|reader| reader.setting(HOSTNAME_SETTING)).await?;
+        let host = match directory.host_names().await? {
+            _ if context.is_localhost && chosen.is_none() => "localhost".to_owned(),
+            hosts => hosts.ok_or(Refusal::NoSuchDomain)?.client.to_string(),
+        };
+        let services = [
+            ("imaps", Protocol::Imap, true),
+            ("imap", Protocol::Imap, false),
+            ("pop3s", Protocol::Pop3, true),
+            ("pop3", Protocol::Pop3, false),
+            ("submissions", Protocol::Smtp, true),
+            ("submission", Protocol::Smtp, false),
+        ];
+        let server = |(service, protocol, is_implicit_tls): (&str, Protocol, bool)| {
+            Some(Server {
+                protocol,
+                port: *context.ports.get(service)?,
+                is_implicit_tls,
+            })
+        };
+        Ok(Self {
+            domain,
+            address,
+            host,
+            servers: services.into_iter().filter_map(server).collect(),
+        })
+    }
+
+    /// The preferred server for a protocol.
+    fn best(&self, protocol: Protocol) -> Option<Server> {
+        self.servers.iter().copied().find(|server| server.protocol == protocol)
+    }
+}
+
+/// A query parameter that is not empty. A `+` stays, as it is common in addresses and a space is not.
+fn parameter(uri: &Uri, name: &str) -> Option<String> {
+    let mut pairs = uri.query()?.split('&').filter_map(|pair| pair.split_once('='));
+    let (_, value) = pairs.find(|(key, value)| key.eq_ignore_ascii_case(name) && !value.is_empty())?;
+    Some(percent_decode_str(value).decode_utf8_lossy().into_owned())
+}
+
+/// Text as XML content. Characters that XML forbids (XML 1.0 2.2) are replaced.
+fn escape(text: &impl ToString) -> String {
+    let is_forbidden = |c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}');
+    quick_xml::escape::escape(text.to_string().replace(is_forbidden, "\u{fffd}")).into_owned()
+}
+
+const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+const XML_TYPE: &str = "text/xml; charset=utf-8";

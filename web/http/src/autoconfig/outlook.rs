@@ -1,0 +1,128 @@
+//! Outlook's Autodiscover (MS-OXDSCLI), and the JSON request by which newer versions find it.
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use quick_xml::Reader;
+use quick_xml::events::Event;
+use serde_json::json;
+
+use super::{Protocol, Server, Settings, XML_DECLARATION, XML_TYPE, escape, parameter};
+use crate::{Context, Refusal, host};
+
+/// As in Exchange, an error is a document with status 200.
+pub(super) async fn serve(State(context): State<Context>, body: Bytes) -> Result<Response, Refusal> {
+    let request = admin_api::values::decode_text(&body).unwrap_or_default();
+    let schema = text_of(&request, "AcceptableResponseSchema");
+    let response = match text_of(&request, "EMailAddress") {
+        None => error(600, "Invalid Request"),
+        Some(_) if schema.is_some_and(|schema| !schema.contains("/outlook/")) => {
+            error(601, "Only IMAP, POP3 and SMTP are offered")
+        }
+        Some(address) => match Settings::of_address(&context, &address).await {
+            Ok(settings) => account(&settings),
+            Err(Refusal::Unavailable) => return Err(Refusal::Unavailable),
+            Err(_) => error(500, "The address is not in a domain of this server"),
+        },
+    };
+    let document = format!(
+        r#"{XML_DECLARATION}
+<Autodiscover xmlns="{SCHEMAS}/responseschema/2006">
+{response}
+</Autodiscover>
+"#
+    );
+    Ok(([(header::CONTENT_TYPE, XML_TYPE)], document).into_response())
+}
+
+pub(super) async fn locate(State(context): State<Context>, uri: Uri, headers: HeaderMap) -> Result<Response, Refusal> {
+    if !parameter(&uri, "Protocol").is_some_and(|protocol| protocol.eq_ignore_ascii_case("AutodiscoverV1")) {
+        let error = json!({ "ErrorCode": "InvalidProtocol", "ErrorMessage": "Only AutodiscoverV1 is supported" });
+        return Ok((StatusCode::BAD_REQUEST, Json(error)).into_response());
+    }
+    let url = context.https_url(&host(&headers)?, "/autodiscover/autodiscover.xml");
+    Ok(Json(json!({ "Protocol": "AutodiscoverV1", "Url": url.ok_or(Refusal::NotFound)? })).into_response())
+}
+
+/// The text of the first element with this name, in any case and namespace. Only predefined entities are expanded.
+fn text_of(document: &str, name: &str) -> Option<String> {
+    let mut reader = Reader::from_str(document);
+    loop {
+        match reader.read_event().ok()? {
+            Event::Start(start) if start.local_name().into_inner().eq_ignore_ascii_case(name) => {
+                let raw = reader.read_text(start.name()).ok()?;
+                let section = raw
+                    .trim()
+                    .strip_prefix("<![CDATA[")
+                    .and_then(|rest| rest.strip_suffix("]]>"));
+                return match section {
+                    Some(text) => Some(text.to_owned()),
+                    None => Some(quick_xml::escape::unescape(raw.trim()).ok()?.into_owned()),
+                };
+            }
+            Event::Eof => return None,
+            _ => {}
+        }
+    }
+}
+
+fn account(settings: &Settings) -> String {
+    let (host, login) = (
+        escape(&settings.host),
+        settings.address.as_ref().map(escape).unwrap_or_default(),
+    );
+    let best = [Protocol::Imap, Protocol::Pop3, Protocol::Smtp].map(|protocol| settings.best(protocol));
+    let protocols: String = best
+        .iter()
+        .flatten()
+        .map(|server| element(*server, &host, &login))
+        .collect();
+    format!(
+        r#"  <Response xmlns="{SCHEMAS}/outlook/responseschema/2006a">
+    <Account>
+      <AccountType>email</AccountType>
+      <Action>settings</Action>
+{protocols}    </Account>
+  </Response>"#
+    )
+}
+
+/// `Encryption` overrides `SSL`, and its value `TLS` means STARTTLS.
+fn element(server: Server, host: &str, login: &str) -> String {
+    let kind = match server.protocol {
+        Protocol::Imap => "IMAP",
+        Protocol::Pop3 => "POP3",
+        Protocol::Smtp => "SMTP",
+    };
+    let (port, encryption) = (server.port, if server.is_implicit_tls { "SSL" } else { "TLS" });
+    format!(
+        "      <Protocol>
+        <Type>{kind}</Type>
+        <Server>{host}</Server>
+        <Port>{port}</Port>
+        <LoginName>{login}</LoginName>
+        <DomainRequired>off</DomainRequired>
+        <SPA>off</SPA>
+        <SSL>on</SSL>
+        <Encryption>{encryption}</Encryption>
+        <AuthRequired>on</AuthRequired>
+      </Protocol>
+"
+    )
+}
+
+fn error(code: u16, message: &str) -> String {
+    format!(
+        r#"  <Response>
+    <Error Time="00:00:00" Id="0">
+      <ErrorCode>{code}</ErrorCode>
+      <Message>{message}</Message>
+      <DebugData/>
+    </Error>
+  </Response>"#
+    )
+}
+
+const SCHEMAS: &str = "http://schemas.microsoft.com/exchange/autodiscover";
