@@ -9,6 +9,7 @@
 mod access;
 mod addresses;
 mod dkim;
+mod certificates;
 mod error;
 mod handlers;
 mod mirrors;

@@ -78,6 +78,8 @@ pub(crate) fn router(context: Context) -> Router {
         .serve(endpoints::PIN_GROUP, nodes::pin)
         .serve(endpoints::RECOVER_GROUP, nodes::recover)
         .serve(endpoints::REMAINS, nodes::remains)
+        .serve(endpoints::CERTIFICATES, crate::certificates::list)
+        .serve(endpoints::RENEW_CERTIFICATES, crate::certificates::renew)
         .serve(endpoints::SETTINGS, settings::list)
         .serve(endpoints::SET_SETTING, settings::set)
         .serve(endpoints::SEARCH_QUEUE, queues::search)

@@ -65,6 +65,9 @@ fn stored_form(name: &str, text: String) -> String {
             parse_duration(&text).map_or_else(|_| trim(&text).to_lowercase(), |time| time.as_secs().to_string())
         }
         Some(ValueType::Count(_)) => trim(&text).to_owned(),
+        Some(ValueType::OneOf(_)) => trim(&text).to_lowercase(),
+        Some(ValueType::HttpsUrl) => trim(&text).to_owned(),
+        Some(ValueType::HostNames) => acme::parse_names(&text).map_or(text, |names| names.join(", ")),
         Some(ValueType::Address) => clean_address(&text),
         Some(ValueType::LocalDomain) => match parse_domain(trim(&text).trim_start_matches('@')) {
             Ok(domain) => domain.to_string(),
@@ -121,6 +124,9 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
             must_be(text == NEVER || text.parse::<u64>().is_ok_and(|seconds| seconds >= min))
         }
         (Some(text), ValueType::Count(_)) => must_be(matches!(text.parse::<u32>(), Ok(1..))),
+        (Some(text), ValueType::OneOf(words)) => must_be(words.contains(&text)),
+        (Some(text), ValueType::HttpsUrl) => must_be(crate::certificates::is_https_url(text)),
+        (Some(text), ValueType::HostNames) => must_be(acme::parse_names(text).is_some()),
         (Some(text), ValueType::Address) => Address::parse(text).err().map(|error| format!("{name}: {error}")),
         (Some(text), ValueType::Route) => parse_route(text).err().map(|error| format!("{name}: {error}")),
     };

@@ -19,6 +19,8 @@ use config::TlsFiles;
 pub(crate) struct Certificate {
     /// Unset on a node that serves no clients.
     tls: OnceLock<Arc<ServerTls>>,
+    /// The state of the certificates that ACME provides besides.
+    pub(crate) acme: Arc<acme::Health>,
     found: Mutex<Found>,
     /// Somebody says that there is a new one.
     renewed: Notify,
@@ -60,7 +62,7 @@ impl Certificate {
     /// What an administrator should know of it.
     pub(crate) fn checks(&self, now: UnixMillis) -> Vec<Check> {
         let found = self.lock();
-        let mut checks = Vec::new();
+        let mut checks = self.acme.checks();
         if let Some(trouble) = &found.trouble {
             checks.push(
                 HealthCode::CertificateUnusable.check(format!("{trouble}. The previous certificate is still in use.")),

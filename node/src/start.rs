@@ -1,5 +1,7 @@
 //! Starts a node's components in order, and stops them in reverse.
 
+mod acme;
+
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
@@ -214,6 +216,7 @@ impl Node {
             let tls = tls::server_tls(&cluster.config, cluster.disk.as_ref())
                 .map_err(|error| StartError::Certificate(error.to_string()))?;
             self.certificate.serve(&tls);
+            acme::start(cluster, Some(&tls), &self.certificate, &mut self.tasks).await?;
             let limiters = listen::bind_all(cluster, &tls, &mut self.listeners).await?;
             self.backend.listeners.get_or_init(|| limiters);
             if let Some(files) = cluster.config.tls.clone() {
@@ -221,6 +224,8 @@ impl Node {
                 self.tasks
                     .spawn(certificate::follow(Arc::clone(&self.certificate), files, tls, worker));
             }
+        } else {
+            acme::start(cluster, None, &self.certificate, &mut self.tasks).await?;
         }
         Ok(())
     }

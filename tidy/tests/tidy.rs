@@ -34,7 +34,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("queue", 4),
     ("reports", 5),
     ("web", 5),
-    ("acme", 5),
+    ("acme", 4),
     ("imap", 5),
     ("pop3", 5),
     ("smtp", 5),
@@ -61,6 +61,7 @@ const SIDEWAYS: &[(&str, &str)] = &[
     ("mailstore", "directory"),
     ("queue", "relay"),
     ("queue", "mailauth"),
+    ("acme", "relay"),
     ("raft", "consensus"),
 ];
 

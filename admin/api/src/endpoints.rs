@@ -149,6 +149,11 @@ endpoints! {
     /// Show what this node could recover of each group (`cluster recover --dry-run`).
     REMAINS = Get "/v1/remains", (), () => Vec<Remains>;
 
+    /// List the ACME certificates (`cert list`).
+    CERTIFICATES = Get "/v1/certificates", (), () => certificates::Certificates;
+    /// Order one certificate, or all, again; returns their names (`cert renew`).
+    RENEW_CERTIFICATES = Post "/v1/certificates/renew", (), certificates::Renew => Vec<String>;
+
     /// List the settings that are set (`setting list`).
     SETTINGS = Get "/v1/settings", (), () => Vec<Setting>;
     /// Change a setting; a `null` value clears it (`setting set`, `setting clear`).

@@ -64,6 +64,11 @@ health_codes! {
     AccountMoveWaits = "ACCOUNT_MOVE_WAITS", Warning,
         "It stays usable; the move resumes automatically. To cancel: `everpost account move ADDRESS --stop`.";
 
+    /// A certificate could not be ordered, or is in the last quarter of its lifetime. Once it has expired, this is an
+    /// error. See [Certificates by ACME](../guides/https-and-certificates.md#when-an-order-fails).
+    AcmeFailing = "ACME_FAILING", Warning,
+        "Fix the cause, then run `everpost cert renew NAME`. If the name is not needed, add it to `acme.skip_names`.";
+
     /// Corrupt message files were found since startup, quarantined and fetched again. See
     /// [Disk damaged](../operations/runbook-disk-damaged.md).
     BlobsDamaged = "BLOBS_DAMAGED", Warning,

@@ -4,6 +4,7 @@
 pub mod access;
 mod addresses;
 pub mod dkim;
+pub mod certificates;
 mod endpoint;
 pub mod endpoints;
 mod groups;

@@ -11,8 +11,14 @@ pub const ALL: &[Definition] = &[
     DKIM_SIGN,
     DMARC_ENFORCE,
     SRS,
+    crate::certificates::ACME_CHALLENGE,
+    crate::certificates::ACME_CONTACT,
+    crate::certificates::ACME_DIRECTORY,
+    crate::certificates::ACME_EXTRA_NAMES,
+    crate::certificates::ACME_SKIP_NAMES,
     ALLOWED_NETWORKS,
     DEFAULT_DOMAIN,
+    crate::certificates::MTA_STS_MODE,
     PACE,
     POSTMASTER,
     TRUSTED_NETWORKS,
@@ -230,6 +236,12 @@ pub enum ValueType {
     },
     /// A positive 32-bit number of this unit.
     Count(&'static str),
+    /// One of these words.
+    OneOf(&'static [&'static str]),
+    /// An absolute `https` URL.
+    HttpsUrl,
+    /// A list of host names.
+    HostNames,
     /// A mail address.
     Address,
     /// An outbound route.
@@ -322,6 +334,9 @@ impl fmt::Display for ValueType {
                 "a duration such as 24h or a number of seconds, at least {min}, or `{NEVER}`"
             ),
             Self::Count(unit) => write!(f, "a number of {unit}, at least 1"),
+            Self::OneOf(words) => write!(f, "one of `{}`", words.join("`, `")),
+            Self::HttpsUrl => f.write_str("a URL that starts with `https://`"),
+            Self::HostNames => f.write_str("full host names without wildcards, separated by commas"),
             Self::Address => f.write_str("a mail address"),
             Self::Route => f.write_str("a route, as for `everpost route set`"),
             Self::LocalDomain => f.write_str("a local domain"),

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod dkim;
+mod certificates;
 mod examples;
 mod local;
 mod queue;
@@ -14,6 +15,7 @@ use std::time::Duration;
 
 pub use accounts::{Account, Ban, Password};
 pub use dkim::Dkim;
+pub use certificates::Cert;
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use sites::{Mirror, Site, Whose};
@@ -137,6 +139,9 @@ pub enum Command {
     /// List and rotate the keys that sign outgoing mail.
     #[command(subcommand)]
     Dkim(Dkim),
+    /// Get and renew TLS certificates automatically, by ACME.
+    #[command(subcommand)]
+    Cert(Cert),
     /// Manage user accounts.
     #[command(subcommand)]
     Account(Account),

@@ -5,6 +5,7 @@ mod accounts;
 mod addresses;
 mod by_group;
 mod dkim;
+mod certificates;
 mod drills;
 mod islands;
 mod matrix;
@@ -219,6 +220,7 @@ impl Session {
             Command::Domain(command) => self.domain(command).await,
             Command::Dkim(command) => self.dkim(command).await,
             Command::Account(command) => self.account(command).await,
+            Command::Cert(command) => self.cert(command).await,
             Command::Ban(command) => self.ban(command).await,
             Command::Alias(command) => self.alias(command).await,
             Command::List(command) => self.list(command).await,

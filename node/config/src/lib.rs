@@ -7,6 +7,7 @@ mod cache;
 mod floating;
 mod listen;
 mod log;
+mod public;
 mod review;
 
 use std::collections::BTreeMap;

@@ -1,9 +1,11 @@
 //! The `[listen]` section, and the ways to write a socket address.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use admin_api::values::trim;
+use directory::Networks;
 use serde::de::{self, Deserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize, Serializer};
 
@@ -33,6 +35,14 @@ pub struct Listen {
     pub pop3s: Option<SocketAddr>,
     /// The addresses of the mail services after their first, each with the key of its service.
     pub additional: Vec<(&'static str, SocketAddr)>,
+    /// HTTPS, port 443.
+    pub https: Vec<SocketAddr>,
+    /// HTTP, port 80: only redirects and ACME challenges.
+    pub http: Vec<SocketAddr>,
+    /// The proxies that start each connection with a PROXY header.
+    pub proxies: Networks,
+    /// The port that clients are told for a service, where a proxy or router changes it; 0 hides the service.
+    pub advertised_ports: BTreeMap<String, u16>,
     /// Metrics and health over HTTP.
     pub metrics: Option<SocketAddr>,
     /// An address of the LAN that one of the live nodes that name it holds (Linux).
@@ -122,9 +132,9 @@ impl Listen {
         first.chain(self.additional.iter().copied())
     }
 
-    /// The addresses of the mail service with this key.
+    /// The addresses of the service for clients with this key.
     pub fn addresses(&self, service: &str) -> impl Iterator<Item = SocketAddr> {
-        self.mail()
+        self.clients()
             .filter_map(move |(key, address)| (key == service).then_some(address))
     }
 
@@ -141,7 +151,7 @@ impl Listen {
     #[must_use]
     pub fn is_ipv6_only(&self, address: SocketAddr) -> bool {
         let is_ipv4_twin = |(_, other): (_, SocketAddr)| other.is_ipv4() && other.port() == address.port();
-        address.ip() == Ipv6Addr::UNSPECIFIED && self.mail().any(is_ipv4_twin)
+        address.ip() == Ipv6Addr::UNSPECIFIED && self.clients().any(is_ipv4_twin)
     }
 
     /// Describes the first LMTP address that hosts on the Internet may reach, or that has port 25 (RFC 2033 5).
@@ -184,6 +194,18 @@ struct Section {
     imaps: Entries,
     pop3: Entries,
     pop3s: Entries,
+    https: Entries,
+    http: Entries,
+    #[serde(
+        with = "crate::public::proxies",
+        skip_serializing_if = "crate::public::proxies::is_empty"
+    )]
+    proxies: Networks,
+    #[serde(
+        deserialize_with = "crate::public::ports",
+        skip_serializing_if = "BTreeMap::is_empty"
+    )]
+    advertised_ports: BTreeMap<String, u16>,
     #[serde(deserialize_with = "single")]
     metrics: Entries,
     floating: Option<Ipv4Addr>,
@@ -216,6 +238,10 @@ impl From<Section> for Listen {
             pop3: mail("pop3", section.pop3, EVERYWHERE),
             pop3s: mail("pop3s", section.pop3s, EVERYWHERE),
             additional,
+            https: section.https.addresses(EVERYWHERE),
+            http: section.http.addresses(EVERYWHERE),
+            proxies: section.proxies,
+            advertised_ports: section.advertised_ports,
             metrics: section.metrics.addresses(LOOPBACK).first().copied(),
             floating: section.floating,
             no_starttls: section.no_starttls,
@@ -238,6 +264,10 @@ impl From<Listen> for Section {
             imaps: mail("imaps"),
             pop3: mail("pop3"),
             pop3s: mail("pop3s"),
+            https: mail("https"),
+            http: mail("http"),
+            proxies: listen.proxies.clone(),
+            advertised_ports: listen.advertised_ports.clone(),
             metrics: single(listen.metrics),
             floating: listen.floating,
             no_starttls: listen.no_starttls.clone(),

@@ -110,7 +110,10 @@ impl Config {
             found.push(Finding::error("listen.lmtp", message));
         }
         let mut bound: Vec<(&str, SocketAddr)> = Vec::new();
-        for (service, address) in listen.mail().chain(listen.metrics.map(|address| ("metrics", address))) {
+        for (service, address) in listen
+            .clients()
+            .chain(listen.metrics.map(|address| ("metrics", address)))
+        {
             let key = format!("listen.{service}");
             let covers = |wide: SocketAddr, other: SocketAddr| {
                 let is_dual_stack = wide.is_ipv6() && !listen.is_ipv6_only(wide);
@@ -135,12 +138,14 @@ impl Config {
                 ("imaps", 143) => "imap",
                 ("pop3", 995) => "pop3s",
                 ("pop3s", 110) => "pop3",
+                ("http", 443) => "https",
+                ("https", 80) => "http",
                 _ => continue,
             };
             let message = format!("clients expect {meant} on port {}: use listen.{meant}", address.port());
             found.push(Finding::error(&key, message));
         }
-        match (self.has_role(Role::Front), listen.mail().next()) {
+        match (self.has_role(Role::Front), listen.clients().next()) {
             (true, None) => found.push(Finding::warning(
                 "listen",
                 "no mail service has an address: add one, such as smtp = 25, or set roles = [\"store\"]",
