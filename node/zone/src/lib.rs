@@ -1,1 +1,141 @@
-//! The DNS records that domains need, and the authoritative server.
+//! The DNS records that domains need: listing and checking them, serving them with DNSSEC, and sending them to another
+//! server by RFC 2136.
+//!
+//! Each node finds and probes its own public addresses, and other nodes ask it for the result. Every node therefore
+//! has its own view of which addresses work, and no answer waits for the directory's quorum. A cluster without a `dns`
+//! listener or an update server sends no probes.
+
+mod addresses;
+mod authority;
+mod check;
+mod commands;
+mod discovery;
+mod peers;
+mod plan;
+mod probe;
+mod rate_limit;
+mod record;
+mod server;
+mod spf;
+mod stored;
+#[cfg(test)]
+mod testing;
+mod tsig;
+mod update;
+mod workers;
+
+use std::collections::BTreeMap;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use admin_api::{Check, HealthCode};
+use cluster::{Cluster, StartError};
+use core_types::{Domain, NodeId};
+use directory::Directory;
+use dns::{Dns, RecordSource};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::authority::Catalog;
+use crate::peers::Report;
+use crate::plan::Plan;
+use crate::stored::{Published, Snapshot};
+
+/// This node's part in publishing the cluster's DNS records.
+pub struct Zones {
+    cluster: Arc<Cluster>,
+    dns: Arc<dyn Dns>,
+    sources: Vec<Arc<dyn RecordSource>>,
+    shared: Mutex<Shared>,
+}
+
+/// What the background loops share.
+#[derive(Default)]
+struct Shared {
+    /// The last successful read of the directory.
+    snapshot: Option<Arc<Snapshot>>,
+    /// The last report of each node, including this one, and when it came.
+    reports: BTreeMap<NodeId, (Instant, Report)>,
+
+    /// The zones that are served.
+    catalog: Option<Arc<Catalog>>,
+    /// The records to send by RFC 2136, while that is this node's job.
+    to_update: Option<Arc<Plan>>,
+    /// What was sent by RFC 2136 and is not in the directory yet.
+    unsaved: BTreeMap<Domain, Published>,
+    /// Updates that keep failing.
+    update_errors: BTreeMap<Domain, String>,
+    /// The required records that the last check found missing or wrong.
+    wrong_records: BTreeMap<Domain, Vec<String>>,
+}
+
+impl Zones {
+    /// Nothing runs until [`Self::start`]. `sources` are the features that need records of their own.
+    ///
+    /// # Errors
+    /// The resolver cannot be set up.
+    pub fn new(cluster: &Arc<Cluster>, sources: Vec<Arc<dyn RecordSource>>) -> Result<Arc<Self>, StartError> {
+        let dns = cluster.network.dns(&cluster.config.relay.dns);
+        Ok(Arc::new(Self {
+            cluster: Arc::clone(cluster),
+            dns: dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?,
+            sources,
+            shared: Mutex::default(),
+        }))
+    }
+
+    /// Binds the `dns` listeners and starts the background loops. Call it once the node accepts mail: its addresses
+    /// enter the answers from then on.
+    ///
+    /// # Errors
+    /// [`StartError::Bind`].
+    pub async fn start(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
+        if !self.cluster.config.listen.dns.is_empty() {
+            tasks.spawn(server::Sockets::bind(self).await?.follow_interfaces());
+        }
+        peers::register(self);
+        tasks.spawn(probe::run(Arc::clone(self)));
+        tasks.spawn(workers::follow(Arc::clone(self)));
+        tasks.spawn(workers::store(Arc::clone(self)));
+        tasks.spawn(workers::check_daily(Arc::clone(self)));
+        tasks.spawn(update::run(Arc::clone(self)));
+        Ok(())
+    }
+
+    /// The failed health checks. Makes no query.
+    #[must_use]
+    pub fn checks(&self) -> Vec<Check> {
+        let shared = self.shared();
+        let wrong = shared.wrong_records.iter().map(|(domain, records)| {
+            let records = records.join(", ");
+            HealthCode::DnsRecordsWrong.check(format!("DNS records of {domain} are missing or wrong: {records}."))
+        });
+        let others = shared.reports.iter();
+        let others = others.filter(|(node, (at, _))| **node != self.node() && peers::is_fresh(*at));
+        let errors = others.flat_map(|(_, (_, report))| &report.update_errors);
+        let errors = errors.chain(shared.update_errors.values());
+        let failed = errors.map(|error| HealthCode::DnsUpdateFailed.check(error.clone()));
+        wrong.chain(failed).collect()
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn snapshot(&self) -> Option<Arc<Snapshot>> {
+        self.shared().snapshot.clone()
+    }
+
+    fn node(&self) -> NodeId {
+        self.cluster.identity.node()
+    }
+
+    fn directory(&self) -> &Directory {
+        self.cluster.store.directory()
+    }
+
+    /// Whether any published record follows the uplinks.
+    fn is_following(&self, snapshot: &Snapshot) -> bool {
+        !self.cluster.config.listen.dns.is_empty() || snapshot.serves_dns() || snapshot.sends_updates()
+    }
+}

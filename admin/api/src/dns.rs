@@ -1,0 +1,163 @@
+//! The DNS records of a domain.
+
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::values::trim;
+
+/// For [`crate::endpoints::DNS_RECORDS`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsRecords {
+    /// Every record that the domain needs.
+    pub records: Vec<DnsRecord>,
+}
+
+/// A DNS record.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DnsRecord {
+    /// The full name, without the final dot.
+    pub name: String,
+    /// The type, such as `MX`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The data as in a zone file, except that a TXT record is its plain text.
+    pub value: String,
+}
+
+/// For [`crate::endpoints::ZONE_FILE`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ZoneFile {
+    /// The records with a comment each (RFC 1035 5).
+    pub text: String,
+}
+
+/// For [`crate::endpoints::CHECK_DNS`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsCheck {
+    /// Whether every lookup was answered, and no required record is missing or wrong.
+    pub ok: bool,
+    /// One for each name and type, and for each kind of TXT record.
+    pub findings: Vec<DnsFinding>,
+}
+
+/// The comparison of wanted records with DNS.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DnsFinding {
+    /// The full name.
+    pub name: String,
+    /// The type.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// The result.
+    pub state: FindingState,
+    /// Whether it has to be corrected, because mail is lost, refused or treated as spam.
+    pub required: bool,
+    /// The values in DNS.
+    pub found: Vec<String>,
+    /// The values that `everpost domain dns` prints.
+    pub wanted: Vec<String>,
+    /// Why the record matters, and what is wrong with it.
+    pub why: String,
+}
+
+/// The result of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FindingState {
+    /// DNS has the record, or an equivalent one.
+    Ok,
+    /// DNS has none.
+    Missing,
+    /// DNS has another one.
+    Wrong,
+    /// DNS did not answer.
+    Unknown,
+}
+
+/// For [`crate::endpoints::DELEGATION`]: what the registrar or the parent zone needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Delegation {
+    /// The zone that the cluster serves.
+    pub zone: String,
+    /// The data of the DS record: key tag, algorithm, digest type and digest.
+    pub ds: String,
+    /// The data of the DNSKEY record, which some registrars take instead.
+    pub dnskey: String,
+    /// The NS records and their glue.
+    pub name_servers: Vec<DnsRecord>,
+}
+
+/// A record that the administrator adds.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OwnRecord {
+    /// The full name. A request may have a relative one, or `@`.
+    pub name: String,
+    /// The type.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// As in [`DnsRecord`].
+    pub value: String,
+    /// In seconds; 300 if absent.
+    #[serde(default)]
+    pub ttl: Option<u32>,
+}
+
+/// For [`crate::endpoints::REMOVE_OWN_RECORDS`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RecordRemoval {
+    /// As in [`OwnRecord`].
+    pub name: String,
+    /// The type.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Without it, all records of the name and type are removed.
+    #[serde(default)]
+    pub value: Option<String>,
+    /// Only list them.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// For [`crate::endpoints::SET_SUB_ZONE`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SubZone {
+    /// The zone that is delegated to the cluster: a name in the domain, or the domain itself.
+    pub zone: String,
+}
+
+/// For [`crate::endpoints::SET_UPDATE_SERVER`].
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UpdateServer {
+    /// The zone's primary server, as `HOST` or `HOST:PORT`.
+    pub server: String,
+    /// The zone, if it is not the domain.
+    #[serde(default)]
+    pub zone: Option<String>,
+    /// The TSIG key, as `tsig-keygen` writes it or as `ALGORITHM:NAME:SECRET`. No response has it.
+    pub key: String,
+}
+
+impl fmt::Debug for UpdateServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("UpdateServer")
+            .field("server", &self.server)
+            .finish_non_exhaustive()
+    }
+}
+
+/// Parses IP addresses, separated by commas or spaces. One without a port has port 53.
+///
+/// # Errors
+/// The first word that is no address.
+pub fn parse_servers(text: &str) -> Result<Vec<SocketAddr>, &str> {
+    let words = text.split([',', ' ']).map(trim).filter(|word| !word.is_empty());
+    let with_port = |address: IpAddr| SocketAddr::new(address, 53);
+    words
+        .map(|word| word.parse().or_else(|_| word.parse().map(with_port)).map_err(|_| word))
+        .collect()
+}

@@ -1,0 +1,243 @@
+//! The `everpost domain` commands about DNS.
+
+use std::io::Read;
+use std::path::Path;
+
+use admin_api::dns::{self as api, FindingState};
+use admin_api::endpoints;
+use admin_api::values::{clean_address, decode_text};
+
+use super::{Session, confirmed};
+use crate::cli::{Consent, DomainDns, Record};
+use crate::output::{self, visible};
+use crate::{Exit, Failure};
+
+/// Bytes of a key file that are read at most.
+const KEY_FILE_BYTES_MAX: u64 = 16 * 1024;
+
+impl Session {
+    pub(super) async fn domain_dns(&self, command: DomainDns) -> Result<(), Failure> {
+        match command {
+            DomainDns::Dns { domain } if self.json => output::json(
+                &self
+                    .client
+                    .call(endpoints::DNS_RECORDS.at(&clean_address(&domain)))
+                    .await?,
+            ),
+            DomainDns::Dns { domain } => {
+                let file = self
+                    .client
+                    .call(endpoints::ZONE_FILE.at(&clean_address(&domain)))
+                    .await?;
+                output::line(file.text.trim_end());
+                Ok(())
+            }
+            DomainDns::Check { domain } => self.check_dns(&clean_address(&domain)).await,
+            DomainDns::Ds { domain } => self.delegation(&clean_address(&domain)).await,
+            DomainDns::Record(command) => self.own_records(command).await,
+            DomainDns::Delegate { domain, zone } => {
+                let domain = clean_address(&domain);
+                let done = format!("the cluster serves {zone}; `everpost domain ds {domain}` prints its delegation");
+                self.change(endpoints::SET_SUB_ZONE.at(&domain), &api::SubZone { zone }, &done)
+                    .await
+            }
+            DomainDns::Nsupdate {
+                domain,
+                server: Some(server),
+                key_file: Some(path),
+                zone,
+                ..
+            } => {
+                let (domain, key) = (clean_address(&domain), read_key(&path)?);
+                let done =
+                    format!("the records of {domain} are sent to {server}; see `everpost domain check {domain}`");
+                let request = api::UpdateServer { server, zone, key };
+                self.change(endpoints::SET_UPDATE_SERVER.at(&domain), &request, &done)
+                    .await
+            }
+            // The grammar asks for a server and a key, or for `--stop`.
+            DomainDns::Nsupdate { domain, .. } => {
+                let domain = clean_address(&domain);
+                let done = format!("the records of {domain} are no longer sent");
+                self.change(endpoints::STOP_UPDATES.at(&domain), &(), &done).await
+            }
+        }
+    }
+
+    async fn check_dns(&self, domain: &str) -> Result<(), Failure> {
+        let check = self.client.call(endpoints::CHECK_DNS.at(domain)).await?;
+        if self.json {
+            output::json(&check)?;
+        } else {
+            for line in check.findings.iter().flat_map(finding_lines) {
+                output::line(&visible(&line));
+            }
+        }
+        match check.findings.iter().filter(|finding| finding.required).count() {
+            0 if check.ok => Ok(()),
+            0 => Err(Failure::new(
+                Exit::TryAgain,
+                format!("DNS did not answer for some records of {domain}"),
+            )),
+            count => {
+                let records = output::count(count as u64, "required record");
+                Err(Failure::new(
+                    Exit::Failed,
+                    format!("{domain} has {records} missing or wrong"),
+                ))
+            }
+        }
+    }
+
+    /// Everything but the DS record is a comment, so that the output is also a trust anchor file.
+    async fn delegation(&self, domain: &str) -> Result<(), Failure> {
+        let delegation = self.client.send(endpoints::DELEGATION.at(domain), &()).await?;
+        if self.json {
+            return output::json(&delegation);
+        }
+        let api::Delegation { zone, ds, dnskey, .. } = &delegation;
+        output::line("; First enter these name servers, with any glue, at the registrar or in the parent zone:");
+        for record in &delegation.name_servers {
+            output::line(&format!(";   {}. IN {} {}", record.name, record.kind, record.value));
+        }
+        output::line("; Once the old ones have left all caches, add this: key tag, algorithm, digest type, digest.");
+        output::line(&format!("{zone}. IN DS {ds}"));
+        output::line(&format!(
+            "; Some registrars ask for the key instead:\n;   {zone}. IN DNSKEY {dnskey}"
+        ));
+        Ok(())
+    }
+
+    async fn own_records(&self, command: Record) -> Result<(), Failure> {
+        match command {
+            Record::Add {
+                domain,
+                name,
+                kind,
+                value,
+                ttl,
+            } => {
+                let record = api::OwnRecord {
+                    name,
+                    kind,
+                    value: value.join(" "),
+                    ttl: ttl.map(|ttl| u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX)),
+                };
+                let added = self
+                    .client
+                    .send(endpoints::ADD_OWN_RECORD.at(&clean_address(&domain)), &record)
+                    .await?;
+                if self.json {
+                    return output::json(&added);
+                }
+                output::line(&format!("{} added", shown(&added)));
+                Ok(())
+            }
+            Record::List { domain } => {
+                let records = self
+                    .client
+                    .call(endpoints::OWN_RECORDS.at(&clean_address(&domain)))
+                    .await?;
+                if self.json {
+                    return output::json(&records);
+                }
+                let row =
+                    |one: api::OwnRecord| vec![one.name, one.ttl.unwrap_or_default().to_string(), one.kind, one.value];
+                let rows: Vec<_> = records.into_iter().map(row).collect();
+                let empty = "no records were added; `everpost domain dns` prints the generated ones";
+                output::table(&["NAME", "TTL", "TYPE", "VALUE"], &rows, empty);
+                Ok(())
+            }
+            Record::Remove {
+                domain,
+                name,
+                kind,
+                value,
+                consent,
+            } => {
+                let removal = api::RecordRemoval {
+                    name,
+                    kind,
+                    value: (!value.is_empty()).then(|| value.join(" ")),
+                    dry_run: true,
+                };
+                self.remove_records(&clean_address(&domain), removal, consent).await
+            }
+        }
+    }
+
+    async fn remove_records(
+        &self,
+        domain: &str,
+        mut removal: api::RecordRemoval,
+        consent: Consent,
+    ) -> Result<(), Failure> {
+        let records = self
+            .client
+            .send(endpoints::REMOVE_OWN_RECORDS.at(domain), &removal)
+            .await?;
+        let plan = Vec::from_iter(
+            records
+                .iter()
+                .map(|record| format!("{} will be removed", shown(record))),
+        )
+        .join("\n");
+        if consent.dry_run && self.json {
+            return output::json(&serde_json::json!({ "would_remove": records, "plan": plan }));
+        }
+        output::note(&plan);
+        if consent.dry_run {
+            return Ok(());
+        }
+        let name = records.first().map_or(domain, |record| &record.name);
+        if !consent.yes && !confirmed(&format!("Type {name} to continue: "), name)? {
+            return Err(Failure::new(Exit::NotAllowed, "nothing was removed"));
+        }
+        removal.dry_run = false;
+        let removed = self
+            .client
+            .send(endpoints::REMOVE_OWN_RECORDS.at(domain), &removal)
+            .await?;
+        if self.json {
+            return output::json(&removed);
+        }
+        output::line(&format!("{} removed", output::count(removed.len() as u64, "record")));
+        Ok(())
+    }
+}
+
+fn finding_lines(finding: &api::DnsFinding) -> Vec<String> {
+    let (state, note) = match (finding.state, finding.required) {
+        (FindingState::Ok, _) => return vec![format!("ok       {} {}", finding.name, finding.kind)],
+        (FindingState::Unknown, _) => ("unknown", ""),
+        (FindingState::Missing, true) => ("MISSING", ""),
+        (FindingState::Wrong, true) => ("WRONG", ""),
+        (FindingState::Missing, false) => ("missing", " (optional)"),
+        (FindingState::Wrong, false) => ("differs", " (optional)"),
+    };
+    let mut lines = vec![format!("{state:<8} {} {}{note}", finding.name, finding.kind)];
+    if finding.state == FindingState::Missing {
+        lines.push("         found:  nothing".to_owned());
+    }
+    lines.extend(finding.found.iter().map(|value| format!("         found:  {value}")));
+    lines.extend(finding.wanted.iter().map(|value| format!("         wanted: {value}")));
+    lines.push(format!("         why:    {}", finding.why));
+    lines
+}
+
+fn shown(record: &api::OwnRecord) -> String {
+    visible(&format!("{} {} {}", record.name, record.kind, record.value))
+}
+
+fn read_key(path: &Path) -> Result<String, Failure> {
+    let unusable = |why: String| {
+        Failure::new(
+            Exit::Usage,
+            format!("cannot read the key from {}: {why}", path.display()),
+        )
+    };
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(KEY_FILE_BYTES_MAX).read_to_end(&mut bytes));
+    read.map_err(|error| unusable(error.to_string()))?;
+    decode_text(&bytes).map_err(unusable)
+}

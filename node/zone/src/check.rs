@@ -1,0 +1,308 @@
+//! Compares a domain's records with DNS. A record that does the same job in another way is accepted.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use admin_api::dns::{DnsFinding, FindingState};
+use directory::HostNames;
+use dns::{Dns, RData, RecordType};
+use futures_util::{StreamExt, stream};
+use hickory_proto::rr::Name;
+use tokio::time::{Instant, timeout_at};
+
+use crate::addresses::View;
+use crate::record::{Entry, Role, ancestors, plain, text, version_tag};
+use crate::spf::{self, SpfError, or_empty};
+
+/// For the whole check: less than the command line waits.
+const TIMEOUT: Duration = Duration::from_secs(40);
+/// RRsets that are looked up at once.
+const CONCURRENCY: usize = 16;
+/// Records of one answer that are examined and shown.
+const RECORDS_MAX: usize = 64;
+
+pub(crate) struct Checker<'a> {
+    pub(crate) dns: &'a dyn Dns,
+    pub(crate) names: &'a HostNames,
+    pub(crate) view: &'a View,
+    pub(crate) has_smart_host: bool,
+    /// The records that the domain needs.
+    pub(crate) wanted: &'a [Entry],
+}
+
+enum Verdict {
+    Fine,
+    /// Mail works without the record, or with the one that was found.
+    Optional(String),
+    /// Mail is lost, refused or treated as spam.
+    Required(String),
+}
+
+impl Verdict {
+    fn optional(is_fine: bool, why: &str) -> Self {
+        if is_fine {
+            Self::Fine
+        } else {
+            Self::Optional(why.to_owned())
+        }
+    }
+
+    fn required(is_fine: bool, why: &str) -> Self {
+        if is_fine {
+            Self::Fine
+        } else {
+            Self::Required(why.to_owned())
+        }
+    }
+}
+
+impl Checker<'_> {
+    /// One finding for each RRset, and for each kind of TXT record within one.
+    pub(crate) async fn run(&self) -> Vec<DnsFinding> {
+        let mut groups: BTreeMap<_, Vec<&Entry>> = BTreeMap::new();
+        for entry in self.wanted.iter().filter(|entry| !is_under(entry, "_acme-challenge")) {
+            let key = (&entry.name, entry.kind(), version_tag(&entry.data));
+            groups.entry(key).or_default().push(entry);
+        }
+        let deadline = Instant::now() + TIMEOUT;
+        let findings: Vec<_> = groups.values().map(|group| self.finding(group, deadline)).collect();
+        let findings: Vec<_> = stream::iter(findings).buffered(CONCURRENCY).collect().await;
+        findings.into_iter().flatten().collect()
+    }
+
+    async fn finding(&self, group: &[&Entry], deadline: Instant) -> Option<DnsFinding> {
+        let (first, mut found) = (*group.first()?, Vec::new());
+        let judge = async {
+            found = self.find(first).await?;
+            self.judge(first, group, &found).await
+        };
+        let verdict = timeout_at(deadline, judge)
+            .await
+            .unwrap_or_else(|_| Err("timeout".to_owned()));
+        let differs = if found.is_empty() {
+            FindingState::Missing
+        } else {
+            FindingState::Wrong
+        };
+        let (state, required, detail) = match verdict {
+            Ok(Verdict::Fine) => (FindingState::Ok, false, String::new()),
+            Ok(Verdict::Optional(why)) => (differs, false, why),
+            Ok(Verdict::Required(why)) => (differs, true, why),
+            Err(why) => (FindingState::Unknown, false, format!("DNS does not answer: {why}.")),
+        };
+        let detail = if state == FindingState::Missing { "" } else { &detail };
+        Some(DnsFinding {
+            name: plain(&first.name),
+            kind: first.kind().to_string(),
+            state,
+            required,
+            found: found.iter().map(text).collect(),
+            wanted: group.iter().map(|entry| entry.value.clone()).collect(),
+            why: format!("{} {detail}", first.purpose).trim().to_owned(),
+        })
+    }
+
+    async fn lookup(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, String> {
+        let mut records = or_empty(self.dns.lookup(name, kind).await)?.records;
+        records.retain(|record| record.record_type() == kind);
+        records.truncate(RECORDS_MAX);
+        Ok(records)
+    }
+
+    /// The published records that compete with `entry`.
+    async fn find(&self, entry: &Entry) -> Result<Vec<RData>, String> {
+        let mut names = vec![plain(&entry.name)];
+        if entry.role == Role::Dmarc {
+            // RFC 7489 6.6.3: a subdomain inherits the policy.
+            let parents = ancestors(&entry.name).skip(2).filter(|name| name.num_labels() > 1);
+            names.extend(parents.map(|name| format!("_dmarc.{}", plain(&name))));
+        }
+        // A DKIM key needs no version tag (RFC 6376 3.6.1).
+        let tag = version_tag(&entry.data).filter(|tag| tag != "dkim1");
+        for name in names {
+            let mut found = self.lookup(&name, entry.kind()).await?;
+            found.retain(|record| tag.is_none() || version_tag(record) == tag);
+            if !found.is_empty() {
+                return Ok(found);
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    async fn judge(&self, first: &Entry, group: &[&Entry], found: &[RData]) -> Result<Verdict, String> {
+        let texts: Vec<String> = found.iter().map(text).collect();
+        let present = group.iter().filter(|entry| texts.contains(&text(&entry.data))).count();
+        let (name, is_complete) = (plain(&first.name), present == group.len());
+        Ok(match (first.role, first.kind()) {
+            (Role::Mx, _) => self.judge_mx(&name, found).await?,
+            (Role::Address | Role::NodeAddress, _) => self.judge_addresses(first, group, found),
+            (Role::Spf, _) => self.judge_spf(&name, found.len()).await?,
+            (Role::Dmarc, _) => judge_dmarc(&first.value, &texts),
+            (Role::TlsRpt, _) => {
+                let is_valid = matches!(texts.as_slice(), [only] if tag(only, "rua").is_some());
+                Verdict::optional(is_valid, "There must be one record, with rua=.")
+            }
+            (Role::Alias, _) => Verdict::optional(is_complete || self.is_ours(&name).await?, "It leads elsewhere."),
+            (Role::Srv, _) => self.judge_srv(first, found).await?,
+            (Role::Feature, RecordType::TLSA) if present == 0 && !found.is_empty() => Verdict::Required(
+                "No record matches the certificate, so senders that use DANE hold mail back.".to_owned(),
+            ),
+            (Role::Feature, RecordType::TXT) => {
+                let is_key = is_under(first, "_domainkey");
+                let essence = |text: &str| match is_key {
+                    true => (tag(text, "p"), tag(text, "k").filter(|kind| kind != "rsa")),
+                    false => (tag(text, "id").or_else(|| Some(text.to_owned())), None),
+                };
+                let is_same = matches!(texts.as_slice(), [only] if essence(only) == essence(&first.value));
+                match is_key {
+                    true => Verdict::required(is_same, "Signatures do not verify with this key."),
+                    false => Verdict::optional(is_same, ""),
+                }
+            }
+            (Role::Delegation, RecordType::DS) if present == 0 && !found.is_empty() => {
+                let servers = self.lookup(&name, RecordType::NS).await?;
+                match self.wanted.iter().any(|entry| servers.contains(&entry.data)) {
+                    true => Verdict::Required("It is for another key, so validating resolvers fail.".to_owned()),
+                    false => Verdict::Optional("Leave it while other name servers have the zone.".to_owned()),
+                }
+            }
+            _ => Verdict::optional(is_complete, ""),
+        })
+    }
+
+    /// Whether a host is the cluster, by its name or by its addresses.
+    async fn is_ours(&self, host: &str) -> Result<bool, String> {
+        let is_node = self.view.addresses.iter().any(|one| one.node_hostname == host);
+        if is_node || self.is_mx_name(host) || host.is_empty() {
+            return Ok(!host.is_empty());
+        }
+        let mut ours = self.view.all();
+        if !self.view.is_public() {
+            ours.extend(or_empty(self.dns.addresses(self.names.client.as_str()).await)?.known);
+        }
+        let found = or_empty(self.dns.addresses(host).await)?.known;
+        Ok(found.iter().any(|address| ours.contains(address)))
+    }
+
+    fn is_mx_name(&self, host: &str) -> bool {
+        self.names.mx.iter().any(|name| name.as_str() == host)
+    }
+
+    async fn judge_mx(&self, domain: &str, found: &[RData]) -> Result<Verdict, String> {
+        let host = |record: &RData| match record {
+            RData::MX(mx) => Some((mx.preference, host_of(&mx.exchange))),
+            _ => None,
+        };
+        let hosts: BTreeSet<(u16, String)> = found.iter().filter_map(host).collect();
+        let best = hosts.first().map(|(preference, _)| *preference);
+        let has_policy = self.wanted.iter().any(|entry| is_under(entry, "_mta-sts"))
+            && !self
+                .lookup(&format!("_mta-sts.{domain}"), RecordType::TXT)
+                .await?
+                .is_empty();
+        // Those of a higher preference are backups.
+        for (preference, host) in &hosts {
+            if Some(*preference) == best && !self.is_ours(host).await? {
+                return Ok(Verdict::Required(format!(
+                    "Mail goes to {host:?}, which is not this cluster."
+                )));
+            } else if Some(*preference) == best && has_policy && !self.is_mx_name(host) {
+                return Ok(Verdict::Required(format!("The MTA-STS policy does not list {host:?}.")));
+            }
+        }
+        Ok(Verdict::required(best.is_some(), ""))
+    }
+
+    fn judge_addresses(&self, first: &Entry, group: &[&Entry], found: &[RData]) -> Verdict {
+        let found: BTreeSet<IpAddr> = found.iter().filter_map(RData::ip_addr).collect();
+        if !self.view.is_public() && found.iter().copied().any(relay::is_public) {
+            // Behind NAT, and without `listen.public`.
+            return Verdict::Fine;
+        }
+        let wanted: BTreeSet<IpAddr> = group.iter().filter_map(|entry| entry.data.ip_addr()).collect();
+        let (all, working) = (self.view.all(), self.view.mail());
+        let has_ipv4 = self
+            .wanted
+            .iter()
+            .any(|entry| entry.name == first.name && entry.kind() == RecordType::A);
+        let is_essential = first.role == Role::Address && (first.kind() == RecordType::A || !has_ipv4);
+        let absent = wanted.difference(&found).find(|address| working.contains(address));
+        match (found.difference(&all).next(), absent) {
+            (Some(other), _) if first.role == Role::Address => {
+                Verdict::Required(format!("{other} is not an address of this cluster."))
+            }
+            (_, Some(_)) if found.is_empty() && is_essential => Verdict::Required(String::new()),
+            (_, Some(address)) => Verdict::Optional(format!("{address} works, but is not listed.")),
+            _ => Verdict::Fine,
+        }
+    }
+
+    async fn judge_spf(&self, domain: &str, count: usize) -> Result<Verdict, String> {
+        let mut senders = self.view.all();
+        senders.retain(|address| !self.has_smart_host && relay::is_public(*address));
+        for address in senders.into_iter().filter(|_| count == 1) {
+            match spf::passes(self.dns, domain, address).await {
+                Ok(true) => {}
+                Ok(false) => return Ok(Verdict::Required(format!("It does not allow {address}."))),
+                Err(SpfError::Invalid(why)) => return Ok(Verdict::Required(format!("It is invalid: {why}."))),
+                Err(SpfError::Unavailable(why)) => return Err(why),
+            }
+        }
+        Ok(Verdict::required(
+            count == 1,
+            "Several records are invalid: merge them.",
+        ))
+    }
+
+    async fn judge_srv(&self, wanted: &Entry, found: &[RData]) -> Result<Verdict, String> {
+        for record in found {
+            if let (RData::SRV(found), RData::SRV(wanted)) = (record, &wanted.data)
+                // RFC 6186 3.4: the root as the target says that the service is not offered.
+                && (found.target.is_root() || found.port == wanted.port && self.is_ours(&host_of(&found.target)).await?)
+            {
+                return Ok(Verdict::Fine);
+            }
+        }
+        Ok(Verdict::Optional("It names another host or port.".to_owned()))
+    }
+}
+
+fn judge_dmarc(wanted: &str, found: &[String]) -> Verdict {
+    let strictness = |text: &str| {
+        let policy = tag(text, "p")?.to_ascii_lowercase();
+        ["none", "quarantine", "reject"]
+            .iter()
+            .position(|known| *known == policy)
+    };
+    let [found] = found else {
+        return Verdict::Required("Receivers ignore a policy with several records.".to_owned());
+    };
+    let reports = |text: &str| tag(text, "rua").unwrap_or_default().to_ascii_lowercase();
+    match strictness(found) {
+        None => Verdict::Required("It has no valid p= tag.".to_owned()),
+        level if level < strictness(wanted) => Verdict::Optional("This policy lets forged mail through.".to_owned()),
+        _ => Verdict::optional(
+            reports(found).contains(&reports(wanted)),
+            "Reports do not go to reports.address.",
+        ),
+    }
+}
+
+/// The value of a tag in a list such as `v=DKIM1; p=...`, without white space (RFC 6376 3.2).
+fn tag(text: &str, name: &str) -> Option<String> {
+    let mut tags = text.split(';').filter_map(|tag| tag.split_once('='));
+    let (_, value) = tags.find(|(key, _)| key.trim().eq_ignore_ascii_case(name))?;
+    Some(value.split_whitespace().collect())
+}
+
+fn is_under(entry: &Entry, label: &str) -> bool {
+    entry.name.iter().any(|own| own == label.as_bytes())
+}
+
+fn host_of(name: &Name) -> String {
+    plain(&name.to_lowercase())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,404 @@
+//! The admin API's requests about a domain's DNS records.
+
+use admin::{AdminError, DomainDns, Kind};
+use admin_api::dns::{self as api, DnsRecord, FindingState, OwnRecord};
+use admin_api::values::trim;
+use async_trait::async_trait;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use core_types::Domain;
+use directory::{RecordError, RecordType as Stored, Typed};
+use hickory_proto::dnssec::PublicKey;
+use hickory_proto::rr::{Name, RecordType};
+use state::records::Scope;
+
+use crate::addresses::View;
+use crate::authority::Key;
+use crate::plan::{LONG_TTL, TTL, plan};
+use crate::record::{Entry, Role, parse_data, parse_name, parse_owner, parse_type, plain, stored_value, unquote};
+use crate::stored::{LocalDomain, OwnRecords, Snapshot, ZoneSettings};
+use crate::tsig::{Session, UpdateServer};
+use crate::{Zones, update, workers};
+
+/// The size of all records that the administrator added to one domain, as JSON. With the generated ones they fit into
+/// one directory record and one update message.
+const OWN_RECORDS_BYTES_MAX: usize = 40 * 1024;
+/// The longest TTL, in seconds. Signatures are valid for twice as long.
+const TTL_MAX: u32 = 7 * 24 * 3600;
+
+#[async_trait]
+impl DomainDns for Zones {
+    async fn records(&self, domain: &Domain) -> Result<api::DnsRecords, AdminError> {
+        let (snapshot, view) = self.current(domain).await?;
+        let records = to_publish(&snapshot, &view, domain)?.iter().map(listed).collect();
+        Ok(api::DnsRecords { records })
+    }
+
+    async fn zone_file(&self, domain: &Domain) -> Result<api::ZoneFile, AdminError> {
+        let (snapshot, view) = self.current(domain).await?;
+        let (entries, serial) = (
+            to_publish(&snapshot, &view, domain)?,
+            self.cluster.clock.now().seconds(),
+        );
+        let text = zone_file(local(&snapshot, domain)?, &view, &entries, serial);
+        Ok(api::ZoneFile { text })
+    }
+
+    async fn check(&self, domain: &Domain) -> Result<api::DnsCheck, AdminError> {
+        let (snapshot, view) = self.current(domain).await?;
+        let plan = plan(&snapshot, &view.all_open());
+        let findings = workers::check(self, &snapshot, &view, &plan, domain).await;
+        let ok = findings
+            .iter()
+            .all(|one| !one.required && one.state != FindingState::Unknown);
+        Ok(api::DnsCheck { ok, findings })
+    }
+
+    async fn delegation(&self, domain: &Domain) -> Result<api::Delegation, AdminError> {
+        let (mut snapshot, view) = self.current(domain).await?;
+        if !view.ports.contains_key("dns") {
+            let text = "no node serves DNS, so a DS record would break the domain: add `dns = 53` to [listen]";
+            return Err(AdminError::new(Kind::NotAllowed, text));
+        }
+        if local(&snapshot, domain)?.settings.key.is_none() {
+            workers::ensure_key(self, domain).await?;
+            (snapshot, _) = self.current(domain).await?;
+        }
+        let local = local(&snapshot, domain)?;
+        let (apex, stored) = (local.apex(), local.settings.key.as_deref());
+        let stored = stored.ok_or_else(|| AdminError::new(Kind::TryAgain, "the key is being made: try again"))?;
+        let key = Key::load(stored, &apex).map_err(|error| AdminError::new(Kind::Failed, error))?;
+        let entries: Vec<Entry> = plan(&snapshot, &view.all_open()).into_values().flatten().collect();
+        let is_server = |entry: &&Entry| entry.name == apex && entry.kind() == RecordType::NS;
+        let servers: Vec<&Entry> = entries.iter().filter(is_server).collect();
+        let glue = entries.iter().filter(|entry| {
+            let is_server = servers.iter().any(|server| server.value == entry.name.to_ascii());
+            is_server && entry.data.ip_addr().is_some() && apex.zone_of(&entry.name)
+        });
+        Ok(api::Delegation {
+            zone: plain(&apex),
+            ds: key.ds.to_string(),
+            dnskey: format!("257 3 13 {}", STANDARD.encode(key.public.public_key().public_bytes())),
+            name_servers: servers.iter().copied().chain(glue).map(listed).collect(),
+        })
+    }
+
+    async fn own_records(&self, domain: &Domain) -> Result<Vec<OwnRecord>, AdminError> {
+        self.name_of(domain).await?;
+        let stored = self
+            .directory()
+            .load::<OwnRecords>(&Scope::Domain(domain.clone()), "")
+            .await?;
+        Ok(stored.value.records)
+    }
+
+    async fn add_record(&self, domain: &Domain, record: OwnRecord) -> Result<OwnRecord, AdminError> {
+        let (name, mut stored) = self.load::<OwnRecords>(domain).await?;
+        let added = add(&mut stored.value.records, &name, &record)?;
+        if stored.encode().map_err(RecordError::from)?.len() > OWN_RECORDS_BYTES_MAX {
+            let text = format!("the records of {domain} would exceed {OWN_RECORDS_BYTES_MAX} bytes: remove some");
+            return Err(AdminError::new(Kind::Exists, text));
+        }
+        self.directory().save(&Scope::Domain(domain.clone()), stored).await?;
+        Ok(added)
+    }
+
+    async fn remove_records(&self, domain: &Domain, removal: api::RecordRemoval) -> Result<Vec<OwnRecord>, AdminError> {
+        let (name, mut stored) = self.load::<OwnRecords>(domain).await?;
+        let removed = remove(&mut stored.value.records, &name, &removal)?;
+        if !removal.dry_run {
+            self.directory().save(&Scope::Domain(domain.clone()), stored).await?;
+        }
+        Ok(removed)
+    }
+
+    async fn set_sub_zone(&self, domain: &Domain, request: api::SubZone) -> Result<(), AdminError> {
+        let (name, mut stored) = self.load::<ZoneSettings>(domain).await?;
+        let apex = parse_owner(&request.zone, &name).map_err(usage)?;
+        if apex.is_wildcard() {
+            return Err(usage("a wildcard cannot be delegated".to_owned()));
+        }
+        stored.value.sub_zone = (apex != name).then(|| plain(&apex));
+        Ok(self.directory().save(&Scope::Domain(domain.clone()), stored).await?)
+    }
+
+    async fn set_update_server(&self, domain: &Domain, request: Option<api::UpdateServer>) -> Result<(), AdminError> {
+        let mut update = None;
+        if let Some(request) = request {
+            let (name, (_, view)) = (self.name_of(domain).await?, self.current(domain).await?);
+            let zone = parse_name(request.zone.as_deref().map_or(domain.as_str(), trim)).map_err(usage)?;
+            if !zone.zone_of(&name) && !name.zone_of(&zone) {
+                return Err(usage(format!("the zone {} has no records of {domain}", plain(&zone))));
+            }
+            let server = UpdateServer::parse(&request.server, plain(&zone), &request.key).map_err(usage)?;
+            update::check_addresses(domain, &view).map_err(|why| AdminError::new(Kind::NotAllowed, why))?;
+            // An empty update tests the key and the zone, and changes nothing.
+            let test = async {
+                Session::open(self, &server, &mut Vec::new())
+                    .await?
+                    .update(Vec::new())
+                    .await
+            };
+            if let Err(why) = test.await {
+                let text = format!("cannot update {} at {}: {why}", server.zone, server.host);
+                return Err(AdminError::new(Kind::Failed, text));
+            }
+            update = Some(server);
+        }
+        let (_, mut stored) = self.load::<ZoneSettings>(domain).await?;
+        stored.value.update = update;
+        Ok(self.directory().save(&Scope::Domain(domain.clone()), stored).await?)
+    }
+}
+
+impl Zones {
+    /// The name of a local domain. Only a "no" needs the quorum.
+    async fn name_of(&self, domain: &Domain) -> Result<Name, AdminError> {
+        if !self.directory().is_local(domain).await? {
+            self.directory().confirm().await?;
+        }
+        match self.directory().is_local(domain).await? {
+            true => parse_name(domain.as_str()).map_err(usage),
+            false => Err(no_such(domain)),
+        }
+    }
+
+    async fn current(&self, domain: &Domain) -> Result<(Snapshot, View), AdminError> {
+        self.name_of(domain).await?;
+        let (snapshot, view) = workers::current(self).await?;
+        let is_starting = !self.shared().reports.contains_key(&self.node());
+        match local(&snapshot, domain)?
+            .error
+            .as_deref()
+            .or_else(|| is_starting.then_some("the node is starting"))
+        {
+            Some(why) => Err(AdminError::new(
+                Kind::TryAgain,
+                format!("cannot list the records of {domain}: {why}"),
+            )),
+            None => Ok((snapshot, view)),
+        }
+    }
+
+    /// Loads a domain's record in order to change it.
+    async fn load<T: Stored>(&self, domain: &Domain) -> Result<(Name, Typed<T>), AdminError> {
+        self.directory().confirm().await?;
+        let name = self.name_of(domain).await?;
+        Ok((name, self.directory().load(&Scope::Domain(domain.clone()), "").await?))
+    }
+}
+
+/// The records that the domain's own zone needs. Of a delegated sub-zone that is only the delegation.
+fn to_publish(snapshot: &Snapshot, view: &View, domain: &Domain) -> Result<Vec<Entry>, AdminError> {
+    let local = local(snapshot, domain)?;
+    let (apex, mut entries) = (
+        local.apex(),
+        plan(snapshot, &view.all_open()).remove(domain).unwrap_or_default(),
+    );
+    entries.retain(|entry| match apex == local.name || !view.ports.contains_key("dns") {
+        true => entry.kind() != RecordType::DS || entry.name != local.name,
+        false => !apex.zone_of(&entry.name) || entry.role == Role::Delegation || entry.kind() == RecordType::NS,
+    });
+    Ok(entries)
+}
+
+fn zone_file(local: &LocalDomain, view: &View, entries: &[Entry], serial: u32) -> String {
+    let (name, origin) = (&local.name, local.name.to_ascii());
+    let mut text = format!(
+        "; The DNS records of {0}. Test them with `everpost domain check {0}`.\n",
+        plain(name)
+    );
+    if let Some(server) = &local.settings.update {
+        text += &format!("; The cluster sends them to {} by RFC 2136.\n", server.host);
+    }
+    if !view.is_public() {
+        text += "; The cluster knows no public address of its own. Behind NAT, set `listen.public` on each node.\n";
+    }
+    text += &format!("$ORIGIN {origin}\n$TTL {TTL}\n\n");
+    let server = entries
+        .iter()
+        .find(|entry| entry.name == *name && entry.kind() == RecordType::NS);
+    let primary = server.map_or("ns.invalid.", |server| &server.value);
+    text += "; SOA: starts the zone. Leave it out at a DNS provider, which has its own.\n";
+    text += &format!("{origin} {TTL} IN SOA {primary} postmaster.{origin} {serial} 3600 600 1209600 {TTL}\n");
+    if server.is_none() {
+        text += "\n; NS: a placeholder for your name servers. Leave it out at a DNS provider, which has its own.\n";
+        text += &format!("{origin} {LONG_TTL} IN NS {primary}\n");
+    }
+    for entry in entries {
+        text += &format!("\n; {}\n", entry.purpose.replace(char::is_control, " "));
+        if !name.zone_of(&entry.name) {
+            text += "; This record belongs in another zone:\n; ";
+        }
+        text += &format!("{}\n", entry.line());
+    }
+    text
+}
+
+/// Validates a record and adds it. One that exists gets the new TTL.
+fn add(records: &mut Vec<OwnRecord>, domain: &Name, record: &OwnRecord) -> Result<OwnRecord, AdminError> {
+    let (name, kind) = (
+        parse_owner(&record.name, domain).map_err(usage)?,
+        parse_type(&record.kind).map_err(usage)?,
+    );
+    let added = OwnRecord {
+        name: plain(&name),
+        kind: kind.to_string(),
+        value: canonical_value(kind, &record.value, domain)?,
+        ttl: Some(record.ttl.unwrap_or(TTL)),
+    };
+    let is_same =
+        |other: &OwnRecord| other.name == added.name && other.kind == added.kind && other.value == added.value;
+    let others: Vec<&OwnRecord> = records
+        .iter()
+        .filter(|other| other.name == added.name && !is_same(other))
+        .collect();
+    let has = |kind: &str| others.iter().any(|other| other.kind == kind);
+    let problem = match kind {
+        _ if record.ttl.is_some_and(|ttl| ttl > TTL_MAX) => "the TTL must be at most seven days",
+        RecordType::CNAME | RecordType::DS if name == *domain => "the domain itself cannot have this type of record",
+        RecordType::NS | RecordType::DS if name.is_wildcard() => "a wildcard cannot be delegated",
+        RecordType::DS if !has("NS") => "add the NS records of the delegation first",
+        // RFC 1034 3.6.2.
+        _ if has("CNAME") || kind == RecordType::CNAME && !others.is_empty() => {
+            "a name with a CNAME record can have no other records"
+        }
+        _ => {
+            records.retain(|other| !is_same(other));
+            records.push(added.clone());
+            records.sort();
+            return Ok(added);
+        }
+    };
+    Err(usage(format!("cannot add {} {kind}: {problem}", added.name)))
+}
+
+fn remove(
+    records: &mut Vec<OwnRecord>,
+    domain: &Name,
+    removal: &api::RecordRemoval,
+) -> Result<Vec<OwnRecord>, AdminError> {
+    let name = plain(&parse_owner(&removal.name, domain).map_err(usage)?);
+    let kind = parse_type(&removal.kind).map_err(usage)?;
+    let value = removal
+        .value
+        .as_deref()
+        .map(|value| canonical_value(kind, value, domain))
+        .transpose()?;
+    let matches = |one: &mut OwnRecord| {
+        one.name == name && one.kind == kind.to_string() && value.as_ref().is_none_or(|value| *value == one.value)
+    };
+    let removed: Vec<OwnRecord> = records.extract_if(.., matches).collect();
+    if removed.is_empty() {
+        let text = format!(
+            "no such {kind} record was added at {name}: see `everpost domain record list {}`",
+            plain(domain)
+        );
+        return Err(AdminError::new(Kind::NoSuchObject, text));
+    }
+    Ok(removed)
+}
+
+fn canonical_value(kind: RecordType, value: &str, domain: &Name) -> Result<String, AdminError> {
+    let value = match kind {
+        RecordType::TXT => unquote(trim(value)).map_err(usage)?,
+        _ => trim(value).replace('\t', " "),
+    };
+    Ok(stored_value(&parse_data(kind, &value, domain).map_err(usage)?, &value))
+}
+
+fn local<'a>(snapshot: &'a Snapshot, domain: &Domain) -> Result<&'a LocalDomain, AdminError> {
+    snapshot.domains.get(domain).ok_or_else(|| no_such(domain))
+}
+
+fn listed(entry: &Entry) -> DnsRecord {
+    DnsRecord {
+        name: plain(&entry.name),
+        kind: entry.kind().to_string(),
+        value: entry.value.clone(),
+    }
+}
+
+fn no_such(domain: &Domain) -> AdminError {
+    AdminError::new(
+        Kind::NoSuchObject,
+        format!("there is no domain {domain}: see `everpost domain list`"),
+    )
+}
+
+fn usage(text: String) -> AdminError {
+    AdminError::new(Kind::Usage, text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{domain, name, snapshot, view};
+
+    fn added(records: &mut Vec<OwnRecord>, owner: &str, kind: &str, value: &str) -> Result<OwnRecord, String> {
+        let record = OwnRecord {
+            name: owner.to_owned(),
+            kind: kind.to_owned(),
+            value: value.to_owned(),
+            ttl: None,
+        };
+        add(records, &name("a.test"), &record).map_err(|error| error.message)
+    }
+
+    #[test]
+    fn records_that_would_break_the_zone_are_refused() {
+        let records = &mut Vec::new();
+        added(records, "www", "cname", "@").unwrap();
+        added(records, "WWW.a.test.", "CNAME", "a.test").unwrap();
+        added(records, "host", "A", "192.0.2.1").unwrap();
+        for (owner, kind, value, cause) in [
+            ("www", "A", "192.0.2.1", "no other records"),
+            ("www", "CNAME", "host", "no other records"),
+            ("host", "CNAME", "www", "no other records"),
+            ("@", "CNAME", "www", "itself"),
+            ("*", "NS", "host", "wildcard"),
+            ("sub", "DS", "1 13 2 AA", "NS records"),
+        ] {
+            assert!(
+                added(records, owner, kind, value).unwrap_err().contains(cause),
+                "{owner} {kind}"
+            );
+        }
+        assert_eq!(records.len(), 2);
+    }
+
+    #[test]
+    fn a_record_is_removed_by_any_spelling_of_its_value() {
+        let records = &mut Vec::new();
+        added(records, "@", "TXT", "one two").unwrap();
+        added(records, "@", "TXT", "three").unwrap();
+        let removal = api::RecordRemoval {
+            name: "a.test".to_owned(),
+            kind: "txt".to_owned(),
+            value: Some("\"one \" \"two\"".to_owned()),
+            dry_run: false,
+        };
+        assert_eq!(remove(records, &name("a.test"), &removal).unwrap()[0].value, "one two");
+        assert_eq!(
+            remove(records, &name("a.test"), &removal).unwrap_err().kind,
+            Kind::NoSuchObject
+        );
+        assert_eq!(records.len(), 1);
+    }
+
+    #[test]
+    fn the_parent_of_a_sub_zone_gets_only_the_delegation() {
+        let mut snapshot = snapshot(&["a.test"]);
+        let settings = &mut snapshot.domains.get_mut(&domain("a.test")).unwrap().settings;
+        (settings.sub_zone, settings.key) = (Some("mail.a.test".to_owned()), Some(Key::generate().unwrap()));
+        let entries = to_publish(&snapshot, &view("192.0.2.1"), &domain("a.test")).unwrap();
+        let below = entries
+            .iter()
+            .map(listed)
+            .filter(|record| record.name.ends_with("mail.a.test"));
+        assert_eq!(
+            Vec::from_iter(below.map(|record| record.kind)),
+            ["NS", "A", "NS", "A", "DS"]
+        );
+    }
+}

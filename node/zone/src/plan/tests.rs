@@ -1,0 +1,93 @@
+//! The records for given domains and addresses.
+
+use admin_api::dns::OwnRecord;
+
+use super::*;
+use crate::addresses::State;
+use crate::testing::{domain, snapshot, view};
+
+fn values(plan: &Plan, of: &str, name: &str, kind: RecordType) -> Vec<String> {
+    let entries = plan[&domain(of)].iter();
+    let found = entries.filter(|entry| plain(&entry.name) == name && entry.kind() == kind);
+    found.map(|entry| entry.value.clone()).collect()
+}
+
+#[test]
+fn a_dead_uplink_leaves_the_mx_records_but_keeps_its_address_and_its_place_in_spf() {
+    let (mut snapshot, mut view) = (snapshot(&["example.org"]), view("192.0.2.1 192.0.2.2"));
+    for (address, name) in view.addresses.iter_mut().zip(["a.example.org", "b.example.org"]) {
+        address.endpoint.hostname = Some(name.to_owned());
+        snapshot.names.as_mut().unwrap().mx.push(domain(name));
+    }
+    view.addresses[0].state = State::Closed;
+    let plan = plan(&snapshot, &view);
+    let values = |name, kind| values(&plan, "example.org", name, kind);
+    assert_eq!(
+        values("example.org", RecordType::MX),
+        ["10 mail.example.org.", "20 b.example.org."]
+    );
+    assert_eq!(values("mail.example.org", RecordType::A), ["192.0.2.2"]);
+    assert_eq!(values("a.example.org", RecordType::A), ["192.0.2.1"]);
+    assert_eq!(
+        values("example.org", RecordType::TXT),
+        ["v=spf1 ip4:192.0.2.1 ip4:192.0.2.2 mx ~all"]
+    );
+    assert_eq!(values("ns1.example.org", RecordType::A), ["192.0.2.1"]);
+    assert_eq!(values("ns2.example.org", RecordType::A), ["192.0.2.2"]);
+}
+
+#[test]
+fn a_second_domain_uses_the_hosts_of_the_first() {
+    let mut snapshot = snapshot(&["example.org", "example.net"]);
+    snapshot.reports_address = Some("re;ports@example.org".to_owned());
+    let plan = plan(&snapshot, &view("192.0.2.1"));
+    assert!(
+        plan[&domain("example.net")]
+            .iter()
+            .all(|entry| plain(&entry.name).ends_with("example.net"))
+    );
+    let net = |name, kind| values(&plan, "example.net", name, kind);
+    assert_eq!(
+        net("example.net", RecordType::NS),
+        ["ns1.example.org.", "ns2.example.org."]
+    );
+    assert_eq!(
+        net("_imaps._tcp.example.net", RecordType::SRV),
+        ["0 1 993 mail.example.org."]
+    );
+    let dmarc = "v=DMARC1; p=quarantine; rua=mailto:re%3Bports@example.org";
+    assert_eq!(net("_dmarc.example.net", RecordType::TXT), [dmarc]);
+    let org = |name, kind| values(&plan, "example.org", name, kind);
+    assert_eq!(
+        org("example.net._report._dmarc.example.org", RecordType::TXT),
+        ["v=DMARC1"]
+    );
+    assert_eq!(org("ns2.example.org", RecordType::A), ["192.0.2.1"]);
+}
+
+#[test]
+fn an_own_record_replaces_only_its_rivals() {
+    let mut snapshot = snapshot(&["example.org"]);
+    let own = |(name, kind, value): (&str, &str, &str)| OwnRecord {
+        name: name.to_owned(),
+        kind: kind.to_owned(),
+        value: value.to_owned(),
+        ttl: None,
+    };
+    snapshot.domains.get_mut(&domain("example.org")).unwrap().own = Vec::from(
+        [
+            ("example.org", "TXT", "verification=1"),
+            ("_dmarc.example.org", "TXT", "v=DMARC1; p=reject"),
+            ("autodiscover.example.org", "A", "192.0.2.9"),
+        ]
+        .map(own),
+    );
+    let plan = plan(&snapshot, &view("192.0.2.1"));
+    let values = |name, kind| values(&plan, "example.org", name, kind);
+    assert_eq!(
+        values("example.org", RecordType::TXT),
+        ["v=spf1 ip4:192.0.2.1 mx ~all", "verification=1"]
+    );
+    assert_eq!(values("_dmarc.example.org", RecordType::TXT), ["v=DMARC1; p=reject"]);
+    assert!(values("autodiscover.example.org", RecordType::CNAME).is_empty());
+}

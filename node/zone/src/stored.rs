@@ -1,0 +1,259 @@
+//! What the directory holds about DNS, and a snapshot of it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use admin_api::dns::{DnsRecord, OwnRecord};
+use admin_api::settings::{DNS_CHECK, DNS_PROBE, OFF};
+use core_types::{Domain, NodeId, SiteId};
+use directory::{Directory, HostNames, RecordError, RecordType, is_reserved_name};
+use dns::{RecordSource, ZoneRecord};
+use hickory_proto::rr::Name;
+use serde::{Deserialize, Serialize};
+use state::records::{MergePolicy, Scope};
+
+use crate::addresses::NodeAddresses;
+use crate::record::parse_name;
+use crate::tsig::UpdateServer;
+
+/// The feature level of records.
+pub(crate) const LEVEL: u32 = 2;
+
+/// How a domain's records are published.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ZoneSettings {
+    /// The zone that the cluster serves, if it is not the whole domain.
+    pub(crate) sub_zone: Option<String>,
+    /// The DNSSEC key: ECDSA P-256, as PKCS #8 in base64.
+    pub(crate) key: Option<String>,
+    pub(crate) update: Option<UpdateServer>,
+}
+
+/// The records that the administrator added to a domain.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct OwnRecords {
+    pub(crate) records: Vec<OwnRecord>,
+}
+
+/// The records that were last sent to a domain's update server. They are deleted there when they are no longer needed.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Published {
+    pub(crate) records: BTreeSet<DnsRecord>,
+}
+
+/// The name servers of the parent zone. They are stored because the resolver may be behind the uplink that fails.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct ParentServers {
+    pub(crate) servers: Vec<SocketAddr>,
+}
+
+impl RecordType for ParentServers {
+    const KIND: &'static str = "parent-servers";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl RecordType for ZoneSettings {
+    const KIND: &'static str = "zone";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl RecordType for OwnRecords {
+    const KIND: &'static str = "zone-records";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl RecordType for Published {
+    const KIND: &'static str = "zone-published";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl RecordType for NodeAddresses {
+    const KIND: &'static str = "node-addresses";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+/// A local domain.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct LocalDomain {
+    pub(crate) name: Name,
+    pub(crate) settings: ZoneSettings,
+    /// Empty until [`Snapshot::read_records`], like `features`.
+    pub(crate) own: Vec<OwnRecord>,
+    pub(crate) features: Vec<ZoneRecord>,
+    /// Why `features` may be incomplete.
+    pub(crate) error: Option<String>,
+}
+
+impl LocalDomain {
+    /// The apex of the zone that the cluster serves for this domain.
+    pub(crate) fn apex(&self) -> Name {
+        let sub_zone = self.settings.sub_zone.as_deref().and_then(|name| parse_name(name).ok());
+        sub_zone.unwrap_or_else(|| self.name.clone())
+    }
+}
+
+/// Everything in the local directory replica that DNS records depend on.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct Snapshot {
+    pub(crate) names: Option<HostNames>,
+    pub(crate) domains: BTreeMap<Domain, LocalDomain>,
+    /// Each member's site and stored addresses.
+    pub(crate) nodes: BTreeMap<NodeId, (SiteId, NodeAddresses)>,
+    /// The addresses at which other sites reach each node's uplinks.
+    pub(crate) uplinks: BTreeMap<(NodeId, String), IpAddr>,
+    /// Who has probed which address for `everpost uplink list`, with a result that counted.
+    pub(crate) inlets: BTreeSet<(NodeId, IpAddr)>,
+    pub(crate) reports_address: Option<String>,
+    pub(crate) has_smart_host: bool,
+    /// The setting that names the servers that uplinks are probed against.
+    pub(crate) probe_targets: Vec<SocketAddr>,
+    /// Its default.
+    pub(crate) parent_servers: Vec<SocketAddr>,
+    pub(crate) is_check_off: bool,
+}
+
+impl Snapshot {
+    pub(crate) async fn read(directory: &Directory) -> Result<Self, RecordError> {
+        let read = directory.query(|reader| {
+            let uplinks = reader.uplinks()?.into_iter().flat_map(|row| {
+                row.uplinks.into_iter().filter_map(move |uplink| {
+                    let address = uplink.address?.parse::<SocketAddr>().ok()?;
+                    Some(((row.node, uplink.name), address.ip()))
+                })
+            });
+            let inlets = reader.inlets()?.into_iter().flat_map(|row| row.inlets);
+            let targets = reader.setting(DNS_PROBE.name)?.unwrap_or_default();
+            let snapshot = Self {
+                uplinks: uplinks.collect(),
+                inlets: inlets.map(|inlet| (inlet.seen_by, inlet.address)).collect(),
+                reports_address: reader.setting("reports.address")?,
+                has_smart_host: reader.setting("route.*")?.is_some_and(|route| route != "mx:"),
+                probe_targets: admin_api::dns::parse_servers(&targets).unwrap_or_default(),
+                is_check_off: reader.setting(DNS_CHECK.name)?.as_deref() == Some(OFF),
+                ..Self::default()
+            };
+            Ok((snapshot, reader.nodes()?, reader.domains()?))
+        });
+        let (mut snapshot, nodes, domains) = read.await?;
+        snapshot.names = directory.host_names().await?;
+        snapshot.parent_servers = directory
+            .load::<ParentServers>(&Scope::Cluster, "")
+            .await?
+            .value
+            .servers;
+        for row in nodes {
+            let stored = directory.load(&Scope::Cluster, &row.node.0.to_string()).await?;
+            snapshot.nodes.insert(row.node, (row.site, stored.value));
+        }
+        for row in domains {
+            let Ok(name) = parse_name(row.domain.as_str()) else {
+                continue;
+            };
+            let domain = LocalDomain {
+                name,
+                settings: directory.load(&Scope::Domain(row.domain.clone()), "").await?.value,
+                own: Vec::new(),
+                features: Vec::new(),
+                error: None,
+            };
+            snapshot.domains.insert(row.domain, domain);
+        }
+        Ok(snapshot)
+    }
+
+    /// Adds the records of the administrator and of the features. If a feature fails, those of `before` stay.
+    pub(crate) async fn read_records(
+        &mut self,
+        directory: &Directory,
+        sources: &[Arc<dyn RecordSource>],
+        before: Option<&Self>,
+    ) -> Result<(), RecordError> {
+        for (domain, local) in &mut self.domains {
+            let own = directory.load::<OwnRecords>(&Scope::Domain(domain.clone()), "").await?;
+            local.own = own.value.records;
+            for source in sources {
+                match source.records(domain).await {
+                    Ok(records) => local.features.extend(records),
+                    Err(error) => local.error = Some(error),
+                }
+            }
+            let known = before.and_then(|before| before.domains.get(domain));
+            if let Some(known) = known.filter(|known| local.error.is_some() && !known.features.is_empty()) {
+                local.features.clone_from(&known.features);
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn serves_dns(&self) -> bool {
+        self.nodes.values().any(|(_, node)| node.ports.contains_key("dns"))
+    }
+
+    pub(crate) fn sends_updates(&self) -> bool {
+        self.domains.values().any(|domain| domain.settings.update.is_some())
+    }
+
+    /// Whether any domain can exist in the public DNS.
+    pub(crate) fn has_public_domain(&self) -> bool {
+        self.domains.keys().any(|domain| !is_reserved_name(domain.as_str()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use async_trait::async_trait;
+    use mailstore::testing::TestStore;
+    use state::DirectoryOp;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_first_real_domain_names_the_cluster_for_good() {
+        let test = TestStore::new(1).await;
+        let directory = test.store.directory();
+        for (added, host) in [
+            ("a.test", "mail.example.test"),
+            ("office.org", "mail.office.org"),
+            ("aaa.org", "mail.office.org"),
+        ] {
+            let domain = Domain::parse(added).unwrap();
+            test.directory_op(DirectoryOp::AddDomain { domain }).await;
+            directory.pin_host_name().await.unwrap();
+            let names = Snapshot::read(directory).await.unwrap().names.unwrap();
+            assert_eq!(names.client.as_str(), host);
+        }
+    }
+
+    struct Source(bool);
+
+    #[async_trait]
+    impl RecordSource for Source {
+        async fn records(&self, domain: &Domain) -> Result<Vec<ZoneRecord>, String> {
+            let record = ZoneRecord {
+                name: format!("a._domainkey.{domain}"),
+                kind: dns::RecordType::TXT,
+                value: "v=DKIM1; p=a".to_owned(),
+                purpose: String::new(),
+            };
+            self.0.then_some(vec![record]).ok_or_else(|| "closed".to_owned())
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_records_of_a_failing_feature_stay() {
+        let test = TestStore::new(1).await;
+        let (directory, mut before) = (test.store.directory(), None);
+        for works in [true, false, false] {
+            let mut snapshot = Snapshot::read(directory).await.unwrap();
+            let sources: [Arc<dyn RecordSource>; 1] = [Arc::new(Source(works))];
+            snapshot
+                .read_records(directory, &sources, before.as_ref())
+                .await
+                .unwrap();
+            let domain = snapshot.domains.values().next().unwrap();
+            assert_eq!((domain.features.len(), domain.error.is_none()), (1, works));
+            before = Some(snapshot);
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! Keeps a zone on another server up to date by RFC 2136.
+//!
+//! The server's records are read and compared first, so that any node can take over, and so that records which someone
+//! else put there can stay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin_api::dns::DnsRecord;
+use core_types::Domain;
+use directory::is_reserved_name;
+use futures_util::{StreamExt, stream};
+use hickory_proto::rr::{DNSClass, Name, Record, RecordType};
+use state::records::Scope;
+use tokio::time::{Instant, sleep};
+
+use crate::addresses::{State, View};
+use crate::record::{Entry, Role, parse_name, plain, text, version_tag};
+use crate::stored::{LocalDomain, Published};
+use crate::tsig::{Session, UpdateServer};
+use crate::{Zones, peers, workers};
+
+/// Between two comparisons with the server while nothing changes.
+const RESYNC: Duration = Duration::from_secs(600);
+/// The same after a failure, and while a node is unreachable: it may have published its own addresses and then died.
+const RETRY: Duration = Duration::from_secs(10);
+/// Failures in a row that raise the health check.
+const FAILURES_TO_WARN: u32 = 3;
+/// Domains that are updated at once.
+const CONCURRENCY: usize = 8;
+
+/// The updates of one domain.
+#[derive(Default)]
+struct Progress {
+    /// The last attempt: when, to which server, and with which records.
+    last: Option<(Instant, UpdateServer, Vec<Entry>)>,
+    failures: u32,
+    addresses: Vec<IpAddr>,
+}
+
+pub(crate) async fn run(zones: Arc<Zones>) {
+    let worker = zones.cluster.workers.register("dns-updates");
+    let mut all: BTreeMap<Domain, Progress> = BTreeMap::new();
+    loop {
+        sleep(workers::INTERVAL / 2).await;
+        let plan = zones.shared().to_update.clone();
+        let (Some(plan), Some(snapshot)) = (plan, zones.snapshot()) else {
+            all.clear();
+            zones.shared().update_errors.clear();
+            continue;
+        };
+        let (run, view) = (worker.start(), peers::view(&zones, &snapshot));
+        let is_split = view.addresses.iter().any(|one| one.state == State::Unreachable);
+        let (mut before, mut updates) = (std::mem::take(&mut all), Vec::new());
+        for (domain, local) in &snapshot.domains {
+            let (Some(server), Some(entries)) = (&local.settings.update, plan.get(domain)) else {
+                continue;
+            };
+            let progress = before.remove(domain).unwrap_or_default();
+            let pause = if is_split || progress.failures > 0 {
+                RETRY
+            } else {
+                RESYNC
+            };
+            let last = progress.last.as_ref();
+            if last.is_some_and(|(at, to, sent)| at.elapsed() < pause && to == server && sent == entries) {
+                all.insert(domain.clone(), progress);
+            } else {
+                updates.push(attempt(&zones, &view, (domain, local), server, entries, progress));
+            }
+        }
+        let done: Vec<_> = stream::iter(updates).buffered(CONCURRENCY).collect().await;
+        for (domain, progress, error) in done {
+            if let Some(error) = error {
+                run.fail(&error);
+                if progress.failures == 1 {
+                    tracing::warn!(error, "a DNS update failed; retrying");
+                } else if progress.failures >= FAILURES_TO_WARN {
+                    zones.shared().update_errors.insert(domain.clone(), error);
+                }
+            }
+            all.insert(domain, progress);
+        }
+        let is_failing = |domain: &Domain| all.get(domain).is_some_and(|progress| progress.failures > 0);
+        zones.shared().update_errors.retain(|domain, _| is_failing(domain));
+    }
+}
+
+/// Refuses to replace a working zone's records with addresses that nobody can reach.
+pub(crate) fn check_addresses(domain: &Domain, view: &View) -> Result<(), String> {
+    match view.is_public() || is_reserved_name(domain.as_str()) && !view.mail().is_empty() {
+        true => Ok(()),
+        false => Err("the cluster knows no public address of its own: set `listen.public` on its nodes".to_owned()),
+    }
+}
+
+async fn attempt(
+    zones: &Zones,
+    view: &View,
+    (domain, local): (&Domain, &LocalDomain),
+    server: &UpdateServer,
+    entries: &[Entry],
+    mut progress: Progress,
+) -> (Domain, Progress, Option<String>) {
+    let update = async {
+        check_addresses(domain, view)?;
+        let session = Session::open(zones, server, &mut progress.addresses).await?;
+        synchronise(zones, session, (domain, local), &parse_name(&server.zone)?, entries).await
+    };
+    let error = update.await.err();
+    progress.failures = if error.is_some() {
+        progress.failures.saturating_add(1)
+    } else {
+        0
+    };
+    progress.last = Some((Instant::now(), server.clone(), entries.to_vec()));
+    let error = error.map(|why| format!("cannot update the DNS records of {domain} at {}: {why}.", server.host));
+    (domain.clone(), progress, error)
+}
+
+async fn synchronise(
+    zones: &Zones,
+    mut session: Session<'_>,
+    (domain, local): (&Domain, &LocalDomain),
+    zone: &Name,
+    entries: &[Entry],
+) -> Result<(), String> {
+    let stored = zones
+        .directory()
+        .load::<Published>(&Scope::Domain(domain.clone()), "")
+        .await;
+    let stored = stored.map(|stored| stored.value).unwrap_or_default();
+    let mut ours = stored.records.clone();
+    ours.extend(zones.shared().unsaved.get(domain).cloned().unwrap_or_default().records);
+    let sub_zone = Some(local.apex()).filter(|apex| *apex != local.name);
+    let belongs = |name: &Name| zone.zone_of(name) && !sub_zone.as_ref().is_some_and(|apex| apex.zone_of(name));
+    let mut sets: BTreeMap<(Name, RecordType), Vec<&Entry>> = BTreeMap::new();
+    for entry in entries.iter().filter(|entry| entry.role != Role::Delegation) {
+        sets.entry((entry.name.clone(), entry.kind())).or_default().push(entry);
+    }
+    // While a feature cannot name its records, they must not be taken for obsolete.
+    let mut published = if local.error.is_some() {
+        ours.clone()
+    } else {
+        BTreeSet::new()
+    };
+    for record in ours.difference(&published) {
+        if let (Ok(name), Ok(kind)) = (parse_name(&record.name), record.kind.parse()) {
+            sets.entry((name, kind)).or_default();
+        }
+    }
+    sets.retain(|(name, _), _| belongs(name));
+    let (mut deletions, mut additions, mut is_changed) = (Vec::new(), Vec::new(), false);
+    for ((name, kind), wanted) in &sets {
+        let found = session.query(name, *kind).await?;
+        let (delete, add) = changes(wanted, &found, &ours);
+        let ttl = add.iter().map(|record| record.ttl).min();
+        let is_present = |record: &Record| found.iter().any(|one| text(&one.data) == text(&record.data));
+        is_changed |= !delete.is_empty() || !add.iter().all(is_present);
+        is_changed |= ttl.is_some_and(|ttl| found.iter().any(|one| one.ttl > ttl));
+        deletions.extend(delete);
+        additions.extend(add);
+    }
+    published.extend(additions.iter().map(listed));
+    if is_changed {
+        // Records that are there already are added too: a wildcard may have answered for them.
+        deletions.append(&mut additions);
+        session.update(deletions).await?;
+        tracing::info!(%domain, "DNS records updated");
+    }
+    match published == stored.records {
+        true => zones.shared().unsaved.remove(domain),
+        false => zones
+            .shared()
+            .unsaved
+            .insert(domain.clone(), Published { records: published }),
+    };
+    Ok(())
+}
+
+/// The records to delete from one RRset, and those that it is to have. `ours` were sent earlier.
+fn changes(wanted: &[&Entry], found: &[Record], ours: &BTreeSet<DnsRecord>) -> (Vec<Record>, Vec<Record>) {
+    let (mut delete, mut add) = (Vec::new(), wanted.to_vec());
+    let is_wanted = |record: &&Record| wanted.iter().any(|entry| text(&entry.data) == text(&record.data));
+    for record in found.iter().filter(|record| !is_wanted(record)) {
+        let tag = version_tag(&record.data);
+        let is_rival = |entry: &Entry| match record.record_type() {
+            RecordType::TXT => tag.is_some() && version_tag(&entry.data) == tag || is_key(entry),
+            _ => true,
+        };
+        let rival = wanted.iter().find(|entry| is_rival(entry));
+        let is_deleted = ours.contains(&listed(record))
+            || match rival {
+                Some(entry) if entry.is_own => true,
+                // The administrator's policy may cover other senders, and a node's name may be its address in the LAN.
+                Some(entry) if matches!(entry.role, Role::Spf | Role::Dmarc | Role::TlsRpt | Role::NodeAddress) => {
+                    add.retain(|entry| !is_rival(entry));
+                    false
+                }
+                Some(_) => true,
+                None => false,
+            };
+        if is_deleted {
+            // RFC 2136 2.5.4.
+            let mut deletion = record.clone();
+            (deletion.dns_class, deletion.ttl) = (DNSClass::NONE, 0);
+            delete.push(deletion);
+        }
+    }
+    (delete, add.into_iter().map(Entry::record).collect())
+}
+
+/// A DKIM key, which needs no version tag.
+fn is_key(entry: &Entry) -> bool {
+    version_tag(&entry.data).as_deref() == Some("dkim1")
+}
+
+fn listed(record: &Record) -> DnsRecord {
+    DnsRecord {
+        name: plain(&record.name.to_lowercase()),
+        kind: record.record_type().to_string(),
+        value: text(&record.data),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{domain, entry, view};
+
+    fn changed(role: Role, kind: &str, wanted: &[&str], found: &[&str], ours: &[&str]) -> Vec<String> {
+        let entries =
+            |values: &[&str]| Vec::from_iter(values.iter().map(|one| entry(&format!("a.test {kind} {one}"), role)));
+        let records = |values: &[&str]| Vec::from_iter(entries(values).iter().map(Entry::record));
+        let ours = records(ours).iter().map(listed).collect();
+        let (delete, add) = changes(&Vec::from_iter(&entries(wanted)), &records(found), &ours);
+        let delete = delete.iter().map(|record| format!("-{}", text(&record.data)));
+        delete
+            .chain(add.iter().map(|record| format!("+{}", text(&record.data))))
+            .collect()
+    }
+
+    #[test]
+    fn addresses_are_replaced_whoever_sent_them() {
+        let found = ["192.0.2.1", "192.0.2.2"];
+        assert_eq!(
+            changed(Role::Address, "A", &["192.0.2.2"], &found, &[]),
+            ["-192.0.2.1", "+192.0.2.2"]
+        );
+        assert_eq!(
+            changed(Role::NodeAddress, "A", &["192.0.2.2"], &["10.0.0.1"], &[]),
+            [""; 0]
+        );
+    }
+
+    #[test]
+    fn foreign_text_stays_and_our_own_is_replaced() {
+        let (new, old, wider) = ("v=spf1 a mx", "v=spf1 mx", "v=spf1 mx include:other.test");
+        assert_eq!(
+            changed(Role::Spf, "TXT", &[new], &[old, "token"], &[old]),
+            ["-v=spf1 mx", "+v=spf1 a mx"]
+        );
+        assert_eq!(changed(Role::Spf, "TXT", &[new], &[wider], &[old]), [""; 0]);
+        assert_eq!(
+            changed(Role::Feature, "TXT", &[], &["ours", "theirs"], &["ours"]),
+            ["-ours"]
+        );
+        assert_eq!(
+            changed(Role::Feature, "TXT", &["v=DKIM1; p=b"], &["p=a"], &[]),
+            ["-p=a", "+v=DKIM1; p=b"]
+        );
+    }
+
+    #[test]
+    fn private_addresses_are_not_sent_to_a_public_zone() {
+        assert!(check_addresses(&domain("office.org"), &view("10.0.0.1")).is_err());
+        assert!(check_addresses(&domain("office.org"), &view("192.0.2.1")).is_ok());
+        assert!(check_addresses(&domain("office.test"), &view("10.0.0.1")).is_ok());
+    }
+}

@@ -1,0 +1,290 @@
+//! The background loops that rebuild the zones, write to the directory, and check the domains.
+//!
+//! They are separate so that a write, which waits for a quorum, never delays an answer.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::{AdminError, Kind};
+use admin_api::dns::{DnsFinding, FindingState};
+use core_types::{Domain, GroupId};
+use directory::{RecordError, is_reserved_name};
+use state::Refusal;
+use state::records::Scope;
+use tokio::time::{Instant, sleep};
+
+use crate::addresses::{NodeAddresses, View};
+use crate::authority::{Catalog, Key};
+use crate::check::Checker;
+use crate::plan::{Plan, plan};
+use crate::stored::{LEVEL, ParentServers, Published, Snapshot, ZoneSettings};
+use crate::{Zones, peers, probe};
+
+/// Between two passes.
+pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
+/// The age at which zones are signed again, in seconds.
+const RESIGN_SECONDS: u32 = 3600;
+/// Between two lookups of the parent zone's name servers.
+const PARENT_INTERVAL: Duration = Duration::from_secs(3600);
+/// The same after a failure.
+const PARENT_RETRY: Duration = Duration::from_secs(20);
+/// Between two checks of a domain.
+const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+/// Before the first check, and after one that was not clean.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
+
+/// Reads the directory, polls the other nodes, and rebuilds what is served and sent.
+pub(crate) async fn follow(zones: Arc<Zones>) {
+    let worker = zones.cluster.workers.register("dns-zones");
+    let serves = !zones.cluster.config.listen.dns.is_empty();
+    let mut built: Option<(Arc<Snapshot>, View, Arc<Plan>, u32)> = None;
+    let mut read_at = Instant::now();
+    loop {
+        let (run, begin) = (worker.start(), Instant::now());
+        if begin >= read_at {
+            // While the replica is closed, the last snapshot serves.
+            if let Err(error) = read(&zones, serves).await {
+                run.fail(&error);
+            }
+            // With thousands of domains, reading still takes a small part of the time.
+            read_at = begin + (20 * begin.elapsed()).min(30 * INTERVAL);
+        }
+        let mut to_update = None;
+        if let Some(snapshot) = zones.snapshot().filter(|snapshot| serves || snapshot.sends_updates()) {
+            peers::poll(&zones, &snapshot).await;
+            let (view, now) = (peers::view(&zones, &snapshot), zones.cluster.clock.now().seconds());
+            let is_current = built.as_ref().is_some_and(|(from, seen, _, at)| {
+                *from == snapshot && *seen == view && now.abs_diff(*at) < RESIGN_SECONDS
+            });
+            let knows_itself = zones.shared().reports.contains_key(&zones.node());
+            if knows_itself && !is_current {
+                if built.as_ref().is_none_or(|(_, seen, ..)| seen.mail() != view.mail()) {
+                    tracing::info!(addresses = ?view.mail(), "the addresses in DNS answers changed");
+                }
+                let plan = Arc::new(plan(&snapshot, &view));
+                let catalog = serves.then(|| Arc::new(Catalog::new(&snapshot, &plan, now)));
+                zones.shared().catalog = catalog;
+                built = Some((Arc::clone(&snapshot), view, plan, now));
+            }
+            let sends = snapshot.sends_updates() && peers::is_updater(&zones);
+            to_update = built.as_ref().filter(|_| sends).map(|(_, _, plan, _)| Arc::clone(plan));
+        }
+        zones.shared().to_update = to_update;
+        run.finish();
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn read(zones: &Zones, serves: bool) -> Result<(), RecordError> {
+    let mut snapshot = Snapshot::read(zones.directory()).await?;
+    if serves || snapshot.sends_updates() {
+        let before = zones.snapshot();
+        snapshot
+            .read_records(zones.directory(), &zones.sources, before.as_deref())
+            .await?;
+    }
+    // A replica that is being rebuilt is empty for a moment.
+    if snapshot.nodes.contains_key(&zones.node()) {
+        let mut shared = zones.shared();
+        shared.reports.retain(|node, _| snapshot.nodes.contains_key(node));
+        shared
+            .wrong_records
+            .retain(|domain, _| !snapshot.is_check_off && snapshot.domains.contains_key(domain));
+        shared.unsaved.retain(|domain, _| snapshot.domains.contains_key(domain));
+        shared.snapshot = Some(Arc::new(snapshot));
+    }
+    Ok(())
+}
+
+/// Writes what other nodes need, and finds the servers that uplinks are probed against.
+pub(crate) async fn store(zones: Arc<Zones>) {
+    let worker = zones.cluster.workers.register("dns-directory");
+    let mut parent_at = Instant::now();
+    loop {
+        sleep(INTERVAL).await;
+        let Some(snapshot) = zones.snapshot() else { continue };
+        let (run, is_following) = (worker.start(), zones.is_following(&snapshot));
+        let has_records = zones
+            .cluster
+            .store
+            .groups()
+            .level()
+            .await
+            .is_ok_and(|level| level >= LEVEL);
+        if has_records
+            && (is_following || snapshot.has_public_domain())
+            && let Err(error) = write(&zones, &snapshot).await
+        {
+            run.fail(&error);
+        }
+        let needs_targets = !zones.cluster.config.uplinks.is_empty() && snapshot.probe_targets.is_empty();
+        if has_records && is_following && needs_targets && Instant::now() >= parent_at {
+            let is_stored = store_parent_servers(&zones, &snapshot).await.is_some();
+            parent_at = Instant::now() + if is_stored { PARENT_INTERVAL } else { PARENT_RETRY };
+        }
+    }
+}
+
+async fn store_parent_servers(zones: &Zones, snapshot: &Snapshot) -> Option<()> {
+    let servers = probe::parent_servers(zones, snapshot).await?;
+    let mut stored = zones
+        .directory()
+        .load::<ParentServers>(&Scope::Cluster, "")
+        .await
+        .ok()?;
+    if stored.value.servers != servers {
+        stored.value.servers.clone_from(&servers);
+        zones.directory().save(&Scope::Cluster, stored).await.ok()?;
+        tracing::info!(
+            ?servers,
+            "uplinks are probed against the name servers of the parent zone"
+        );
+    }
+    Some(())
+}
+
+async fn write(zones: &Zones, snapshot: &Snapshot) -> Result<(), AdminError> {
+    let directory = zones.directory();
+    let own = zones
+        .shared()
+        .reports
+        .get(&zones.node())
+        .map(|(_, report)| report.addresses.clone());
+    let mut stored = directory
+        .load::<NodeAddresses>(&Scope::Cluster, &zones.node().0.to_string())
+        .await?;
+    if let Some(own) = own.filter(|own| *own != stored.value) {
+        stored.value = own;
+        directory.save(&Scope::Cluster, stored).await?;
+    }
+    let unsaved = zones.shared().unsaved.clone();
+    for (domain, published) in unsaved {
+        let scope = Scope::Domain(domain.clone());
+        let mut stored = directory.load::<Published>(&scope, "").await?;
+        stored.value = published.clone();
+        directory.save(&scope, stored).await?;
+        zones
+            .shared()
+            .unsaved
+            .retain(|of, latest| *of != domain || *latest != published);
+    }
+    if cluster::leads(&zones.cluster.groups, GroupId::DIRECTORY) {
+        directory.pin_host_name().await?;
+        for (domain, local) in &snapshot.domains {
+            if local.settings.key.is_none() && snapshot.serves_dns() {
+                ensure_key(zones, domain).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Makes a domain's DNSSEC key, unless it has one.
+pub(crate) async fn ensure_key(zones: &Zones, domain: &Domain) -> Result<(), AdminError> {
+    let (directory, scope) = (zones.directory(), Scope::Domain(domain.clone()));
+    let mut settings = directory.load::<ZoneSettings>(&scope, "").await?;
+    if settings.value.key.is_some() {
+        return Ok(());
+    }
+    settings.value.key = Some(Key::generate().map_err(|error| AdminError::new(Kind::Failed, error))?);
+    match directory.save(&scope, settings).await {
+        // Another node made one at the same time.
+        Err(RecordError::Refused(Refusal::RecordConflict(_))) => Ok(directory.confirm().await?),
+        saved => Ok(saved?),
+    }
+}
+
+/// Checks each domain that can exist in the public DNS, on a node that other machines can send mail to.
+pub(crate) async fn check_daily(zones: Arc<Zones>) {
+    if is_local_only(&zones) {
+        return;
+    }
+    let worker = zones.cluster.workers.register("dns-check");
+    let mut due: BTreeMap<Domain, Instant> = BTreeMap::new();
+    loop {
+        sleep(Duration::from_secs(60)).await;
+        let Some(snapshot) = zones.snapshot().filter(|snapshot| !snapshot.is_check_off) else {
+            continue;
+        };
+        let (run, now) = (worker.start(), Instant::now());
+        due.retain(|domain, _| snapshot.domains.contains_key(domain));
+        for domain in snapshot
+            .domains
+            .keys()
+            .filter(|domain| !is_reserved_name(domain.as_str()))
+        {
+            due.entry(domain.clone()).or_insert(now + RECHECK_INTERVAL);
+        }
+        if due.values().all(|at| *at > now) {
+            continue;
+        }
+        let (snapshot, view) = match current(&zones).await {
+            Ok(current) => current,
+            Err(error) => {
+                run.fail(&error);
+                continue;
+            }
+        };
+        let plan = plan(&snapshot, &view.all_open());
+        for (domain, at) in due.iter_mut().filter(|(_, at)| **at <= now) {
+            let findings = check(&zones, &snapshot, &view, &plan, domain).await;
+            let is_clean = findings
+                .iter()
+                .all(|one| !one.required && one.state != FindingState::Unknown);
+            *at = Instant::now() + if is_clean { CHECK_INTERVAL } else { RECHECK_INTERVAL };
+        }
+    }
+}
+
+/// Whether no other machine can reach this node's mail services, as in the quickstart.
+fn is_local_only(zones: &Zones) -> bool {
+    zones
+        .cluster
+        .config
+        .listen
+        .mail()
+        .all(|(_, address)| address.ip().is_loopback())
+}
+
+/// The directory and the addresses as they are now.
+pub(crate) async fn current(zones: &Zones) -> Result<(Snapshot, View), RecordError> {
+    let mut snapshot = Snapshot::read(zones.directory()).await?;
+    snapshot.read_records(zones.directory(), &zones.sources, None).await?;
+    peers::poll(zones, &snapshot).await;
+    let view = peers::view(zones, &snapshot);
+    Ok((snapshot, view))
+}
+
+/// Compares a domain with DNS, and updates this node's health check.
+pub(crate) async fn check(
+    zones: &Zones,
+    snapshot: &Snapshot,
+    view: &View,
+    plan: &Plan,
+    domain: &Domain,
+) -> Vec<DnsFinding> {
+    let (Some(names), Some(wanted)) = (&snapshot.names, plan.get(domain)) else {
+        return Vec::new();
+    };
+    let checker = Checker {
+        dns: zones.dns.as_ref(),
+        names,
+        view,
+        has_smart_host: snapshot.has_smart_host,
+        wanted,
+    };
+    let findings = checker.run().await;
+    let wrong = findings
+        .iter()
+        .filter(|one| one.required)
+        .map(|one| format!("{} {}", one.name, one.kind));
+    let wrong: Vec<String> = wrong.collect();
+    let is_watched = !snapshot.is_check_off && !is_reserved_name(domain.as_str());
+    if !wrong.is_empty() && is_watched && !is_local_only(zones) {
+        zones.shared().wrong_records.insert(domain.clone(), wrong);
+    } else if findings.iter().all(|one| one.state != FindingState::Unknown) {
+        zones.shared().wrong_records.remove(domain);
+    }
+    findings
+}
