@@ -283,7 +283,7 @@ impl Answer<'_> {
         (!is_any && kind != RecordType::CNAME && !is_loop && zone.apex.zone_of(target)).then(|| target.0.clone())
     }
 
-    /// RFC 4035 3.1.4: the NS records and glue are unsigned, and come with the DS record or the proof that there is none.
+    /// RFC 4035 3.1.4: unsigned NS records and glue, with the DS record or the proof that there is none.
     fn refer(&mut self, cut: &Name) {
         let zone = self.zone;
         self.response.metadata.authoritative = false;
