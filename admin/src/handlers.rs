@@ -49,6 +49,10 @@ pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<a
 pub(crate) async fn add_domain(State(context): State<Context>, Body(request): Body<api::NewDomain>) -> Answer<()> {
     let domain = parse_domain(&request.domain)?;
     let added = change(&context, DirectoryOp::AddDomain { domain: domain.clone() }).await?;
+    if !directory::is_reserved_name(domain.as_str()) {
+        // Before another domain is added. If it fails, the directory's leader does it later.
+        let _ = context.store.directory().pin_host_name().await;
+    }
     crate::dkim::provide(&context, &domain).await;
     Ok(added)
 }

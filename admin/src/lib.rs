@@ -10,6 +10,7 @@ mod access;
 mod addresses;
 mod dkim;
 mod certificates;
+mod dns;
 mod error;
 mod handlers;
 mod mirrors;
@@ -27,5 +28,6 @@ mod testing;
 mod trace;
 mod upgrade;
 
+pub use dns::DomainDns;
 pub use error::{AdminError, Kind};
 pub use server::{Node, serve};

@@ -14,12 +14,12 @@ use serde::de::DeserializeOwned;
 use crate::handlers::Answer;
 use crate::server::Context;
 use crate::{
-    AdminError, Kind, access, addresses, handlers, mirrors, nodes, queues, relocations, routes, settings, sites, trace,
-    upgrade,
+    AdminError, Kind, access, addresses, dns, handlers, mirrors, nodes, queues, relocations, routes, settings, sites,
+    trace, upgrade,
 };
 
 pub(crate) fn router(context: Context) -> Router {
-    Routes(Router::new())
+    dns_routes(Routes(Router::new()))
         .serve(endpoints::STATUS, handlers::status)
         .serve(endpoints::CHECK, nodes::check)
         .serve(endpoints::VERSIONS, upgrade::versions)
@@ -93,6 +93,20 @@ pub(crate) fn router(context: Context) -> Router {
         .fallback(handlers::not_found)
         .method_not_allowed_fallback(handlers::wrong_method)
         .with_state(context)
+}
+
+fn dns_routes(routes: Routes) -> Routes {
+    routes
+        .serve(endpoints::DNS_RECORDS, dns::records)
+        .serve(endpoints::ZONE_FILE, dns::zone_file)
+        .serve(endpoints::CHECK_DNS, dns::check)
+        .serve(endpoints::DELEGATION, dns::delegation)
+        .serve(endpoints::SET_SUB_ZONE, dns::set_sub_zone)
+        .serve(endpoints::OWN_RECORDS, dns::own_records)
+        .serve(endpoints::ADD_OWN_RECORD, dns::add_record)
+        .serve(endpoints::REMOVE_OWN_RECORDS, dns::remove_records)
+        .serve(endpoints::SET_UPDATE_SERVER, dns::set_update_server)
+        .serve(endpoints::STOP_UPDATES, dns::stop_updates)
 }
 
 struct Routes(Router<Context>);

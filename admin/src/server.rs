@@ -143,6 +143,11 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// The DNS records of the domains.
+    fn dns(&self) -> Option<Arc<dyn crate::DomainDns>> {
+        None
+    }
+
     /// This node's background workers.
     fn workers(&self) -> Vec<api::Worker>;
 

@@ -69,7 +69,7 @@ fn stored_form(name: &str, text: String) -> String {
         Some(ValueType::HttpsUrl) => trim(&text).to_owned(),
         Some(ValueType::HostNames) => acme::parse_names(&text).map_or(text, |names| names.join(", ")),
         Some(ValueType::Address) => clean_address(&text),
-        Some(ValueType::LocalDomain) => match parse_domain(trim(&text).trim_start_matches('@')) {
+        Some(ValueType::LocalDomain | ValueType::HostName) => match parse_domain(trim(&text).trim_start_matches('@')) {
             Ok(domain) => domain.to_string(),
             Err(_) => text,
         },
@@ -118,6 +118,11 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
             )
         }),
         (Some(text), ValueType::LocalDomain) => must_be(parse_domain(text).is_ok()),
+        (Some(text), ValueType::HostName) => must_be(Domain::parse(text).is_ok_and(|name| {
+            let top = name.as_str().rsplit_once('.');
+            top.is_some_and(|(_, top)| top.starts_with(char::is_alphabetic))
+        })),
+        (Some(text), ValueType::Servers) => must_be(api::dns::parse_servers(text).is_ok_and(|all| !all.is_empty())),
         (Some(text), ValueType::Networks) => text.parse::<Networks>().err().map(|error| format!("{name}: {error}")),
         (Some(text), ValueType::Switch) => must_be(text == ON || text == OFF),
         (Some(text), ValueType::Seconds { min }) => {

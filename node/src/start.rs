@@ -169,6 +169,7 @@ impl Node {
         let backend = Arc::new(Backend {
             cluster: Arc::clone(&cluster),
             egress: Arc::new(Egress::new(&cluster)?),
+            zones: zone::Zones::new(&cluster, Vec::new())?,
             queue_counters: Arc::default(),
             keyring,
             trace,
@@ -227,7 +228,7 @@ impl Node {
         } else {
             acme::start(cluster, None, &self.certificate, &mut self.tasks).await?;
         }
-        Ok(())
+        self.backend.zones.start(&mut self.tasks).await
     }
 }
 

@@ -63,6 +63,15 @@ impl Network for SystemNetwork {
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>> {
         Ok(Arc::new(dns::Resolver::new(servers)?))
     }
+
+    fn local_addresses(&self) -> Vec<IpAddr> {
+        let interfaces = pnet_datalink::interfaces().into_iter();
+        let all = interfaces
+            .flat_map(|interface| interface.ips)
+            .map(|network| network.ip());
+        all.filter(|address| !matches!(address, IpAddr::V6(address) if address.is_unicast_link_local()))
+            .collect()
+    }
 }
 
 #[cfg(target_os = "linux")]

@@ -42,6 +42,26 @@ endpoints! {
     SET_CATCH_ALL = Put "/v1/domains/{domain}/catch-all", str, CatchAll => ();
     /// Set or clear the home site of new accounts (`domain set --site`).
     SET_DOMAIN_SITE = Put "/v1/domains/{domain}/site", str, DomainHome => ();
+    /// List the DNS records that a domain needs (`domain dns --json`).
+    DNS_RECORDS = Get "/v1/domains/{domain}/dns", str, () => dns::DnsRecords;
+    /// The same as a zone file (`domain dns`).
+    ZONE_FILE = Get "/v1/domains/{domain}/dns/zone-file", str, () => dns::ZoneFile;
+    /// Compare them with DNS (`domain check`).
+    CHECK_DNS = Get "/v1/domains/{domain}/dns/check", str, () => dns::DnsCheck;
+    /// Show the name servers and the DS record, and make the DNSSEC key if there is none (`domain ds`).
+    DELEGATION = Post "/v1/domains/{domain}/dns/delegation", str, () => dns::Delegation;
+    /// Set the zone that the cluster serves (`domain delegate`).
+    SET_SUB_ZONE = Put "/v1/domains/{domain}/dns/delegation", str, dns::SubZone => ();
+    /// List the administrator's own records (`domain record list`).
+    OWN_RECORDS = Get "/v1/domains/{domain}/dns/records", str, () => Vec<dns::OwnRecord>;
+    /// Add one (`domain record add`).
+    ADD_OWN_RECORD = Post "/v1/domains/{domain}/dns/records", str, dns::OwnRecord => dns::OwnRecord;
+    /// Remove some; returns them (`domain record remove`).
+    REMOVE_OWN_RECORDS = Post "/v1/domains/{domain}/dns/records/remove", str, dns::RecordRemoval => Vec<dns::OwnRecord>;
+    /// Test and set the server that gets updates by RFC 2136 (`domain nsupdate`).
+    SET_UPDATE_SERVER = Put "/v1/domains/{domain}/dns/updates", str, dns::UpdateServer => ();
+    /// End those updates (`domain nsupdate --stop`).
+    STOP_UPDATES = Delete "/v1/domains/{domain}/dns/updates", str, () => ();
 
     /// List the public DKIM keys of all domains (`dkim list`).
     ALL_DKIM_KEYS = Get "/v1/dkim", (), () => Vec<dkim::DkimKey>;

@@ -109,6 +109,16 @@ health_codes! {
     DiskLow = "DISK_LOW", Error,
         "Free up disk space (`df -h`) or inodes (`df -i`): mail is temporarily rejected when the disk is full.";
 
+    /// The daily check found a required DNS record missing or wrong. It is repeated every 15 minutes until that is
+    /// corrected. See [Checking the records](../guides/dns.md#checking-the-records).
+    DnsRecordsWrong = "DNS_RECORDS_WRONG", Warning,
+        "`everpost domain check DOMAIN` shows what to change.";
+
+    /// Updates by RFC 2136 keep failing, so the domain's records do not follow the uplinks. See
+    /// [Updating another server](../guides/dns.md#updating-another-server).
+    DnsUpdateFailed = "DNS_UPDATE_FAILED", Warning,
+        "Check that server, or set it and its key again with `everpost domain nsupdate`.";
+
     /// A site that stores mail has fewer than three nodes, and so fewer than three copies. See
     /// [Add a node](../operations/nodes.md#add-a-node).
     FewCopies = "FEW_COPIES", Warning,

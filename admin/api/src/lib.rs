@@ -5,6 +5,7 @@ pub mod access;
 mod addresses;
 pub mod dkim;
 pub mod certificates;
+pub mod dns;
 mod endpoint;
 pub mod endpoints;
 mod groups;

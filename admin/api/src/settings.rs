@@ -19,6 +19,9 @@ pub const ALL: &[Definition] = &[
     ALLOWED_NETWORKS,
     DEFAULT_DOMAIN,
     crate::certificates::MTA_STS_MODE,
+    DNS_CHECK,
+    DNS_PROBE,
+    HOSTNAME,
     PACE,
     POSTMASTER,
     TRUSTED_NETWORKS,
@@ -104,6 +107,39 @@ pub const DEFAULT_DOMAIN: Definition = Definition {
     secret: false,
     help: "The domain that is added to a login name without one.",
     guide: "guides/domains-and-accounts.md#accounts",
+};
+
+/// The daily check of DNS records.
+pub const DNS_CHECK: Definition = Definition {
+    name: "dns.check",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("on"),
+    secret: false,
+    help: "Whether each domain's records are compared with DNS every day.",
+    guide: "guides/dns.md#checking-the-records",
+};
+
+/// What uplinks are probed against.
+pub const DNS_PROBE: Definition = Definition {
+    name: "dns.probe",
+    scope: Scope::Cluster,
+    value: ValueType::Servers,
+    default: Unset::Means("the name servers of the parent zone"),
+    secret: false,
+    help: "Servers on the Internet. An uplink that cannot connect to them by TCP leaves the DNS answers.",
+    guide: "guides/dns.md#how-addresses-follow-the-uplinks",
+};
+
+/// The cluster's primary host name.
+pub const HOSTNAME: Definition = Definition {
+    name: "hostname",
+    scope: Scope::Cluster,
+    value: ValueType::HostName,
+    default: Unset::Means("`mail.` and the first domain"),
+    secret: false,
+    help: "The name that MX records point to and that mail clients use. It has the addresses of all nodes.",
+    guide: "guides/dns.md#names-and-addresses",
 };
 
 /// Who may relay without a login.
@@ -248,6 +284,10 @@ pub enum ValueType {
     Route,
     /// One of the cluster's domains.
     LocalDomain,
+    /// A full host name.
+    HostName,
+    /// A list of IP addresses, each with an optional port.
+    Servers,
     /// A list of IP addresses and networks.
     Networks,
     /// [`ON`] or [`OFF`].
@@ -340,6 +380,8 @@ impl fmt::Display for ValueType {
             Self::Address => f.write_str("a mail address"),
             Self::Route => f.write_str("a route, as for `everpost route set`"),
             Self::LocalDomain => f.write_str("a local domain"),
+            Self::HostName => f.write_str("a full host name such as mail.example.org"),
+            Self::Servers => f.write_str("IP addresses, each with a port unless that is 53, separated by commas"),
             Self::Networks => f.write_str("IP addresses and networks such as 192.0.2.0/24, separated by commas"),
             Self::Switch => write!(f, "`{ON}` or `{OFF}`"),
         }

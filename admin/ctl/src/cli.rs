@@ -3,6 +3,7 @@
 mod accounts;
 mod dkim;
 mod certificates;
+mod dns;
 mod examples;
 mod local;
 mod queue;
@@ -16,6 +17,7 @@ use std::time::Duration;
 pub use accounts::{Account, Ban, Password};
 pub use dkim::Dkim;
 pub use certificates::Cert;
+pub use dns::{DomainDns, Record};
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use sites::{Mirror, Site, Whose};
@@ -490,6 +492,9 @@ pub enum Domain {
         #[arg(long, group = "what")]
         no_site: bool,
     },
+    /// The commands about DNS.
+    #[command(flatten)]
+    Dns(DomainDns),
     /// Remove a domain. Refused while it has accounts or aliases.
     Remove {
         /// The domain.

@@ -6,6 +6,7 @@ mod addresses;
 mod by_group;
 mod dkim;
 mod certificates;
+mod dns;
 mod drills;
 mod islands;
 mod matrix;
@@ -255,6 +256,12 @@ impl Session {
                 };
                 let done = format!("domain {} added", request.domain);
                 self.change(endpoints::ADD_DOMAIN, &request, &done).await?;
+                if !self.json {
+                    output::note(&format!(
+                        "`everpost domain dns {}` prints the DNS records that it needs.",
+                        request.domain
+                    ));
+                }
                 let postmaster_missing = api::HealthCode::PostmasterMissing.entry().code;
                 // The domain is there: that the hint cannot be given is no failure.
                 if let Ok(status) = self.client.call(endpoints::STATUS).await
@@ -277,6 +284,7 @@ impl Session {
             }
             // The grammar asks for one of them.
             Domain::Set { domain, catch_all, .. } => self.set_catch_all(&domain, catch_all).await,
+            Domain::Dns(command) => self.domain_dns(command).await,
             Domain::Remove { domain, dry_run, yes } => self.remove::<api::Domain>(&domain, dry_run, yes).await,
             Domain::List => {
                 let domains = self.client.call(endpoints::DOMAINS).await?;

@@ -52,6 +52,11 @@ pub trait Network: Send + Sync + 'static {
     /// When the resolver cannot be set up.
     fn dns(&self, servers: &[SocketAddr]) -> io::Result<Arc<dyn Dns>>;
 
+    /// The addresses of this machine's interfaces that other machines, or its own programs, can be told.
+    fn local_addresses(&self) -> Vec<IpAddr> {
+        Vec::new()
+    }
+
     /// QUIC's settings on this network.
     fn tuning(&self) -> transport::Tuning {
         transport::Tuning::default()

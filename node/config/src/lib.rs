@@ -8,6 +8,7 @@ mod floating;
 mod listen;
 mod log;
 mod public;
+mod public_hosts;
 mod review;
 
 use std::collections::BTreeMap;

@@ -47,6 +47,10 @@ pub struct Listen {
     pub metrics: Option<SocketAddr>,
     /// An address of the LAN that one of the live nodes that name it holds (Linux).
     pub floating: Option<Ipv4Addr>,
+    /// Authoritative DNS over UDP and TCP, port 53.
+    pub dns: Vec<SocketAddr>,
+    /// The addresses at which the Internet reaches this node, or host names that have them.
+    pub public: Vec<String>,
     /// The listeners that do not offer STARTTLS.
     pub no_starttls: Vec<Selector>,
 }
@@ -209,6 +213,12 @@ struct Section {
     #[serde(deserialize_with = "single")]
     metrics: Entries,
     floating: Option<Ipv4Addr>,
+    dns: Entries,
+    #[serde(
+        deserialize_with = "crate::public_hosts::deserialize",
+        skip_serializing_if = "Vec::is_empty"
+    )]
+    public: Vec<String>,
     #[serde(deserialize_with = "selectors", skip_serializing_if = "Vec::is_empty")]
     no_starttls: Vec<Selector>,
 }
@@ -244,6 +254,8 @@ impl From<Section> for Listen {
             advertised_ports: section.advertised_ports,
             metrics: section.metrics.addresses(LOOPBACK).first().copied(),
             floating: section.floating,
+            dns: section.dns.addresses(EVERYWHERE),
+            public: section.public,
             no_starttls: section.no_starttls,
         }
     }
@@ -270,6 +282,8 @@ impl From<Listen> for Section {
             advertised_ports: listen.advertised_ports.clone(),
             metrics: single(listen.metrics),
             floating: listen.floating,
+            dns: Entries(listen.dns.iter().copied().map(Entry::Address).collect()),
+            public: listen.public.clone(),
             no_starttls: listen.no_starttls.clone(),
         }
     }

@@ -30,6 +30,8 @@ pub struct Backend {
     pub cluster: Arc<Cluster>,
     /// Outbound routing.
     pub egress: Arc<Egress>,
+    /// The DNS records of the domains.
+    pub zones: Arc<zone::Zones>,
     /// What this node's queue worker has done.
     pub queue_counters: Arc<queue::Counters>,
     /// The DKIM keys.
@@ -118,6 +120,7 @@ impl admin::Node for Backend {
         checks.extend(health::addresses::all(cluster).await);
         checks.extend(uplinks::checks(cluster).await);
         checks.extend(egress::checks(&self.egress).await);
+        checks.extend(self.zones.checks());
         checks.extend((self.host_checks)(now));
         Ok(Status {
             health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),
@@ -224,6 +227,10 @@ impl admin::Node for Backend {
 
     async fn agreement(&self) -> Result<api::Agreement, AdminError> {
         survey::agreement(&self.cluster).await
+    }
+
+    fn dns(&self) -> Option<Arc<dyn admin::DomainDns>> {
+        Some(Arc::<zone::Zones>::clone(&self.zones))
     }
 
     fn relay(&self) -> Arc<dyn Relay> {
