@@ -1,5 +1,6 @@
 //! DNS lookups: the [`Dns`] interface, which a simulation can implement, and the real [`Resolver`].
 
+mod dnssec;
 mod publish;
 mod resolver;
 
@@ -9,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::Domain;
 
+pub use dnssec::{Dnssec, Validated};
 pub use hickory_proto::rr::{RData, RecordType};
 pub use publish::{RecordSource, ZoneRecord};
 pub use resolver::Resolver;
@@ -46,6 +48,14 @@ pub trait Dns: Send + Sync {
         Err(DnsError::Unavailable(format!(
             "this resolver does not look up {kind} records of {name}"
         )))
+    }
+
+    /// The records of one type, validated by DNSSEC. To a resolver that cannot validate, all names are unsigned.
+    ///
+    /// # Errors
+    /// [`DnsError::Unavailable`], also for a bogus answer.
+    async fn validated(&self, _name: &str, _kind: RecordType) -> Result<Validated, DnsError> {
+        Ok(Validated::Insecure)
     }
 }
 

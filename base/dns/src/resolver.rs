@@ -21,9 +21,10 @@ use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
-use hickory_resolver::{TokioResolver, system_conf};
+use hickory_resolver::{NameServerPool, PoolContext, TlsConfig, TokioResolver, system_conf};
 
-use crate::{Addresses, Answer, Dns, DnsError, MailExchanger};
+use crate::dnssec::Validator;
+use crate::{Addresses, Answer, Dns, DnsError, Dnssec, MailExchanger, Validated};
 
 /// See the module.
 pub struct Resolver {
@@ -42,10 +43,12 @@ struct Servers {
     in_order: Arc<[Server]>,
     /// How often each is asked at most.
     rounds: usize,
+    dnssec: Dnssec,
 }
 
 struct Server {
     resolver: TokioResolver,
+    validator: Validator,
 }
 
 impl Resolver {
@@ -54,19 +57,27 @@ impl Resolver {
     /// # Errors
     /// What hickory finds wrong with its settings.
     pub fn new(servers: &[SocketAddr]) -> io::Result<Self> {
+        Self::with_dnssec(servers, Dnssec::default())
+    }
+
+    /// [`Self::new`] with other settings for [`Dns::validated`].
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn with_dnssec(servers: &[SocketAddr], dnssec: Dnssec) -> io::Result<Self> {
         if servers.is_empty() {
-            return Self::of_system(Arc::new(system_conf::read_system_conf));
+            return Self::of_system(Arc::new(system_conf::read_system_conf), dnssec);
         }
         Ok(Self {
-            servers: Arc::new(Mutex::new(Servers::named(servers)?)),
+            servers: Arc::new(Mutex::new(Servers::named(servers, dnssec)?)),
             system: None,
         })
     }
 
-    fn of_system(system: System) -> io::Result<Self> {
+    fn of_system(system: System, dnssec: Dnssec) -> io::Result<Self> {
         let servers = match system() {
-            Ok((config, options)) => Servers::new(config, options)?,
-            Err(_) => Servers::named(&[SocketAddr::from(([127, 0, 0, 1], DNS_PORT))])?,
+            Ok((config, options)) => Servers::new(config, options, dnssec)?,
+            Err(_) => Servers::named(&[SocketAddr::from(([127, 0, 0, 1], DNS_PORT))], dnssec)?,
         };
         Ok(Self {
             servers: Arc::new(Mutex::new(servers)),
@@ -98,7 +109,7 @@ impl Resolver {
             let (config, options) = system().ok()?;
             let mut servers = current.lock().unwrap_or_else(PoisonError::into_inner);
             if servers.addresses != addresses(&config) {
-                *servers = Servers::new(config, options).ok()?;
+                *servers = Servers::new(config, options, servers.dnssec.clone()).ok()?;
                 tracing::info!(servers = ?servers.addresses, "DNS did not answer; switching to the system's new name servers");
             }
             Some(servers.clone())
@@ -109,29 +120,40 @@ impl Resolver {
 }
 
 impl Servers {
-    fn named(servers: &[SocketAddr]) -> io::Result<Self> {
+    fn named(servers: &[SocketAddr], dnssec: Dnssec) -> io::Result<Self> {
         let mut config = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
         config.name_servers = servers.iter().map(|server| name_server(*server)).collect();
-        Self::new(config, ResolverOpts::default())
+        Self::new(config, ResolverOpts::default(), dnssec)
     }
 
-    fn new(config: ResolverConfig, mut options: ResolverOpts) -> io::Result<Self> {
+    fn new(config: ResolverConfig, mut options: ResolverOpts, dnssec: Dnssec) -> io::Result<Self> {
         let count = u32::try_from(config.name_servers().len()).unwrap_or(u32::MAX).max(1);
         options.timeout = options.timeout.min(TIME_FOR_ALL / count.max(3));
         let rounds_in_time = (1..=3).filter(|rounds| options.timeout * count * *rounds <= TIME_FOR_ALL);
         let rounds = rounds_in_time.count().min(options.attempts.saturating_add(1));
         options.attempts = 0;
-        let in_order = config.name_servers().iter().map(|server| {
-            let config = ResolverConfig::from_parts(None, Vec::new(), vec![server.clone()]);
-            let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
-            let resolver = builder.with_options(options.clone()).build();
-            resolver.map(|resolver| Server { resolver }).map_err(io::Error::other)
-        });
+        let servers = config.name_servers().iter();
+        let in_order = servers.map(|server| Server::new(server, &options, &dnssec));
         Ok(Self {
             addresses: addresses(&config),
             in_order: in_order.collect::<io::Result<_>>()?,
             rounds,
+            dnssec,
         })
+    }
+
+    /// Asks the servers through which DNSSEC works. Without one, all names are unsigned.
+    async fn validated(&self, name: &Name, kind: RecordType) -> Result<Validated, String> {
+        let mut result = Ok(Validated::Insecure);
+        for Server { validator, .. } in self.in_order.iter() {
+            if validator.is_usable().await {
+                result = validator.lookup(name, kind).await;
+                if result.is_ok() {
+                    break;
+                }
+            }
+        }
+        result
     }
 
     async fn records(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
@@ -149,6 +171,24 @@ impl Servers {
 }
 
 impl Server {
+    fn new(server: &NameServerConfig, options: &ResolverOpts, dnssec: &Dnssec) -> io::Result<Self> {
+        // DNS over TLS is not used. hickory's own TLS configuration fails on a machine without CA certificates.
+        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .with_root_certificates(rustls::RootCertStore::empty())
+            .with_no_client_auth();
+        let context = Arc::new(PoolContext::new(options.clone(), TlsConfig { config: tls.clone() }));
+        let pool = NameServerPool::from_config([server.clone()], context, TokioRuntimeProvider::default());
+        let config = ResolverConfig::from_parts(None, Vec::new(), vec![server.clone()]);
+        let builder = TokioResolver::builder_with_config(config, TokioRuntimeProvider::default());
+        let resolver = builder.with_options(options.clone()).with_tls_config(tls).build();
+        Ok(Self {
+            resolver: resolver.map_err(io::Error::other)?,
+            validator: Validator::new(server.ip.to_string(), pool, dnssec),
+        })
+    }
+
     async fn records(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
         match self.ask(name, kind).await {
             Ok(answer) => Ok(answer),
@@ -251,6 +291,13 @@ impl Dns for Resolver {
 
     async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
         self.answer(name, kind).await
+    }
+
+    async fn validated(&self, name: &str, kind: RecordType) -> Result<Validated, DnsError> {
+        let mut name = Name::from_ascii(name).map_err(|_| DnsError::NoSuchName)?;
+        name.set_fqdn(true);
+        let servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        servers.validated(&name, kind).await.map_err(DnsError::Unavailable)
     }
 }
 
@@ -435,7 +482,7 @@ mod tests {
         let silent = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let named = Arc::new(Mutex::new(vec![silent.local_addr().unwrap()]));
         let system = Arc::clone(&named);
-        let resolver = Resolver::of_system(Arc::new(move || {
+        let system: System = Arc::new(move || {
             let mut config = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
             config.name_servers = system
                 .lock()
@@ -446,8 +493,8 @@ mod tests {
             let mut options = ResolverOpts::default();
             (options.timeout, options.attempts) = (Duration::from_millis(500), 0);
             Ok((config, options))
-        }));
-        let resolver = resolver.unwrap();
+        });
+        let resolver = Resolver::of_system(system, Dnssec::default()).unwrap();
         let before = exchangers(&resolver, "x.example").await;
         assert!(matches!(before, Err(DnsError::Unavailable(_))), "{before:?}");
         *named.lock().unwrap() = vec![server().await];
@@ -498,7 +545,8 @@ mod tests {
             let servers = vec![name_server(failing), name_server(server().await)];
             let mut options = ResolverOpts::default();
             options.timeout = Duration::from_secs(1);
-            let servers = Servers::new(ResolverConfig::from_parts(None, Vec::new(), servers), options).unwrap();
+            let config = ResolverConfig::from_parts(None, Vec::new(), servers);
+            let servers = Servers::new(config, options, Dnssec::default()).unwrap();
             let found = servers.records(name("x.example."), RecordType::MX).await;
             assert_eq!(found.map(|answer| answer.records.len()), Ok(2), "{code:?}");
             assert!(questions.load(Ordering::Relaxed) > 0);

@@ -1,0 +1,276 @@
+//! DNSSEC validation (RFC 4035) of the answers of one recursive name server.
+//!
+//! Signatures are checked here, by hickory. The server's AD bit is ignored, since the path to it is not protected.
+//!
+//! Many routers strip DNSSEC records, and through them every answer is bogus. A server is therefore probed with the
+//! root zone, which is always signed, and is not used for validation if it fails.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+use hickory_proto::dnssec::{Proof, TrustAnchors};
+use hickory_proto::op::{DnsRequest, DnsRequestOptions, DnsResponse, Query, ResponseCode};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
+use hickory_resolver::NameServerPool;
+use hickory_resolver::net::dnssec::DnssecDnsHandle;
+use hickory_resolver::net::runtime::TokioRuntimeProvider;
+use hickory_resolver::net::xfer::{DnsHandle, FirstAnswer};
+use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
+use tokio::time::{Instant, timeout};
+
+/// The time for one validated lookup at one server.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
+/// CNAME records that are followed.
+const ALIASES_MAX: usize = 8;
+/// Cached answers, and cached signature checks.
+const CACHE_ENTRIES_MAX: usize = 4096;
+/// A larger response is not cached.
+const CACHED_BYTES_MAX: usize = 4096;
+/// The longest time for which an answer is cached.
+const CACHE_TIME_MAX: Duration = Duration::from_secs(3600);
+/// How long a failure is cached.
+const FAILURE_CACHE_TIME: Duration = Duration::from_secs(30);
+/// How long the result of a probe holds.
+const PROBE_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a server that has passed a probe may fail it before validation is given up. An outage must not turn
+/// validation off.
+const PROBE_GRACE: Duration = Duration::from_secs(600);
+
+/// How answers are validated.
+#[derive(Clone, Default)]
+pub struct Dnssec {
+    anchors: Arc<TrustAnchors>,
+    /// Whether lookups fail if the name servers strip DNSSEC records. Otherwise all names then count as unsigned.
+    pub is_required: bool,
+}
+
+impl Dnssec {
+    /// Trusts the root zone's DNSKEY records in this text, in place of IANA's.
+    ///
+    /// # Errors
+    /// Why the text is no trust anchor.
+    pub fn with_trust_anchor(text: &str) -> Result<Self, String> {
+        let expected = "expected DNSKEY records of the root zone, one per line, such as `. IN DNSKEY 257 3 13 KEY`";
+        let anchors: TrustAnchors = text.parse().map_err(|error| format!("{error}; {expected}"))?;
+        anchors.get(0).ok_or(expected)?;
+        Ok(Self {
+            anchors: Arc::new(anchors),
+            is_required: false,
+        })
+    }
+}
+
+/// An answer that is not bogus (RFC 4035 4.3).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Validated {
+    /// The answer and all CNAME records before it are signed.
+    Secure {
+        /// The name at the end of the CNAME records, in lower case and without the final dot.
+        name: String,
+        /// Empty if the name or the type is proven not to exist.
+        records: Vec<RData>,
+    },
+    /// The name has a signed CNAME record, which leads to an unsigned zone.
+    SecureAlias,
+    /// The name is in an unsigned zone.
+    Insecure,
+}
+
+/// Validates through one name server.
+pub(crate) struct Validator {
+    server: String,
+    handle: DnssecDnsHandle<Upstream>,
+    is_required: bool,
+    probed: tokio::sync::Mutex<Probed>,
+    cache: Mutex<Cache>,
+}
+
+/// Results with their expiry.
+type Cache = BTreeMap<(Name, RecordType), (Instant, Result<Validated, String>)>;
+
+#[derive(Default)]
+struct Probed {
+    at: Option<Instant>,
+    is_usable: bool,
+    failing_since: Option<Instant>,
+}
+
+impl Validator {
+    pub(crate) fn new(server: String, pool: NameServerPool<TokioRuntimeProvider>, dnssec: &Dnssec) -> Self {
+        let handle = DnssecDnsHandle::with_trust_anchor(Upstream(pool), Arc::clone(&dnssec.anchors));
+        Self {
+            server,
+            handle: handle.validation_cache_size(CACHE_ENTRIES_MAX),
+            is_required: dnssec.is_required,
+            probed: tokio::sync::Mutex::default(),
+            cache: Mutex::default(),
+        }
+    }
+
+    /// Whether the server passes DNSSEC records on.
+    pub(crate) async fn is_usable(&self) -> bool {
+        if self.is_required {
+            return true;
+        }
+        let mut probed = self.probed.lock().await;
+        if probed.at.is_some_and(|at| at.elapsed() < PROBE_INTERVAL) {
+            return probed.is_usable;
+        }
+        match self.probe().await {
+            Ok(()) => (probed.is_usable, probed.failing_since) = (true, None),
+            Err(reason) => {
+                let is_over = probed.failing_since.get_or_insert_with(Instant::now).elapsed() >= PROBE_GRACE;
+                if probed.at.is_none() || (probed.is_usable && is_over) {
+                    probed.is_usable = false;
+                    let server = self.server.as_str();
+                    tracing::warn!(
+                        server,
+                        reason,
+                        "DNSSEC does not work through a name server; DANE is off for it"
+                    );
+                }
+            }
+        }
+        probed.at = Some(Instant::now());
+        probed.is_usable
+    }
+
+    /// Asks for a signed answer and a signed denial. Some routers pass only the first.
+    async fn probe(&self) -> Result<(), String> {
+        for kind in [RecordType::DNSKEY, RecordType::TLSA] {
+            let response = self.ask(&Name::root(), kind).await.map_err(|error| error.to_string())?;
+            let is_valid = |record: &Record| record.record_type() == RecordType::RRSIG && record.proof.is_secure();
+            if !response.all_sections().any(is_valid) {
+                return Err("the root zone has no valid signature; check the clock and the trust anchor".to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// A validated answer, or why there is none: it is bogus, or the server failed.
+    pub(crate) async fn lookup(&self, name: &Name, kind: RecordType) -> Result<Validated, String> {
+        let key = (name.clone(), kind);
+        let cached = self.cache().get(&key).cloned();
+        if let Some((_, result)) = cached.filter(|(expiry, _)| Instant::now() < *expiry) {
+            return result;
+        }
+        let mut ttl = CACHE_TIME_MAX;
+        let result = timeout(LOOKUP_TIMEOUT, self.follow(name.clone(), kind, &mut ttl)).await;
+        let result = result.unwrap_or_else(|_| Err(format!("no answer within {LOOKUP_TIMEOUT:?}")));
+        let ttl = if result.is_ok() { ttl } else { FAILURE_CACHE_TIME };
+        let mut cache = self.cache();
+        if cache.len() >= CACHE_ENTRIES_MAX {
+            cache.clear();
+        }
+        if !ttl.is_zero() {
+            cache.insert(key, (Instant::now() + ttl, result.clone()));
+        }
+        result
+    }
+
+    /// Takes one CNAME record from each response: hickory proves a denial only for the name in the question.
+    async fn follow(&self, mut name: Name, kind: RecordType, ttl: &mut Duration) -> Result<Validated, String> {
+        let mut insecure = Validated::Insecure;
+        for _ in 0..=ALIASES_MAX {
+            let response = match self.ask(&name, kind).await {
+                Err(NetError::Dns(ResponseError::Nsec { response, .. }))
+                    if !owned(&response, &name, RecordType::CNAME).is_empty() =>
+                {
+                    self.ask(&name, RecordType::CNAME).await
+                }
+                response => response,
+            };
+            let response = match response {
+                Ok(response) => response,
+                // RFC 9276 3.2: too many NSEC3 iterations.
+                Err(NetError::Dns(ResponseError::Nsec { proof, .. })) if proof.is_insecure() => return Ok(insecure),
+                Err(NetError::Dns(ResponseError::Nsec { .. })) => return Err(BOGUS.to_owned()),
+                Err(error) => return Err(error.to_string()),
+            };
+            *ttl = cache_time(&response).min(*ttl);
+            let aliases = owned(&response, &name, RecordType::CNAME);
+            let records = if aliases.is_empty() {
+                owned(&response, &name, kind)
+            } else {
+                aliases
+            };
+            let proof = match records.first() {
+                Some(record) => record.proof,
+                // hickory has accepted the denial: it is proven, or the zone is unsigned.
+                None if response.authorities.iter().any(is_signed_denial) => Proof::Secure,
+                None => Proof::Insecure,
+            };
+            match (proof, records.first().map(|record| &record.data)) {
+                (Proof::Secure, Some(RData::CNAME(target))) => {
+                    (name, insecure) = (target.0.clone(), Validated::SecureAlias);
+                }
+                (Proof::Secure, _) => {
+                    return Ok(Validated::Secure {
+                        name: name.to_lowercase().to_ascii().trim_end_matches('.').to_owned(),
+                        records: records.iter().map(|record| record.data.clone()).collect(),
+                    });
+                }
+                (Proof::Insecure, _) => return Ok(insecure),
+                (Proof::Bogus | Proof::Indeterminate, _) => return Err(BOGUS.to_owned()),
+            }
+        }
+        Err("its CNAME records do not end".to_owned())
+    }
+
+    async fn ask(&self, name: &Name, kind: RecordType) -> Result<DnsResponse, NetError> {
+        let mut options = DnsRequestOptions::default();
+        options.edns_set_dnssec_ok = true;
+        let query = Query::query(name.clone(), kind);
+        self.handle.lookup(query, options).first_answer().await
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn owned<'a>(response: &'a DnsResponse, name: &Name, kind: RecordType) -> Vec<&'a Record> {
+    let is_wanted = |record: &&Record| record.name == *name && record.record_type() == kind;
+    response.answers.iter().filter(is_wanted).collect()
+}
+
+fn is_signed_denial(record: &Record) -> bool {
+    matches!(record.record_type(), RecordType::NSEC | RecordType::NSEC3) && record.proof.is_secure()
+}
+
+fn cache_time(response: &DnsResponse) -> Duration {
+    let ttls = response.answers.iter().map(|record| record.ttl);
+    let ttl = ttls.chain(response.negative_ttl()).min();
+    let ttl = ttl.filter(|_| response.as_buffer().len() <= CACHED_BYTES_MAX);
+    Duration::from_secs(ttl.unwrap_or(0).into())
+}
+
+/// The name server, with failed NS queries turned into empty answers.
+///
+/// hickory finds the zone of an unsigned answer by NS queries, which some load balancers fail. It then goes on to the
+/// parent name. That is safe, because the zone that it finds must still be proven unsigned.
+#[derive(Clone)]
+struct Upstream(NameServerPool<TokioRuntimeProvider>);
+
+impl DnsHandle for Upstream {
+    type Response = BoxStream<'static, Result<DnsResponse, NetError>>;
+    type Runtime = TokioRuntimeProvider;
+
+    fn send(&self, request: DnsRequest) -> Self::Response {
+        let query = request.queries.first();
+        let search = query.filter(|query| query.query_type() == RecordType::NS).cloned();
+        let responses = self.0.send(request).map(move |response| match (&search, response) {
+            (Some(query), Err(_)) => Err(NoRecords::new(query.clone(), ResponseCode::NoError).into()),
+            (_, response) => response,
+        });
+        responses.boxed()
+    }
+}
+
+const BOGUS: &str = "DNSSEC validation failed";
+
+#[cfg(test)]
+mod tests;
