@@ -7,6 +7,7 @@
 
 mod connect;
 mod progress;
+mod secure;
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -52,7 +53,11 @@ impl Attempt<'_> {
             Ok(servers) => servers,
             Err(outcome) => return progress.fail_all(&outcome),
         };
-        for (servers_behind, server) in (0..servers.len()).rev().zip(servers) {
+        let rules = match self.rules().await {
+            Ok(rules) => rules,
+            Err(outcome) => return progress.fail_all(&outcome),
+        };
+        for (servers_behind, mut server) in (0..servers.len()).rev().zip(servers) {
             progress.next_server();
             let addresses = match finder.addresses(domain, &server).await {
                 Ok(addresses) => addresses,
@@ -61,6 +66,10 @@ impl Attempt<'_> {
                     continue;
                 }
             };
+            if let Err(outcome) = self.apply_policy(&mut server, rules).await {
+                progress.fail_all(&outcome);
+                continue;
+            }
             for (addresses_behind, address) in (0..addresses.len()).rev().zip(addresses) {
                 let remote = format!("{} [{}]:{}", server.host, address.ip(), address.port());
                 let target = Target {
@@ -90,6 +99,7 @@ impl Attempt<'_> {
             host: server.host.clone(),
             security: server.security,
             pin: server.pin,
+            check: server.check.clone(),
             user: server.login.as_ref().map(|login| login.user.clone()),
         };
         let mut kept = self.client.idle.take(&key);
@@ -121,6 +131,7 @@ impl Attempt<'_> {
             let speaker = Speaker {
                 remote,
                 used_tls: session.is_secure(),
+                tls_problem: session.tls_problem.as_deref(),
                 reports: session.extensions().dsn,
                 lacks_tls: session.lacks_offered_tls(),
                 lacks_login: session.skipped_login(),

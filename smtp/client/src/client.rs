@@ -10,8 +10,9 @@ use tokio::time::Instant;
 
 use crate::attempt::{Attempt, Progress};
 use crate::idle::Idle;
+use crate::policy::{Direct, Discovery, Policies};
 use crate::servers::Finder;
-use crate::{ClientTls, Dns, Outbound, Outcome, Relay, Route, Status, Task};
+use crate::{ClientTls, Dns, Outbound, Outcome, Relay, Route, Status, Task, https};
 
 /// What the relay client is set to.
 #[derive(Clone, Debug)]
@@ -53,6 +54,8 @@ pub struct RelayClient {
     /// The name in EHLO.
     pub(crate) hello: String,
     pub(crate) keeps_connections: bool,
+    /// Without them, TLS is as route and sender want it.
+    pub(crate) policies: Option<(Arc<Policies>, Arc<dyn Discovery>)>,
 }
 
 impl RelayClient {
@@ -74,7 +77,29 @@ impl RelayClient {
             outbound,
             entropy,
             idle: Idle::default(),
+            policies: None,
         }
+    }
+
+    /// Applies DANE, MTA-STS and the TLS settings. Clients made by [`Self::by`] do so too.
+    #[must_use]
+    pub fn with_policies(mut self, policies: Arc<Policies>) -> Self {
+        let discovery = Arc::new(Direct::new(&self, &policies));
+        self.policies = Some((policies, discovery));
+        self
+    }
+
+    /// Looks policies up by other means than its own DNS and connections.
+    #[must_use]
+    pub fn with_discovery(mut self, discovery: Arc<dyn Discovery>) -> Self {
+        self.policies = self.policies.map(|(policies, _)| (policies, discovery));
+        self
+    }
+
+    /// How it looks policies up, if it applies them.
+    #[must_use]
+    pub fn discovery(&self) -> Option<Arc<dyn Discovery>> {
+        self.policies.as_ref().map(|(_, discovery)| Arc::clone(discovery))
     }
 
     /// A client like this one that goes another way.
@@ -85,7 +110,7 @@ impl RelayClient {
             ipv6: way.is_ipv6,
             ..self.settings.clone()
         };
-        Self {
+        let client = Self {
             hello: way.hostname,
             keeps_connections: way.keeps_connections,
             ..Self::new(
@@ -95,6 +120,23 @@ impl RelayClient {
                 way.outbound,
                 Arc::clone(&self.entropy),
             )
+        };
+        match &self.policies {
+            Some((policies, _)) => client.with_policies(Arc::clone(policies)),
+            None => client,
+        }
+    }
+
+    /// An HTTPS client for the URLs that other domains publish. It refuses private addresses as this client does.
+    #[must_use]
+    pub fn https(&self, policies: &Policies, timeout: Duration, body_bytes_max: usize) -> https::Client {
+        https::Client {
+            tls: policies.tls.clone(),
+            dns: Arc::clone(&self.dns),
+            outbound: Arc::clone(&self.outbound),
+            timeout,
+            body_bytes_max,
+            allow_private: self.settings.allow_private,
         }
     }
 

@@ -89,7 +89,7 @@ impl Client {
 
         let stream = self.connect(host, authority.port_u16().unwrap_or(HTTPS_PORT)).await?;
         let secured = self.tls.connect(stream, host, Certificate::Good).await;
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(secured.map_err(Error::Tls)?));
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(secured.map_err(Error::Tls)?.stream));
         let failed = |error: hyper::Error| Error::Http(error.to_string());
         let (mut sender, connection) = handshake.await.map_err(failed)?;
         let response = async {

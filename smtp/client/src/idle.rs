@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use core_types::limits::{RELAY_IDLE, RELAY_IDLE_CONNECTIONS_MAX, RELAY_MESSAGES_PER_CONNECTION_MAX};
 
 use crate::Fingerprint;
+use crate::policy::Check;
 use crate::servers::Security;
 use crate::session::Session;
 
@@ -21,6 +22,8 @@ pub(crate) struct Key {
     pub(crate) host: String,
     pub(crate) security: Security,
     pub(crate) pin: Option<Fingerprint>,
+    /// The policy that it was checked against.
+    pub(crate) check: Option<Check>,
     /// Who has logged in.
     pub(crate) user: Option<String>,
 }

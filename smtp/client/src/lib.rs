@@ -12,6 +12,7 @@ mod mx;
 mod network;
 mod outcome;
 mod outgoing;
+pub mod policy;
 mod reach;
 mod servers;
 mod session;
@@ -19,7 +20,7 @@ mod task;
 mod tls;
 
 pub use client::{RelayClient, Settings, Way};
-pub use dns::{Addresses, Dns, DnsError, MailExchanger};
+pub use dns::{Addresses, Dns, DnsError, Dnssec, MailExchanger};
 pub use listener::Fingerprint;
 pub use network::Outbound;
 pub use reach::is_public;

@@ -34,6 +34,7 @@ impl Outcome {
             reply: one_line(&text),
             remote: None,
             used_tls: None,
+            tls_problem: None,
             is_unreached: false,
             is_busy: false,
         }
@@ -163,7 +164,7 @@ impl Outcome {
     }
 }
 
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     text.chars()
         .map(|c| match c {
             '\n' => ' ',

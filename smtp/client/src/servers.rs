@@ -6,6 +6,7 @@ use core_types::limits::{RELAY_ADDRESSES_MAX, RELAY_DNS_TIMEOUT};
 use core_types::{Domain, Entropy};
 
 use crate::client::Settings;
+use crate::policy::Check;
 use crate::{Addresses, Dns, DnsError, Fingerprint, Login, Outcome, Route, RouteTls, SmartHost, Status, mx, reach};
 
 /// A server that may take the message.
@@ -17,6 +18,8 @@ pub(crate) struct Server {
     pub(crate) security: Security,
     pub(crate) login: Option<Login>,
     pub(crate) pin: Option<Fingerprint>,
+    /// Its DANE or MTA-STS policy, once that is looked up.
+    pub(crate) check: Option<Check>,
     /// The operator has named it: it may be anywhere.
     pub(crate) is_chosen: bool,
 }
@@ -28,6 +31,8 @@ pub(crate) enum Security {
     Implicit,
     /// By STARTTLS, with a good certificate.
     StartTls,
+    /// By STARTTLS, with any certificate that meets the policy.
+    Encrypted,
     /// By STARTTLS where it is offered and works.
     Opportunistic,
 }
@@ -61,6 +66,7 @@ impl Finder<'_> {
                     security,
                     login: None,
                     pin: None,
+                    check: None,
                     is_chosen: false,
                 };
                 Ok(self.hosts(domain).await?.into_iter().map(server).collect())
@@ -165,6 +171,7 @@ fn smart_host(chosen: &SmartHost, at_least: Security) -> Server {
         security,
         login: chosen.login.clone(),
         pin: chosen.pin,
+        check: None,
         is_chosen: true,
     }
 }

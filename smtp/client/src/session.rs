@@ -14,13 +14,14 @@ use core_types::limits::{
     RELAY_BLOCK_TIMEOUT, RELAY_DATA_TIMEOUT, RELAY_END_OF_DATA_TIMEOUT, RELAY_REPLY_TIMEOUT, SMTP_REPLY_LINE_BYTES_MAX,
 };
 use listener::{BoxStream, TlsError};
+use rustls::pki_types::CertificateDer;
 use smtp_proto::Reply;
 use smtp_proto::client::{Action, Client, Config, End, Envelope, Extensions, Input, Phase, Verdict};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::time::Instant;
 
 use crate::outgoing::Outgoing;
-use crate::tls::Certificate;
+use crate::tls::{Certificate, Secured};
 use crate::{ClientTls, Permission};
 
 pub(crate) struct Session {
@@ -34,6 +35,10 @@ pub(crate) struct Session {
     transactions: u32,
     /// Of the transaction, if there is one.
     times: Option<Times>,
+    /// The certificates that the server presented after STARTTLS.
+    chain: Vec<CertificateDer<'static>>,
+    /// See [`crate::Outcome::tls_problem`].
+    pub(crate) tls_problem: Option<String>,
 }
 
 /// What a transaction may take.
@@ -111,6 +116,8 @@ impl Session {
             broken: None,
             transactions: 0,
             times: None,
+            chain: Vec::new(),
+            tls_problem: None,
         };
         loop {
             match session.next().await {
@@ -128,6 +135,10 @@ impl Session {
 
     pub(crate) fn extensions(&self) -> &Extensions {
         self.client.extensions()
+    }
+
+    pub(crate) fn chain(&self) -> &[CertificateDer<'static>] {
+        &self.chain
     }
 
     /// See [`Client::tls_refusal`].
@@ -380,8 +391,8 @@ impl Session {
         let Some(stream) = self.stream.take() else { return };
         let Handshake { tls, host, certificate } = &self.handshake;
         match tls.connect(stream, host, *certificate).await {
-            Ok(stream) => {
-                self.stream = Some(stream);
+            Ok(Secured { stream, chain }) => {
+                (self.stream, self.chain) = (Some(stream), chain);
                 self.handle(Input::TlsDone);
             }
             Err(error) => {

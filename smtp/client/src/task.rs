@@ -169,6 +169,8 @@ pub struct Outcome {
     pub remote: Option<String>,
     /// Whether the transaction ran under TLS; `None` if there was none.
     pub used_tls: Option<bool>,
+    /// Why the transaction ran in clear text, or fell short of a policy that was not enforced.
+    pub tls_problem: Option<String>,
     /// No server of the destination could be reached, or none came so far that it could be given a message: other mail for it would
     /// fare no better now.
     pub is_unreached: bool,

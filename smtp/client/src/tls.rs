@@ -7,20 +7,31 @@ use std::sync::Arc;
 
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
 use listener::{BoxStream, Fingerprint, TlsError, pem};
-use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{SubjectPublicKeyInfo, parse_x509_certificate};
+
+use crate::policy::{Failure, FailureKind};
 
 /// Shakes hands with other servers. Clones share what they know of earlier sessions.
 #[derive(Clone)]
 pub struct ClientTls {
     good: TlsConnector,
     any: TlsConnector,
-    pinned: TlsConnector,
+    key_holder: TlsConnector,
+    roots: Arc<RootCertStore>,
+}
+
+/// A connection after its handshake.
+pub(crate) struct Secured {
+    pub(crate) stream: BoxStream,
+    /// The certificates that the server presented, its own first.
+    pub(crate) chain: Vec<CertificateDer<'static>>,
 }
 
 /// Whose certificate will do.
@@ -30,6 +41,8 @@ pub(crate) enum Certificate {
     Any,
     /// One of the server's name, from an authority that is trusted.
     Good,
+    /// Any whose key the server has. The caller checks the chain.
+    KeyHolder,
     /// The one with this fingerprint.
     Pinned(Fingerprint),
 }
@@ -69,22 +82,32 @@ impl ClientTls {
                 .with_safe_default_protocol_versions()
                 .map_err(|error| wrong(&error))
         };
-        let good = builder()?.with_root_certificates(roots).with_no_client_auth();
-        let any = builder()?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate(Arc::clone(&provider))))
-            .with_no_client_auth();
-        let mut pinned = builder()?
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(KeyHolder(provider.signature_verification_algorithms)))
-            .with_no_client_auth();
+        let roots = Arc::new(roots);
+        let good = builder()?.with_root_certificates(Arc::clone(&roots));
+        let accepting = |checks_key: bool| {
+            let algorithms = provider.signature_verification_algorithms;
+            let verifier = Arc::new(AnyCertificate { algorithms, checks_key });
+            builder().map(|builder| {
+                builder
+                    .dangerous()
+                    .with_custom_certificate_verifier(verifier)
+                    .with_no_client_auth()
+            })
+        };
+        let mut key_holder = accepting(true)?;
         // A resumed session would not show that the server's certificate has changed.
-        pinned.resumption = Resumption::disabled();
+        key_holder.resumption = Resumption::disabled();
         Ok(Self {
-            pinned: TlsConnector::from(Arc::new(pinned)),
-            good: TlsConnector::from(Arc::new(good)),
-            any: TlsConnector::from(Arc::new(any)),
+            good: TlsConnector::from(Arc::new(good.with_no_client_auth())),
+            any: TlsConnector::from(Arc::new(accepting(false)?)),
+            key_holder: TlsConnector::from(Arc::new(key_holder)),
+            roots,
         })
+    }
+
+    /// The trusted authorities.
+    pub(crate) fn roots(&self) -> &RootCertStore {
+        &self.roots
     }
 
     /// Shakes hands with the server of this name.
@@ -93,7 +116,7 @@ impl ClientTls {
         stream: BoxStream,
         host: &str,
         certificate: Certificate,
-    ) -> Result<BoxStream, TlsError> {
+    ) -> Result<Secured, TlsError> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             TlsError::Handshake(io::Error::other(
                 "the server's name is none that a certificate may have",
@@ -102,19 +125,22 @@ impl ClientTls {
         let connector = match certificate {
             Certificate::Any => &self.any,
             Certificate::Good => &self.good,
-            Certificate::Pinned(_) => &self.pinned,
+            Certificate::KeyHolder | Certificate::Pinned(_) => &self.key_holder,
         };
         let connecting = tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, connector.connect(name, stream));
         let stream = connecting.await.map_err(|_| TlsError::Timeout)??;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
         if let Certificate::Pinned(pin) = certificate {
-            let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-            let presented = presented.ok_or_else(|| io::Error::other("the server presented no certificate"))?;
+            let presented = chain
+                .first()
+                .ok_or_else(|| io::Error::other("the server presented no certificate"))?;
             let seen = Fingerprint::of(presented);
             if seen != pin {
                 return Err(TlsError::NotPinned(seen));
             }
         }
-        Ok(Box::new(stream))
+        let stream = Box::new(stream);
+        Ok(Secured { stream, chain })
     }
 }
 
@@ -124,10 +150,48 @@ impl std::fmt::Debug for ClientTls {
     }
 }
 
-/// RFC 7435: where the alternative is clear text, no certificate is too bad. Signatures are not looked at either: who could
-/// forge one could as well show a certificate of his own.
+/// Checks that a chain leads to one of `roots`, is valid now, and is for one of `names`.
+pub(crate) fn verify_chain(
+    chain: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+    names: &[&str],
+    now: UnixTime,
+) -> Result<(), Failure> {
+    let failed = |error: rustls::Error| match error {
+        rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
+            FailureKind::CertificateExpired.because("the certificate has expired")
+        }
+        error => FailureKind::CertificateNotTrusted.because(error.to_string()),
+    };
+    let (leaf, issuers) = chain
+        .split_first()
+        .ok_or_else(|| failed(rustls::Error::NoCertificatesPresented))?;
+    let leaf = ParsedCertificate::try_from(leaf).map_err(failed)?;
+    let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    verify_server_cert_signed_by_trust_anchor(&leaf, roots, issuers, now, algorithms.all).map_err(failed)?;
+    let is_its_name =
+        |name: &&str| ServerName::try_from(*name).is_ok_and(|name| verify_server_name(&leaf, &name).is_ok());
+    if names.iter().any(is_its_name) {
+        return Ok(());
+    }
+    let name = names.first().copied().unwrap_or_default();
+    Err(FailureKind::CertificateHostMismatch.because(format!("the certificate is not for {name}")))
+}
+
+/// The key is read without webpki, which refuses the X.509 v1 certificates that appliances make for themselves.
+pub(crate) fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfo<'_>, CertificateError> {
+    let (_, parsed) = parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(parsed.tbs_certificate.subject_pki)
+}
+
+/// Accepts any certificate. A pin or a policy is checked after the handshake.
 #[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+struct AnyCertificate {
+    algorithms: WebPkiSupportedAlgorithms,
+    /// Whether the server must have the certificate's key. Where the alternative is clear text, even a key that is
+    /// too weak to verify will do (RFC 7435).
+    checks_key: bool,
+}
 
 impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(
@@ -143,60 +207,20 @@ impl ServerCertVerifier for AnyCertificate {
 
     fn verify_tls12_signature(
         &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        _: &[u8],
-        _: &CertificateDer<'_>,
-        _: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        Ok(HandshakeSignatureValid::assertion())
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-/// Verifies only that the server has the key of the certificate that it presents. [`ClientTls::connect`] then compares
-/// that certificate with the pin.
-///
-/// The key is read without webpki, which refuses the X.509 v1 certificates that appliances make for themselves.
-#[derive(Debug)]
-struct KeyHolder(WebPkiSupportedAlgorithms);
-
-fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfo<'_>, CertificateError> {
-    let (_, parsed) = parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
-    Ok(parsed.tbs_certificate.subject_pki)
-}
-
-impl ServerCertVerifier for KeyHolder {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
         message: &[u8],
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        if !self.checks_key {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
         let key = public_key(certificate)?.subject_public_key.data;
         // In TLS 1.2 a scheme names no curve, so it stands for several algorithms (RFC 8446 4.2.3).
-        let of_scheme = self.0.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
+        let of_scheme = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = of_scheme.flat_map(|(_, algorithms)| algorithms.iter());
         if algorithms.any(|algorithm| algorithm.verify_signature(&key, message, signed.signature()).is_ok()) {
             return Ok(HandshakeSignatureValid::assertion());
@@ -210,11 +234,14 @@ impl ServerCertVerifier for KeyHolder {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature_with_raw_key(message, &public_key(certificate)?.raw.into(), signed, &self.0)
+        if !self.checks_key {
+            return Ok(HandshakeSignatureValid::assertion());
+        }
+        verify_tls13_signature_with_raw_key(message, &public_key(certificate)?.raw.into(), signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 

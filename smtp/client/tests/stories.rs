@@ -4,6 +4,8 @@
 
 #[path = "stories/message.rs"]
 mod message;
+#[path = "stories/policy.rs"]
+mod policy;
 #[path = "stories/replies.rs"]
 mod replies;
 #[path = "stories/reuse.rs"]

@@ -8,6 +8,7 @@ use listener::TlsError;
 use smtp_proto::client::{self, Config, End, Stage, Tls};
 
 use super::Attempt;
+use crate::policy::{Check, FailureKind};
 use crate::servers::{Security, Server};
 use crate::session::{Broken, Closed, Handshake, Session};
 use crate::tls::Certificate;
@@ -18,17 +19,22 @@ impl Attempt<'_> {
     pub(super) async fn open(&self, server: &Server, address: SocketAddr) -> Result<Session, Outcome> {
         let tls = match server.security {
             Security::Implicit => Tls::Active,
-            Security::StartTls => Tls::Required,
+            Security::StartTls | Security::Encrypted => Tls::Required,
             Security::Opportunistic => Tls::Opportunistic,
         };
+        let mut handshake = None;
         let opened = match self.open_with(server, address, tls).await {
             Err(Closed::Broken(Broken::Handshake(error))) if tls == Tls::Opportunistic => {
                 self.log_clear_text(server, address, &error.to_string());
+                handshake = Some(FailureKind::ValidationFailure.because(format!("TLS failed: {error}")));
                 self.open_with(server, address, Tls::Off).await
             }
             opened => opened,
         };
-        let session = opened.map_err(|closed| self.not_opened(server, closed))?;
+        if let Err(closed) = &opened {
+            self.check_closed(server, address.ip(), closed)?;
+        }
+        let mut session = opened.map_err(|closed| self.not_opened(server, closed))?;
         if let Some(reply) = session.tls_refusal() {
             self.log_clear_text(server, address, &reply.to_string());
         }
@@ -38,6 +44,10 @@ impl Attempt<'_> {
         if !server.is_chosen && hostname != UNNAMED && session.server_name().eq_ignore_ascii_case(hostname) {
             tokio::spawn(session.quit());
             return Err(mx::loops_back(self.task.destination));
+        }
+        if let Err(outcome) = self.check_session((server, address.ip()), &mut session, handshake) {
+            tokio::spawn(session.quit());
+            return Err(outcome);
         }
         Ok(session)
     }
@@ -54,13 +64,17 @@ impl Attempt<'_> {
             .map_err(|_| format!("no answer within {RELAY_CONNECT_TIMEOUT:?}"))
             .and_then(|connected| connected.map_err(|error| error.to_string()));
         let mut stream = connected.map_err(|reason| Closed::Broken(Broken::NotConnected(reason)))?;
+        let check = server.check.as_ref();
         let certificate = match server.security {
             Security::Implicit | Security::StartTls => server.pin.map_or(Certificate::Good, Certificate::Pinned),
-            Security::Opportunistic => Certificate::Any,
+            Security::Encrypted if check.is_some_and(Check::authenticates) => Certificate::KeyHolder,
+            Security::Encrypted | Security::Opportunistic => Certificate::Any,
         };
         if tls == Tls::Active {
             let secured = self.client.tls.connect(stream, &server.host, certificate).await;
-            stream = secured.map_err(|error| Closed::Broken(Broken::Handshake(error)))?;
+            stream = secured
+                .map_err(|error| Closed::Broken(Broken::Handshake(error)))?
+                .stream;
         }
         let config = Config {
             hostname: self.client.hello.clone(),
@@ -72,7 +86,7 @@ impl Attempt<'_> {
         };
         let handshake = Handshake {
             tls: self.client.tls.clone(),
-            host: server.host.clone(),
+            host: check.and_then(Check::server_name).unwrap_or(&server.host).to_owned(),
             certificate,
         };
         Session::open(stream, config, handshake).await
@@ -103,6 +117,14 @@ impl Attempt<'_> {
         let require_tls = self.task.envelope.demands_tls();
         match closed {
             Closed::Said(End::NoTls) if require_tls => Outcome::without_require_tls("the server does not offer TLS"),
+            Closed::Said(End::NoTls) if server.security == Security::Encrypted => Outcome::later(
+                Status(4, 7, 10),
+                "the server does not offer TLS, and the setting tls.required forbids clear text",
+            ),
+            Closed::Broken(Broken::Handshake(error)) if server.security == Security::Encrypted => Outcome::later(
+                Status(4, 7, 5),
+                format!("TLS failed ({error}), and the setting tls.required forbids clear text"),
+            ),
             // A smart host that never takes mail (521) is a mistake of its route, as a wrong password is.
             Closed::Said(End::Refused(Stage::Connection, reply)) if server.is_chosen => Outcome::not_now(&reply),
             Closed::Said(end) => Outcome::ended(&end),

@@ -30,6 +30,7 @@ struct Lacks {
 pub(super) struct Speaker<'a> {
     pub(super) remote: &'a str,
     pub(super) used_tls: bool,
+    pub(super) tls_problem: Option<&'a str>,
     /// It takes care of reports.
     pub(super) reports: bool,
     /// It offers TLS, which did not come about.
@@ -97,6 +98,7 @@ impl Progress {
     pub(super) fn judge(&mut self, index: usize, verdict: Verdict, speaker: &Speaker<'_>) -> Option<usize> {
         let said = |outcome: Outcome| Outcome {
             used_tls: Some(speaker.used_tls),
+            tls_problem: speaker.tls_problem.map(str::to_owned),
             ..outcome.from(speaker.remote)
         };
         let outcome = match verdict {
