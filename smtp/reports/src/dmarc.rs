@@ -1,0 +1,250 @@
+//! DMARC aggregate reports (RFC 7489 appendix C): counting messages, and writing and reading the XML.
+
+use std::collections::BTreeMap;
+
+use admin_api::reports::{Report, ReportKind};
+use mailauth::{Observer, Policy, Results, Verdict};
+use quick_xml::Reader;
+use quick_xml::escape::{escape, resolve_xml_entity};
+use quick_xml::events::Event;
+use serde::{Deserialize, Serialize};
+
+use crate::Counters;
+use crate::counters::Rows;
+use crate::destinations::DESTINATIONS_MAX;
+use crate::message::Heading;
+use crate::summary::{Summary, cut};
+
+/// DKIM results that are reported for one message.
+const SIGNATURES_MAX: usize = 8;
+/// The nesting of elements in a received report. The schema needs five levels.
+const DEPTH_MAX: usize = 16;
+
+/// A domain's DMARC record.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Published {
+    /// The content of `policy_published`.
+    xml: String,
+    /// The addresses in `rua=`.
+    pub(crate) report_to: Vec<String>,
+}
+
+/// The XML of a `record` element, in the pieces around its count.
+#[derive(Serialize, Deserialize)]
+struct Row {
+    source: String,
+    evaluated: String,
+    results: String,
+}
+
+impl Observer for Counters {
+    fn observe(&self, results: &Results) {
+        let Some(record) = results
+            .dmarc
+            .record
+            .as_ref()
+            .filter(|record| !record.report_to.is_empty())
+        else {
+            return;
+        };
+        let alignment = |is_strict: bool| if is_strict { "s" } else { "r" };
+        let xml = [
+            leaf("domain", &record.domain),
+            leaf("adkim", alignment(record.is_dkim_strict)),
+            leaf("aspf", alignment(record.is_spf_strict)),
+            leaf("p", &record.policy.to_string()),
+            leaf("sp", &record.subdomain_policy.to_string()),
+            // RFC 9989 has `t=y` in place of `pct=0`.
+            leaf("pct", if record.is_testing { "0" } else { "100" }),
+        ];
+        let published = Published {
+            xml: xml.concat(),
+            report_to: record
+                .report_to
+                .iter()
+                .take(DESTINATIONS_MAX)
+                .map(|to| cut(to))
+                .collect(),
+        };
+        if let Ok(published) = serde_json::to_string(&published) {
+            self.count(
+                results.time,
+                ReportKind::Dmarc,
+                (&record.domain, published),
+                &row(results),
+            );
+        }
+    }
+}
+
+fn row(
+    Results {
+        client,
+        spf,
+        dkim,
+        dmarc,
+        ..
+    }: &Results,
+) -> Row {
+    let verdict = |is_aligned: bool| if is_aligned { "pass" } else { "fail" };
+    let mut evaluated = vec![
+        leaf("disposition", &dmarc.applied.to_string()),
+        leaf("dkim", verdict(dmarc.is_dkim_aligned)),
+        leaf("spf", verdict(dmarc.is_spf_aligned)),
+    ];
+    if dmarc.applied != dmarc.requested && dmarc.requested != Policy::None {
+        evaluated.push(element("reason", &[leaf("type", "local_policy")]));
+    }
+    let signatures = dkim
+        .iter()
+        .filter(|each| !each.domain.is_empty() && each.verdict != Verdict::None);
+    let signatures = signatures.take(SIGNATURES_MAX).map(|each| {
+        let result = leaf("result", &each.verdict.to_string());
+        element(
+            "dkim",
+            &[leaf("domain", &each.domain), leaf("selector", &each.selector), result],
+        )
+    });
+    let spf = [
+        leaf("domain", &spf.domain),
+        leaf("scope", if spf.is_helo { "helo" } else { "mfrom" }),
+        leaf("result", &spf.verdict.to_string()),
+    ];
+    let checks: Vec<String> = signatures.chain([element("spf", &spf)]).collect();
+    let identifiers = element("identifiers", &[leaf("header_from", &dmarc.header_from)]);
+    Row {
+        source: leaf("source_ip", &client.to_canonical().to_string()),
+        evaluated: element("policy_evaluated", &evaluated),
+        results: [identifiers, element("auth_results", &checks)].concat(),
+    }
+}
+
+pub(crate) fn write(heading: &Heading, published: &Published, rows: &Rows) -> String {
+    let seconds = |millis: u64| (millis / 1000).to_string();
+    let range = [
+        leaf("begin", &seconds(heading.begin)),
+        leaf("end", &seconds(heading.end)),
+    ];
+    let metadata = [
+        leaf("org_name", heading.from.domain.as_str()),
+        leaf("email", &heading.from.to_string()),
+        leaf("report_id", &heading.id),
+        element("date_range", &range),
+    ];
+    let mut children = vec![
+        leaf("version", "1.0"),
+        element("report_metadata", &metadata),
+        element("policy_published", std::slice::from_ref(&published.xml)),
+    ];
+    children.extend(rows.parsed().map(|(row, count): (Row, u64)| {
+        let counted = element("row", &[row.source, leaf("count", &count.to_string()), row.evaluated]);
+        element("record", &[counted, row.results])
+    }));
+    format!(
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n{}",
+        element("feedback", &children)
+    )
+}
+
+fn element(name: &str, children: &[String]) -> String {
+    format!("<{name}>\n{}</{name}>\n", children.concat())
+}
+
+fn leaf(name: &str, text: &str) -> String {
+    // XML 1.0 cannot hold control characters, even escaped.
+    let text = cut(text).replace(|c: char| c.is_control() || c >= '\u{fffe}', "?");
+    format!("<{name}>{}</{name}>\n", escape(text))
+}
+
+/// Reads a report in one pass. Namespaces and unknown elements are ignored, and entities are never expanded.
+pub(crate) fn parse(xml: &str) -> Result<Report, String> {
+    let (mut reader, mut parser) = (Reader::from_str(xml), Parser::default());
+    let (mut path, mut text) = (Vec::new(), String::new());
+    loop {
+        match reader
+            .read_event()
+            .map_err(|error| cut(&format!("its XML is malformed: {error}")))?
+        {
+            Event::Start(_) if path.len() >= DEPTH_MAX => return Err("its XML is nested too deeply".to_owned()),
+            Event::Start(start) => {
+                path.push(cut(start.local_name().as_ref()));
+                text.clear();
+            }
+            Event::Text(piece) => text.push_str(&piece),
+            Event::CData(piece) => text.push_str(&piece),
+            Event::GeneralRef(reference) => match reference.resolve_char_ref() {
+                Ok(Some(character)) => text.push(character),
+                _ => text.push_str(resolve_xml_entity(&reference).unwrap_or("?")),
+            },
+            Event::End(_) => {
+                let names: Vec<&str> = path.iter().map(String::as_str).collect();
+                match names.as_slice() {
+                    ["feedback"] => return parser.finish(),
+                    ["feedback", below @ ..] => parser.end(below, cut(&text)),
+                    _ => return Err("its XML is not a DMARC report".to_owned()),
+                }
+                path.pop();
+                text.clear();
+            }
+            Event::DocType(_) => return Err("its XML has a document type declaration".to_owned()),
+            Event::Eof => return Err("its XML ends early".to_owned()),
+            Event::Empty(_) | Event::Comment(_) | Event::Decl(_) | Event::PI(_) => {}
+        }
+    }
+}
+
+#[derive(Default)]
+struct Parser {
+    summary: Summary,
+    /// The values of the current `record`.
+    record: BTreeMap<&'static str, String>,
+}
+
+impl Parser {
+    /// Takes an element that has ended, by its path below `feedback`.
+    fn end(&mut self, path: &[&str], text: String) {
+        let millis = |text: &str| text.parse::<u64>().unwrap_or(0).saturating_mul(1000);
+        let (summary, record) = (&mut self.summary, &mut self.record);
+        let mut keep = |name: &'static str, text: String| drop(record.insert(name, text.to_ascii_lowercase()));
+        match path {
+            ["report_metadata", "org_name"] => summary.organization = text,
+            ["report_metadata", "report_id"] => summary.report_id = text,
+            ["report_metadata", "date_range", "begin"] => summary.begin = millis(&text),
+            ["report_metadata", "date_range", "end"] => summary.end = millis(&text),
+            ["policy_published", "domain"] => summary.domain = text,
+            ["record", "row", "source_ip"] => keep("source", text),
+            ["record", "row", "count"] => keep("count", text),
+            ["record", "row", "policy_evaluated", "disposition"] => keep("disposition", text),
+            ["record", "row", "policy_evaluated", "dkim"] => keep("dkim", text),
+            ["record", "row", "policy_evaluated", "spf"] => keep("spf", text),
+            ["record", "identifiers", "header_from"] => keep("from", text),
+            ["record"] => self.end_record(),
+            _ => {}
+        }
+    }
+
+    fn end_record(&mut self) {
+        let record = std::mem::take(&mut self.record);
+        let value = |name: &str| record.get(name).map_or("", String::as_str);
+        let Ok(count @ 1..) = value("count").parse::<u64>() else {
+            return;
+        };
+        let (dkim, spf) = (value("dkim"), value("spf"));
+        let passed = dkim == "pass" || spf == "pass";
+        let total = match passed {
+            true => &mut self.summary.passed,
+            false => &mut self.summary.failed,
+        };
+        *total = total.saturating_add(count);
+        let result = format!("dkim={dkim} spf={spf}");
+        let detail = format!("from={} disposition={}", value("from"), value("disposition"));
+        self.summary.add_row(passed, [value("source"), &result, &detail], count);
+    }
+
+    fn finish(self) -> Result<Report, String> {
+        if self.summary.domain.is_empty() {
+            return Err("its XML names no domain".to_owned());
+        }
+        Ok(self.summary.finish(ReportKind::Dmarc))
+    }
+}
