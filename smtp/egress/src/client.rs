@@ -1,9 +1,11 @@
 //! The relay client as the node's configuration wants it.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use core_types::Entropy;
-use relay::{ClientTls, RelayClient, Settings};
+use listener::TlsError;
+use relay::{ClientTls, Dnssec, RelayClient, Settings};
 
 use cluster::StartError;
 use cluster::environment::Network;
@@ -19,19 +21,16 @@ pub fn relay_client(
     entropy: Arc<dyn Entropy>,
 ) -> Result<RelayClient, StartError> {
     let relay = &config.relay;
-    let wrong = |key: &str, error: &dyn std::fmt::Display| StartError::Configuration(format!("relay.{key}: {error}"));
-    let authorities = match &relay.ca {
-        Some(path) => {
-            let read = std::fs::read(path).map_err(|error| wrong("ca", &format!("{}: {error}", path.display())));
-            Some(read?)
-        }
-        None => None,
+    let tls = client_tls(config, ClientTls::new)?;
+    let mut dnssec = match &relay.trust_anchor {
+        Some(path) => load("trust_anchor", path, |bytes| {
+            Dnssec::with_trust_anchor(&String::from_utf8_lossy(bytes))
+        })?,
+        None => Dnssec::default(),
     };
-    let tls = ClientTls::new(authorities.as_deref()).map_err(|error| {
-        let path = relay.ca.clone().unwrap_or_default();
-        wrong("ca", &format!("{}: {error}", path.display()))
-    })?;
-    let dns = network.dns(&relay.dns).map_err(|error| wrong("dns", &error))?;
+    dnssec.is_required = relay.require_dnssec;
+    let dns = network.validating_dns(&relay.dns, dnssec);
+    let dns = dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?;
     let settings = Settings {
         hostname: config.hostname.clone(),
         port: relay.port,
@@ -40,4 +39,23 @@ pub fn relay_client(
         ipv6: relay.ipv6,
     };
     Ok(RelayClient::new(settings, tls, dns, network.outbound(), entropy))
+}
+
+/// The authorities for MTA-STS. `relay.ca` adds to the public ones here, since other domains choose their own.
+pub(super) fn policy_tls(config: &Config) -> Result<ClientTls, StartError> {
+    client_tls(config, ClientTls::with_extra_authorities)
+}
+
+fn client_tls(config: &Config, new: fn(Option<&[u8]>) -> Result<ClientTls, TlsError>) -> Result<ClientTls, StartError> {
+    match &config.relay.ca {
+        Some(path) => load("ca", path, |bytes| new(Some(bytes)).map_err(|error| error.to_string())),
+        None => new(None).map_err(|error| StartError::Configuration(format!("relay.ca: {error}"))),
+    }
+}
+
+/// Reads and parses the file that a key of `[relay]` names.
+fn load<T>(key: &str, path: &Path, parse: impl FnOnce(&[u8]) -> Result<T, String>) -> Result<T, StartError> {
+    let bytes = std::fs::read(path).map_err(|error| error.to_string());
+    let parsed = bytes.and_then(|bytes| parse(&bytes));
+    parsed.map_err(|error| StartError::Configuration(format!("relay.{key}: {}: {error}", path.display())))
 }

@@ -9,6 +9,7 @@
 mod client;
 mod inbound;
 mod names;
+mod policy;
 mod selection;
 mod tunnel;
 
@@ -22,6 +23,7 @@ use async_trait::async_trait;
 use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
 use core_types::{Domain, NodeId};
 use directory::LookupError;
+use relay::policy::Policies;
 use relay::{Fate, Outbound, Outcome, Relay, RelayClient, Route, Status, Task, Way};
 use state::DirectoryOp;
 use state::rows::Exit;
@@ -47,6 +49,9 @@ pub struct Egress {
     blocked: Blocked,
     /// Attempts through other nodes.
     turns: Semaphore,
+    policies: Arc<Policies>,
+    /// What this node has to report. Outbound sessions are counted in it.
+    pub counters: Arc<reports::Counters>,
 }
 
 /// An exit of this node.
@@ -63,7 +68,15 @@ impl Egress {
     /// As [`relay_client`].
     pub fn new(cluster: &Arc<Cluster>) -> Result<Self, StartError> {
         let (config, network) = (&cluster.config, cluster.network.as_ref());
-        let plain = relay_client(config, network, Arc::clone(&cluster.entropy))?;
+        let counters = Arc::<reports::Counters>::default();
+        let host = Arc::new(policy::DirectoryHost {
+            directory: cluster.store.directory().clone(),
+            clock: Arc::clone(&cluster.clock),
+            counters: Arc::clone(&counters),
+        });
+        let (tls, clock) = (client::policy_tls(config)?, Arc::clone(&cluster.clock));
+        let policies = Arc::new(Policies::new(host, tls, config.relay.mta_sts_port, clock));
+        let plain = relay_client(config, network, Arc::clone(&cluster.entropy))?.with_policies(Arc::clone(&policies));
         let own = config.uplinks.iter().filter_map(|uplink| {
             let exit = Exit {
                 uplink: uplink.name.clone(),
@@ -89,7 +102,15 @@ impl Egress {
             troubles: Mutex::default(),
             blocked: Blocked::default(),
             turns: Semaphore::new(EXIT_ATTEMPTS_MAX),
+            policies,
+            counters,
         })
+    }
+
+    /// An HTTPS client for the URLs that other domains publish. It goes as the system routes.
+    #[must_use]
+    pub fn https(&self, timeout: Duration, body_bytes_max: usize) -> relay::https::Client {
+        self.plain.https(&self.policies, timeout, body_bytes_max)
     }
 
     fn troubles(&self) -> MutexGuard<'_, BTreeMap<String, Option<String>>> {
@@ -174,6 +195,7 @@ fn not_tried(task: &Task<'_>, reply: String) -> Vec<Outcome> {
         reply,
         remote: None,
         used_tls: None,
+        tls_problem: None,
         // It says nothing of the domain.
         is_unreached: false,
         is_busy: false,
@@ -225,13 +247,22 @@ fn client(egress: &Egress, candidate: &Candidate) -> Arc<RelayClient> {
         node: *node,
         uplink: exit.uplink.clone(),
     });
-    Arc::new(egress.plain.by(Way {
+    let client = egress.plain.by(Way {
         hostname: exit.hostname.clone(),
         is_ipv6: exit.is_ipv6,
         dns: through.clone(),
         outbound: through,
         keeps_connections: false,
-    }))
+    });
+    Arc::new(match egress.plain.discovery() {
+        Some(local) => client.with_discovery(Arc::new(policy::Remote {
+            rpc: Arc::clone(&egress.cluster.transport) as Arc<dyn Rpc>,
+            node: *node,
+            uplink: exit.uplink.clone(),
+            local,
+        })),
+        None => client,
+    })
 }
 
 /// The connections of an exit of this node while it is in use; without a name, those that the system routes.
@@ -256,6 +287,12 @@ pub fn offer(egress: &Arc<Egress>, tasks: &mut JoinSet<()>, ending: &mut JoinSet
     );
     let tunnels = Arc::new(tunnels);
     egress.cluster.transport.register(ServiceId::EXIT, tunnels.clone());
+    let lookups = egress
+        .own
+        .iter()
+        .filter_map(|own| Some((own.exit.uplink.clone(), own.client.discovery()?)));
+    let lookups = Arc::new(policy::Lookups(lookups.collect()));
+    egress.cluster.transport.register(policy::SERVICE, lookups);
     let (shutdown, held) = (egress.cluster.shutdown.clone(), Arc::clone(&tunnels));
     ending.spawn(async move {
         shutdown.stopped().await;

@@ -184,6 +184,7 @@ mod tests {
             reply: String::new(),
             remote: None,
             used_tls: None,
+            tls_problem: None,
             is_unreached,
             is_busy: false,
         };

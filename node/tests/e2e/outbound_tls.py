@@ -1,0 +1,295 @@
+"""DANE, MTA-STS and reports against Debian's Postfix, with a signed root zone in BIND.
+
+The root uses NSEC, and `test` uses NSEC3 with opt-out, as the real ones do. Each recipient domain is a zone of its own.
+"""
+
+import contextlib
+import email
+import gzip
+import hashlib
+import http.server
+import json
+import ssl
+import subprocess
+import threading
+from xml.etree import ElementTree
+
+from outside import OutsideSite, Postfix, Program
+from testsite import Run, fetch_all, message, need, wait_for
+
+TLS, PLAIN, WEB = "127.0.7.1", "127.0.7.2", "127.0.7.3"
+HOST = "mx.postfix.test"
+SIGNED = ["postfix", "dane", "wrong", "bogus", "crowd", "stripped"]
+UNSIGNED = ["enforce", "forged", "testing", "plain", "dmarc"]
+# The certificate is for HOST, and so is wrong for `mx.forged.test` and `mx.testing.test`.
+POLICIES = {
+    "enforce": ("enforce", HOST),
+    "forged": ("enforce", "mx.forged.test"),
+    "testing": ("testing", "mx.testing.test"),
+}
+
+
+def output(*command, **options):
+    return subprocess.run([need(command[0]), *map(str, command[1:])], check=True, capture_output=True, **options).stdout
+
+
+def new_key(directory, zone):
+    """The path of a new key's files, without their suffix."""
+    return directory / output("ldns-keygen", "-k", "-a", "ECDSAP256SHA256", zone, cwd=directory).decode().strip()
+
+
+class SecureSite(OutsideSite):
+    root_key = None
+
+    @property
+    def web_port(self):
+        return self.base + 43
+
+    def environment(self):
+        self.root_key = self.root_key or new_key(self.outside, ".")
+        anchor = {"EVERPOST_RELAY__TRUST_ANCHOR": f"{self.root_key}.key"}
+        return {**super().environment(), **anchor, "EVERPOST_RELAY__MTA_STS_PORT": str(self.web_port)}
+
+
+def leaf_zones(site):
+    public = output("openssl", "x509", "-in", site.authority.dir / f"{HOST}.pem", "-pubkey", "-noout")
+    right = hashlib.sha256(output("openssl", "pkey", "-pubin", "-outform", "DER", input=public)).hexdigest()
+    tlsa = f"_{site.relay_port}._tcp.mx TLSA 3 1 1"
+    zones = {name: ["@ MX 10 mx", f"mx A {TLS}"] for name in SIGNED + UNSIGNED}
+    for name in ("dane", "bogus", "crowd", "stripped"):
+        zones[name].append(f"{tlsa} {right}")
+    zones["wrong"].append(f"{tlsa} {'0' * 64}")
+    # The answer needs TCP.
+    zones["crowd"] += [f"{tlsa} {number:064x}" for number in range(300)]
+    for name in ("plain", "stripped"):
+        zones[name][1] = f"mx A {PLAIN}"
+    zones["enforce"][0] = f"@ MX 10 {HOST}."
+    for name in POLICIES:
+        zones[name] += ['_mta-sts TXT "v=STSv1; id=1"', f"mta-sts A {WEB}"]
+    for name in ("testing", "wrong"):
+        zones[name].append(f'_smtp._tls TXT "v=TLSRPTv1; rua=mailto:reports@{name}.test"')
+    zones["dmarc"].append('_dmarc TXT "v=DMARC1; p=none; rua=mailto:reports@dmarc.test,mailto:victim@plain.test"')
+    return zones
+
+
+def name_server(site):
+    here = site.outside / "dns"
+    here.mkdir()
+    files = {}
+
+    def add(zone, records, key=None, *options):
+        """Writes a zone, and returns its delegation."""
+        files[zone] = here / f"{zone}zone"
+        head = [f"$ORIGIN {zone}", "$TTL 1", "@ SOA ns.test. admin.test. 1 3600 600 86400 1", "@ NS ns.test."]
+        files[zone].write_text("\n".join([*head, *records, ""]))
+        if not key:
+            return [f"{zone} NS ns.test."]
+        output("ldns-signzone", *options, "-f", files[zone], files[zone], key)
+        return [f"{zone} NS ns.test.", key.with_name(f"{key.name}.ds").read_text()]
+
+    cuts = []
+    for name, records in leaf_zones(site).items():
+        cuts += add(f"{name}.test.", records, name in SIGNED and new_key(here, f"{name}.test."))
+    glue = "ns.test. A 127.0.0.1"
+    add(".", [glue, *add("test.", [glue, *cuts], new_key(here, "test."), "-n", "-p", "-t", "0")], site.root_key)
+    # The signature is now for another record.
+    files["bogus.test."].write_text(files["bogus.test."].read_text().replace("3 1 1 ", "3 0 1 "))
+    (here / "named.conf").write_text(
+        f'options {{ directory "{here}"; pid-file none; session-keyfile "session.key"; recursion no; notify no;\n'
+        f"  dnssec-validation no; listen-on port {site.dns_port} {{ 127.0.0.1; }}; listen-on-v6 {{ none; }};\n"
+        f"  {record_limit()} }};\ncontrols {{ }};\n"
+        + "".join(f'zone "{zone}" {{ type primary; file "{path}"; }};\n' for zone, path in files.items())
+    )
+    server = Program([need("named"), "-g", "-n", "1", "-c", here / "named.conf"], here / "named.log")
+    try:
+        wait_for("the DNS server", lambda: " running\n" in server.log.read_text(), 20)
+        assert "not loaded" not in server.log.read_text(), server.log.read_text()
+    except BaseException:
+        server.stop()
+        raise
+    return server
+
+
+def record_limit():
+    """BIND 9.18.28 and later load at most 100 records of a type by default."""
+    version = output("named", "-v").split()[1].split(b"-")[0]
+    return "max-records-per-type 0;" if [int(part) for part in version.split(b".")] >= [9, 18, 28] else ""
+
+
+class PolicyHandler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        mode, mx = POLICIES[self.headers["Host"].split(".")[1]]
+        body = f"version: STSv1\r\nmode: {mode}\r\nmx: {mx}\r\nmax_age: 86400\r\n".encode()
+        self.send_response(200 if self.path == "/.well-known/mta-sts.txt" else 404)
+        self.send_header("Content-Type", "text/plain")
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+def policy_host(site):
+    contexts = {f"mta-sts.{name}.test": ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER) for name in POLICIES}
+    for name, context in contexts.items():
+        context.load_cert_chain(*site.authority.issue(name))
+    first = next(iter(contexts.values()))
+    first.sni_callback = lambda connection, name, _: setattr(connection, "context", contexts[name])
+    server = http.server.ThreadingHTTPServer((WEB, site.web_port), PolicyHandler)
+    server.socket = first.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return server
+
+
+def start(site, stack):
+    domains = [f"{name}.test" for name in SIGNED + UNSIGNED]
+    listeners = [(PLAIN, {"smtpd_tls_security_level": "none"})]
+    postfix = stack.enter_context(Postfix(site, HOST, domains, TLS, ["anna", "reports", "victim"], listeners))
+    stack.enter_context(name_server(site))
+    site.web = stack.enter_context(policy_host(site))
+    site.everpost("setting", "set", "reports.address", site.user(2))
+    site.everpost("setting", "set", "reports.send", "on")
+    return postfix
+
+
+def send(site, name, user="anna"):
+    text = message(f"{user}-{name}").replace(b"sender@outside.test", site.user(1).encode())
+    site.submit(1, [f"{user}@{name}.test"], text)
+
+
+def has(postfix, name, user="anna"):
+    return any(f"X-E2E-Id: {user}-{name}\r\n".encode() in text for text in postfix.mail(user))
+
+
+def delivers(site, postfix, name):
+    send(site, name)
+    wait_for(f"mail at {name}.test", lambda: has(postfix, name), 30)
+
+
+def defers(site, postfix, name, reason, user="anna"):
+    send(site, name, user)
+    wait_for(f"{reason} for {name}.test", lambda: reason in str(site.queue(f"{user}@{name}.test")), 30, 0.2)
+    assert not has(postfix, name, user)
+
+
+def traced(site, name, text):
+    wait_for(f"{text} in the trace", lambda: text in site.everpost("trace", "--to", f"anna@{name}.test"), 10, 0.2)
+
+
+def dane_delivers_to_the_right_certificate(site, postfix):
+    for name in ("dane", "crowd", "postfix"):
+        delivers(site, postfix, name)
+
+
+def dane_defers(site, postfix):
+    defers(site, postfix, "wrong", "tlsa-invalid")
+    defers(site, postfix, "bogus", "dnssec-invalid")
+    defers(site, postfix, "stripped", "starttls-not-supported")
+
+
+def mta_sts_enforces(site, postfix):
+    delivers(site, postfix, "enforce")
+    defers(site, postfix, "forged", "certificate-host-mismatch")
+
+
+def testing_mode_delivers(site, postfix):
+    delivers(site, postfix, "testing")
+    traced(site, "testing", "MTA-STS failed and was not enforced")
+
+
+def clear_text_is_traced_or_forbidden(site, postfix):
+    site.everpost("setting", "set", "tls.required.*", "on")
+    defers(site, postfix, "plain", "tls.required")
+    site.everpost("setting", "clear", "tls.required.*")
+    site.everpost("queue", "retry", "--recipient", "anna@plain.test")
+    wait_for("mail in clear text", lambda: has(postfix, "plain"), 30)
+    traced(site, "plain", "sent in clear text")
+
+
+def a_policy_survives_a_restart(site, postfix):
+    site.web.shutdown()
+    site.web.server_close()
+    site.everpost("quickstart", "stop")
+    site.restart_all()
+    defers(site, postfix, "forged", "certificate-host-mismatch", "victim")
+
+
+def sent_report(site, postfix, mark):
+    """Returns the one message with this mark that reaches Postfix, and its attachment unpacked."""
+    for node in range(1, site.count + 1):
+        site.ask(node, "report", "send")
+    (text,) = wait_for("the report", lambda: [text for text in postfix.mail("reports") if mark in text], 30)
+    return text, gzip.decompress(email.message_from_bytes(text).get_payload()[1].get_payload(decode=True))
+
+
+def read_back(site, text, domain):
+    """Delivers a report to the designated address, and returns what `report show` makes of it."""
+    site.deliver(1, [2], text)
+    (listed,) = json.loads(site.everpost("--json", "report", "list", "--domain", domain))["reports"]
+    assert listed["id"] in site.everpost("report", "list") and domain in site.everpost("report", "show", listed["id"])
+    with site.imap(2, 2, select="INBOX") as client:
+        assert any(stored.endswith(text[-200:]) for _, stored in fetch_all(client))
+    return json.loads(site.everpost("--json", "report", "show", listed["id"]))
+
+
+def tls_failures_are_reported(site, postfix):
+    """The report for `wrong.test` arrives although that domain fails DANE."""
+    expected = [("testing", "sts", "certificate-host-mismatch"), ("wrong", "tlsa", "tlsa-invalid")]
+    for name, policy_type, result in expected:
+        text, content = sent_report(site, postfix, f"TLS-Report-Domain: {name}.test".encode())
+        (policy,) = json.loads(content)["policies"]
+        assert (policy["policy"]["policy-type"], policy["policy"]["policy-domain"]) == (policy_type, f"{name}.test")
+        assert policy["summary"] == {"total-successful-session-count": 0, "total-failure-session-count": 1}, policy
+        assert read_back(site, text, f"{name}.test")["rows"][0]["result"] == result
+
+
+def without_enforcement_failures_are_recorded(site, postfix):
+    site.everpost("setting", "set", "tls.exempt.wrong.test", "on")
+    site.everpost("queue", "retry", "--recipient", "anna@wrong.test")
+    wait_for("mail at the exempt domain", lambda: has(postfix, "wrong"), 30)
+    traced(site, "wrong", "DANE failed and was not enforced")
+    site.everpost("setting", "set", "tls.enforce_policies", "off")
+    site.retry_queue()
+    wait_for("all deferred mail", lambda: all(has(postfix, name) for name in ("bogus", "stripped", "forged")), 30)
+
+
+def dmarc_results_are_reported(site, postfix):
+    site.everpost("setting", "clear", "checks.exempt_networks")
+    with contextlib.closing(site.smtp(1)) as client:
+        client.sendmail("anna@dmarc.test", [site.user(3)], message("dmarc").replace(b"outside.test", b"dmarc.test"))
+    text, content = sent_report(site, postfix, b"Report Domain: dmarc.test")
+    report = ElementTree.fromstring(content)
+    assert report.findtext("policy_published/domain") == "dmarc.test", content
+    assert [report.findtext(f"record/row/{name}") for name in ("source_ip", "count")] == ["127.0.0.1", "1"], content
+    assert b"victim@plain.test" not in text and b"DKIM-Signature:" in text
+    site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
+    assert read_back(site, text, "dmarc.test")["failed"] == 1
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    with contextlib.ExitStack() as stack:
+        site = stack.enter_context(run.site(SecureSite))
+        postfix = site and run.case("Postfix, DNS and the policy host start", start, site, stack)
+        if postfix:
+            for test in (
+                dane_delivers_to_the_right_certificate,
+                dane_defers,
+                mta_sts_enforces,
+                testing_mode_delivers,
+                clear_text_is_traced_or_forbidden,
+                a_policy_survives_a_restart,
+                tls_failures_are_reported,
+                without_enforcement_failures_are_recorded,
+                dmarc_results_are_reported,
+            ):
+                run.case(test.__name__.replace("_", " "), test, site, postfix)
+            if run.failed:
+                print(postfix.log()[-4000:])
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
