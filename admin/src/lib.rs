@@ -8,8 +8,8 @@
 
 mod access;
 mod addresses;
-mod dkim;
 mod certificates;
+mod dkim;
 mod dns;
 mod error;
 mod handlers;
@@ -18,6 +18,7 @@ mod nodes;
 mod queues;
 mod refusals;
 mod relocations;
+mod reports;
 mod router;
 mod routes;
 mod server;

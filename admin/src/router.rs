@@ -85,6 +85,8 @@ pub(crate) fn router(context: Context) -> Router {
         .serve(endpoints::SEARCH_QUEUE, queues::search)
         .serve(endpoints::CONTROL_QUEUE, queues::control)
         .serve(endpoints::TRACE, trace::search)
+        .serve(endpoints::REPORTS, crate::reports::search)
+        .serve(endpoints::SEND_REPORTS, crate::reports::send)
         .serve(endpoints::ROUTES, routes::list)
         .serve(endpoints::SET_ROUTE, routes::set)
         .serve(endpoints::TEST_ROUTE, routes::test)

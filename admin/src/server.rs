@@ -148,6 +148,21 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// Summarises the received DMARC and TLS reports.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn received_reports(
+        &self,
+        search: api::reports::ReportSearch,
+    ) -> Result<api::reports::ReceivedReports, AdminError>;
+
+    /// Sends this node's DMARC and TLS reports.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn send_reports(&self) -> Result<api::reports::ReportsSent, AdminError>;
+
     /// This node's background workers.
     fn workers(&self) -> Vec<api::Worker>;
 

@@ -39,6 +39,15 @@ impl Node for OnlyRelay {
     async fn trace(&self, _: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError> {
         unsupported()
     }
+    async fn received_reports(
+        &self,
+        _: api::reports::ReportSearch,
+    ) -> Result<api::reports::ReceivedReports, AdminError> {
+        unsupported()
+    }
+    async fn send_reports(&self) -> Result<api::reports::ReportsSent, AdminError> {
+        unsupported()
+    }
     fn workers(&self) -> Vec<api::Worker> {
         Vec::new()
     }

@@ -26,6 +26,7 @@ type Limiters = Vec<(&'static str, Limiter)>;
 pub(crate) fn bind_all<'a>(
     cluster: &'a Arc<Cluster>,
     tls: &'a Arc<ServerTls>,
+    checks: smtp::Checks,
     listeners: &'a mut JoinSet<()>,
 ) -> BoxFuture<'a, Result<Limiters, StartError>> {
     Box::pin(async move {
@@ -36,7 +37,6 @@ pub(crate) fn bind_all<'a>(
             bound: Vec::new(),
         };
         let hostname: Arc<str> = cluster.config.hostname.as_str().into();
-        let checks = crate::authentication::checks(cluster)?;
         let roles = [
             ("smtp", false, Role::Relay),
             ("submission", false, Role::Submission),

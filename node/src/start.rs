@@ -1,6 +1,7 @@
 //! Starts a node's components in order, and stops them in reverse.
 
 mod acme;
+mod reporting;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -136,6 +137,7 @@ impl Node {
         let queue = async { while self.queue.join_next().await.is_some() {} };
         let listeners = async { while self.listeners.join_next().await.is_some() {} };
         tokio::join!(queue, listeners);
+        self.backend.reports.close().await;
         self.backend.trace.close().await;
         self.cluster.stop(&mut self.tasks).await;
     }
@@ -156,7 +158,12 @@ impl Node {
         let (cluster, guard) = Cluster::open(config, environment).await?;
         let keyring = crate::authentication::keyring(&cluster, Arc::clone(&pool))?;
         let (recorder, disk) = (Recorder::installed().unwrap_or_default(), Arc::clone(&cluster.disk));
-        let trace = Arc::new(trace::Store::new(recorder, disk, pool, Arc::clone(&cluster.clock)));
+        let trace = Arc::new(trace::Store::new(
+            recorder,
+            disk,
+            Arc::clone(&pool),
+            Arc::clone(&cluster.clock),
+        ));
         cluster
             .transport
             .register(ServiceId::TRACE, Arc::<trace::Store>::clone(&trace));
@@ -166,10 +173,18 @@ impl Node {
             move |now| certificate.checks(now).into_iter().chain(floating.check()).collect()
         };
         let served = Arc::clone(&certificate);
+        let egress = Arc::new(Egress::new(&cluster)?);
+        let directory = cluster.store.directory();
+        let published: Vec<Arc<dyn dns::RecordSource>> = vec![
+            Arc::<mailauth::Keyring>::clone(&keyring),
+            Arc::new(::acme::Records(directory.clone())),
+            Arc::new(web::MtaStsRecord(directory.clone())),
+        ];
         let backend = Arc::new(Backend {
             cluster: Arc::clone(&cluster),
-            egress: Arc::new(Egress::new(&cluster)?),
-            zones: zone::Zones::new(&cluster, Vec::new())?,
+            zones: zone::Zones::new(&cluster, published)?,
+            reports: reporting::open(&cluster, &egress, pool),
+            egress,
             queue_counters: Arc::default(),
             keyring,
             trace,
@@ -202,6 +217,8 @@ impl Node {
         self.tasks
             .spawn(crate::authentication::maintain_keys(Arc::clone(cluster), keyring));
         egress::offer(&self.backend.egress, &mut self.tasks, &mut self.queue);
+        let reports = Arc::clone(&self.backend.reports);
+        self.tasks.spawn(reports.run(cluster.workers.register("reports")));
         let groups = cluster.groups.clone();
         let worker = queue::Worker {
             store: cluster.store.clone(),
@@ -218,7 +235,8 @@ impl Node {
                 .map_err(|error| StartError::Certificate(error.to_string()))?;
             self.certificate.serve(&tls);
             acme::start(cluster, Some(&tls), &self.certificate, &mut self.tasks).await?;
-            let limiters = listen::bind_all(cluster, &tls, &mut self.listeners).await?;
+            let checks = crate::authentication::checks(cluster, Arc::clone(&self.backend.egress.counters))?;
+            let limiters = listen::bind_all(cluster, &tls, checks, &mut self.listeners).await?;
             self.backend.listeners.get_or_init(|| limiters);
             if let Some(files) = cluster.config.tls.clone() {
                 let worker = cluster.workers.register("certificate");

@@ -72,6 +72,10 @@ impl Network for SystemNetwork {
         all.filter(|address| !matches!(address, IpAddr::V6(address) if address.is_unicast_link_local()))
             .collect()
     }
+
+    fn validating_dns(&self, servers: &[SocketAddr], dnssec: dns::Dnssec) -> io::Result<Arc<dyn Dns>> {
+        Ok(Arc::new(dns::Resolver::with_dnssec(servers, dnssec)?))
+    }
 }
 
 #[cfg(target_os = "linux")]

@@ -187,6 +187,11 @@ endpoints! {
     /// Search the message trace of all nodes (`trace`).
     TRACE = Post "/v1/trace", (), trace::TraceSearch => trace::Trace;
 
+    /// Summarise the received DMARC and TLS reports (`report list`, `report show`).
+    REPORTS = Post "/v1/reports/search", (), reports::ReportSearch => reports::ReceivedReports;
+    /// Send this node's DMARC and TLS reports now (`report send`).
+    SEND_REPORTS = Post "/v1/reports/send", (), () => reports::ReportsSent;
+
     /// List the outbound routes, without passwords (`route list`).
     ROUTES = Get "/v1/routes", (), () => Vec<Route>;
     /// Set a route; `problem` is ignored (`route set`).

@@ -3,8 +3,8 @@
 
 pub mod access;
 mod addresses;
-pub mod dkim;
 pub mod certificates;
+pub mod dkim;
 pub mod dns;
 mod endpoint;
 pub mod endpoints;
@@ -13,6 +13,7 @@ mod health;
 mod mirrors;
 mod queue;
 mod relocations;
+pub mod reports;
 mod routes;
 pub mod settings;
 pub mod trace;

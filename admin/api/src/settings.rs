@@ -1,8 +1,12 @@
 //! The registry of cluster settings. Validation, the help of `everpost setting set` and `docs/reference/settings.md`
 //! come from it.
 
+mod transport;
+
 use std::fmt;
 use std::time::Duration;
+
+pub use self::transport::{ENFORCE_TLS_POLICIES, REPORTS_ADDRESS, SEND_REPORTS, TLS_EXEMPT, TLS_REQUIRED};
 
 /// Every setting.
 pub const ALL: &[Definition] = &[
@@ -26,10 +30,15 @@ pub const ALL: &[Definition] = &[
     POSTMASTER,
     TRUSTED_NETWORKS,
     REPLACE_AFTER,
+    REPORTS_ADDRESS,
+    SEND_REPORTS,
     ROUTE,
     CHECK_FROM,
     SUBMISSION_LIMIT,
     SURVIVOR_AFTER,
+    ENFORCE_TLS_POLICIES,
+    TLS_EXEMPT,
+    TLS_REQUIRED,
 ];
 
 /// The clients whose mail is not checked.

@@ -1,12 +1,13 @@
 //! The grammar of the command line: `everpost NOUN VERB`.
 
 mod accounts;
-mod dkim;
 mod certificates;
+mod dkim;
 mod dns;
 mod examples;
 mod local;
 mod queue;
+mod reports;
 mod sites;
 mod trace;
 
@@ -15,11 +16,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use accounts::{Account, Ban, Password};
-pub use dkim::Dkim;
 pub use certificates::Cert;
+pub use dkim::Dkim;
 pub use dns::{DomainDns, Record};
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
+pub use reports::Report;
 pub use sites::{Mirror, Site, Whose};
 pub use trace::Trace;
 
@@ -161,6 +163,9 @@ pub enum Command {
     Queue(Queue),
     /// Show what happened to messages, on all nodes and sites.
     Trace(Trace),
+    /// Read and send DMARC and TLS reports.
+    #[command(subcommand)]
+    Report(Report),
     /// Manage routes for outbound mail.
     #[command(subcommand)]
     Route(Route),

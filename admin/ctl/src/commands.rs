@@ -4,8 +4,8 @@ mod access;
 mod accounts;
 mod addresses;
 mod by_group;
-mod dkim;
 mod certificates;
+mod dkim;
 mod dns;
 mod drills;
 mod islands;
@@ -15,6 +15,7 @@ mod nodes;
 mod queue;
 mod recovery;
 mod relocations;
+mod reports;
 mod routes;
 mod sites;
 mod status;
@@ -226,6 +227,7 @@ impl Session {
             Command::Alias(command) => self.alias(command).await,
             Command::List(command) => self.list(command).await,
             Command::Queue(command) => self.queue(command).await,
+            Command::Report(command) => self.reports(command).await,
             Command::Route(command) => self.route(command).await,
             // The others were handed on before a node was looked for.
             _ => Err(Failure::new(Exit::Usage, "this command does not contact a node")),

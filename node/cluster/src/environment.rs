@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use blobstore::BlobConfig;
 use core_types::{BlockingPool, Clock, Disk, Entropy, KvEngine, NodeId, limits};
-use relay::{Dns, Outbound};
+use relay::{Dns, Dnssec, Outbound};
 use transport::{Resolver, Socket};
 
 /// A listener of any network.
@@ -55,6 +55,14 @@ pub trait Network: Send + Sync + 'static {
     /// The addresses of this machine's interfaces that other machines, or its own programs, can be told.
     fn local_addresses(&self) -> Vec<IpAddr> {
         Vec::new()
+    }
+
+    /// [`Self::dns`] with settings for DNSSEC, which a simulated network ignores.
+    ///
+    /// # Errors
+    /// When the resolver cannot be set up.
+    fn validating_dns(&self, servers: &[SocketAddr], _dnssec: Dnssec) -> io::Result<Arc<dyn Dns>> {
+        self.dns(servers)
     }
 
     /// QUIC's settings on this network.

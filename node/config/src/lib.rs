@@ -109,6 +109,12 @@ pub struct Relay {
     pub ipv6: bool,
     /// The authorities whose certificates are good, PEM, in place of those that browsers trust.
     pub ca: Option<PathBuf>,
+    /// The root zone's DNSKEY records, in place of IANA's.
+    pub trust_anchor: Option<PathBuf>,
+    /// Whether mail is deferred if the DNS servers strip DNSSEC records.
+    pub require_dnssec: bool,
+    /// The port of MTA-STS policy hosts: 443 but for tests.
+    pub mta_sts_port: u16,
 }
 
 impl Default for Relay {
@@ -120,6 +126,9 @@ impl Default for Relay {
             ipv4: true,
             ipv6: true,
             ca: None,
+            trust_anchor: None,
+            require_dnssec: false,
+            mta_sts_port: 443,
         }
     }
 }

@@ -36,6 +36,8 @@ pub struct Backend {
     pub queue_counters: Arc<queue::Counters>,
     /// The DKIM keys.
     pub keyring: Arc<mailauth::Keyring>,
+    /// DMARC and TLS reports.
+    pub reports: Arc<reports::Reports>,
     /// This node's message trace.
     pub trace: Arc<trace::Store>,
     /// The service and the connection counts of each listener for clients, once they are bound.
@@ -160,6 +162,20 @@ impl admin::Node for Backend {
 
     fn keyring(&self) -> Option<Arc<mailauth::Keyring>> {
         Some(Arc::clone(&self.keyring))
+    }
+
+    async fn received_reports(
+        &self,
+        search: api::reports::ReportSearch,
+    ) -> Result<api::reports::ReceivedReports, AdminError> {
+        self.reports
+            .received(&search)
+            .await
+            .map_err(crate::report_errors::to_admin)
+    }
+
+    async fn send_reports(&self) -> Result<api::reports::ReportsSent, AdminError> {
+        self.reports.send_now().await.map_err(crate::report_errors::to_admin)
     }
 
     fn workers(&self) -> Vec<api::Worker> {

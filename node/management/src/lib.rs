@@ -5,6 +5,7 @@
 mod backend;
 mod health;
 pub mod metrics;
+mod report_errors;
 mod trace;
 
 pub use backend::Backend;

@@ -17,6 +17,7 @@ pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
     let mut found = findings(&config);
     found.extend(unusable_certificate(&config));
     found.extend(config.relay.ca.as_deref().and_then(unusable_authorities));
+    found.extend(config.relay.trust_anchor.as_deref().and_then(unusable_trust_anchor));
     if config.data_dir.exists() && !config.data_dir.is_dir() {
         let message = format!("{} is not a directory: choose another path", config.data_dir.display());
         found.push(Finding::error("data_dir", message));
@@ -59,6 +60,18 @@ pub(super) fn unusable_certificate(config: &Config) -> Option<Finding> {
         _ => "tls",
     };
     Some(Finding::error(key, error.to_string()))
+}
+
+/// Why the file of `relay.trust_anchor` cannot be used.
+fn unusable_trust_anchor(path: &Path) -> Option<Finding> {
+    let error = match tls::read_file(path) {
+        Ok(bytes) => {
+            let parsed = dns::Dnssec::with_trust_anchor(&String::from_utf8_lossy(&bytes));
+            format!("{}: {}", path.display(), parsed.err()?)
+        }
+        Err(error) => error.to_string(),
+    };
+    Some(Finding::error("relay.trust_anchor", error))
 }
 
 /// Why the file of `relay.ca` cannot be used.

@@ -42,6 +42,10 @@ pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
     for (service, address) in listeners {
         ports.entry(service.to_owned()).or_insert_with(|| address.port());
     }
+    if config.has_role(Role::Front) {
+        ports.extend(config.listen.advertised_ports.clone());
+        ports.retain(|_, port| *port != 0);
+    }
     let mut endpoints = Vec::new();
     for uplink in &config.uplinks {
         endpoints.extend(of_uplink(uplink, findings));

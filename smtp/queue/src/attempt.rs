@@ -325,6 +325,7 @@ impl Attempt<'_> {
                 destination,
                 remote = outcome.remote.as_deref().unwrap_or_default(),
                 tls = outcome.used_tls.map_or("", |used| if used { "yes" } else { "no" }),
+                tls_problem = outcome.tls_problem.as_deref(),
                 status = %format_args!("{class}.{subject}.{detail}"),
                 reply = outcome.reply,
                 outcome = name,

@@ -204,6 +204,7 @@ fn settled(status: Status, reply: &str) -> Outcome {
         reply: reply.to_owned(),
         remote: None,
         used_tls: None,
+        tls_problem: None,
         is_unreached: false,
         is_busy: false,
     }

@@ -112,6 +112,7 @@ pub(crate) const fn later(status: Status, reply: String) -> Outcome {
         reply,
         remote: None,
         used_tls: None,
+        tls_problem: None,
         is_unreached: false,
         is_busy: false,
     }

@@ -169,6 +169,7 @@ fn answer(fate: Fate, status: Status, reply: &str, domain: Option<&Domain>) -> O
         reply: reply.to_owned(),
         remote: domain.map(|domain| format!("mx.{} [192.0.2.1]:25", domain.as_str())),
         used_tls: domain.map(|_| true),
+        tls_problem: None,
         is_unreached: false,
         is_busy: false,
     }

@@ -37,6 +37,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "cert enable --contact ann@example.org",
     "cert list",
     "cert renew mail.example.org",
+    "report list --domain example.org --since 7d",
+    "report show 3f9c2a71b0de",
     "ban list",
     "ban clear 192.0.2.7",
     "ban clear --all",

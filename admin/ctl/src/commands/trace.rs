@@ -105,7 +105,7 @@ fn detail(event: &TraceEvent) -> String {
         "expanded" => &[("targets", "to {}"), ("owner", " (a list owned by {})")],
         "queued" | "spooled" | "unspooled" => &[("queue_id", "as {}")],
         "delivered" => &[("account", "to the mailbox of {}")],
-        "relayed" => &[("remote", "to {}"), TLS, REPLY],
+        "relayed" => &[("remote", "to {}"), TLS, ("tls_problem", " ({})"), REPLY],
         "deferred" | "bounced" | "expired" => &[
             ("attempt", "attempt {}"),
             ("account", " for the mailbox of {}"),

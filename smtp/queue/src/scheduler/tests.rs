@@ -37,6 +37,7 @@ fn silence(until: Instant) -> Silence {
         reply: "no server answers".to_owned(),
         remote: None,
         used_tls: None,
+        tls_problem: None,
         is_unreached: true,
         is_busy: false,
     };
