@@ -56,7 +56,7 @@ pub(crate) struct SnapshotFile {
     pub(crate) hash: [u8; 32],
     pub(crate) file: Arc<dyn File>,
     /// Its bytes are not those any more that were verified. Clones of it learn that, too.
-    is_spoilt: Arc<AtomicBool>,
+    is_corrupt: Arc<AtomicBool>,
     pub(crate) transfers: Arc<Transfers>,
 }
 
@@ -66,12 +66,12 @@ impl SnapshotFile {
     pub(crate) fn check_again(&self) {
         if let Err(error) = verify_open(&self.path, Arc::clone(&self.file)) {
             tracing::error!(path = self.path, error = %error, "a snapshot is corrupt and will be rebuilt");
-            self.is_spoilt.store(true, Ordering::Release);
+            self.is_corrupt.store(true, Ordering::Release);
         }
     }
 
     pub(crate) fn is_corrupt(&self) -> bool {
-        self.is_spoilt.load(Ordering::Acquire)
+        self.is_corrupt.load(Ordering::Acquire)
     }
 }
 
@@ -218,7 +218,7 @@ fn verify_open(path: &str, file: Arc<dyn File>) -> Result<SnapshotFile, DiskErro
         length: reader.offset,
         hash,
         file,
-        is_spoilt: Arc::default(),
+        is_corrupt: Arc::default(),
         transfers: Arc::default(),
     })
 }

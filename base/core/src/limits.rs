@@ -135,7 +135,7 @@ pub const ISLAND_COPY_TIMEOUT: Duration = Duration::from_secs(1);
 pub const ISLAND_HAND_IN_AFTER: Duration = Duration::from_secs(60);
 /// The longest that a voter waits for its majority before it goes on alone, where the administrator sets nothing longer; and how long one waits that
 /// may have missed what the others did. Reason: a site that had no power is up again by then. Cost: until then mail is held.
-pub const SURVIVOR_PATIENCE_MAX: Duration = Duration::from_secs(5 * 60);
+pub const SURVIVOR_DELAY_MAX: Duration = Duration::from_secs(5 * 60);
 /// Octets of one record of the log: an entry with what consensus adds to it (a membership may be larger than an op).
 pub const LOG_RECORD_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Octets that one write to the log takes together. Reason: an entry that comes meanwhile waits for all of them.
@@ -542,7 +542,7 @@ pub const QUEUE_RETURN_HEADER_BYTES_MAX: u64 = 64 * 1024;
 /// How long the end of data waits for a mailbox group that takes a message into its queue; then it is spooled. Reason: longer than a
 /// change of leader takes. With what comes before and after it the client waits for less than a minute, of the ten that RFC 5321
 /// 4.5.3.2.6 gives.
-pub const QUEUE_GROUP_PATIENCE: Duration = Duration::from_secs(10);
+pub const QUEUE_GROUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a node that goes on without its majority leaves to the others what they may have in their queue, too. Reason: they may be
 /// alive behind a cut, and whatever both sides send arrives twice; most cuts and restarts are over by then.
 pub const QUEUE_TAKEOVER: Duration = Duration::from_secs(15 * 60);
@@ -556,7 +556,7 @@ pub const SPOOL_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 /// Other nodes that are asked to hold a copy of what is spooled.
 pub const SPOOL_COPIES: usize = 2;
 /// How long the end of data waits for those copies. Reason: the client waits, and one copy is enough to take a message.
-pub const SPOOL_COPY_PATIENCE: Duration = Duration::from_secs(5);
+pub const SPOOL_COPY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a group has to be back before a node hands it what another one has spooled. Reason: that one does so at once when it is
 /// alive.
 pub const SPOOL_TAKEOVER: Duration = Duration::from_secs(60);

@@ -119,7 +119,7 @@ impl Default for Intervals {
             collect: Duration::from_secs(3600),
             prune: Duration::from_secs(600),
             relay_attempt: limits::RELAY_ATTEMPT_TIME,
-            alone_if_behind: limits::SURVIVOR_PATIENCE_MAX,
+            alone_if_behind: limits::SURVIVOR_DELAY_MAX,
         }
     }
 }

@@ -124,8 +124,8 @@ pub(super) async fn maintain(inner: Weak<Inner>) {
             if replica.take_scrub_request() {
                 tokio::spawn(group.clone().scrub());
             }
-            let is_spoilt = replica.current_snapshot().is_some_and(|file| file.is_corrupt());
-            if is_spoilt || replica.is_snapshot_due() {
+            let is_corrupt = replica.current_snapshot().is_some_and(|file| file.is_corrupt());
+            if is_corrupt || replica.is_snapshot_due() {
                 group.trigger_snapshot().await;
             }
         }

@@ -9,7 +9,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::limits::{ISLAND_HAND_IN_AFTER, SURVIVOR_PATIENCE_MAX};
+use core_types::limits::{ISLAND_HAND_IN_AFTER, SURVIVOR_DELAY_MAX};
 use core_types::{Batch, DiskError, DiskErrorKind, GroupId, KvRead, NodeId, Slot};
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
@@ -97,7 +97,7 @@ impl Known {
     pub(super) fn quorum_timeout(&mut self, after: Duration, if_behind: Duration) -> Duration {
         self.parted.retain(|begun| begun.elapsed() < FLAPPING);
         let further = self.parted.len().saturating_sub(ISLANDS_AT_ONCE - 1);
-        let longer = (0..further).fold(after, |longer, _| longer.saturating_mul(2).min(SURVIVOR_PATIENCE_MAX));
+        let longer = (0..further).fold(after, |longer, _| longer.saturating_mul(2).min(SURVIVOR_DELAY_MAX));
         let least = if self.behind < LOOKS_BEHIND {
             after
         } else {
@@ -718,7 +718,7 @@ mod tests {
         known.behind = 0;
         let timeout = |known: &mut Known, after| {
             known
-                .quorum_timeout(Duration::from_secs(after), SURVIVOR_PATIENCE_MAX)
+                .quorum_timeout(Duration::from_secs(after), SURVIVOR_DELAY_MAX)
                 .as_secs()
         };
         let mut waits = Vec::new();
@@ -738,7 +738,7 @@ mod tests {
         let mut waits = |behind: u32, after: u64| {
             known.behind = behind;
             known
-                .quorum_timeout(Duration::from_secs(after), SURVIVOR_PATIENCE_MAX)
+                .quorum_timeout(Duration::from_secs(after), SURVIVOR_DELAY_MAX)
                 .as_secs()
         };
         let cases = [(LOOKS_BEHIND, 10), (LOOKS_BEHIND - 1, 10), (0, 10), (u32::MAX, 600)];

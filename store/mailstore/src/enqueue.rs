@@ -12,7 +12,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::limits::{
-    ENTRY_BYTES_MAX, OP_TIME_STEP_MAX, QUEUE_EXPIRY, QUEUE_FIRST_RETRY, QUEUE_GROUP_PATIENCE, RELAY_RECIPIENTS_MAX,
+    ENTRY_BYTES_MAX, OP_TIME_STEP_MAX, QUEUE_EXPIRY, QUEUE_FIRST_RETRY, QUEUE_GROUP_TIMEOUT, RELAY_RECIPIENTS_MAX,
     SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
 };
 use core_types::{AccountId, Address, GroupId, MessageGuid, QueueId, UnixMillis};
@@ -153,7 +153,7 @@ impl MailStore {
             let indexes = waiting.destinations.values().flatten().flat_map(|queued| &queued.of);
             return indexes.map(|index| (*index, Err(error.clone()))).collect();
         }
-        let deadline = Instant::now() + QUEUE_GROUP_PATIENCE;
+        let deadline = Instant::now() + QUEUE_GROUP_TIMEOUT;
         for step in steps(
             self.make_entries(message, from, waiting, self.inner.entropy.bytes()),
             |pending| &pending.entry,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::codec::CodecError;
-use core_types::limits::{SPOOL_COPIES, SPOOL_COPY_PATIENCE};
+use core_types::limits::{SPOOL_COPIES, SPOOL_COPY_TIMEOUT};
 use core_types::{NodeId, QueueId};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -86,7 +86,7 @@ impl MailStore {
         let Ok(bytes) = record.encode() else { return };
         let request = &Request::Keep(bytes);
         let copies = record.holders.iter().map(|node| async move {
-            let copied = timeout(SPOOL_COPY_PATIENCE, async {
+            let copied = timeout(SPOOL_COPY_TIMEOUT, async {
                 let put = self.inner.replicator.put_on(*node, &message.sealed).await;
                 put.map_err(|error| error.to_string())?;
                 self.call_spool(*node, request).await
@@ -149,13 +149,7 @@ impl MailStore {
     }
 
     async fn call_spool(&self, node: NodeId, request: &Request) -> Result<(), String> {
-        let asked = SpoolProtocol::call(
-            self.inner.rpc.as_ref(),
-            node,
-            Class::Store,
-            request,
-            SPOOL_COPY_PATIENCE,
-        );
+        let asked = SpoolProtocol::call(self.inner.rpc.as_ref(), node, Class::Store, request, SPOOL_COPY_TIMEOUT);
         asked.await.map_err(|error| error.to_string())
     }
 }
