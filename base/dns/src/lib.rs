@@ -1,5 +1,6 @@
 //! DNS lookups: the [`Dns`] interface, which a simulation can implement, and the real [`Resolver`].
 
+mod cache;
 mod dnssec;
 mod publish;
 mod resolver;
