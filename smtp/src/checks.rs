@@ -11,15 +11,21 @@ use std::sync::Arc;
 use admin_api::settings::{DMARC_ENFORCE, EXEMPT_NETWORKS, ON};
 use core_types::{Address, UnixMillis};
 use directory::{Networks, TRUSTED_NETWORKS_SETTING};
-use mailauth::{Observer, Policy, Request, Results, Scan, Verifier};
+use mailauth::{Dmarc, Observer, Policy, Request, Results, Scan, Verdict, Verifier, is_within};
 use mailstore::{Ingest, MailStore, StoreError};
 use smtp_proto::{Enhanced, Reply, ReversePath, Role, Transaction};
 
-use crate::Context;
 use crate::from::FromFields;
+use crate::{Context, policy};
 
 /// Bytes of a message that are held back. Cost: this much memory, before the blob writer needs any.
 const HELD_BYTES_MAX: usize = 128 * 1024;
+
+const UNDECIDED: Reply = Reply::new(
+    451,
+    Enhanced(4, 7, 5),
+    "DMARC cannot be checked now: the DNS of the domain in From does not answer",
+);
 
 /// Who checks mail from outside, and who is told the results.
 #[derive(Clone)]
@@ -131,26 +137,39 @@ impl Checking {
         ingest.write(bytes).await
     }
 
-    /// The message has ended. Returns it with the final results in its header, unless they reject it.
+    /// The message has ended. Returns it with the final results in its header, or the reply that refuses it.
+    /// `is_forwarded` says that it would go on to another server.
     pub(crate) async fn finish(
         mut self,
         store: &MailStore,
         mut ingest: Ingest,
-    ) -> (Results, Result<Ingest, StoreError>) {
+        is_forwarded: bool,
+    ) -> Result<(Results, Result<Ingest, StoreError>), Reply> {
         self.scan.finish();
-        let results = match &self.stored {
+        let mut results = match &self.stored {
             Some((results, true)) if self.scan.bodies_match() => results.clone(),
             _ => self.verify(store.clock().now()).await,
         };
+        // Were it accepted, a forger could escape the policy by naming any lame zone below the author's domain.
+        let dmarc = &mut results.dmarc;
+        if self.enforces_dmarc && dmarc.verdict == Verdict::TempError && dmarc.requested != Policy::None {
+            return Err(UNDECIDED);
+        }
+        // From our address, a forgery of our own domain would pass SPF and thus DMARC.
+        if is_forwarded && dmarc.applied == Policy::Quarantine && is_ours(store, dmarc).await? {
+            dmarc.applied = Policy::Reject;
+        }
         if let Some(observer) = &self.checks.observer {
             observer.observe(&results);
         }
+        if let Some(reply) = refusal(&results) {
+            return Err(reply);
+        }
         let ingest = match self.stored.take() {
-            _ if results.dmarc.applied == Policy::Reject => Ok(ingest),
             None => self.release(&mut ingest, &results).await.map(|()| ingest),
             Some((stored, _)) => replace_start(store, ingest, &self.start(&stored), &self.start(&results)).await,
         };
-        (results, ingest)
+        Ok((results, ingest))
     }
 
     async fn verify(&self, now: UnixMillis) -> Results {
@@ -178,17 +197,30 @@ impl Checking {
     }
 }
 
+/// Whether the author's domain may be aligned with a local one.
+async fn is_ours(store: &MailStore, dmarc: &Dmarc) -> Result<bool, Reply> {
+    let domains = store.directory().domains().await;
+    let domains = domains.map_err(|error| policy::lookup_refusal(&error))?;
+    let policy_domain = dmarc.record.as_ref().map_or(&dmarc.header_from, |it| &it.domain);
+    Ok(domains
+        .iter()
+        .any(|row| is_within(&dmarc.header_from, row.domain.as_str()) || is_within(row.domain.as_str(), policy_domain)))
+}
+
 /// The reply to a message that is rejected by its author's DMARC policy.
-pub(crate) fn refusal(results: &Results) -> Option<Reply> {
+fn refusal(results: &Results) -> Option<Reply> {
     let dmarc = &results.dmarc;
     (dmarc.applied == Policy::Reject).then(|| {
-        let text = match &dmarc.record {
+        let mut text = match &dmarc.record {
             Some(record) => format!(
                 "Rejected by the DMARC policy of {}: From must be one address that SPF or DKIM authenticates",
                 record.domain
             ),
             None => "DMARC cannot be checked: From is too long or has too many addresses".to_owned(),
         };
+        if mailauth::is_private(results.client) {
+            text += "; a gateway belongs in the setting checks.exempt_networks";
+        }
         Reply::with_text(550, Enhanced(5, 7, 1), text)
     })
 }

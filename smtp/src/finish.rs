@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use crate::envelope::{Envelope, Named, Purpose};
 use crate::log::{self, MessageLog};
 use crate::message::Message;
-use crate::{Context, checks, policy};
+use crate::{Context, policy};
 
 type Taken = Result<Delivered, StoreError>;
 
@@ -34,10 +34,10 @@ type Taken = Result<Delivered, StoreError>;
 pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Message) -> Vec<Reply> {
     let recipients = message.recipients();
     let began = Instant::now();
-    let (message, authentication) = Box::pin(message.authenticate()).await;
-    if let Some(reply) = authentication.as_ref().and_then(checks::refusal) {
-        return vec![reply];
-    }
+    let (message, authentication) = match Box::pin(message.authenticate()).await {
+        Ok(authenticated) => authenticated,
+        Err(reply) => return vec![reply],
+    };
     let mut from = message.envelope_from();
     from.quarantine = authentication.as_ref().map(|it| it.dmarc.applied) == Some(Policy::Quarantine);
     let envelopes = message.envelopes(&from);

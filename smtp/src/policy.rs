@@ -33,6 +33,8 @@ pub(crate) struct Resolved {
     pub(crate) lists: Vec<List>,
     /// The directory's majority was asked in vain whether the domain is ours.
     pub(crate) is_unconfirmed: bool,
+    /// It is an SRS address with nobody behind it, because the sender is not null. The data will be refused.
+    pub(crate) is_probe: bool,
 }
 
 impl Resolved {
@@ -56,6 +58,8 @@ const MAILBOX_FULL: Reply = Reply::new(452, Enhanced(4, 2, 2), "Mailbox full");
 const NEVER_FITS: Reply = Reply::new(552, Enhanced(5, 2, 2), "Message is larger than the mailbox may be");
 const NOT_YOURS: Reply = Reply::new(553, Enhanced(5, 7, 1), "That is not an address of yours");
 const NO_SENDING: Reply = Reply::new(550, Enhanced(5, 7, 1), "This account may not send mail");
+const ONLY_BOUNCES: Reply = Reply::new(550, Enhanced(5, 7, 1), "This address takes only bounces");
+const ONE_RECIPIENT: Reply = Reply::new(452, Enhanced(4, 5, 3), "Too many recipients");
 const LOG_IN_FIRST: Reply = Reply::new(530, Enhanced(5, 7, 0), "Authentication required");
 
 /// The last reply of a session whose login was revoked (RFC 5321 3.8).
@@ -159,11 +163,26 @@ pub(crate) async fn check_recipient(
 ) -> Result<Resolved, Reply> {
     let user = author.account.filter(|_| context.role == Role::Submission);
     let may_relay = user.is_some() || is_trusted(context, author.peer).await?;
-    // Only reports go to an SRS address. Otherwise whoever has seen one could relay any mail to the sender behind it.
-    if let (ReversePath::Null, ForwardPath::Mailbox(address)) = (author.reverse_path, &recipient.forward_path)
+    // A probe stays alone, so that the refusal of its data costs nobody else a message.
+    if accepted.first().is_some_and(|first| first.is_probe) {
+        return Err(ONE_RECIPIENT);
+    }
+    if let ForwardPath::Mailbox(address) = &recipient.forward_path
         && let Some(found) = look_up_srs(context, address).await?
     {
-        return check_lists(context, author, known(address.clone(), found)?).await;
+        return match author.reverse_path {
+            ReversePath::Null => check_lists(context, author, known(address.clone(), found)?).await,
+            // Servers verify a sender by RCPT, often under an address of their own, and refuse its mail if that fails.
+            ReversePath::Mailbox(_) if accepted.is_empty() && context.role != Role::Submission => Ok(Resolved {
+                address: address.clone(),
+                accounts: Vec::new(),
+                foreign: Vec::new(),
+                lists: Vec::new(),
+                is_unconfirmed: false,
+                is_probe: true,
+            }),
+            ReversePath::Mailbox(_) => Err(ONLY_BOUNCES),
+        };
     }
     let (address, found, is_unconfirmed) = match &recipient.forward_path {
         ForwardPath::Mailbox(address) if may_relay => {
@@ -182,6 +201,7 @@ pub(crate) async fn check_recipient(
             accounts: Vec::new(),
             lists: Vec::new(),
             is_unconfirmed,
+            is_probe: false,
         },
         found => check_lists(context, author, known(address, found)?).await?,
     };
@@ -190,6 +210,15 @@ pub(crate) async fn check_recipient(
         rate::check_recipient(context, account, accepted).await?;
     }
     Ok(resolved)
+}
+
+/// Whether a transaction's data may begin. Only bounces go to an SRS address: otherwise whoever has seen one could relay
+/// any mail to the sender behind it.
+pub(crate) async fn check_data(context: &Context, recipients: &[Resolved], size: u64) -> Verdict {
+    if recipients.iter().any(|recipient| recipient.is_probe) {
+        return Verdict::Refused(ONLY_BOUNCES);
+    }
+    check_room(context, size).await
 }
 
 /// Who gets a bounce of mail that we forwarded; `None` unless the address is a valid SRS address of ours.
@@ -248,6 +277,7 @@ fn known(address: Address, found: Recipient) -> Result<Resolved, Reply> {
             foreign,
             lists,
             is_unconfirmed: false,
+            is_probe: false,
         }),
         Recipient::TooMany => Err(TOO_FAR),
         Recipient::Unknown => Err(NO_SUCH_USER),

@@ -256,7 +256,8 @@ impl Session {
                 self.verdict(verdict, todo);
             }
             Action::CheckRoom { size } => {
-                let verdict = match (policy::check_room(&self.context, size).await, &self.login) {
+                let verdict = policy::check_data(&self.context, &self.recipients, size).await;
+                let verdict = match (verdict, &self.login) {
                     (Verdict::Accepted, Some(login)) => {
                         rate::count(&self.context, &login.account, &self.recipients).await
                     }

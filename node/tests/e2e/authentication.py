@@ -5,6 +5,7 @@ import itertools
 import json
 import re
 import shutil
+import signal
 import smtplib
 import time
 
@@ -159,6 +160,28 @@ def silent_dns_does_not_stop_mail(world):
     assert time.monotonic() - begin < 20
 
 
+def a_dead_resolver_delays_only_the_first_messages(world):
+    def seconds():
+        ident, begin = next(world.idents), time.monotonic()
+        results = world.receive(ident, letter(ident, f"ann@{ident}.test"), f"ann@{ident}.test")
+        assert "spf=temperror" in results, results
+        return time.monotonic() - begin
+
+    def is_logged(text):
+        return text in (world.site.dir / "node-1.log").read_text()
+
+    world.dns.child.send_signal(signal.SIGSTOP)
+    try:
+        wait_for("the outage", lambda: seconds() and is_logged("DNS does not answer"), 60)
+        times = [seconds() for _ in range(5)]
+        print(f"        {min(times):.2f} s for a message during the outage", flush=True)
+        assert max(times) < 5, times
+    finally:
+        world.dns.child.send_signal(signal.SIGCONT)
+    wait_for("the end of the outage", lambda: is_logged("DNS responds again"), 30, 0.5)
+    assert_rejected(world, letter("forged", f"ann@{PARTNER}"))
+
+
 def forwarded_mail_is_rewritten_and_not_signed(world):
     world.send("ann@modern.test", f"away@{DOMAIN}", letter("forwarded", world.site.user(1)))
     text = world.arrived("old", "forwarded")
@@ -170,6 +193,9 @@ def forwarded_mail_is_rewritten_and_not_signed(world):
     with contextlib.closing(world.site.smtp(1)) as client:
         client.mail("")
         assert client.rcpt(sender.replace("=ann@", "=bob@"))[0] == 550
+        client.rset()
+        client.mail("double-bounce@old.test")
+        assert client.rcpt(sender)[0] == 250 and client.docmd("DATA")[0] == 550
 
 
 def a_large_message_needs_little_memory(world):
@@ -205,6 +231,7 @@ def main():
                 we_verify_what_they_sign,
                 policies_are_applied_and_traced,
                 silent_dns_does_not_stop_mail,
+                a_dead_resolver_delays_only_the_first_messages,
                 forwarded_mail_is_rewritten_and_not_signed,
                 a_large_message_needs_little_memory,
             ):

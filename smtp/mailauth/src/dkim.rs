@@ -69,8 +69,8 @@ pub(crate) async fn verify(
     if !signature.h.iter().any(|name| name.eq_ignore_ascii_case("from")) {
         return Err((Verdict::PermError, "From is not signed"));
     }
-    // RFC 6376 8.2: anyone could append to the body.
-    if signature.l != 0 {
+    // RFC 6376 8.2: anyone could append to the body, so `l=` passes only if it covers all of it.
+    if signature.l != 0 && !message.body_matches(signature.cb, &signature.bh) {
         return Err((Verdict::Policy, "only a part of the body is signed"));
     }
     if signature.x != 0 && signature.x < now.0 / 1000 {

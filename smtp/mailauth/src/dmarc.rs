@@ -86,7 +86,7 @@ pub(crate) async fn evaluate(
     if result.is_spf_aligned || result.is_dkim_aligned {
         result.verdict = Verdict::Pass;
     } else if is_uncertain {
-        result.verdict = Verdict::TempError;
+        (result.verdict, result.requested) = (Verdict::TempError, requested);
     } else if result.record.is_some() {
         (result.verdict, result.requested) = (Verdict::Fail, requested);
     }
@@ -140,8 +140,8 @@ impl Walk {
         for (name, texts) in names.into_iter().zip(join_all(lookups).await) {
             let Ok(texts) = texts else {
                 // Hardly a top-level domain has a record, and trouble there must not suspend all policies below it.
-                walk.is_incomplete = name.contains('.');
-                break;
+                walk.is_incomplete |= name.contains('.');
+                continue;
             };
             if let Some(record) = select_record(&texts) {
                 let is_boundary = record.psd != Psd::Default;

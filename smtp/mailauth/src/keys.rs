@@ -3,6 +3,7 @@
 //! A domain's first keys sign at once. Later ones are *pending* until DNS shows them, then *active*. The keys that
 //! they replace are *retired*: they no longer sign, and stay published for mail that is still on its way.
 
+mod cache;
 mod pair;
 
 use std::sync::Arc;
@@ -34,6 +35,9 @@ const RETIRED_MAX: usize = 8;
 const LOOKUP_TIME: Duration = Duration::from_secs(5);
 /// The feature level of records.
 const LEVEL: u32 = 2;
+
+/// Private keys with their selectors.
+pub(crate) type SigningKeys = Arc<[(String, DkimKey)]>;
 
 /// Makes, rotates and lists keys.
 pub struct Keyring {
@@ -227,16 +231,14 @@ impl Keys {
 }
 
 /// The active keys of a domain with their selectors.
-pub(crate) async fn signing_keys(
-    directory: &Directory,
-    domain: &Domain,
-) -> Result<Option<Vec<(String, DkimKey)>>, KeyError> {
+pub(crate) async fn signing_keys(directory: &Directory, domain: &Domain) -> Result<Option<SigningKeys>, KeyError> {
     let corrupt = || {
         let advice = format!("they are corrupt; replace them with `everpost dkim rotate {domain}`");
         KeyError::Unusable(domain.clone(), advice)
     };
     let active = load(directory, domain).await?.value.active;
-    active.map(|pair| pair.signing_keys().ok_or_else(corrupt)).transpose()
+    let parsed = active.map(|pair| cache::signing_keys(domain, pair).ok_or_else(corrupt));
+    parsed.transpose()
 }
 
 async fn load(directory: &Directory, domain: &Domain) -> Result<Typed<Keys>, RecordError> {

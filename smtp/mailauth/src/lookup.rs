@@ -111,7 +111,8 @@ pub(crate) fn is_name(name: &str) -> bool {
 }
 
 /// Whether a name is `domain` or below it. Both are in lower case.
-pub(crate) fn is_within(name: &str, domain: &str) -> bool {
+#[must_use]
+pub fn is_within(name: &str, domain: &str) -> bool {
     let rest = name.strip_suffix(domain);
     rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }

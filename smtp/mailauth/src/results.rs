@@ -90,7 +90,8 @@ pub struct Dmarc {
     pub is_spf_aligned: bool,
     /// DKIM passed for an aligned domain.
     pub is_dkim_aligned: bool,
-    /// What the domain asks for this message: `None` unless DMARC failed.
+    /// What the domain asks for this message: `None` unless DMARC failed, or may have failed for all that
+    /// the domain's DNS tells now (`TempError`).
     pub requested: Policy,
     /// What is done with it. This is less than `requested` if enforcement is off.
     pub applied: Policy,

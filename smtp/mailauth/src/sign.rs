@@ -3,7 +3,7 @@
 use admin_api::settings::{DKIM_SIGN, OFF};
 use core_types::{Domain, UnixMillis};
 use directory::Directory;
-use mail_auth::common::crypto::{DkimKey, SigningKey};
+use mail_auth::common::crypto::SigningKey;
 use mail_auth::dkim::{Canonicalization, Signature};
 
 use crate::scan::{HEADER_BYTES_MAX, Header};
@@ -31,8 +31,7 @@ const REPEATS_MAX: usize = 8;
 /// The keys that sign one message.
 pub struct Signer {
     domain: Domain,
-    /// With their selectors.
-    keys: Vec<(String, DkimKey)>,
+    keys: keys::SigningKeys,
 }
 
 impl Signer {
@@ -85,7 +84,7 @@ impl Signer {
         let mut signed = Vec::new();
         Canonicalization::Relaxed.canonicalize_headers(header.select(&names).into_iter(), &mut signed);
         let mut fields = Vec::new();
-        for (selector, key) in &self.keys {
+        for (selector, key) in self.keys.iter() {
             let mut signature = Signature {
                 v: 1,
                 a: key.algorithm(),

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "only tests use it")]
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
@@ -15,6 +16,7 @@ use hickory_proto::rr::rdata::{MX, PTR, TXT};
 pub struct FakeDns {
     records: Mutex<Vec<(String, RData)>>,
     asked: Mutex<Vec<String>>,
+    is_silent: AtomicBool,
 }
 
 impl FakeDns {
@@ -43,6 +45,11 @@ impl FakeDns {
         self.records.lock().unwrap().retain(|(owner, _)| owner != name);
     }
 
+    /// Makes it answer no question at all, or answer again.
+    pub fn set_silent(&self, is_silent: bool) {
+        self.is_silent.store(is_silent, Ordering::Relaxed);
+    }
+
     /// The names that were looked up.
     pub fn asked(&self) -> Vec<String> {
         self.asked.lock().unwrap().clone()
@@ -61,7 +68,7 @@ impl Dns for FakeDns {
 
     async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
         self.asked.lock().unwrap().push(name.to_owned());
-        if name.split('.').any(|label| label == "silent") {
+        if self.is_silent.load(Ordering::Relaxed) || name.split('.').any(|label| label == "silent") {
             std::future::pending::<()>().await;
         }
         if name.split('.').any(|label| label == "broken") {

@@ -10,13 +10,15 @@ use core_types::{Address, Domain, UnixMillis};
 use dns::Dns;
 use futures_util::future::join5;
 
-use crate::lookup::Lookups;
-use crate::{Results, Scan, Verdict, arc, dkim, dmarc, spf};
+use crate::outage::WatchedDns;
+use crate::{Policy, Results, Scan, Verdict, arc, dkim, dmarc, spf};
 
 /// How long SPF, DKIM, ARC and the lookup of the DMARC policy may each wait for DNS.
 const CHECK_TIME: Duration = Duration::from_secs(10);
 /// The same for iprev. Reverse zones are often lame, and no policy depends on the result.
 const IPREV_TIME: Duration = Duration::from_secs(3);
+/// The same for iprev of a private address. Only a nearby server can know its name, and others often drop the question.
+const PRIVATE_IPREV_TIME: Duration = Duration::from_millis(100);
 /// The same for DMARC alignment, which follows the other checks.
 const ALIGNMENT_TIME: Duration = Duration::from_secs(5);
 
@@ -58,15 +60,32 @@ pub struct Authors {
 }
 
 /// The [`Verifier`] that asks DNS.
-pub struct DnsVerifier(pub Arc<dyn Dns>);
+pub struct DnsVerifier(Arc<WatchedDns>);
 
 #[async_trait]
 impl Verifier for DnsVerifier {
     async fn verify(&self, request: Request<'_>) -> Results {
-        let within = |time| Lookups::within(self.0.as_ref(), time);
+        self.0.watch(self.check(request)).await
+    }
+}
+
+impl DnsVerifier {
+    /// A verifier that asks this resolver, and stops waiting for it while it answers nothing.
+    #[must_use]
+    pub fn new(dns: Arc<dyn Dns>) -> Self {
+        Self(WatchedDns::new(dns))
+    }
+
+    async fn check(&self, request: Request<'_>) -> Results {
+        let within = |time| self.0.within(time);
         let (client, header) = (request.client.to_canonical(), request.message.header());
+        let iprev_time = if is_private(client) {
+            PRIVATE_IPREV_TIME
+        } else {
+            IPREV_TIME
+        };
         let (names, spf, dkim, arc, policies) = join5(
-            within(IPREV_TIME).confirmed_names(client),
+            within(iprev_time).confirmed_names(client),
             spf::check(within(CHECK_TIME), client, request.hello, request.sender),
             dkim::check(within(CHECK_TIME), &request, header.as_ref()),
             arc::check(within(CHECK_TIME), &request, header.as_ref()),
@@ -74,7 +93,11 @@ impl Verifier for DnsVerifier {
         )
         .await;
         let mut dmarc = dmarc::evaluate(within(ALIGNMENT_TIME), request.authors, policies, &spf, &dkim).await;
-        if request.enforce {
+        // A policy may be in the cache when the keys are not. That is not the author's fault.
+        if dmarc.verdict == Verdict::TempError && self.0.is_down() {
+            dmarc.requested = Policy::None;
+        }
+        if request.enforce && dmarc.verdict == Verdict::Fail {
             dmarc.applied = dmarc.requested;
         }
         Results {
@@ -87,5 +110,14 @@ impl Verifier for DnsVerifier {
             arc,
             dmarc,
         }
+    }
+}
+
+/// Whether a client is on this machine or in a private network, and so probably passes on the mail of others.
+#[must_use]
+pub fn is_private(client: IpAddr) -> bool {
+    match client.to_canonical() {
+        IpAddr::V4(client) => client.is_loopback() || client.is_private() || client.is_link_local(),
+        IpAddr::V6(client) => client.is_loopback() || client.is_unique_local() || client.is_unicast_link_local(),
     }
 }

@@ -73,7 +73,7 @@ impl Rig {
 
     fn setup(&self, role: Role) -> Setup<'_> {
         let checks = Some(Checks {
-            verifier: Arc::new(DnsVerifier(self.dns.clone())),
+            verifier: Arc::new(DnsVerifier::new(self.dns.clone())),
             observer: Some(self.seen.clone()),
         });
         Setup {
@@ -212,6 +212,73 @@ async fn dns_that_never_answers_does_not_stop_mail() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_lame_zone_below_the_author_defers_and_does_not_evade_the_policy() {
+    let rig = Rig::new().await;
+    let send = async |sender: &str, author: &str| {
+        let text = format!("From: {author}\r\n\r\nx");
+        rig.client().await.message(sender, USER, &text).await[..3].to_owned()
+    };
+    assert_eq!(send("x@broken.bank.test", "boss@bank.test").await, "451");
+    assert_eq!(send("x@other.test", "boss@broken.bank.test").await, "451");
+    assert_eq!(send("x@broken.other.test", "boss@broken.other.test").await, "250");
+    rig.set("dmarc.enforce", "off").await;
+    assert_eq!(send("x@broken.bank.test", "boss@bank.test").await, "250");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quarantined_forgery_of_our_own_domain_is_not_forwarded() {
+    let rig = Rig::new().await;
+    rig.dns.add("_dmarc.example.test TXT v=DMARC1; p=quarantine");
+    for (author, recipient, code) in [
+        ("boss@example.test", "away@example.test", "550"),
+        ("boss@sub.example.test", "away@example.test", "550"),
+        ("boss@example.test", USER[0], "250"),
+        ("boss@shop.test", "away@example.test", "250"),
+    ] {
+        let text = format!("From: {author}\r\n\r\nx");
+        let reply = rig.client().await.message("ann@good.test", &[recipient], &text).await;
+        assert!(reply.starts_with(code), "{author} to {recipient}: {reply}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_outage_of_the_resolver_shortens_the_wait_for_it() {
+    let rig = Rig::new().await;
+    let mut client = rig.client().await;
+    // The reply's code and the seconds that it took. Then the probe has time to end.
+    let mut send = async |author: &str| {
+        let (began, text) = (tokio::time::Instant::now(), format!("From: {author}\r\n\r\nx"));
+        let reply = client.message(author, USER, &text).await;
+        let result = format!("{} {}", &reply[..3], began.elapsed().as_secs());
+        tokio::time::sleep(Duration::from_secs(16)).await;
+        result
+    };
+    assert_eq!(send("a@silent.test").await, "250 10");
+    assert_eq!(send("a@silent.test").await, "250 10");
+    rig.dns.set_silent(true);
+    assert_eq!(send("a@bank.test").await, "250 10");
+    assert_eq!(send("a@bank.test").await, "250 0");
+    assert_eq!(send("a@bank.test").await, "250 0");
+    assert!(rig.last().await.contains("dmarc=temperror"));
+    rig.dns.set_silent(false);
+    tokio::time::sleep(Duration::from_secs(16)).await;
+    assert_eq!(send("a@bank.test").await, "550 0");
+    assert_eq!(send("a@silent.test").await, "250 10");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_private_client_does_not_wait_for_its_name_and_is_told_of_exempt_networks() {
+    let rig = Rig::new().await;
+    rig.dns.add("1.0.0.10.in-addr.arpa PTR gateway.silent.test");
+    let mut setup = rig.setup(Role::Relay);
+    setup.peer = "10.0.0.1:1234";
+    let (mut client, text) = (setup.greeted().await, "From: boss@bank.test\r\n\r\nx");
+    let reply = tokio::time::timeout(Duration::from_secs(1), client.message("a@bank.test", USER, text));
+    assert!(reply.await.unwrap().contains("checks.exempt_networks"));
+    assert!(!rig.send(text).await.contains("checks.exempt_networks"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_end_of_a_large_message_decides_its_results() {
     let rig = Rig::with_keys().await;
     let text = format!(
@@ -292,7 +359,16 @@ async fn forwarded_mail_gets_a_sender_that_takes_only_bounces() {
             (&format!("RCPT TO:<{}>", address.replace("=ann@", "=bob@")), "550 5.1.1"),
             ("RSET", "250"),
             ("MAIL FROM:<eve@other.test>", "250"),
-            (&format!("RCPT TO:<{address}>"), "550 5.1.1"),
+            (&format!("RCPT TO:<{}>", address.replace("=ann@", "=bob@")), "550 5.1.1"),
+            // Sender verification ends here.
+            (&format!("RCPT TO:<{address}>"), "250"),
+            ("RCPT TO:<user1@example.test>", "452 4.5.3"),
+            ("DATA", "550 5.7.1"),
+            ("RSET", "250"),
+            ("MAIL FROM:<eve@other.test>", "250"),
+            ("RCPT TO:<user1@example.test>", "250"),
+            (&format!("RCPT TO:<{address}>"), "550 5.7.1"),
+            ("DATA", "354"),
         ])
         .await;
 }

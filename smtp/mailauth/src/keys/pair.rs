@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 const RSA_BITS: usize = 2048;
 
 /// The keys are in base64. It has no `Debug`, so that they cannot reach a log.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Pair {
     /// The end of both selectors. It is random, so that no selector is used twice.

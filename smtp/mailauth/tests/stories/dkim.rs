@@ -66,7 +66,6 @@ async fn weak_signatures_and_wrong_keys_do_not_pass() {
     let in_subdomain = signature("a.test", |it| it.i = "@x.a.test".to_owned());
     assert_eq!(outcome(&in_subdomain, &record).await.0, Verdict::Pass);
     for (field, record, reason) in [
-        (&signature("a.test", |it| it.l = 1), &record, "part of the body"),
         (&field_of("rsa-sha1", 128), &record, "SHA-1"),
         (&good.replace("v=1;", "v=1; x=5;"), &record, "expired"),
         (&good.replace("d=a.test", "d=a.test(x)"), &record, "malformed"),
@@ -84,6 +83,15 @@ async fn weak_signatures_and_wrong_keys_do_not_pass() {
         let (verdict, said) = outcome(field, record).await;
         assert!(verdict != Verdict::Pass && said.contains(reason), "{reason}: {said}");
     }
+}
+
+#[tokio::test]
+async fn a_signature_with_a_length_passes_only_if_nothing_was_appended() {
+    let (field, record) = (signature("a.test", |it| it.l = 1), key_record("a.test"));
+    assert!(field.contains("l=11"), "{field}");
+    assert_eq!(outcome(&field, &record).await.0, Verdict::Pass);
+    let appended = check(&format!("{field}{MESSAGE}more\r\n"), &record).await;
+    assert_eq!(appended.dkim[0].verdict, Verdict::Policy);
 }
 
 #[tokio::test]

@@ -67,6 +67,6 @@ impl Mail<'_> {
             enforce: true,
             now: UnixMillis(1_700_000_000_000),
         };
-        DnsVerifier(dns.clone()).verify(request).await
+        DnsVerifier::new(dns.clone()).verify(request).await
     }
 }

@@ -1,0 +1,31 @@
+//! Parsed private keys, so that a message does not pay for decoding and validating an RSA key.
+//!
+//! The directory is still read for each message, and an entry counts only for the stored keys that it was made from. So
+//! the cache is never stale, and all nodes of a process can share it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use core_types::Domain;
+
+use super::SigningKeys;
+use super::pair::Pair;
+
+/// Domains whose keys are kept. Cost: about 6 KiB each.
+const DOMAINS_MAX: usize = 1024;
+
+static PARSED: Mutex<BTreeMap<Domain, (Pair, SigningKeys)>> = Mutex::new(BTreeMap::new());
+
+/// The keys of a domain's active pair; `None` if they are corrupt.
+pub(super) fn signing_keys(domain: &Domain, pair: Pair) -> Option<SigningKeys> {
+    let mut parsed = PARSED.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, keys)) = parsed.get(domain).filter(|(known, _)| *known == pair) {
+        return Some(Arc::clone(keys));
+    }
+    let keys = SigningKeys::from(pair.signing_keys()?);
+    if parsed.len() >= DOMAINS_MAX {
+        parsed.pop_first();
+    }
+    parsed.insert(domain.clone(), (pair, Arc::clone(&keys)));
+    Some(keys)
+}
