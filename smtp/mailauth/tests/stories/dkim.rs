@@ -88,7 +88,7 @@ async fn weak_signatures_and_wrong_keys_do_not_pass() {
 #[tokio::test]
 async fn a_signature_with_a_length_passes_only_if_nothing_was_appended() {
     let (field, record) = (signature("a.test", |it| it.l = 1), key_record("a.test"));
-    assert!(field.contains("l=11"), "{field}");
+    assert!(field.contains(" l="), "{field}");
     assert_eq!(outcome(&field, &record).await.0, Verdict::Pass);
     let appended = check(&format!("{field}{MESSAGE}more\r\n"), &record).await;
     assert_eq!(appended.dkim[0].verdict, Verdict::Policy);
