@@ -150,7 +150,7 @@ async fn make_nodes(layout: &Layout, plan: &Plan, children: &mut process::Childr
             let token = client.send(endpoints::ADD_NODE, &new).await?;
             commands::node_join(&config, &token.token).await?;
         }
-        children.start(layout.dir(), node)?;
+        children.start(layout.dir(), node, None)?;
         ready::answers(layout, node, children).await?;
         output::note(&format!("node {node}: started (pid {})", children.pid(node)));
     }
@@ -224,8 +224,8 @@ async fn start_existing(
         if process::runs(dir, entry) {
             continue;
         }
-        layout::add_https(dir, entry)?;
-        children.start(dir, entry.id)?;
+        let https = layout::missing_https(dir, entry);
+        children.start(dir, entry.id, https)?;
         entry.pid = children.pid(entry.id);
         output::note(&format!("node {}: started (pid {})", entry.id, entry.pid));
         summary.save(dir)?;
@@ -251,9 +251,9 @@ async fn start_one(dir: &Path, node: u64) -> Result<(), Failure> {
             format!("node {node} is already running (pid {})", entry.pid),
         ));
     }
-    layout::add_https(dir, entry)?;
+    let https = layout::missing_https(dir, entry);
     let mut children = process::Children::default();
-    children.start(dir, node)?;
+    children.start(dir, node, https)?;
     entry.pid = children.pid(node);
     let pid = entry.pid;
     summary.save(dir)?;

@@ -38,7 +38,7 @@ pub(crate) struct NodeEntry {
     pub(crate) imaps: String,
     pub(crate) pop3: String,
     pub(crate) pop3s: String,
-    /// Empty in a quickstart of an earlier version, until [`add_https`].
+    /// Empty if the node has no such listener: see [`missing_https`].
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) https: String,
     pub(crate) metrics: String,
@@ -381,26 +381,26 @@ impl Layout {
     }
 }
 
-/// Gives a stopped node of an earlier version's quickstart its HTTPS listener, if the port is free.
-pub(crate) fn add_https(dir: &Path, entry: &mut NodeEntry) -> Result<(), Failure> {
-    let (true, Ok(mut address)) = (entry.https.is_empty(), entry.imap.parse::<SocketAddr>()) else {
-        return Ok(());
-    };
-    address.set_port(address.port().saturating_add(HTTPS_PORT - 143));
-    let path = config_path(dir, entry.id);
-    let text = fs::read_to_string(&path).map_err(|error| at(&path, &error))?;
-    // The text is edited, so that the user's changes and comments stay.
-    let edited = text.replacen("[listen]\n", &format!("[listen]\nhttps = \"{address}\"\n"), 1);
-    let https = |text: &str| toml::from_str::<Config>(text).ok()?.listen.https.first().copied();
-    if let Some(address) = https(&text) {
-        entry.https = address.to_string();
-    } else if https(&edited).is_some() && TcpListener::bind(address).is_ok() {
-        let temporary = path.with_extension("new");
-        write_private(&temporary, edited.as_bytes())?;
-        fs::rename(&temporary, &path).map_err(|error| at(&path, &error))?;
-        entry.https = address.to_string();
+/// Updates a stopped node's `https`, and returns it if the configuration file does not have the key.
+///
+/// The file is then of an earlier version, which would refuse the key after a rollback, so it is never written.
+pub(crate) fn missing_https(dir: &Path, entry: &mut NodeEntry) -> Option<SocketAddr> {
+    let previous = std::mem::take(&mut entry.https);
+    // The node reports a file that cannot be read.
+    let text = fs::read_to_string(config_path(dir, entry.id)).ok()?;
+    let (table, config): (toml::Table, Config) = (toml::from_str(&text).ok()?, toml::from_str(&text).ok()?);
+    if table.get("listen")?.get("https").is_some() || !config.roles.contains(&Role::Front) {
+        entry.https = config.listen.https.first()?.to_string();
+        return None;
     }
-    Ok(())
+    let mut address: SocketAddr = entry.imap.parse().ok()?;
+    address.set_port(address.port().checked_add(HTTPS_PORT - 143)?);
+    // A node that was just killed may still hold its port.
+    if previous != address.to_string() {
+        TcpListener::bind(address).ok()?;
+    }
+    entry.https = address.to_string();
+    Some(address)
 }
 
 pub(crate) fn config_path(dir: &Path, node: u64) -> PathBuf {

@@ -24,7 +24,7 @@ from pathlib import Path
 
 PASSWORD = "secret"
 DOMAIN = "example.test"
-SERVICES = (24, 25, 80, 110, 143, 190, 443, 465, 587, 993, 995)
+SERVICES = (24, 25, 80, 110, 143, 190, 443, 444, 465, 587, 993, 995)
 # Below the range that the kernel gives to outgoing connections, and apart from the default of `quickstart`.
 BASES = [base + shift for base in (9000, 13000, 17000, 21000, 25000) for shift in (0, 200)]
 

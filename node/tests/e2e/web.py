@@ -72,13 +72,21 @@ def the_policy_follows_the_setting(site):
 def an_older_quickstart_gets_https(site):
     site.everpost("quickstart", "stop")
     config, summary = site.dir / "node-1.toml", site.dir / "quickstart.json"
-    config.write_text("# mine\n" + re.sub(r"(?m)^https = .*\n", "", config.read_text()))
+    text = re.sub(r"(?m)^https = .*\n", "", config.read_text())
+    config.write_text(text)
     older = json.loads(summary.read_text())
     del older["nodes"][0]["https"]
     summary.write_text(json.dumps(older))
     site.restart_all()
     assert b"<clientConfig" in fetch(site, "/mail/config-v1.1.xml")
-    assert config.read_text().startswith("# mine\n")
+    site.kill(1)
+    site.restart(1)
+    assert b"<clientConfig" in fetch(site, "/mail/config-v1.1.xml")
+    assert config.read_text() == text, "an older version would refuse the key after a rollback"
+    site.kill(1)
+    config.write_text(text.replace("[listen]\n", "[listen]\nhttps = []\n"))
+    site.restart(1)
+    assert "https" not in site.node(1) and not listens("127.0.0.1", site.base + 1444)
 
 
 class Proxied(Cluster):
