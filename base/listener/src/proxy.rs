@@ -57,7 +57,7 @@ impl<L: Listener, F: Fn(IpAddr) -> bool + Send + 'static> Listener for ProxyList
 
 async fn identify(mut stream: BoxStream, proxy: SocketAddr) -> Option<(BoxStream, SocketAddr)> {
     let reason = match tokio::time::timeout(HEADER_TIMEOUT, read_header(&mut stream)).await {
-        Ok(Ok(client)) => return Some((stream, client.unwrap_or(proxy))),
+        Ok(Ok(client)) => return Some((stream, peer(client, proxy))),
         Ok(Err(HeaderError::Closed(error))) => {
             // A health check that only connects.
             tracing::debug!(%proxy, %error, "connection closed before its PROXY header");
@@ -69,6 +69,13 @@ async fn identify(mut stream: BoxStream, proxy: SocketAddr) -> Option<(BoxStream
     let advice = "make the proxy send version 2, or remove it from listen.proxies";
     tracing::warn!(%proxy, reason, advice, "connection refused: no valid PROXY header");
     None
+}
+
+/// A client on another machine's loopback must not have the rights of this machine's.
+fn peer(client: Option<SocketAddr>, proxy: SocketAddr) -> SocketAddr {
+    let is_loopback = |address: &SocketAddr| address.ip().to_canonical().is_loopback();
+    let client = client.filter(|client| !is_loopback(client) || is_loopback(&proxy));
+    client.unwrap_or(proxy)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -174,6 +181,17 @@ mod tests {
             let read = read_header(&mut rest).await.unwrap();
             assert_eq!(read.map(|address| address.to_string()).as_deref(), client);
             assert_eq!(rest, b"EHLO");
+        }
+    }
+
+    #[tokio::test]
+    async fn the_loopback_of_another_machine_is_not_ours() {
+        for (proxy, expected) in [("10.0.0.5:9", "10.0.0.5:9"), ("127.0.0.2:9", "127.0.0.1:256")] {
+            let (mut client, server) = duplex(1024);
+            let header = header(PROXY, TCP_IPV4, &[127, 0, 0, 1, 10, 0, 0, 1, 1, 0, 0, 25]);
+            client.write_all(&header).await.unwrap();
+            let (_, peer) = identify(Box::new(server), proxy.parse().unwrap()).await.unwrap();
+            assert_eq!(peer.to_string(), expected);
         }
     }
 
