@@ -62,10 +62,15 @@ class Forwarder(socketserver.ThreadingTCPServer):
 
 
 class AcmeCluster(Cluster):
+    ca_name = "ca.test"
+    listeners = (("imaps", 993), ("https", 444), ("http", 81))
+
+    def resolver(self):
+        return f"127.0.0.1:{self.dns_port}"
+
     def configure(self, extra=""):
         number = super().configure(extra)
-        ports = {"imaps": 993, "https": 444, "http": 81}
-        services = {name: f"{self.host(number)}:{self.base + 1000 + port}" for name, port in ports.items()}
+        services = {name: f"{self.host(number)}:{self.base + 1000 + port}" for name, port in self.listeners}
         listen = "".join(f'{name} = "{address}"\n' for name, address in services.items())
         text = self.config(number).read_text().replace("[listen]\n", f"[listen]\n{listen}")
         self.config(number).write_text(text.replace("[relay]\n", f'[relay]\nca = "{self.authority.certificate}"\n'))
@@ -88,7 +93,7 @@ class AcmeCluster(Cluster):
 
     def start_pebble(self, lifetime):
         """Each start has a new root certificate, and knows no account."""
-        certificate, key = self.authority.issue("ca.test")
+        certificate, key = self.authority.issue(self.ca_name)
         settings = {
             "listenAddress": f"{PEBBLE}:{self.base + 55}",
             "managementListenAddress": f"{PEBBLE}:{self.base + 56}",
@@ -101,7 +106,7 @@ class AcmeCluster(Cluster):
         config = self.outside / "pebble.json"
         config.write_text(json.dumps({"pebble": settings}))
         environment = ["env", "PEBBLE_VA_NOSLEEP=1", "PEBBLE_AUTHZREUSE=0"]
-        command = [*environment, need("pebble"), "-config", config, "-dnsserver", f"127.0.0.1:{self.dns_port}"]
+        command = [*environment, need("pebble"), "-config", config, "-dnsserver", self.resolver()]
         self.pebble = self.servers.enter_context(Program(command, self.dir / "pebble.log"))
         wait_for("Pebble", lambda: all(listens(PEBBLE, self.base + port) for port in (55, 56)), 30)
         context = ssl.create_default_context(cafile=self.authority.certificate)
@@ -160,13 +165,39 @@ class AcmeCluster(Cluster):
         """The one certificate that all listeners of all nodes serve for a name."""
 
         def same():
-            found = {self.served(number, service, name) for number in NODES for service in ("smtp", "imaps", "https")}
+            services = [service for service in ("smtp", "imaps", "https") if service in self.node(1)]
+            found = {self.served(number, service, name) for number in NODES for service in services}
             return len(found) == 1 and other_than not in found and found.pop()
 
         return wait_for(f"all nodes to serve {name}", same, 30, 0.5)
 
     def warnings(self, number):
         return [check["message"] for check in self.status(number)["checks"] if check["code"] == "ACME_FAILING"]
+
+
+class ServingCluster(AcmeCluster):
+    """It has no web listeners, and serves its zone. Pebble and the nodes resolve through the last node."""
+
+    ca_name = f"ca.{DOMAIN}"
+    listeners = (("imaps", 993), ("dns", 53))
+
+    def resolver(self):
+        return f"{self.host(NODES[-1])}:{self.base + 1053}"
+
+    def start_serving(self):
+        self.authority = Authority(self.outside / "ca")
+        self.node_environment = {"EVERPOST_RELAY__DNS": self.resolver()}
+        self.start_pebble(lifetime=90 * 24 * 3600)
+        for _ in NODES:
+            self.add_node()
+        self.everpost("domain", "add", DOMAIN)
+        self.everpost("domain", "record", "add", DOMAIN, "ca", "A", PEBBLE)
+        self.wait_clean()
+        wait_for("the zone", lambda: PEBBLE in self.dig(self.ca_name, "A"), 30, 0.5)
+
+    def dig(self, name, kind):
+        host, port = self.address(NODES[-1], "dns")
+        return run_program(need("dig"), "-r", "+short", "+nosplit", f"@{host}", "-p", port, name, kind).decode().lower()
 
 
 def key_hash(certificate):
@@ -220,6 +251,8 @@ def unverified():
 
 
 def a_name_without_dns_holds_up_no_other(cluster):
+    assert {name for name, _ in cluster.wanted("CNAME")} == {AUTOCONFIG, *OTHERS}
+    assert f"_mta-sts.{DOMAIN}" in dict(cluster.wanted("TXT"))
     cluster.everpost("setting", "clear", "acme.skip_names")
     error = cluster.wait_state(AUTOCONFIG, "failing")["error"]
     assert AUTOCONFIG in error, error
@@ -263,6 +296,16 @@ def a_dns_challenge_is_among_the_domains_records(cluster):
     assert not challenge()
 
 
+def a_served_zone_needs_no_port_80(cluster):
+    cluster.everpost("cert", "enable", "--directory", f"https://{cluster.ca_name}:{cluster.base + 55}/dir")
+    cluster.wait_state(MAIL, "valid")
+    record = f"3 1 1 {key_hash(cluster.wait_served(MAIL))}"
+    wait_for("the TLSA record", lambda: record in cluster.dig(f"_25._tcp.{MAIL}", "TLSA"), 30, 0.5)
+    wait_for("the challenge to go", lambda: not cluster.dig(f"_acme-challenge.{MAIL}", "TXT"), 30, 0.5)
+    assert list(cluster.listed()) == [MAIL], "without HTTPS, the web names need no certificate"
+    assert not cluster.wanted("CNAME") and f"_mta-sts.{DOMAIN}" not in dict(cluster.wanted("TXT"))
+
+
 def main():
     run = Run(__doc__)
     run.parse()
@@ -276,6 +319,10 @@ def main():
                 a_key_changes_only_behind_its_tlsa_record,
                 a_dns_challenge_is_among_the_domains_records,
             )
+            run_steps(run, [(step.__name__.replace("_", " "), step, cluster) for step in steps])
+    with run.site(ServingCluster) as cluster:
+        if cluster:
+            steps = (ServingCluster.start_serving, a_served_zone_needs_no_port_80)
             run_steps(run, [(step.__name__.replace("_", " "), step, cluster) for step in steps])
     run.finish()
 

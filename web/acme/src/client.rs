@@ -48,10 +48,14 @@ impl Client {
         wait_while(&mut placed, OrderStatus::Pending).await?;
         if placed.state().status == OrderStatus::Invalid {
             let problem = why_invalid(&mut placed).await?;
-            return Err(match is_published {
-                true => problem,
-                false => failed(format!("{}; {NOT_PUBLISHED}", describe(problem))),
-            });
+            let hint = if !is_published {
+                NOT_PUBLISHED
+            } else if order.plan.lacks_http && !order.plan.uses_dns {
+                LACKS_HTTP
+            } else {
+                return Err(problem);
+            };
+            return Err(failed(format!("{}; {hint}", describe(problem))));
         }
         if placed.state().status == OrderStatus::Ready {
             let key = KeyPair::from_pem(&order.key.pem).map_err(failed)?;
@@ -277,6 +281,7 @@ impl HttpClient for Http {
 
 const NO_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 const NOT_PUBLISHED: &str = "the TXT record did not appear: let the cluster serve or update this zone, or use http-01";
+const LACKS_HTTP: &str = "not every node has `listen.http`, and the authority may try any address of the name";
 /// How long a TXT record may take to appear.
 const DNS_TIMEOUT: Duration = Duration::from_secs(120);
 const DNS_PAUSE: Duration = Duration::from_secs(5);

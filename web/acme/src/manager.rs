@@ -43,6 +43,8 @@ pub struct Front {
     pub has_files: bool,
     /// Whether the node can answer HTTP-01.
     pub has_http: bool,
+    /// Whether it serves the web documents, whose host names then need certificates.
+    pub has_https: bool,
 }
 
 /// See the module.
@@ -206,6 +208,7 @@ impl Manager {
         Ok(Report {
             is_front: true,
             has_http: front.has_http,
+            has_https: front.has_https,
             keys,
         })
     }

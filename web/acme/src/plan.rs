@@ -6,7 +6,7 @@ use admin_api::certificates::{ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME
 use core_types::Domain;
 use directory::{Directory, RecordError};
 
-use crate::records;
+use crate::records::{self, Report};
 
 /// The settings of ACME while it is on.
 pub(crate) struct Plan {
@@ -15,6 +15,8 @@ pub(crate) struct Plan {
     pub(crate) contact: Option<String>,
     /// DNS-01, or else HTTP-01.
     pub(crate) uses_dns: bool,
+    /// Whether a node serves clients and cannot answer HTTP-01.
+    pub(crate) lacks_http: bool,
     /// The most important first.
     pub(crate) names: Vec<String>,
     /// Those of them that MX records may point to.
@@ -34,7 +36,10 @@ impl Plan {
         let hosts = directory.host_names().await?.into_iter().flat_map(|hosts| hosts.mx);
         let mx: Vec<String> = hosts.map(|host| host.to_string()).filter(is_wanted).collect();
         let mut names = [mx.clone(), list(setting(ACME_EXTRA_NAMES.name).await?)].concat();
-        for row in directory.domains().await? {
+        let reports = records::reports(directory).await?;
+        let may_serve_https = |report: &Option<Report>| report.as_ref().is_none_or(|report| report.has_https);
+        let has_https = reports.iter().any(may_serve_https);
+        for row in directory.domains().await?.into_iter().filter(|_| has_https) {
             let labels = ["mta-sts", "autoconfig", "autodiscover"];
             names.extend(labels.map(|label| format!("{label}.{}", row.domain)));
         }
@@ -42,16 +47,16 @@ impl Plan {
         names.retain(|name| is_wanted(name) && Domain::parse(name).is_ok() && seen.insert(name.clone()));
         let uses_dns = match setting(ACME_CHALLENGE.name).await? {
             Some(challenge) => challenge == "dns-01",
-            None => {
-                let reports = records::reports(directory).await?;
-                !reports.iter().flatten().any(|report| report.has_http)
-            }
+            None => !reports.iter().flatten().any(|report| report.has_http),
         };
+        let mut fronts = reports.iter().flatten().filter(|report| report.is_front);
+        let lacks_http = fronts.any(|report| !report.has_http);
         let contact = setting(ACME_CONTACT.name).await?;
         Ok(Some(Self {
             url,
             contact,
             uses_dns,
+            lacks_http,
             names,
             mx,
         }))

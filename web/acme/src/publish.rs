@@ -24,6 +24,9 @@ pub async fn http_response(directory: &Directory, token: &str) -> Result<Option<
     if let Some(response) = response(pending(directory).await?) {
         return Ok(Some(response));
     }
+    if !Plan::is_on(directory).await? {
+        return Ok(None);
+    }
     // The authority can be faster than replication.
     directory.confirm().await?;
     Ok(response(pending(directory).await?))
@@ -115,6 +118,7 @@ mod tests {
             Some(Report {
                 is_front: true,
                 has_http: false,
+                has_https: false,
                 keys: key.map(|key| ("mx".to_owned(), key.to_owned())).into_iter().collect(),
             })
         };

@@ -76,6 +76,7 @@ impl RecordType for Account {
 pub(crate) struct Report {
     pub(crate) is_front: bool,
     pub(crate) has_http: bool,
+    pub(crate) has_https: bool,
     /// The hash of its key for each MX name for which it serves an ACME certificate.
     pub(crate) keys: BTreeMap<String, String>,
 }

@@ -190,7 +190,7 @@ impl Report<'_> {
         let mut text = match (self.severity(HealthCode::CertificateEnds), certificate.self_signed) {
             (Some(Health::Error), _) => format!("expired on {date}"),
             (Some(_), _) => format!("expires soon, on {date}"),
-            (None, true) => "self-signed, so mail clients show a warning; set [tls] in the configuration".to_owned(),
+            (None, true) => "self-signed, so mail clients show a warning; see `everpost cert`, or set [tls]".to_owned(),
             (None, false) => format!("valid until {date}"),
         };
         if self.severity(HealthCode::CertificateUnusable).is_some() {

@@ -126,6 +126,7 @@ impl Site {
                 tls: Arc::clone(&tls),
                 has_files: files.is_some(),
                 has_http: true,
+                has_https: true,
             }),
             health: Arc::clone(&health),
         });
