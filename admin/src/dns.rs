@@ -44,8 +44,15 @@ pub trait DomainDns: Send + Sync {
     /// Sets which part of the domain the cluster serves.
     async fn set_sub_zone(&self, domain: &Domain, request: api::SubZone) -> Result<(), AdminError>;
 
-    /// Tests and sets the server that gets updates by RFC 2136, or ends the updates.
-    async fn set_update_server(&self, domain: &Domain, request: Option<api::UpdateServer>) -> Result<(), AdminError>;
+    /// Tests and sets the server that gets updates by RFC 2136.
+    async fn set_update_server(
+        &self,
+        domain: &Domain,
+        request: api::UpdateServer,
+    ) -> Result<api::UpdatePlan, AdminError>;
+
+    /// Ends those updates.
+    async fn stop_updates(&self, domain: &Domain) -> Result<(), AdminError>;
 }
 
 fn dns(context: &Context) -> Result<Arc<dyn DomainDns>, AdminError> {
@@ -113,16 +120,13 @@ pub(crate) async fn set_update_server(
     State(context): State<Context>,
     Path(domain): Path<String>,
     Body(request): Body<api::UpdateServer>,
-) -> Answer<()> {
+) -> Answer<api::UpdatePlan> {
     dns(&context)?
-        .set_update_server(&parse_domain(&domain)?, Some(request))
+        .set_update_server(&parse_domain(&domain)?, request)
         .await
         .map(Json)
 }
 
 pub(crate) async fn stop_updates(State(context): State<Context>, Path(domain): Path<String>) -> Answer<()> {
-    dns(&context)?
-        .set_update_server(&parse_domain(&domain)?, None)
-        .await
-        .map(Json)
+    dns(&context)?.stop_updates(&parse_domain(&domain)?).await.map(Json)
 }

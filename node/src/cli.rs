@@ -33,6 +33,7 @@ pub fn main() -> ExitCode {
     runtime.shutdown_background();
     match result {
         Ok(()) => ExitCode::SUCCESS,
+        Err(failure) if failure.message.is_empty() => ExitCode::from(failure.exit as u8),
         Err(failure) => {
             if json {
                 let (exit, message) = (failure.exit, &failure.message);

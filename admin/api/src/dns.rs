@@ -40,6 +40,9 @@ pub struct DnsCheck {
     pub ok: bool,
     /// One for each name and type, and for each kind of TXT record.
     pub findings: Vec<DnsFinding>,
+    /// Why the domain cannot work on the Internet, whatever DNS says.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 /// The comparison of wanted records with DNS.
@@ -140,6 +143,18 @@ pub struct UpdateServer {
     pub zone: Option<String>,
     /// The TSIG key, as `tsig-keygen` writes it or as `ALGORITHM:NAME:SECRET`. No response has it.
     pub key: String,
+    /// Only test the key and list the changes.
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// What the first update changes on an [`UpdateServer`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpdatePlan {
+    /// The records that the server loses.
+    pub delete: Vec<DnsRecord>,
+    /// The records that it gets.
+    pub add: Vec<DnsRecord>,
 }
 
 impl fmt::Debug for UpdateServer {

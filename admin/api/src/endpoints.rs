@@ -58,8 +58,8 @@ endpoints! {
     ADD_OWN_RECORD = Post "/v1/domains/{domain}/dns/records", str, dns::OwnRecord => dns::OwnRecord;
     /// Remove some; returns them (`domain record remove`).
     REMOVE_OWN_RECORDS = Post "/v1/domains/{domain}/dns/records/remove", str, dns::RecordRemoval => Vec<dns::OwnRecord>;
-    /// Test and set the server that gets updates by RFC 2136 (`domain nsupdate`).
-    SET_UPDATE_SERVER = Put "/v1/domains/{domain}/dns/updates", str, dns::UpdateServer => ();
+    /// Test and set the server that gets updates by RFC 2136; returns the first changes (`domain nsupdate`).
+    SET_UPDATE_SERVER = Put "/v1/domains/{domain}/dns/updates", str, dns::UpdateServer => dns::UpdatePlan;
     /// End those updates (`domain nsupdate --stop`).
     STOP_UPDATES = Delete "/v1/domains/{domain}/dns/updates", str, () => ();
 

@@ -123,7 +123,7 @@ pub const DNS_CHECK: Definition = Definition {
     name: "dns.check",
     scope: Scope::Cluster,
     value: ValueType::Switch,
-    default: Unset::Means("on"),
+    default: Unset::InitiallyOn,
     secret: false,
     help: "Whether each domain's records are compared with DNS every day.",
     guide: "guides/dns.md#checking-the-records",
@@ -403,9 +403,9 @@ impl fmt::Display for Unset {
             Self::Number(number) => write!(f, "{number}"),
             Self::Means(text) => f.write_str(text),
             Self::Initial(number) => write!(f, "{number} in a new cluster; this setting cannot be cleared"),
-            Self::InitiallyOn => {
-                f.write_str("on in a new cluster, off in one that is older than the setting; it cannot be cleared")
-            }
+            Self::InitiallyOn => f.write_str(
+                "on in a new cluster, off in one created by a version without this setting; it cannot be cleared",
+            ),
         }
     }
 }

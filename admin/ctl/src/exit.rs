@@ -61,7 +61,7 @@ impl Exit {
 pub struct Failure {
     /// The exit code.
     pub exit: Exit,
-    /// A sentence for people.
+    /// A sentence for people. Empty if the command's output already says it.
     pub message: String,
 }
 

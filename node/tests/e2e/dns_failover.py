@@ -221,7 +221,9 @@ class Story:
                         responses.append(client.recv(2000))
         full = sum(len(response) > len(query) for response in responses)
         assert 50 <= full <= 300 and any(response[2] & 2 for response in responses), (full, len(responses))
+        assert not any(response[3] & 15 for response in responses), "garbage was answered"
         assert addresses(dig(server, HOST, "A", "+tcp"))
+        assert not any("hickory_server" in log.read_text() for log in self.site.dir.glob("node-*.log"))
 
     def start_postfix(self):
         relay = {"mynetworks": "127.0.0.0/8", "smtpd_relay_restrictions": "permit_mynetworks, reject"}

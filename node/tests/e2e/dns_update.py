@@ -37,7 +37,7 @@ class Story:
         self.key.write_bytes(run_program(need("tsig-keygen"), "everpost"))
         (here / "dynamic.zone").write_text(f"{HEAD}ns A {SERVER}\noffice A 198.18.0.3\n")
         old = '@ MX 10 old.dynamic.test.\n@ TXT "token=1"\n_dmarc TXT "v=DMARC1; p=reject"\n'
-        (here / "domain.zone").write_text(HEAD + old)
+        (here / "domain.zone").write_text(HEAD + old + "mail CNAME old.dynamic.test.\n")
         zone = 'zone "{}" {{ type primary; file "{}"; update-policy {{ grant everpost zonesub ANY; }}; }};\n'
         zones = zone.format("dynamic.test", "dynamic.zone") + zone.format(DOMAIN, "domain.zone")
         start_bind(self.stack, here, SERVER, f'include "{self.key}";\n{zones}', DOMAIN)
@@ -91,13 +91,21 @@ class Story:
         code, _, error = self.nsupdate(self.key, "--zone", "test")
         assert code == 1 and "NOTAUTH" in error, error
 
+    def plan_changes_nothing(self):
+        for options, expected in ((["--dry-run"], 0), ([], 2)):
+            code, _, plan = self.nsupdate(self.key, *options)
+            assert code == expected and f"delete {DOMAIN} MX 10 old.dynamic.test." in plan, (code, plan)
+            assert f"add    {DOMAIN} MX 10 {HOST}." in plan and "token=1" not in plan, plan
+        assert "RFC 2136" not in self.site.everpost("domain", "dns", DOMAIN)
+        assert dig(SERVER, DOMAIN, "MX", "+short") == "10 old.dynamic.test.\n"
+
     def follows(self, *hosts):
         begin, expected = time.monotonic(), {f"198.18.0.{host}" for host in hosts}
         wait_for(f"the addresses {expected}", lambda: addresses(dig(SERVER, HOST, "A")) == expected, BOUND, 0.5)
         print(f"        after {time.monotonic() - begin:.1f} s (bound {BOUND})", flush=True)
 
     def records_are_sent(self):
-        assert self.nsupdate(self.key)[0] == 0
+        assert self.nsupdate(self.key, "--yes")[0] == 0
         self.follows(1, 2, 3)
         wait_for("a clean check", lambda: self.check() == (0, {}), 30, 1)
         assert "token=1" in dig(SERVER, DOMAIN, "TXT") and "p=reject" in dig(SERVER, f"_dmarc.{DOMAIN}", "TXT")
@@ -110,8 +118,11 @@ class Story:
         wait_for("the deletion", lambda: "NXDOMAIN" in dig(SERVER, f"note.{DOMAIN}", "TXT"), 20, 0.5)
 
     def survivor_takes_over(self):
+        script = f"server {SERVER}\nadd {HOST} 1 AAAA 2001:db8::9\nsend\n"
+        run_program(need("nsupdate"), "-k", self.key, input=script.encode())
         self.site.kill(1, 2)
         self.follows(3)
+        assert dig(SERVER, HOST, "AAAA", "+short") == ""
         assert "ip4:198.18.0.1 " in dig(SERVER, DOMAIN, "TXT")
 
     def changed_address_enters(self):
@@ -136,6 +147,7 @@ def main():
                 story.zone_file_loads,
                 story.check_finds_the_differences,
                 story.wrong_keys_are_refused,
+                story.plan_changes_nothing,
                 story.records_are_sent,
                 story.removed_record_is_deleted,
                 story.survivor_takes_over,

@@ -134,8 +134,14 @@ impl View {
     }
 
     /// The addresses of one name: the best of those that `belongs` selects, so never none if there is any. Metered ones
-    /// are a last resort.
+    /// are a last resort. The last IPv4 address stays too: without one, senders that lack IPv6 bounce their mail.
     pub(crate) fn best(&self, belongs: impl Fn(&Address) -> bool) -> BTreeSet<IpAddr> {
+        let mut best = self.first_rank(&belongs);
+        best.extend(self.first_rank(|one| belongs(one) && one.endpoint.address.is_ipv4()));
+        best
+    }
+
+    fn first_rank(&self, belongs: impl Fn(&Address) -> bool) -> BTreeSet<IpAddr> {
         let rank = |one: &Address| (one.state, one.state == State::Open && one.endpoint.is_metered);
         let all: Vec<&Address> = self.addresses.iter().filter(|one| belongs(one)).collect();
         let best = all.iter().map(|one| rank(one)).min();
@@ -153,9 +159,15 @@ impl View {
         self.addresses.iter().map(|one| one.endpoint.address).collect()
     }
 
-    /// Whether the Internet can reach any address that takes mail.
+    /// Whether the Internet can reach any address that takes mail. An interface's IPv6 address does not count: behind
+    /// NAT it would hide that the IPv4 address is unknown.
     pub(crate) fn is_public(&self) -> bool {
-        self.mail().into_iter().any(is_public)
+        let mut inbound = self
+            .addresses
+            .iter()
+            .filter(|one| one.takes_mail)
+            .map(|one| &one.endpoint);
+        inbound.any(|one| is_public(one.address) && (one.address.is_ipv4() || one.is_configured))
     }
 }
 
@@ -181,6 +193,7 @@ mod tests {
                 "192.0.2.1 2001:db8::1 192.0.2.2",
             ),
             (Some("192.0.2.1"), Some(""), "192.0.2.1"),
+            (Some("2001:db8::1"), None, "192.0.2.1 2001:db8::1"),
             (None, Some("192.0.2.2"), "192.0.2.2"),
             (None, Some(""), "192.0.2.2"),
             (Some(""), Some(""), "192.0.2.1 2001:db8::1 192.0.2.2"),

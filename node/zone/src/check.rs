@@ -67,8 +67,42 @@ impl Checker<'_> {
         }
         let deadline = Instant::now() + TIMEOUT;
         let findings: Vec<_> = groups.values().map(|group| self.finding(group, deadline)).collect();
-        let findings: Vec<_> = stream::iter(findings).buffered(CONCURRENCY).collect().await;
+        let mut findings: Vec<_> = stream::iter(findings).buffered(CONCURRENCY).collect().await;
+        let hosts = self.wanted.iter().filter(|entry| entry.role == Role::Address);
+        let hosts: BTreeSet<String> = hosts.map(|entry| plain(&entry.name)).collect();
+        for host in hosts {
+            let tlsa = format!("_25._tcp.{host}");
+            findings.push(self.leftover(host, RecordType::AAAA, deadline).await);
+            findings.push(self.leftover(tlsa, RecordType::TLSA, deadline).await);
+        }
         findings.into_iter().flatten().collect()
+    }
+
+    /// A record of an MX host that the cluster does not ask for, such as one of the previous server.
+    async fn leftover(&self, name: String, kind: RecordType, deadline: Instant) -> Option<DnsFinding> {
+        if self
+            .wanted
+            .iter()
+            .any(|one| one.kind() == kind && plain(&one.name) == name)
+        {
+            return None;
+        }
+        let mut found = timeout_at(deadline, self.lookup(&name, kind)).await.ok()?.ok()?;
+        let ours = self.view.all();
+        found.retain(|record| record.ip_addr().is_none_or(|address| !ours.contains(&address)));
+        let why = match kind {
+            RecordType::TLSA => "Unless it matches your certificate, senders that use DANE hold mail back: remove it.",
+            _ => "It is not an address of this cluster, so mail over IPv6 goes elsewhere: remove it.",
+        };
+        (!found.is_empty()).then(|| DnsFinding {
+            name,
+            kind: kind.to_string(),
+            state: FindingState::Wrong,
+            required: kind == RecordType::AAAA && self.view.is_public(),
+            found: found.iter().map(text).collect(),
+            wanted: Vec::new(),
+            why: why.to_owned(),
+        })
     }
 
     async fn finding(&self, group: &[&Entry], deadline: Instant) -> Option<DnsFinding> {

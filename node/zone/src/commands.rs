@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::Domain;
-use directory::{RecordError, RecordType as Stored, Typed};
+use directory::{RecordError, RecordType as Stored, Typed, is_reserved_name};
 use hickory_proto::dnssec::PublicKey;
 use hickory_proto::rr::{Name, RecordType};
 use state::records::Scope;
@@ -17,7 +17,7 @@ use crate::authority::Key;
 use crate::plan::{LONG_TTL, TTL, plan};
 use crate::record::{Entry, Role, parse_data, parse_name, parse_owner, parse_type, plain, stored_value, unquote};
 use crate::stored::{LocalDomain, OwnRecords, Snapshot, ZoneSettings};
-use crate::tsig::{Session, UpdateServer};
+use crate::tsig::UpdateServer;
 use crate::{Zones, update, workers};
 
 /// The size of all records that the administrator added to one domain, as JSON. With the generated ones they fit into
@@ -51,7 +51,8 @@ impl DomainDns for Zones {
         let ok = findings
             .iter()
             .all(|one| !one.required && one.state != FindingState::Unknown);
-        Ok(api::DnsCheck { ok, findings })
+        let notes = notes(domain.as_str(), &view);
+        Ok(api::DnsCheck { ok, findings, notes })
     }
 
     async fn delegation(&self, domain: &Domain) -> Result<api::Delegation, AdminError> {
@@ -60,6 +61,7 @@ impl DomainDns for Zones {
             let text = "no node serves DNS, so a DS record would break the domain: add `dns = 53` to [listen]";
             return Err(AdminError::new(Kind::NotAllowed, text));
         }
+        update::check_addresses(domain, &view).map_err(|why| AdminError::new(Kind::NotAllowed, why))?;
         if local(&snapshot, domain)?.settings.key.is_none() {
             workers::ensure_key(self, domain).await?;
             (snapshot, _) = self.current(domain).await?;
@@ -122,32 +124,33 @@ impl DomainDns for Zones {
         Ok(self.directory().save(&Scope::Domain(domain.clone()), stored).await?)
     }
 
-    async fn set_update_server(&self, domain: &Domain, request: Option<api::UpdateServer>) -> Result<(), AdminError> {
-        let mut update = None;
-        if let Some(request) = request {
-            let (name, (_, view)) = (self.name_of(domain).await?, self.current(domain).await?);
-            let zone = parse_name(request.zone.as_deref().map_or(domain.as_str(), trim)).map_err(usage)?;
-            if !zone.zone_of(&name) && !name.zone_of(&zone) {
-                return Err(usage(format!("the zone {} has no records of {domain}", plain(&zone))));
-            }
-            let server = UpdateServer::parse(&request.server, plain(&zone), &request.key).map_err(usage)?;
-            update::check_addresses(domain, &view).map_err(|why| AdminError::new(Kind::NotAllowed, why))?;
-            // An empty update tests the key and the zone, and changes nothing.
-            let test = async {
-                Session::open(self, &server, &mut Vec::new())
-                    .await?
-                    .update(Vec::new())
-                    .await
-            };
-            if let Err(why) = test.await {
-                let text = format!("cannot update {} at {}: {why}", server.zone, server.host);
-                return Err(AdminError::new(Kind::Failed, text));
-            }
-            update = Some(server);
+    async fn set_update_server(
+        &self,
+        domain: &Domain,
+        request: api::UpdateServer,
+    ) -> Result<api::UpdatePlan, AdminError> {
+        let (snapshot, view) = self.current(domain).await?;
+        let local = local(&snapshot, domain)?;
+        let zone = parse_name(request.zone.as_deref().map_or(domain.as_str(), trim)).map_err(usage)?;
+        if !zone.zone_of(&local.name) && !local.name.zone_of(&zone) {
+            return Err(usage(format!("the zone {} has no records of {domain}", plain(&zone))));
         }
-        let (_, mut stored) = self.load::<ZoneSettings>(domain).await?;
-        stored.value.update = update;
-        Ok(self.directory().save(&Scope::Domain(domain.clone()), stored).await?)
+        let server = UpdateServer::parse(&request.server, plain(&zone), &request.key).map_err(usage)?;
+        update::check_addresses(domain, &view).map_err(|why| AdminError::new(Kind::NotAllowed, why))?;
+        let entries = plan(&snapshot, &view).remove(domain).unwrap_or_default();
+        let preview = update::preview(self, &server, (domain, local), &entries).await;
+        let changes = preview.map_err(|why| {
+            let text = format!("cannot update {} at {}: {why}", server.zone, server.host);
+            AdminError::new(Kind::Failed, text)
+        })?;
+        if !request.dry_run {
+            self.save_update_server(domain, Some(server)).await?;
+        }
+        Ok(changes)
+    }
+
+    async fn stop_updates(&self, domain: &Domain) -> Result<(), AdminError> {
+        self.save_update_server(domain, None).await
     }
 }
 
@@ -180,6 +183,12 @@ impl Zones {
         }
     }
 
+    async fn save_update_server(&self, domain: &Domain, server: Option<UpdateServer>) -> Result<(), AdminError> {
+        let (_, mut stored) = self.load::<ZoneSettings>(domain).await?;
+        stored.value.update = server;
+        Ok(self.directory().save(&Scope::Domain(domain.clone()), stored).await?)
+    }
+
     /// Loads a domain's record in order to change it.
     async fn load<T: Stored>(&self, domain: &Domain) -> Result<(Name, Typed<T>), AdminError> {
         self.directory().confirm().await?;
@@ -202,17 +211,40 @@ fn to_publish(snapshot: &Snapshot, view: &View, domain: &Domain) -> Result<Vec<E
     Ok(entries)
 }
 
+/// Why the records of a domain cannot work on the Internet as they are.
+fn notes(domain: &str, view: &View) -> Vec<String> {
+    let mut notes = Vec::new();
+    if is_reserved_name(domain) {
+        notes.push(format!(
+            "{domain} is a name for tests or private networks. It cannot be in the public DNS, and local mail works \
+             without these records. To get mail from the Internet, add a domain that you own: `everpost domain add`."
+        ));
+    }
+    if !view.is_public() {
+        notes.push(
+            "The cluster knows no public IPv4 address of its own, so do not publish these records yet. \
+             Behind a router, set `listen.public` on each node to the router's public address."
+                .to_owned(),
+        );
+    }
+    notes
+}
+
 fn zone_file(local: &LocalDomain, view: &View, entries: &[Entry], serial: u32) -> String {
     let (name, origin) = (&local.name, local.name.to_ascii());
     let mut text = format!(
         "; The DNS records of {0}. Test them with `everpost domain check {0}`.\n",
         plain(name)
     );
+    let notes = notes(&plain(name), view);
     if let Some(server) = &local.settings.update {
         text += &format!("; The cluster sends them to {} by RFC 2136.\n", server.host);
+    } else if notes.is_empty() && !view.ports.contains_key("dns") {
+        text += "; Enter them where the domain's DNS is managed, which is usually the registrar's web site.\n";
+        text += "; Each has a name, a TTL in seconds, IN, a type and a value. Enter MX last: it moves the mail here.\n";
     }
-    if !view.is_public() {
-        text += "; The cluster knows no public address of its own. Behind NAT, set `listen.public` on each node.\n";
+    for note in notes {
+        text += &format!(";\n; {}\n", note.replace(". ", ".\n; "));
     }
     text += &format!("$ORIGIN {origin}\n$TTL {TTL}\n\n");
     let server = entries
@@ -384,6 +416,16 @@ mod tests {
             Kind::NoSuchObject
         );
         assert_eq!(records.len(), 1);
+    }
+
+    #[test]
+    fn records_that_cannot_work_on_the_internet_say_why() {
+        assert_eq!(notes("office.org", &view("192.0.2.1")), [""; 0]);
+        let both = notes("example.test", &view("127.0.0.1"));
+        assert!(
+            both[0].contains("for tests") && both[1].contains("listen.public"),
+            "{both:?}"
+        );
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use config::{Config, Role, Uplink};
 use relay::is_public;
+use tokio::time::Instant;
 
 use crate::addresses::{Endpoint, NodeAddresses};
 
@@ -17,6 +18,8 @@ pub(crate) struct Findings {
     pub(crate) observed: BTreeMap<String, IpAddr>,
     /// The last addresses of each of [`names`].
     pub(crate) resolved: BTreeMap<String, BTreeSet<IpAddr>>,
+    /// When those were last looked up.
+    pub(crate) resolved_at: Option<Instant>,
 }
 
 /// The host names in the configuration that stand for a public address.
@@ -34,8 +37,8 @@ pub(crate) fn names(config: &Config) -> BTreeSet<String> {
 
 pub(crate) fn addresses(config: &Config, findings: &Findings) -> NodeAddresses {
     let mut ports = BTreeMap::new();
-    let mail = config.listen.mail().filter(|_| config.has_role(Role::Front));
-    let mut listeners: Vec<_> = mail
+    let clients = config.listen.clients().filter(|_| config.has_role(Role::Front));
+    let mut listeners: Vec<_> = clients
         .chain(config.listen.dns.iter().map(|address| ("dns", *address)))
         .collect();
     listeners.sort_by_key(|(_, address)| address.ip().is_loopback());
@@ -168,6 +171,7 @@ mod tests {
             interfaces: Vec::from_iter(testing::addresses(interfaces)),
             observed: BTreeMap::from([("dsl".to_owned(), [192, 0, 2, 7].into())]),
             resolved: BTreeMap::from([("dyn.example".to_owned(), testing::addresses("192.0.2.8"))]),
+            resolved_at: None,
         };
         let endpoints = addresses(&config(listen), &findings).endpoints.into_iter();
         endpoints

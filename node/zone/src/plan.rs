@@ -47,7 +47,7 @@ pub(crate) fn plan(snapshot: &Snapshot, view: &View) -> Plan {
         let mut records = Records::default();
         records.mail(domain, names, view);
         records.policies(domain, snapshot, &spf);
-        records.features(local);
+        records.features(local, view);
         records.clients(domain, names, view);
         if view.ports.contains_key("dns") {
             records.delegation(local, &home.unwrap_or(local).apex(), view);
@@ -169,8 +169,12 @@ impl Records {
         text(Role::TlsRpt, &format!("_smtp._tls.{domain}"), &value, purpose);
     }
 
-    fn features(&mut self, local: &LocalDomain) {
+    fn features(&mut self, local: &LocalDomain, view: &View) {
         for record in &local.features {
+            // Senders would keep the policy that they have cached (RFC 8461 3.3), if the new one cannot be fetched.
+            if record.name.starts_with("_mta-sts.") && !view.ports.contains_key("https") {
+                continue;
+            }
             self.add(Role::Feature, &record.name, record.kind, &record.value, &record.purpose);
         }
     }
@@ -186,7 +190,7 @@ impl Records {
             ("autodiscover", "Autodiscover: lets Outlook find its settings."),
         ] {
             let name = format!("{label}.{domain}");
-            if name != host.as_str() {
+            if name != host.as_str() && view.ports.contains_key("https") {
                 self.add(Role::Alias, &name, RecordType::CNAME, &format!("{host}."), purpose);
             }
         }

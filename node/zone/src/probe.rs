@@ -33,6 +33,8 @@ const INTERVAL: Duration = Duration::from_secs(8);
 pub(crate) const TIMEOUT: Duration = Duration::from_millis(2500);
 /// For resolving a name of the configuration.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Between two lookups of those names, while only `everpost domain dns` needs the result.
+const IDLE_RESOLVE_INTERVAL: Duration = Duration::from_secs(3600);
 /// Good rounds in a row after which an address returns.
 const ROUNDS_TO_RETURN: u8 = 2;
 /// Nodes of other sites that probe an address, and servers that an uplink is tried against before it counts as down.
@@ -168,6 +170,11 @@ async fn discover(zones: &Zones, snapshot: &Snapshot, paths: &[PathStatus], find
         }
     }
     let is_following = zones.is_following(snapshot);
+    let is_due = is_following
+        || !snapshot.is_check_off
+        || findings
+            .resolved_at
+            .is_none_or(|at| at.elapsed() >= IDLE_RESOLVE_INTERVAL);
     let mut lookups = Vec::new();
     for name in discovery::names(config) {
         // Until DNS answers, the address is the one from before the start.
@@ -179,7 +186,8 @@ async fn discover(zones: &Zones, snapshot: &Snapshot, paths: &[PathStatus], find
         let stored = stored.filter(|endpoint| endpoint.resolved_from.as_ref() == Some(&name));
         let stored = stored.map(|endpoint| endpoint.address).collect();
         findings.resolved.entry(name.clone()).or_insert(stored);
-        if is_following || !is_reserved_name(&name) {
+        if is_due && (is_following || !is_reserved_name(&name)) {
+            findings.resolved_at = Some(Instant::now());
             lookups.push(async move { (timeout(RESOLVE_TIMEOUT, zones.dns.addresses(&name)).await, name) });
         }
     }

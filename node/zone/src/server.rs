@@ -1,4 +1,5 @@
-//! The `dns` listeners. UDP is served by hickory-server. TCP uses our own listener, which limits connections.
+//! The `dns` listeners. hickory-server decodes and encodes datagrams, but its own loops are not used: they log every
+//! query, answer malformed ones past the rate limit, and accept any number of connections.
 //!
 //! A wildcard address stands for one socket per interface address. An answer must come from the address that was asked,
 //! and on a machine with two ISPs a wildcard socket would send it from that of the default route.
@@ -9,19 +10,18 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use async_trait::async_trait;
 use cluster::StartError;
-use hickory_proto::op::{DEFAULT_MAX_PAYLOAD_LEN, Edns, Header, HeaderCounts, Message, MessageType, Metadata};
-use hickory_proto::op::{OpCode, ResponseCode};
+use hickory_proto::op::{DEFAULT_MAX_PAYLOAD_LEN, Edns, Message, MessageType, Metadata, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
-use hickory_server::net::runtime::Time;
-use hickory_server::server::{Request, RequestHandler, ResponseHandler, ResponseInfo, Server};
+use hickory_proto::serialize::binary::BinEncoder;
+use hickory_server::net::xfer::Protocol;
+use hickory_server::server::Request;
 use hickory_server::zone_handler::MessageResponseBuilder;
 use listener::{BoxStream, Connection, Limiter, Listening, PlainLogin, serve_listener};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Zones;
 use crate::authority::Catalog;
@@ -33,6 +33,10 @@ const CONNECTIONS_MAX: usize = 256;
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 16;
 /// For one query and its answer over TCP, including the idle time before it (RFC 7766 6.2.3).
 const TCP_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this a TCP connection is closed, so that a few clients cannot keep them all.
+const TCP_LIFETIME: Duration = Duration::from_secs(60);
+/// The longest query over UDP. The rest of a longer one is cut off.
+const DATAGRAM_BYTES_MAX: usize = 4096;
 /// Between two scans for new interface addresses, such as the floating one.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -117,10 +121,9 @@ impl Sockets {
 async fn listen(address: SocketAddr, responder: Responder, limiter: Limiter) -> io::Result<JoinSet<()>> {
     let cluster = Arc::clone(&responder.zones.cluster);
     let (udp, tcp) = (UdpSocket::bind(address).await?, cluster.network.listen(address).await?);
-    let (mut tasks, mut server) = (JoinSet::new(), Server::new(responder.clone()));
-    server.register_socket(udp);
+    let (mut tasks, for_udp) = (JoinSet::new(), responder.clone());
     tasks.spawn(async move {
-        if let Err(error) = server.block_until_done().await {
+        if let Err(error) = for_udp.serve_udp(udp).await {
             tracing::warn!(%address, %error, "a DNS socket failed; reopening it");
         }
     });
@@ -154,7 +157,8 @@ impl Responder {
     }
 
     async fn serve_tcp(self, mut connection: Connection) {
-        loop {
+        let opened = Instant::now();
+        while opened.elapsed() < TCP_LIFETIME {
             let exchange = async {
                 let response = self.respond(&read_frame(&mut connection.stream).await.ok()?)?;
                 write_frame(&mut connection.stream, &response).await.ok()
@@ -166,37 +170,49 @@ impl Responder {
         // Until here the connection counts against the limits.
         drop(connection);
     }
+
+    async fn serve_udp(self, socket: UdpSocket) -> io::Result<()> {
+        let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+        loop {
+            let (length, client) = socket.recv_from(&mut buffer).await?;
+            let verdict = self
+                .limit
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .admit(client.ip());
+            let catalog = self.zones.shared().catalog.clone();
+            let query = buffer.get(..length).unwrap_or_default();
+            if let Some(response) = respond_by_udp(catalog.as_deref(), query, client, verdict) {
+                // A failure concerns one client, whose address may be forged.
+                let _ = socket.send_to(&response, client).await;
+            }
+        }
+    }
 }
 
-#[async_trait]
-impl RequestHandler for Responder {
-    async fn handle_request<R: ResponseHandler, T: Time>(&self, request: &Request, mut sender: R) -> ResponseInfo {
-        let verdict = self
-            .limit
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .admit(request.src().ip());
-        let response = match verdict {
-            Verdict::Answer => self.respond(request.as_slice()),
-            Verdict::Truncate => respond(None, request.as_slice()).map(|mut response| {
-                response.metadata.response_code = ResponseCode::NoError;
-                response.truncate()
-            }),
-            Verdict::Drop => None,
-        };
-        let unsent = ResponseInfo::from(Header {
-            metadata: Metadata::response_from_request(&request.metadata),
-            counts: HeaderCounts::default(),
-        });
-        let Some(response) = response else { return unsent };
-        let mut builder = MessageResponseBuilder::from_message_request(request);
-        if let Some(edns) = &response.edns {
-            builder.edns(edns);
+/// The datagram that answers `query`. Garbage gets none: two services that answer each other's would never stop.
+fn respond_by_udp(catalog: Option<&Catalog>, query: &[u8], client: SocketAddr, verdict: Verdict) -> Option<Vec<u8>> {
+    let response = match verdict {
+        Verdict::Answer => respond(catalog, query)?,
+        Verdict::Truncate => {
+            let mut response = respond(None, query)?;
+            response.metadata.response_code = ResponseCode::NoError;
+            response.truncate()
         }
-        let (answers, authorities) = (&response.answers, &response.authorities);
-        let built = builder.build(response.metadata, answers, authorities, [], &response.additionals);
-        sender.send_response(built).await.unwrap_or(unsent)
+        Verdict::Drop => return None,
+    };
+    let request = Request::from_bytes(query.to_vec(), client, Protocol::Udp).ok()?;
+    let mut builder = MessageResponseBuilder::from_message_request(&request);
+    if let Some(edns) = &response.edns {
+        builder.edns(edns);
     }
+    let (answers, authorities) = (&response.answers, &response.authorities);
+    let built = builder.build(response.metadata, answers, authorities, [], &response.additionals);
+    let mut bytes = Vec::new();
+    let mut encoder = BinEncoder::new(&mut bytes);
+    encoder.set_max_size(response.max_payload());
+    built.destructive_emit(&mut encoder).ok()?;
+    Some(bytes)
 }
 
 /// The response to a query, if it gets one. Until the zones are loaded it is SERVFAIL, and resolvers ask another node.
@@ -292,6 +308,19 @@ mod tests {
         assert_eq!(code(|query| query.queries.clear()), Some(ResponseCode::FormErr));
         assert_eq!(code(|query| query.metadata.message_type = MessageType::Response), None);
         assert!(respond(None, b"\0\x07\0\0\0\x01\0\0\0\0\0\0\xc0\x0c\0\x01\0\x01").is_none());
+    }
+
+    #[test]
+    fn garbage_and_queries_over_the_limit_get_no_datagram() {
+        let mut query = Message::new(7, MessageType::Query, OpCode::Query);
+        query.add_query(Query::query(name("example.org"), RecordType::MX));
+        let query = query.to_vec().unwrap();
+        let client = "192.0.2.1:53".parse().unwrap();
+        let size = |query: &[u8], verdict| respond_by_udp(None, query, client, verdict).map(|bytes| bytes.len());
+        assert_eq!(size(&query, Verdict::Truncate), Some(query.len()));
+        assert_eq!(size(&query, Verdict::Drop), None);
+        assert_eq!(size(&query[..query.len() - 3], Verdict::Answer), None);
+        assert_eq!(size(&[0xff; 600], Verdict::Answer), None);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use admin_api::dns::{DnsRecord, OwnRecord};
-use admin_api::settings::{DNS_CHECK, DNS_PROBE, OFF};
+use admin_api::settings::{DNS_CHECK, DNS_PROBE, ON};
 use core_types::{Domain, NodeId, SiteId};
 use directory::{Directory, HostNames, RecordError, RecordType, is_reserved_name};
 use dns::{RecordSource, ZoneRecord};
@@ -130,7 +130,7 @@ impl Snapshot {
                 reports_address: reader.setting("reports.address")?,
                 has_smart_host: reader.setting("route.*")?.is_some_and(|route| route != "mx:"),
                 probe_targets: admin_api::dns::parse_servers(&targets).unwrap_or_default(),
-                is_check_off: reader.setting(DNS_CHECK.name)?.as_deref() == Some(OFF),
+                is_check_off: reader.setting(DNS_CHECK.name)?.as_deref() != Some(ON),
                 ..Self::default()
             };
             Ok((snapshot, reader.nodes()?, reader.domains()?))

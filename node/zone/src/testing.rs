@@ -34,7 +34,7 @@ pub(crate) fn entry(line: &str, role: Role) -> Entry {
 }
 
 pub(crate) fn node(list: &str) -> NodeAddresses {
-    let ports = [("smtp", 25), ("imaps", 993), ("dns", 53)];
+    let ports = [("smtp", 25), ("imaps", 993), ("https", 443), ("dns", 53)];
     NodeAddresses {
         hostname: "localhost".to_owned(),
         ports: BTreeMap::from(ports.map(|(service, port)| (service.to_owned(), port))),

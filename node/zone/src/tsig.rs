@@ -38,7 +38,8 @@ pub(crate) struct UpdateServer {
 }
 
 impl UpdateServer {
-    /// `key` is a key file of BIND, or `ALGORITHM:NAME:SECRET` as for `nsupdate -y`. No error repeats any of it.
+    /// `key` is a key file of BIND or Knot, or `ALGORITHM:NAME:SECRET` as for `nsupdate -y`. No error
+    /// repeats any of it.
     pub(crate) fn parse(server: &str, zone: String, key: &str) -> Result<Self, String> {
         let server = trim(server);
         let (host, port) = match (admin_api::dns::parse_servers(server).as_deref(), server.split_once(':')) {
@@ -53,10 +54,13 @@ impl UpdateServer {
             .lines()
             .map(trim)
             .filter(|line| !line.starts_with('#') && !line.starts_with("//"));
-        let words = lines.flat_map(|line| line.split(|c: char| c.is_whitespace() || "\"{};:".contains(c)));
+        let is_code = |word: &&str| !word.starts_with('#') && *word != "//";
+        let words = lines.flat_map(|line| line.split_whitespace().take_while(is_code));
+        let words = words.flat_map(|word| word.split(|c: char| "\"{};:".contains(c)));
         let words: Vec<&str> = words.filter(|word| !word.is_empty()).collect();
         let (["key", key_name, "algorithm", algorithm, "secret", secret]
         | ["key", key_name, "secret", secret, "algorithm", algorithm]
+        | ["key", "-", "id", key_name, "algorithm", algorithm, "secret", secret]
         | [algorithm, key_name, secret]) = *words
         else {
             let forms = "as `tsig-keygen` writes it, or as ALGORITHM:NAME:SECRET";
@@ -189,6 +193,12 @@ mod tests {
     fn keys_and_servers_are_taken_as_other_programs_write_them() {
         let file = "# made today\r\nkey \"Mail\" {\r\n\talgorithm hmac-sha256;\r\n\tsecret \"c2Vj//V0\";\r\n};\r\n";
         assert!(parse("ns.test", file).unwrap() == parse("NS.test.:53", "HMAC-SHA256:mail:c2Vj//V0\n").unwrap());
+        for same in [
+            "key:\n  - id: mail\n    algorithm: hmac-sha256\n    secret: c2Vj//V0\n",
+            "key mail { # ours\n algorithm hmac-sha256; // strong\n secret \"c2Vj//V0\"; };",
+        ] {
+            assert!(parse("ns.test", same) == parse("ns.test", file), "{same}");
+        }
         for (server, host, port) in [
             ("192.0.2.1", "192.0.2.1", 53),
             ("[::1]:54", "::1", 54),

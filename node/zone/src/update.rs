@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::dns::DnsRecord;
+use admin_api::dns::{DnsRecord, UpdatePlan};
 use core_types::Domain;
 use directory::is_reserved_name;
 use futures_util::{StreamExt, stream};
@@ -92,7 +92,9 @@ pub(crate) async fn run(zones: Arc<Zones>) {
 pub(crate) fn check_addresses(domain: &Domain, view: &View) -> Result<(), String> {
     match view.is_public() || is_reserved_name(domain.as_str()) && !view.mail().is_empty() {
         true => Ok(()),
-        false => Err("the cluster knows no public address of its own: set `listen.public` on its nodes".to_owned()),
+        false => {
+            Err("the cluster knows no public IPv4 address of its own: set `listen.public` on its nodes".to_owned())
+        }
     }
 }
 
@@ -120,6 +122,32 @@ async fn attempt(
     (domain.clone(), progress, error)
 }
 
+/// How a server's zone differs from the records that a domain needs.
+struct Difference {
+    /// The update message; empty if nothing differs.
+    changes: Vec<Record>,
+    /// The same for the administrator.
+    plan: UpdatePlan,
+    /// The cluster's records on the server after the update.
+    published: BTreeSet<DnsRecord>,
+    /// The same as the directory has them now.
+    stored: BTreeSet<DnsRecord>,
+}
+
+/// Tests the key and the zone, and lists what the first update would change.
+pub(crate) async fn preview(
+    zones: &Zones,
+    server: &UpdateServer,
+    domain: (&Domain, &LocalDomain),
+    entries: &[Entry],
+) -> Result<UpdatePlan, String> {
+    let mut session = Session::open(zones, server, &mut Vec::new()).await?;
+    // An empty update changes nothing.
+    session.update(Vec::new()).await?;
+    let zone = parse_name(&server.zone)?;
+    Ok(compare(zones, &mut session, domain, &zone, entries).await?.plan)
+}
+
 async fn synchronise(
     zones: &Zones,
     mut session: Session<'_>,
@@ -127,6 +155,26 @@ async fn synchronise(
     zone: &Name,
     entries: &[Entry],
 ) -> Result<(), String> {
+    let difference = compare(zones, &mut session, (domain, local), zone, entries).await?;
+    if !difference.changes.is_empty() {
+        session.update(difference.changes).await?;
+        tracing::info!(%domain, "DNS records updated");
+    }
+    let records = difference.published;
+    match records == difference.stored {
+        true => zones.shared().unsaved.remove(domain),
+        false => zones.shared().unsaved.insert(domain.clone(), Published { records }),
+    };
+    Ok(())
+}
+
+async fn compare(
+    zones: &Zones,
+    session: &mut Session<'_>,
+    (domain, local): (&Domain, &LocalDomain),
+    zone: &Name,
+    entries: &[Entry],
+) -> Result<Difference, String> {
     let stored = zones
         .directory()
         .load::<Published>(&Scope::Domain(domain.clone()), "")
@@ -151,33 +199,41 @@ async fn synchronise(
             sets.entry((name, kind)).or_default();
         }
     }
+    // Any other address of an MX host leads mail elsewhere, and beside a CNAME the server would ignore ours.
+    let hosts = entries.iter().filter(|entry| entry.role == Role::Address);
+    let kinds = [RecordType::A, RecordType::AAAA, RecordType::CNAME];
+    let exclusive = BTreeSet::from_iter(hosts.flat_map(|entry| kinds.map(|kind| (entry.name.clone(), kind))));
+    for key in &exclusive {
+        sets.entry(key.clone()).or_default();
+    }
     sets.retain(|(name, _), _| belongs(name));
     let (mut deletions, mut additions, mut is_changed) = (Vec::new(), Vec::new(), false);
+    let mut plan = UpdatePlan::default();
     for ((name, kind), wanted) in &sets {
         let found = session.query(name, *kind).await?;
-        let (delete, add) = changes(wanted, &found, &ours);
+        let (delete, add) = match wanted.is_empty() && exclusive.contains(&(name.clone(), *kind)) {
+            true => (found.iter().map(deletion).collect(), Vec::new()),
+            false => changes(wanted, &found, &ours),
+        };
         let ttl = add.iter().map(|record| record.ttl).min();
         let is_present = |record: &Record| found.iter().any(|one| text(&one.data) == text(&record.data));
         is_changed |= !delete.is_empty() || !add.iter().all(is_present);
         is_changed |= ttl.is_some_and(|ttl| found.iter().any(|one| one.ttl > ttl));
+        plan.delete.extend(delete.iter().map(listed));
+        plan.add
+            .extend(add.iter().filter(|record| !is_present(record)).map(listed));
         deletions.extend(delete);
         additions.extend(add);
     }
     published.extend(additions.iter().map(listed));
-    if is_changed {
-        // Records that are there already are added too: a wildcard may have answered for them.
-        deletions.append(&mut additions);
-        session.update(deletions).await?;
-        tracing::info!(%domain, "DNS records updated");
-    }
-    match published == stored.records {
-        true => zones.shared().unsaved.remove(domain),
-        false => zones
-            .shared()
-            .unsaved
-            .insert(domain.clone(), Published { records: published }),
-    };
-    Ok(())
+    // Records that are there already are added too: a wildcard may have answered for them.
+    deletions.append(&mut additions);
+    Ok(Difference {
+        changes: if is_changed { deletions } else { Vec::new() },
+        plan,
+        published,
+        stored: stored.records,
+    })
 }
 
 /// The records to delete from one RRset, and those that it is to have. `ours` were sent earlier.
@@ -193,7 +249,8 @@ fn changes(wanted: &[&Entry], found: &[Record], ours: &BTreeSet<DnsRecord>) -> (
         let rival = wanted.iter().find(|entry| is_rival(entry));
         let is_deleted = ours.contains(&listed(record))
             || match rival {
-                Some(entry) if entry.is_own => true,
+                // It joins those that are there, unless only one is valid.
+                Some(entry) if entry.is_own => matches!(entry.kind(), RecordType::TXT | RecordType::CNAME),
                 // The administrator's policy may cover other senders, and a node's name may be its address in the LAN.
                 Some(entry) if matches!(entry.role, Role::Spf | Role::Dmarc | Role::TlsRpt | Role::NodeAddress) => {
                     add.retain(|entry| !is_rival(entry));
@@ -203,13 +260,17 @@ fn changes(wanted: &[&Entry], found: &[Record], ours: &BTreeSet<DnsRecord>) -> (
                 None => false,
             };
         if is_deleted {
-            // RFC 2136 2.5.4.
-            let mut deletion = record.clone();
-            (deletion.dns_class, deletion.ttl) = (DNSClass::NONE, 0);
-            delete.push(deletion);
+            delete.push(deletion(record));
         }
     }
     (delete, add.into_iter().map(Entry::record).collect())
+}
+
+/// RFC 2136 2.5.4.
+fn deletion(record: &Record) -> Record {
+    let mut deletion = record.clone();
+    (deletion.dns_class, deletion.ttl) = (DNSClass::NONE, 0);
+    deletion
 }
 
 /// A DKIM key, which needs no version tag.
@@ -274,8 +335,18 @@ mod tests {
     }
 
     #[test]
+    fn an_own_record_joins_foreign_ones() {
+        let mut own = entry("a.test NS ns.a.test.", Role::Other);
+        own.is_own = true;
+        let found = [entry("a.test NS ns.other.test.", Role::Other).record()];
+        let (delete, add) = changes(&[&own], &found, &BTreeSet::new());
+        assert_eq!((delete.len(), add.len()), (0, 1));
+    }
+
+    #[test]
     fn private_addresses_are_not_sent_to_a_public_zone() {
         assert!(check_addresses(&domain("office.org"), &view("10.0.0.1")).is_err());
+        assert!(check_addresses(&domain("office.org"), &view("10.0.0.1 2001:db8::1")).is_err());
         assert!(check_addresses(&domain("office.org"), &view("192.0.2.1")).is_ok());
         assert!(check_addresses(&domain("office.test"), &view("10.0.0.1")).is_ok());
     }

@@ -52,8 +52,11 @@ pub enum DomainDns {
         #[arg(long)]
         zone: Option<String>,
         /// End the updates. The server keeps the records.
-        #[arg(long, conflicts_with_all = ["server", "key_file", "zone"])]
+        #[arg(long, conflicts_with_all = ["server", "key_file", "zone", "dry_run"])]
         stop: bool,
+        /// Confirmation options.
+        #[command(flatten)]
+        consent: Consent,
     },
 }
 

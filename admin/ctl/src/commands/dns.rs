@@ -46,14 +46,16 @@ impl Session {
                 server: Some(server),
                 key_file: Some(path),
                 zone,
+                consent,
                 ..
             } => {
-                let (domain, key) = (clean_address(&domain), read_key(&path)?);
-                let done =
-                    format!("the records of {domain} are sent to {server}; see `everpost domain check {domain}`");
-                let request = api::UpdateServer { server, zone, key };
-                self.change(endpoints::SET_UPDATE_SERVER.at(&domain), &request, &done)
-                    .await
+                let request = api::UpdateServer {
+                    server,
+                    zone,
+                    key: read_key(&path)?,
+                    dry_run: true,
+                };
+                self.start_updates(&clean_address(&domain), request, consent).await
             }
             // The grammar asks for a server and a key, or for `--stop`.
             DomainDns::Nsupdate { domain, .. } => {
@@ -64,29 +66,66 @@ impl Session {
         }
     }
 
+    async fn start_updates(
+        &self,
+        domain: &str,
+        mut request: api::UpdateServer,
+        consent: Consent,
+    ) -> Result<(), Failure> {
+        let changes = self
+            .client
+            .send(endpoints::SET_UPDATE_SERVER.at(domain), &request)
+            .await?;
+        let server = visible(&request.server);
+        let plan = update_plan(domain, &server, &changes);
+        if consent.dry_run && self.json {
+            return output::json(&serde_json::json!({ "delete": changes.delete, "add": changes.add, "plan": plan }));
+        }
+        for line in plan.lines() {
+            output::note(line);
+        }
+        if consent.dry_run {
+            return Ok(());
+        }
+        if !consent.yes && !confirmed(&format!("Type {domain} to continue: "), domain)? {
+            return Err(Failure::new(Exit::NotAllowed, "nothing was changed"));
+        }
+        request.dry_run = false;
+        let changes = self
+            .client
+            .send(endpoints::SET_UPDATE_SERVER.at(domain), &request)
+            .await?;
+        if self.json {
+            return output::json(&changes);
+        }
+        output::line(&format!(
+            "the records of {domain} are sent to {server}; see `everpost domain check {domain}`"
+        ));
+        Ok(())
+    }
+
     async fn check_dns(&self, domain: &str) -> Result<(), Failure> {
         let check = self.client.call(endpoints::CHECK_DNS.at(domain)).await?;
         if self.json {
             output::json(&check)?;
         } else {
-            for line in check.findings.iter().flat_map(finding_lines) {
+            for line in check_lines(&check) {
                 output::line(&visible(&line));
             }
         }
-        match check.findings.iter().filter(|finding| finding.required).count() {
-            0 if check.ok => Ok(()),
-            0 => Err(Failure::new(
+        let (exit, message) = match check.findings.iter().filter(|finding| finding.required).count() {
+            0 if check.ok => return Ok(()),
+            0 => (
                 Exit::TryAgain,
-                format!("DNS did not answer for some records of {domain}"),
-            )),
+                format!("DNS did not answer for {domain}: check this node's network and resolver (`relay.dns`)"),
+            ),
             count => {
                 let records = output::count(count as u64, "required record");
-                Err(Failure::new(
-                    Exit::Failed,
-                    format!("{domain} has {records} missing or wrong"),
-                ))
+                (Exit::Failed, format!("{domain} has {records} missing or wrong"))
             }
-        }
+        };
+        // An error object after the findings would make the output two JSON documents.
+        Err(Failure::new(exit, if self.json { "" } else { &message }))
     }
 
     /// Everything but the DS record is a comment, so that the output is also a trust anchor file.
@@ -204,6 +243,47 @@ impl Session {
         output::line(&format!("{} removed", output::count(removed.len() as u64, "record")));
         Ok(())
     }
+}
+
+fn update_plan(domain: &str, server: &str, changes: &api::UpdatePlan) -> String {
+    let mut lines = vec![format!(
+        "{server} accepts the key. The cluster will keep the records of {domain} there up to date."
+    )];
+    for (verb, records) in [("delete", &changes.delete), ("add", &changes.add)] {
+        let line = |one: &api::DnsRecord| visible(&format!("  {verb:<6} {} {} {}", one.name, one.kind, one.value));
+        lines.extend(records.iter().map(line));
+    }
+    if changes
+        .delete
+        .iter()
+        .chain(&changes.add)
+        .any(|record| record.kind == "MX")
+    {
+        lines.push(format!(
+            "The MX records change: mail for {domain} goes to this cluster at once."
+        ));
+    }
+    lines.join("\n")
+}
+
+/// The notes come last, where they are still on the screen.
+fn check_lines(check: &api::DnsCheck) -> Vec<String> {
+    let is_silent = check.findings.iter().all(|one| one.state == FindingState::Unknown);
+    let mut lines = match check.findings.first() {
+        Some(first) if is_silent => {
+            let cause = first.why.find("DNS does not answer").and_then(|at| first.why.get(at..));
+            vec![format!("No record could be checked. {}", cause.unwrap_or(&first.why))]
+        }
+        _ => check.findings.iter().flat_map(finding_lines).collect(),
+    };
+    for note in &check.notes {
+        lines.push(String::new());
+        lines.extend(
+            note.split_inclusive(". ")
+                .map(|sentence| sentence.trim_end().to_owned()),
+        );
+    }
+    lines
 }
 
 fn finding_lines(finding: &api::DnsFinding) -> Vec<String> {

@@ -91,3 +91,22 @@ fn an_own_record_replaces_only_its_rivals() {
     assert_eq!(values("_dmarc.example.org", RecordType::TXT), ["v=DMARC1; p=reject"]);
     assert!(values("autodiscover.example.org", RecordType::CNAME).is_empty());
 }
+
+#[test]
+fn without_https_nothing_points_to_the_web_documents() {
+    let (mut snapshot, mut view) = (snapshot(&["example.org"]), view("192.0.2.1"));
+    snapshot.domains.get_mut(&domain("example.org")).unwrap().features = vec![dns::ZoneRecord {
+        name: "_mta-sts.example.org".to_owned(),
+        kind: RecordType::TXT,
+        value: "v=STSv1; id=1".to_owned(),
+        purpose: String::new(),
+    }];
+    let count = |view: &View| {
+        let plan = plan(&snapshot, view);
+        let is_web = |entry: &&Entry| entry.kind() == RecordType::CNAME || entry.value.contains("STSv1");
+        plan[&domain("example.org")].iter().filter(is_web).count()
+    };
+    assert_eq!(count(&view), 4);
+    view.ports.remove("https");
+    assert_eq!(count(&view), 0);
+}
