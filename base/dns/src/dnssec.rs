@@ -5,6 +5,9 @@
 //! Many routers strip DNSSEC records, and through them every answer is bogus. A server is therefore probed with the
 //! root zone, which is always signed, and is not used for validation if it fails.
 
+mod anchors;
+mod wildcard;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -14,6 +17,7 @@ use futures_util::stream::BoxStream;
 use hickory_proto::dnssec::{Proof, TrustAnchors};
 use hickory_proto::op::{DnsRequest, DnsRequestOptions, DnsResponse, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use hickory_proto::serialize::binary::BinDecodable;
 use hickory_resolver::NameServerPool;
 use hickory_resolver::net::dnssec::DnssecDnsHandle;
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
@@ -25,8 +29,12 @@ use tokio::time::{Instant, timeout};
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(12);
 /// CNAME records that are followed.
 const ALIASES_MAX: usize = 8;
-/// Cached answers, and cached signature checks.
+/// Cached answers.
 const CACHE_ENTRIES_MAX: usize = 4096;
+/// Cached signature checks. hickory keeps the whole RRset with each.
+const CHECKS_MAX: usize = 256;
+/// A larger response is not validated.
+const RESPONSE_BYTES_MAX: usize = 16 * 1024;
 /// A larger response is not cached.
 const CACHED_BYTES_MAX: usize = 4096;
 /// The longest time for which an answer is cached.
@@ -35,8 +43,7 @@ const CACHE_TIME_MAX: Duration = Duration::from_secs(3600);
 const FAILURE_CACHE_TIME: Duration = Duration::from_secs(30);
 /// How long the result of a probe holds.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
-/// How long a server that has passed a probe may fail it before validation is given up. An outage must not turn
-/// validation off.
+/// How long a server that has passed a probe may fail it before it is given up.
 const PROBE_GRACE: Duration = Duration::from_secs(600);
 
 /// How answers are validated.
@@ -53,11 +60,8 @@ impl Dnssec {
     /// # Errors
     /// Why the text is no trust anchor.
     pub fn with_trust_anchor(text: &str) -> Result<Self, String> {
-        let expected = "expected DNSKEY records of the root zone, one per line, such as `. IN DNSKEY 257 3 13 KEY`";
-        let anchors: TrustAnchors = text.parse().map_err(|error| format!("{error}; {expected}"))?;
-        anchors.get(0).ok_or(expected)?;
         Ok(Self {
-            anchors: Arc::new(anchors),
+            anchors: Arc::new(anchors::parse(text)?),
             is_required: false,
         })
     }
@@ -82,6 +86,7 @@ pub enum Validated {
 /// Validates through one name server.
 pub(crate) struct Validator {
     server: String,
+    pool: NameServerPool<TokioRuntimeProvider>,
     handle: DnssecDnsHandle<Upstream>,
     is_required: bool,
     probed: tokio::sync::Mutex<Probed>,
@@ -94,48 +99,85 @@ type Cache = BTreeMap<(Name, RecordType), (Instant, Result<Validated, String>)>;
 #[derive(Default)]
 struct Probed {
     at: Option<Instant>,
-    is_usable: bool,
-    failing_since: Option<Instant>,
+    support: Support,
+    /// The result that probes have had since the last pass, and since when.
+    failing: Option<(Support, Instant)>,
+}
+
+/// Whether a name server passes DNSSEC records on.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Support {
+    Works,
+    /// It answers plain queries only.
+    Missing,
+    /// It does not answer at all. An outage must not turn validation off.
+    #[default]
+    Unknown,
 }
 
 impl Validator {
     pub(crate) fn new(server: String, pool: NameServerPool<TokioRuntimeProvider>, dnssec: &Dnssec) -> Self {
-        let handle = DnssecDnsHandle::with_trust_anchor(Upstream(pool), Arc::clone(&dnssec.anchors));
+        let handle = DnssecDnsHandle::with_trust_anchor(Upstream(pool.clone()), Arc::clone(&dnssec.anchors));
         Self {
             server,
-            handle: handle.validation_cache_size(CACHE_ENTRIES_MAX),
+            pool,
+            handle: handle.validation_cache_size(CHECKS_MAX),
             is_required: dnssec.is_required,
             probed: tokio::sync::Mutex::default(),
             cache: Mutex::default(),
         }
     }
 
-    /// Whether the server passes DNSSEC records on.
-    pub(crate) async fn is_usable(&self) -> bool {
+    /// Probes the server if that is due. The query that is about to be made tells an outage from a lack of support.
+    pub(crate) async fn support(&self, name: &Name, kind: RecordType) -> Support {
         if self.is_required {
-            return true;
+            return Support::Works;
         }
         let mut probed = self.probed.lock().await;
         if probed.at.is_some_and(|at| at.elapsed() < PROBE_INTERVAL) {
-            return probed.is_usable;
+            return probed.support;
         }
-        match self.probe().await {
-            Ok(()) => (probed.is_usable, probed.failing_since) = (true, None),
-            Err(reason) => {
-                let is_over = probed.failing_since.get_or_insert_with(Instant::now).elapsed() >= PROBE_GRACE;
-                if probed.at.is_none() || (probed.is_usable && is_over) {
-                    probed.is_usable = false;
-                    let server = self.server.as_str();
-                    tracing::warn!(
-                        server,
-                        reason,
-                        "DNSSEC does not work through a name server; DANE is off for it"
-                    );
-                }
+        let (found, reason) = match self.probe().await {
+            Ok(()) => (Support::Works, String::new()),
+            Err(reason) if probed.support == Support::Missing => (Support::Missing, reason),
+            Err(reason) if !self.answers(name, kind).await => (Support::Unknown, reason),
+            // An outage may just have ended.
+            Err(_) => match self.probe().await {
+                Ok(()) => (Support::Works, String::new()),
+                Err(reason) => (Support::Missing, reason),
+            },
+        };
+        let earlier = probed.failing.filter(|(support, _)| *support == found);
+        let since = earlier.map_or_else(Instant::now, |(_, since)| since);
+        let has_grace = probed.failing.is_some() || probed.support == Support::Works;
+        probed.failing = Some((found, since)).filter(|_| found != Support::Works && has_grace);
+        if found == Support::Missing && has_grace && since.elapsed() < PROBE_GRACE {
+            // Its lookups fail meanwhile.
+            probed.support = Support::Works;
+        } else if found != Support::Unknown || since.elapsed() >= PROBE_GRACE {
+            if found == Support::Missing && probed.support != found {
+                let server = self.server.as_str();
+                tracing::warn!(
+                    server,
+                    reason,
+                    "DNSSEC does not work through a name server; DANE is off for it"
+                );
             }
+            probed.support = found;
         }
         probed.at = Some(Instant::now());
-        probed.is_usable
+        probed.support
+    }
+
+    /// Whether the server answers a query without DNSSEC.
+    async fn answers(&self, name: &Name, kind: RecordType) -> bool {
+        let query = Query::query(name.clone(), kind);
+        let answer = self
+            .pool
+            .lookup(query, DnsRequestOptions::default())
+            .first_answer()
+            .await;
+        matches!(answer, Ok(_) | Err(NetError::Dns(ResponseError::NoRecordsFound(_))))
     }
 
     /// Asks for a signed answer and a signed denial. Some routers pass only the first.
@@ -176,6 +218,12 @@ impl Validator {
         let mut insecure = Validated::Insecure;
         for _ in 0..=ALIASES_MAX {
             let response = match self.ask(&name, kind).await {
+                // The denial is for the target. Unbound 1.17 fails a CNAME query below a DNAME record.
+                Err(NetError::Dns(ResponseError::Nsec { response, .. }))
+                    if signed_substitution(&response, &name).is_some() =>
+                {
+                    Ok(*response)
+                }
                 Err(NetError::Dns(ResponseError::Nsec { response, .. }))
                     if !owned(&response, &name, RecordType::CNAME).is_empty() =>
                 {
@@ -191,6 +239,10 @@ impl Validator {
                 Err(error) => return Err(error.to_string()),
             };
             *ttl = cache_time(&response).min(*ttl);
+            if let Some(target) = signed_substitution(&response, &name) {
+                (name, insecure) = (target, Validated::SecureAlias);
+                continue;
+            }
             let aliases = owned(&response, &name, RecordType::CNAME);
             let records = if aliases.is_empty() {
                 owned(&response, &name, kind)
@@ -224,7 +276,13 @@ impl Validator {
         let mut options = DnsRequestOptions::default();
         options.edns_set_dnssec_ok = true;
         let query = Query::query(name.clone(), kind);
-        self.handle.lookup(query, options).first_answer().await
+        match self.handle.lookup(query, options).first_answer().await {
+            Err(NetError::Dns(ResponseError::Nsec { response, .. })) if wildcard::is_proven(&response, name, kind) => {
+                Ok(*response)
+            }
+            Ok(response) if wildcard::lacks_proof(&response, name, kind) => Err(NetError::from(BOGUS.to_owned())),
+            result => result,
+        }
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
@@ -235,6 +293,25 @@ impl Validator {
 fn owned<'a>(response: &'a DnsResponse, name: &Name, kind: RecordType) -> Vec<&'a Record> {
     let is_wanted = |record: &&Record| record.name == *name && record.record_type() == kind;
     response.answers.iter().filter(is_wanted).collect()
+}
+
+/// Where a signed DNAME record leads. The CNAME record that the server makes of it is unsigned (RFC 6672 5.3.1).
+fn signed_substitution(response: &DnsResponse, name: &Name) -> Option<Name> {
+    let is_above = |record: &&Record| record.proof.is_secure() && record.name != *name && record.name.zone_of(name);
+    response.answers.iter().filter(is_above).find_map(|record| {
+        let RData::Unknown {
+            code: RecordType::DNAME,
+            rdata,
+        } = &record.data
+        else {
+            return None;
+        };
+        // One that comes from a wildcard does not count (RFC 6672 3.3).
+        let signature = wildcard::signature(&response.answers, &record.name, RecordType::DNAME);
+        signature.filter(|input| input.num_labels == record.name.num_labels())?;
+        let prefix = Name::from_labels(name.iter().take(name.iter().len() - record.name.iter().len())).ok()?;
+        prefix.append_domain(&Name::from_bytes(&rdata.anything).ok()?).ok()
+    })
 }
 
 fn is_signed_denial(record: &Record) -> bool {
@@ -264,10 +341,26 @@ impl DnsHandle for Upstream {
         let search = query.filter(|query| query.query_type() == RecordType::NS).cloned();
         let responses = self.0.send(request).map(move |response| match (&search, response) {
             (Some(query), Err(_)) => Err(NoRecords::new(query.clone(), ResponseCode::NoError).into()),
-            (_, response) => response,
+            (_, Ok(response)) if response.as_buffer().len() > RESPONSE_BYTES_MAX => Err(NetError::from(format!(
+                "the answer is larger than {RESPONSE_BYTES_MAX} bytes"
+            ))),
+            (_, response) => response.map(with_canonical_dnames),
         });
         responses.boxed()
     }
+}
+
+/// Signatures cover DNAME targets in lower case (RFC 4034 6.2), but hickory takes them as opaque bytes.
+fn with_canonical_dnames(mut response: DnsResponse) -> DnsResponse {
+    for record in &mut response.answers {
+        if let RData::Unknown { code, rdata } = &mut record.data
+            && *code == RecordType::DNAME
+        {
+            // The length of a label is at most 63, and so is no letter.
+            rdata.anything.make_ascii_lowercase();
+        }
+    }
+    response
 }
 
 const BOGUS: &str = "DNSSEC validation failed";

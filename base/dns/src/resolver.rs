@@ -23,7 +23,8 @@ use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use hickory_resolver::{NameServerPool, PoolContext, TlsConfig, TokioResolver, system_conf};
 
-use crate::dnssec::Validator;
+use crate::cache::Cache;
+use crate::dnssec::{Support, Validator};
 use crate::{Addresses, Answer, Dns, DnsError, Dnssec, MailExchanger, Validated};
 
 /// See the module.
@@ -48,6 +49,7 @@ struct Servers {
 
 struct Server {
     resolver: TokioResolver,
+    cache: Cache,
     validator: Validator,
 }
 
@@ -132,6 +134,7 @@ impl Servers {
         let rounds_in_time = (1..=3).filter(|rounds| options.timeout * count * *rounds <= TIME_FOR_ALL);
         let rounds = rounds_in_time.count().min(options.attempts.saturating_add(1));
         options.attempts = 0;
+        options.cache_size = 0;
         let servers = config.name_servers().iter();
         let in_order = servers.map(|server| Server::new(server, &options, &dnssec));
         Ok(Self {
@@ -142,18 +145,24 @@ impl Servers {
         })
     }
 
-    /// Asks the servers through which DNSSEC works. Without one, all names are unsigned.
+    /// Asks the servers through which DNSSEC works. If only others answer, all names are unsigned.
     async fn validated(&self, name: &Name, kind: RecordType) -> Result<Validated, String> {
-        let mut result = Ok(Validated::Insecure);
+        let (mut failure, mut is_unsupported) = (None, false);
         for Server { validator, .. } in self.in_order.iter() {
-            if validator.is_usable().await {
-                result = validator.lookup(name, kind).await;
-                if result.is_ok() {
-                    break;
-                }
+            match validator.support(name, kind).await {
+                Support::Works => match validator.lookup(name, kind).await {
+                    Ok(answer) => return Ok(answer),
+                    Err(error) => failure = Some(error),
+                },
+                Support::Missing => is_unsupported = true,
+                Support::Unknown => {}
             }
         }
-        result
+        match failure {
+            Some(error) => Err(error),
+            None if is_unsupported => Ok(Validated::Insecure),
+            None => Err("no name server answers".to_owned()),
+        }
     }
 
     async fn records(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
@@ -185,16 +194,27 @@ impl Server {
         let resolver = builder.with_options(options.clone()).with_tls_config(tls).build();
         Ok(Self {
             resolver: resolver.map_err(io::Error::other)?,
+            cache: Cache::default(),
             validator: Validator::new(server.ip.to_string(), pool, dnssec),
         })
     }
 
     async fn records(&self, name: Name, kind: RecordType) -> Result<Answer, DnsError> {
-        match self.ask(name, kind).await {
-            Ok(answer) => Ok(answer),
-            Err(NetError::Dns(ResponseError::NoRecordsFound(nothing))) => self.nothing(&nothing, kind).await,
-            Err(error) => Err(DnsError::Unavailable(error.to_string())),
+        if let Some(known) = self.cache.get(&name, kind) {
+            return known;
         }
+        let answer = match self.ask(name.clone(), kind).await {
+            Ok(answer) => answer,
+            Err(NetError::Dns(ResponseError::NoRecordsFound(nothing))) => {
+                if nothing.response_code == ResponseCode::NXDomain {
+                    self.cache.insert(&name, kind, None, seconds(nothing.negative_ttl));
+                }
+                self.nothing(&nothing, kind).await?
+            }
+            Err(error) => return Err(DnsError::Unavailable(error.to_string())),
+        };
+        self.cache.insert(&name, kind, Some(&answer.records), answer.ttl);
+        Ok(answer)
     }
 
     async fn ask(&self, mut name: Name, kind: RecordType) -> Result<Answer, NetError> {

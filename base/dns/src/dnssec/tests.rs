@@ -8,8 +8,9 @@ use hickory_proto::dnssec::crypto::Ed25519SigningKey;
 use hickory_proto::dnssec::rdata::{DNSKEY, DNSSECRData, NSEC, RRSIG, SigInput};
 use hickory_proto::dnssec::{Algorithm, SigningKey, TBS};
 use hickory_proto::op::{Message, OpCode};
-use hickory_proto::rr::rdata::{A, CNAME, NS, SOA};
+use hickory_proto::rr::rdata::{A, CNAME, NS, NULL, SOA};
 use hickory_proto::rr::{DNSClass, SerialNumber};
+use hickory_proto::serialize::binary::BinEncodable;
 use tokio::net::UdpSocket;
 
 use super::*;
@@ -38,13 +39,16 @@ struct Root {
     key: Ed25519SigningKey,
     /// It acts like a router that removes DNSSEC records.
     strips: AtomicBool,
+    /// It acts like a resolver whose link is down.
+    fails: AtomicBool,
 }
 
 impl Root {
     fn new() -> Arc<Self> {
         let key = Ed25519SigningKey::from_pkcs8(&Ed25519SigningKey::generate_pkcs8().unwrap()).unwrap();
         let strips = AtomicBool::new(false);
-        Arc::new(Self { key, strips })
+        let fails = AtomicBool::new(false);
+        Arc::new(Self { key, strips, fails })
     }
 
     fn dnskey(&self) -> DNSKEY {
@@ -84,10 +88,43 @@ impl Root {
         [self.signed(".", soa(".").data), proof].concat()
     }
 
+    /// An answer from `*.wild.`, with an NSEC record between two names.
+    fn expanded(&self, owner: &str, from: &str, to: &str) -> (Vec<Record>, Vec<Record>) {
+        let mut answers = self.signed("*.wild.", address(3));
+        for record in &mut answers {
+            record.name = name(owner);
+        }
+        let proof = NSEC::new(name(to), [RecordType::A, RecordType::NSEC, RecordType::RRSIG]);
+        (answers, self.signed(from, RData::DNSSEC(DNSSECRData::NSEC(proof))))
+    }
+
     /// The answer and authority sections; `None` is SERVFAIL.
     fn answer(&self, owner: &str, kind: RecordType) -> Option<(Vec<Record>, Vec<Record>)> {
+        if self.fails.load(Ordering::Relaxed) {
+            return None;
+        }
         let alias = |target| self.signed(owner, RData::CNAME(CNAME(name(target))));
+        let dname = |from, to| {
+            let (code, rdata) = (RecordType::DNAME, NULL::with(name(to).to_bytes().unwrap()));
+            self.signed(from, RData::Unknown { code, rdata })
+        };
+        let unsigned_alias = |target| vec![record(owner, RData::CNAME(CNAME(name(target))))];
         let answers = match (owner, kind) {
+            ("any.wild." | "a.b.wild.", RecordType::A) => return Some(self.expanded(owner, "*.wild.", "zz.")),
+            ("last.wild.", RecordType::A) => return Some(self.expanded(owner, "*.wild.", ".")),
+            ("real.wild.", RecordType::A) => return Some(self.expanded(owner, "*.wild.", "real.wild.")),
+            ("a.real.wild.", RecordType::A) => return Some(self.expanded(owner, "real.wild.", "zz.")),
+            ("a.empty.wild.", RecordType::A) => return Some(self.expanded(owner, "*.wild.", "b.empty.wild.")),
+            ("host.moved.", RecordType::CNAME) => return None,
+            ("host.moved.", RecordType::MX) => {
+                let aliases = [dname("moved.", "."), unsigned_alias("host.")].concat();
+                return Some((aliases, self.denial("host.", RecordType::A)));
+            }
+            ("host.moved.", _) => [dname("moved.", "."), unsigned_alias("host.")].concat(),
+            ("alias.moved.", _) => [dname("moved.", "."), unsigned_alias("host.open.")].concat(),
+            ("host.left.", _) => [dname("left.", "open."), unsigned_alias("host.open.")].concat(),
+            ("host.unsigned.", _) => [&dname("unsigned.", ".")[..1], &unsigned_alias("host.")].concat(),
+            ("host.unrelated.", _) => [dname("moved.", "."), unsigned_alias("host.")].concat(),
             (".", RecordType::DNSKEY) => self.signed(".", RData::DNSSEC(DNSSECRData::DNSKEY(self.dnskey()))),
             (".", _) => return Some((Vec::new(), self.denial(".", RecordType::SOA))),
             ("open.", RecordType::NS) => vec![record(owner, RData::NS(NS(name("ns."))))],
@@ -163,6 +200,11 @@ async fn signed_and_unsigned_answers_are_told_apart() {
         ("alias", RecordType::A, secure(vec![address(1)])),
         ("alias", RecordType::MX, secure(Vec::new())),
         ("away", RecordType::A, Ok(Validated::SecureAlias)),
+        ("host.moved", RecordType::A, secure(vec![address(1)])),
+        ("host.moved", RecordType::MX, secure(Vec::new())),
+        // The DNAME record counts, not the CNAME record that comes with it.
+        ("alias.moved", RecordType::A, secure(vec![address(1)])),
+        ("host.left", RecordType::A, Ok(Validated::SecureAlias)),
         ("host.open", RecordType::A, Ok(Validated::Insecure)),
         ("host.open", RecordType::MX, Ok(Validated::Insecure)),
         ("balanced.open", RecordType::A, Ok(Validated::Insecure)),
@@ -174,11 +216,43 @@ async fn signed_and_unsigned_answers_are_told_apart() {
 #[tokio::test]
 async fn answers_that_lie_are_failures() {
     let resolver = Root::new().resolver().await;
-    for name in ["forged", "bare", "hidden"] {
+    for name in ["forged", "bare", "hidden", "host.unsigned", "host.unrelated"] {
         assert_eq!(resolver.validated(name, RecordType::A).await, bogus(), "{name}");
     }
     let endless = DnsError::Unavailable("its CNAME records do not end".to_owned());
     assert_eq!(resolver.validated("loop", RecordType::A).await, Err(endless));
+}
+
+#[tokio::test]
+async fn a_wildcard_answers_only_for_names_that_do_not_exist() {
+    let resolver = Root::new().resolver().await;
+    for name in ["any.wild", "a.b.wild", "last.wild"] {
+        let answer = resolver.validated(name, RecordType::A).await;
+        let (name, records) = (name.to_owned(), vec![address(3)]);
+        assert_eq!(answer, Ok(Validated::Secure { name, records }));
+    }
+    for name in ["real.wild", "a.real.wild", "a.empty.wild"] {
+        assert_eq!(resolver.validated(name, RecordType::A).await, bogus(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn an_outage_does_not_turn_validation_off() {
+    let root = Root::new();
+    let resolver = root.resolver().await;
+    let lookup = || resolver.validated("host", RecordType::A);
+    // Before the first probe has passed, and after it.
+    for _ in 0..2 {
+        root.fails.store(true, Ordering::Relaxed);
+        for _ in 0..3 {
+            skip(PROBE_GRACE).await;
+            assert!(lookup().await.is_err());
+        }
+        root.fails.store(false, Ordering::Relaxed);
+        assert_ne!(lookup().await, Ok(Validated::Insecure));
+        skip(PROBE_INTERVAL).await;
+        assert_eq!(lookup().await, secure(vec![address(1)]));
+    }
 }
 
 #[tokio::test]
@@ -235,5 +309,43 @@ fn a_trust_anchor_is_a_root_key() {
     for text in ["", "nonsense", ". IN DS 1 13 2 00", &foreign] {
         let error = Dnssec::with_trust_anchor(text).err().unwrap();
         assert!(error.contains("DNSKEY records of the root zone"), "{error}");
+    }
+}
+
+const KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
+
+#[test]
+fn a_trust_anchor_is_read_as_tools_and_editors_write_it() {
+    use hickory_proto::dnssec::PublicKey;
+
+    let ((head, tail), other) = (KEY.split_at(20), KEY.replace("AAEC", "BBBB"));
+    for text in [
+        format!("\u{feff}. IN DNSKEY 257 3 15 {KEY}\r\n\r\n"),
+        format!("; comment (\r  . dnskey 257 3 15\u{a0}{head} {tail}\r"),
+        format!(".\t172800 IN DNSKEY 257 3 15 (\n\t{head}\n\t{tail}\n\t) ; KSK; alg = ED25519\n"),
+        format!(". IN 1d DNSKEY 257 3 15 {KEY} ;;state=2 [ VALID ]\n. IN DNSKEY 385 3 15 {other}\n"),
+        format!(". 60 IN DNSKEY 257 3 15 {KEY}\n. 60 IN RRSIG DNSKEY 15 0 60 2 1 7 . {other}\n"),
+    ] {
+        let anchors = anchors::parse(&text).unwrap();
+        assert_eq!(anchors.len(), 1, "{text}");
+        assert_eq!(
+            anchors.get(0).unwrap().public_bytes(),
+            Vec::from_iter(0..32_u8),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn an_error_in_a_trust_anchor_names_the_line_and_the_cause() {
+    for (record, cause) in [
+        (". IN DS 1 13 2 00".to_owned(), "a DS record"),
+        (". IN DNSKEY 257 3 15".to_owned(), "the record is incomplete"),
+        (format!(". IN DNSKEY 257 3 15 (\n{KEY}"), "a parenthesis"),
+        (format!(". IN DNSKEY 257 3 16 {KEY}"), "\"16\" is not"),
+        (format!(". IN DNSKEY 257 3 13 {KEY}"), "the key is malformed"),
+    ] {
+        let error = anchors::parse(&format!("; comment\r\n{record}")).err().unwrap();
+        assert!(error.starts_with(&format!("line 2: {cause}")), "{error}");
     }
 }
