@@ -27,7 +27,14 @@ use self::sts::{Mode, Sts};
 use crate::{ClientTls, Route, Task};
 
 /// The ENVID of a TLS report. Such a message ignores policies and is not counted (RFC 8460 3 and 5.3).
-pub const TLS_REPORT_ENVID: &str = "everpost-tls-report";
+///
+/// It exceeds the 100 octets of RFC 3461 4.4. No SMTP client can therefore set it, and it is never sent.
+pub const TLS_REPORT_ENVID: &str = concat!(
+    "everpost-tls-report",
+    "-----------------------------------------",
+    "-----------------------------------------"
+);
+const _: () = assert!(TLS_REPORT_ENVID.len() > 100);
 
 /// MTA-STS policies in memory. The others are read from the [`Host`].
 const POLICIES_IN_MEMORY_MAX: usize = 1000;

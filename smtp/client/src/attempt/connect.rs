@@ -84,9 +84,11 @@ impl Attempt<'_> {
                 password: login.password.clone().into(),
             }),
         };
+        // REQUIRETLS checks the certificate against this name, so the TLSA base domain must not replace it.
+        let dane = check.filter(|_| !matches!(certificate, Certificate::Good));
         let handshake = Handshake {
             tls: self.client.tls.clone(),
-            host: check.and_then(Check::server_name).unwrap_or(&server.host).to_owned(),
+            host: dane.and_then(Check::server_name).unwrap_or(&server.host).to_owned(),
             certificate,
         };
         Session::open(stream, config, handshake).await

@@ -509,3 +509,20 @@ async fn a_tls_report_reaches_the_domain_that_fails_its_policy() {
     assert_eq!(send_by(&scene.client(), &Route::Mx, &report).await[0].fate, SENT);
     assert!(scene.state().results.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn requiretls_checks_the_mx_name_when_tlsa_records_are_behind_an_alias() {
+    let scene = Scene::new();
+    scene.state().rules.enforces_policies = false;
+    let server = Server::default().offers("STARTTLS, REQUIRETLS");
+    scene.serve(server.with_tls(scene.authority.issue(HOST, 4000).tls, false));
+    scene.publish_tlsa(3, 1, 1, b"key");
+    let (name, records) = ("real.example".to_owned(), Vec::new());
+    let alias = Ok(Validated::Secure { name, records });
+    scene.state().signed.insert((HOST.to_owned(), RecordType::A), alias);
+    let record = RData::TLSA(TLSA::new(3.into(), 1.into(), 1.into(), vec![0; 32]));
+    scene.sign("_25._tcp.real.example", RecordType::TLSA, vec![record]);
+    let mut envelope = envelope(&["b@x.example"]);
+    envelope.require_tls = true;
+    assert_eq!(send_by(&scene.client(), &Route::Mx, &envelope).await[0].fate, SENT);
+}
