@@ -36,30 +36,41 @@ pub(crate) async fn for_tls(dns: &dyn Dns, domain: &Domain) -> Result<Destinatio
 /// RFC 7489 7.1: an address of another organisation gets reports only if its domain agrees to it. Otherwise anybody
 /// could direct the reports of all receivers at a victim.
 pub(crate) async fn for_dmarc(dns: &dyn Dns, domain: &Domain, report_to: &[String]) -> Result<Destinations, String> {
-    let mut addresses = Vec::new();
+    let (mut addresses, mut failure) = (Vec::new(), None);
     for to in report_to.iter().filter_map(|text| address(text)) {
-        if is_same_organization(dns, domain.as_str(), to.domain.as_str()).await? {
-            addresses.push(to);
-            continue;
+        match authorized(dns, domain, to).await {
+            Ok(found) => addresses.extend(found),
+            Err(error) => failure = Some(error),
         }
-        let consent = records(dns, &format!("{domain}._report._dmarc.{}", to.domain), "DMARC1").await?;
-        let Some(record) = consent.first() else {
-            tracing::info!(%domain, to = to.to_string(), "the destination has not agreed to get DMARC reports");
-            continue;
-        };
-        // The record may name other addresses, but only in its own domain.
-        let others = uris(record).filter_map(|uri| strip_scheme(uri, "mailto:").and_then(address));
-        match others.collect::<Vec<Address>>() {
-            others if others.is_empty() => addresses.push(to),
-            others if others.iter().all(|other| other.domain == to.domain) => addresses.extend(others),
-            _ => {}
-        }
+    }
+    // One lame domain must not keep the report from the others.
+    if let Some(error) = failure.filter(|_| addresses.is_empty()) {
+        return Err(error);
     }
     addresses.sort();
     addresses.dedup();
     addresses.truncate(DESTINATIONS_MAX);
     let urls = Vec::new();
     Ok(Destinations { addresses, urls })
+}
+
+/// The addresses that get the reports which `domain` directs to `to`.
+async fn authorized(dns: &dyn Dns, domain: &Domain, to: Address) -> Result<Vec<Address>, String> {
+    if is_same_organization(dns, domain.as_str(), to.domain.as_str()).await? {
+        return Ok(vec![to]);
+    }
+    let consent = records(dns, &format!("{domain}._report._dmarc.{}", to.domain), "DMARC1").await?;
+    let Some(record) = consent.first() else {
+        tracing::info!(%domain, to = to.to_string(), "the destination has not agreed to get DMARC reports");
+        return Ok(Vec::new());
+    };
+    // The record may name other addresses, but only in its own domain.
+    let others = uris(record).filter_map(|uri| strip_scheme(uri, "mailto:").and_then(address));
+    Ok(match others.collect::<Vec<Address>>() {
+        others if others.is_empty() => vec![to],
+        others if others.iter().all(|other| other.domain == to.domain) => others,
+        _ => Vec::new(),
+    })
 }
 
 /// Whether the closest common ancestor publishes a DMARC record, and not as a public suffix (`psd=y`, RFC 9989).

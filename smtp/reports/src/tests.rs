@@ -256,6 +256,15 @@ async fn another_organisation_must_agree_to_get_dmarc_reports() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_lame_destination_does_not_keep_a_dmarc_report_from_the_others() {
+    let (zone, domain) = (zone(), Domain::parse("a.example").unwrap());
+    let to = ["r@silent.example".to_owned(), "r@a.example".to_owned()];
+    let found = destinations::for_dmarc(zone.as_ref(), &domain, &to).await.unwrap();
+    assert_eq!(found.addresses, [Address::parse("r@a.example").unwrap()]);
+    assert!(destinations::for_dmarc(zone.as_ref(), &domain, &to[..1]).await.is_err());
+}
+
 /// A zip file as a streaming writer begins it: without sizes.
 fn zip(content: &[u8]) -> Vec<u8> {
     let mut header = [b"PK\x03\x04\x14\0\x08\0\x08\0".as_slice(), &[0; 16], b"\x05\0\0\0"].concat();
