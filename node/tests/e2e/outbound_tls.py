@@ -9,18 +9,40 @@ import gzip
 import hashlib
 import http.server
 import json
+import re
 import ssl
 import subprocess
 import threading
 from xml.etree import ElementTree
 
 from outside import OutsideSite, Postfix, Program
-from testsite import Run, fetch_all, message, need, wait_for
+from signers import Signers, split_signatures
+from testsite import DOMAIN, Run, fetch_all, message, need, wait_for
 
 TLS, PLAIN, WEB = "127.0.7.1", "127.0.7.2", "127.0.7.3"
 HOST = "mx.postfix.test"
+USERS = ["anna", "reports", "victim", "bert"]
 SIGNED = ["postfix", "dane", "wrong", "bogus", "crowd", "stripped"]
-UNSIGNED = ["enforce", "forged", "testing", "plain", "dmarc"]
+UNSIGNED = ["enforce", "forged", "testing", "plain", "dmarc", "posted"]
+# Signed zones as they are found in use. The TLSA records are wrong, so that a deferral shows that they were found.
+WRONG = f"TLSA 3 1 1 {'0' * 64}"
+WITH_TLSA = {
+    "dname": ["@ MX 10 mx", f"mx A {TLS}", "_tcp.mx DNAME _tcp.all", f"_PORT._tcp.all {WRONG}"],
+    "cname": ["@ MX 10 mx", f"mx A {TLS}", "_PORT._tcp.mx CNAME tlsa", f"tlsa {WRONG}"],
+    "alias": ["@ MX 10 mx", "mx CNAME real", f"real A {TLS}", f"_PORT._tcp.real {WRONG}"],
+    "implicit": [f"@ A {TLS}", f"_PORT._tcp {WRONG}"],
+    "anyport": ["@ MX 10 mx", f"mx A {TLS}", f"*._tcp.mx {WRONG}"],
+}
+WITHOUT_TLSA = {
+    "absent": ["@ MX 10 mx", f"mx A {TLS}"],
+    "renamed": ["@ MX 10 mx.old", "old DNAME New", f"mx.new A {TLS}"],
+    "wildcard": ["@ MX 10 mx", f"* A {TLS}"],
+    "wildalias": ["@ MX 10 @", f"@ A {TLS}", "* CNAME @"],
+    "dangling": ["@ MX 10 mx", f"mx A {TLS}", "_PORT._tcp.mx CNAME nothing"],
+}
+# The options of ldns-signzone for each kind of denial.
+DENIALS = {"nsec": [], "nsec3": ["-n", "-t", "0"], "optout": ["-n", "-p", "-t", "0"]}
+SHAPES = {f"{shape}-{denial}": (shape, denial) for shape in WITH_TLSA | WITHOUT_TLSA for denial in DENIALS}
 # The certificate is for HOST, and so is wrong for `mx.forged.test` and `mx.testing.test`.
 POLICIES = {
     "enforce": ("enforce", HOST),
@@ -68,6 +90,8 @@ def leaf_zones(site):
         zones[name] += ['_mta-sts TXT "v=STSv1; id=1"', f"mta-sts A {WEB}"]
     for name in ("testing", "wrong"):
         zones[name].append(f'_smtp._tls TXT "v=TLSRPTv1; rua=mailto:reports@{name}.test"')
+    url = f"https://mta-sts.testing.test:{site.web_port}/tlsrpt?key=1"
+    zones["posted"].append(f'_smtp._tls TXT "v=TLSRPTv1; rua={url}"')
     zones["dmarc"].append('_dmarc TXT "v=DMARC1; p=none; rua=mailto:reports@dmarc.test,mailto:victim@plain.test"')
     return zones
 
@@ -90,8 +114,11 @@ def name_server(site):
     cuts = []
     for name, records in leaf_zones(site).items():
         cuts += add(f"{name}.test.", records, name in SIGNED and new_key(here, f"{name}.test."))
+    for name, (shape, denial) in SHAPES.items():
+        records = [record.replace("PORT", str(site.relay_port)) for record in (WITH_TLSA | WITHOUT_TLSA)[shape]]
+        cuts += add(f"{name}.test.", records, new_key(here, f"{name}.test."), *DENIALS[denial])
     glue = "ns.test. A 127.0.0.1"
-    add(".", [glue, *add("test.", [glue, *cuts], new_key(here, "test."), "-n", "-p", "-t", "0")], site.root_key)
+    add(".", [glue, *add("test.", [glue, *cuts], new_key(here, "test."), *DENIALS["optout"])], site.root_key)
     # The signature is now for another record.
     files["bogus.test."].write_text(files["bogus.test."].read_text().replace("3 1 1 ", "3 0 1 "))
     (here / "named.conf").write_text(
@@ -126,6 +153,14 @@ class PolicyHandler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
+    def do_POST(self):
+        """Fails the first request."""
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        self.server.posts.append((self.path, self.headers["Content-Type"], body))
+        self.send_response(201 if len(self.server.posts) > 1 else 503)
+        self.send_header("Content-Length", "0")
+        self.end_headers()
+
     def log_message(self, *_):
         pass
 
@@ -137,25 +172,27 @@ def policy_host(site):
     first = next(iter(contexts.values()))
     first.sni_callback = lambda connection, name, _: setattr(connection, "context", contexts[name])
     server = http.server.ThreadingHTTPServer((WEB, site.web_port), PolicyHandler)
+    server.posts = []
     server.socket = first.wrap_socket(server.socket, server_side=True)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return server
 
 
 def start(site, stack):
-    domains = [f"{name}.test" for name in SIGNED + UNSIGNED]
+    domains = [f"{name}.test" for name in (*SIGNED, *UNSIGNED, *SHAPES)]
     listeners = [(PLAIN, {"smtpd_tls_security_level": "none"})]
-    postfix = stack.enter_context(Postfix(site, HOST, domains, TLS, ["anna", "reports", "victim"], listeners))
+    postfix = stack.enter_context(Postfix(site, HOST, domains, TLS, USERS, listeners))
     stack.enter_context(name_server(site))
     site.web = stack.enter_context(policy_host(site))
+    site.signers = Signers(site.outside, "unused.test")
     site.everpost("setting", "set", "reports.address", site.user(2))
     site.everpost("setting", "set", "reports.send", "on")
     return postfix
 
 
-def send(site, name, user="anna"):
+def send(site, name, user="anna", mail=()):
     text = message(f"{user}-{name}").replace(b"sender@outside.test", site.user(1).encode())
-    site.submit(1, [f"{user}@{name}.test"], text)
+    site.submit(1, [f"{user}@{name}.test"], text, mail=mail)
 
 
 def has(postfix, name, user="anna"):
@@ -167,8 +204,8 @@ def delivers(site, postfix, name):
     wait_for(f"mail at {name}.test", lambda: has(postfix, name), 30)
 
 
-def defers(site, postfix, name, reason, user="anna"):
-    send(site, name, user)
+def defers(site, postfix, name, reason, user="anna", mail=()):
+    send(site, name, user, mail)
     wait_for(f"{reason} for {name}.test", lambda: reason in str(site.queue(f"{user}@{name}.test")), 30, 0.2)
     assert not has(postfix, name, user)
 
@@ -186,6 +223,27 @@ def dane_defers(site, postfix):
     defers(site, postfix, "wrong", "tlsa-invalid")
     defers(site, postfix, "bogus", "dnssec-invalid")
     defers(site, postfix, "stripped", "starttls-not-supported")
+
+
+def dane_follows_aliases_and_wildcards(site, postfix):
+    def outcomes():
+        waiting = site.queue()
+        reasons = {name: str([entry for entry in waiting if f"@{name}.test" in str(entry)]) for name in SHAPES}
+        found = {name: "delivered" if has(postfix, name) else reason for name, reason in reasons.items()}
+        return all(text == "delivered" or "-invalid" in text for text in found.values()) and found
+
+    for name in SHAPES:
+        send(site, name)
+    found = wait_for("an attempt for each domain", outcomes, 60, 0.5)
+    expected = {name: "tlsa-invalid" if shape in WITH_TLSA else "delivered" for name, (shape, _) in SHAPES.items()}
+    wrong = [f"{name}: {found[name]}" for name in SHAPES if expected[name] not in found[name]]
+    assert not wrong, "\n".join(wrong)
+
+
+def a_sender_cannot_pose_as_a_tls_report(site, postfix):
+    """The ENVID that exempts a TLS report from policies, whole and in part."""
+    for user, envid in (("victim", "everpost-tls-report"), ("bert", "everpost-tls-report" + "-" * 82)):
+        defers(site, postfix, "stripped", "starttls-not-supported", user, [f"ENVID={envid}"])
 
 
 def mta_sts_enforces(site, postfix):
@@ -215,11 +273,22 @@ def a_policy_survives_a_restart(site, postfix):
     defers(site, postfix, "forged", "certificate-host-mismatch", "victim")
 
 
+def assert_signed(site, text):
+    """dkimpy verifies one signature of each algorithm, with the keys that `dkim list` prints."""
+    listed = re.findall(r"(?m)^(\S+)\.\s.*IN TXT (.*)$", site.everpost("dkim", "list", DOMAIN))
+    keys = {name: "".join(re.findall('"([^"]*)"', value)) for name, value in listed}
+    fields, rest = split_signatures(text.replace(b"\r\n", b"\n"))
+    assert sorted(re.search(rb"a=(\w+)-sha256", field)[1] for field in fields) == [b"ed25519", b"rsa"], text
+    for field in fields:
+        assert f"d={DOMAIN};".encode() in field and site.signers.dkimpy_verifies(field + rest, keys), text
+
+
 def sent_report(site, postfix, mark):
     """Returns the one message with this mark that reaches Postfix, and its attachment unpacked."""
     for node in range(1, site.count + 1):
         site.ask(node, "report", "send")
     (text,) = wait_for("the report", lambda: [text for text in postfix.mail("reports") if mark in text], 30)
+    assert_signed(site, text)
     return text, gzip.decompress(email.message_from_bytes(text).get_payload()[1].get_payload(decode=True))
 
 
@@ -244,6 +313,27 @@ def tls_failures_are_reported(site, postfix):
         assert read_back(site, text, f"{name}.test")["rows"][0]["result"] == result
 
 
+def a_tls_report_is_posted_and_retried(site, postfix):
+    def send_reports():
+        for node in range(1, site.count + 1):
+            site.ask(node, "report", "send")
+
+    delivers(site, postfix, "posted")
+    web = policy_host(site)
+    try:
+        for count in (1, 2, 2):
+            send_reports()
+            assert len(web.posts) == count, web.posts
+    finally:
+        web.shutdown()
+        web.server_close()
+    path, media_type, body = web.posts[1]
+    assert (path, media_type) == ("/tlsrpt?key=1", "application/tlsrpt+gzip")
+    (policy,) = json.loads(gzip.decompress(body))["policies"]
+    assert (policy["policy"]["policy-type"], policy["policy"]["policy-domain"]) == ("no-policy-found", "posted.test")
+    assert policy["summary"] == {"total-successful-session-count": 1, "total-failure-session-count": 0}, policy
+
+
 def without_enforcement_failures_are_recorded(site, postfix):
     site.everpost("setting", "set", "tls.exempt.wrong.test", "on")
     site.everpost("queue", "retry", "--recipient", "anna@wrong.test")
@@ -262,7 +352,7 @@ def dmarc_results_are_reported(site, postfix):
     report = ElementTree.fromstring(content)
     assert report.findtext("policy_published/domain") == "dmarc.test", content
     assert [report.findtext(f"record/row/{name}") for name in ("source_ip", "count")] == ["127.0.0.1", "1"], content
-    assert b"victim@plain.test" not in text and b"DKIM-Signature:" in text
+    assert b"victim@plain.test" not in text
     site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
     assert read_back(site, text, "dmarc.test")["failed"] == 1
 
@@ -277,11 +367,14 @@ def main():
             for test in (
                 dane_delivers_to_the_right_certificate,
                 dane_defers,
+                dane_follows_aliases_and_wildcards,
+                a_sender_cannot_pose_as_a_tls_report,
                 mta_sts_enforces,
                 testing_mode_delivers,
                 clear_text_is_traced_or_forbidden,
                 a_policy_survives_a_restart,
                 tls_failures_are_reported,
+                a_tls_report_is_posted_and_retried,
                 without_enforcement_failures_are_recorded,
                 dmarc_results_are_reported,
             ):

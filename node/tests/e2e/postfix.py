@@ -72,7 +72,7 @@ def arrived(postfix, user, ident, timeout=20):
 
 def check_arrived(postfix, user, ident, sent):
     text = arrived(postfix, user, ident)
-    check_stored(text, sent, also=(b"x-original-to",))
+    check_stored(text, sent, also=(b"x-original-to", b"dkim-signature"))
     return text[: len(text) - len(sent)]
 
 
