@@ -170,17 +170,14 @@ impl GroupRows {
     }
 
     fn write_here(&self, changes: Batch, machine_row: &[u8]) -> Result<(), KvError> {
-        let mut batch = Batch::default();
-        self.add_saves(&changes, &mut batch)?;
+        let mut saves = Batch::default();
+        self.add_saves(&changes, &mut saves)?;
         let rows = SPACE_ROWS | self.live();
-        for (key, value) in changes {
-            match value {
-                Some(value) => batch.put(self.key(rows, &key), value),
-                None => batch.delete(self.key(rows, &key)),
-            }
-        }
+        let prefixed = changes.into_iter().map(|(key, value)| (self.key(rows, &key), value));
+        let mut batch: Batch = prefixed.collect();
+        batch.append(saves);
         batch.put(self.key(SPACE_META, &[META_MACHINE]), machine_row);
-        self.engine.write(&batch)
+        self.engine.write_owned(batch)
     }
 
     /// See [`core_types::mutants::Mutant::ReuseUid`].

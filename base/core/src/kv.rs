@@ -34,6 +34,14 @@ pub trait KvEngine: KvRead + 'static {
     /// [`KvError`]; the batch may or may not have been applied, and the engine must not be used further.
     fn write(&self, batch: &Batch) -> Result<(), KvError>;
 
+    /// [`Self::write`] for a caller that is done with the batch, so that an engine that keeps its rows need not copy them.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    fn write_owned(&self, batch: Batch) -> Result<(), KvError> {
+        self.write(&batch)
+    }
+
     /// Makes every batch written so far durable.
     ///
     /// # Errors
@@ -75,6 +83,16 @@ impl Batch {
     /// Removes a key; nothing if it is not there.
     pub fn delete(&mut self, key: impl Into<Vec<u8>>) {
         self.entries.insert(key.into(), None);
+    }
+
+    /// Sets a key, or removes it with `None`. Returns what the batch said of it before, as [`Self::get`] does.
+    pub fn replace(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) -> Option<Option<Vec<u8>>> {
+        self.entries.insert(key, value)
+    }
+
+    /// Makes the batch say nothing of a key.
+    pub fn forget(&mut self, key: &[u8]) {
+        self.entries.remove(key);
     }
 
     /// What the batch says of a key: `None` nothing, `Some(None)` removed, `Some(Some(value))` set.
@@ -121,6 +139,14 @@ impl Batch {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+}
+
+/// Takes linear time if the keys are in order.
+impl FromIterator<(Vec<u8>, Option<Vec<u8>>)> for Batch {
+    fn from_iter<I: IntoIterator<Item = (Vec<u8>, Option<Vec<u8>>)>>(entries: I) -> Self {
+        let entries = entries.into_iter().collect();
+        Self { entries }
     }
 }
 

@@ -7,8 +7,6 @@
 //! The tables are never locked during a call of the engine or of a reader's callback.
 //! Not here: the atomicity of a large batch, which is the engine's.
 
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
 use std::time::Duration;
 
@@ -69,14 +67,11 @@ pub struct WriteBack {
     wake: Arc<Notify>,
 }
 
-/// A value of `None` is a deletion.
-type Table = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
-
 #[derive(Default)]
 struct Tables {
-    active: Table,
+    active: Batch,
     active_bytes: usize,
-    frozen: Option<Arc<Table>>,
+    frozen: Option<Arc<Batch>>,
     /// How many tables were frozen.
     freezes: u64,
     /// How many batches were written.
@@ -144,9 +139,7 @@ impl WriteBack {
         let Some(frozen) = self.tables().frozen.clone() else {
             return Ok(());
         };
-        let mut batch = Batch::default();
-        frozen.iter().for_each(|row| copy_row(&mut batch, row));
-        let written = self.engine.write(&batch).and_then(|()| self.engine.checkpoint());
+        let written = self.engine.write(&frozen).and_then(|()| self.engine.checkpoint());
         written.inspect_err(|error| self.note_failure(error))?;
         self.tables_mut().frozen = None;
         Ok(())
@@ -165,11 +158,11 @@ impl WriteBack {
 
     /// The keys that a batch deletes and that only the active table has, as of which freeze. They need no tombstone.
     /// Without this, scans of short-lived rows, such as unsettled ops, would step over one for each op since the last flush.
-    fn never_flushed<'b>(&self, batch: &'b Batch) -> Result<(Vec<&'b [u8]>, u64), KvError> {
+    fn never_flushed(&self, batch: &Batch) -> Result<(Vec<Vec<u8>>, u64), KvError> {
         let tables = self.tables();
         let is_new = |key: &&[u8]| {
-            tables.active.get(*key).is_some_and(Option::is_some)
-                && tables.frozen.as_ref().is_none_or(|frozen| !frozen.contains_key(*key))
+            tables.active.get(key).flatten().is_some()
+                && tables.frozen.as_ref().is_none_or(|frozen| frozen.get(key).is_none())
         };
         let deleted = batch.iter().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
         let candidates: Vec<&[u8]> = deleted.take(CHECKED_DELETIONS_MAX).filter(is_new).collect();
@@ -178,7 +171,7 @@ impl WriteBack {
         let mut keys = Vec::new();
         for key in candidates {
             if self.engine.get(key)?.is_none() {
-                keys.push(key);
+                keys.push(key.to_vec());
             }
         }
         Ok((keys, freezes))
@@ -196,19 +189,15 @@ impl WriteBack {
                 Some(split) if is_back => (split.as_slice(), to),
                 Some(split) => (from, split.as_slice()),
             };
-            let mut range = table.range::<[u8], _>((Bound::Included(from), Bound::Excluded(to)));
+            let mut range = table.range(from, to);
             let mut next = || if is_back { range.next_back() } else { range.next() };
-            for row in std::iter::from_fn(&mut next).take(limit) {
-                copy_row(&mut rows, row);
+            for (key, value) in std::iter::from_fn(&mut next).take(limit) {
+                rows.replace(key.to_vec(), value.map(<[u8]>::to_vec));
             }
-            if let Some((key, _)) = next() {
-                // The first key that is not copied belongs to the rest.
-                split = Some(if is_back {
-                    [key.as_slice(), &[0]].concat()
-                } else {
-                    key.clone()
-                });
-            }
+            // The first key that is not copied belongs to the rest.
+            let rest = next().map(|(key, _)| if is_back { [key, &[0]].concat() } else { key.to_vec() });
+            drop(range);
+            split = rest.or(split);
         }
         (rows, split)
     }
@@ -252,7 +241,7 @@ impl KvRead for WriteBack {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         let tables = self.tables();
         if let Some(value) = tables.active.get(key).or_else(|| tables.frozen.as_ref()?.get(key)) {
-            return Ok(value.clone());
+            return Ok(value.map(<[u8]>::to_vec));
         }
         drop(tables);
         self.engine.get(key)
@@ -269,24 +258,31 @@ impl KvRead for WriteBack {
 
 impl KvEngine for WriteBack {
     fn write(&self, batch: &Batch) -> Result<(), KvError> {
+        self.write_owned(batch.clone())
+    }
+
+    fn write_owned(&self, batch: Batch) -> Result<(), KvError> {
         self.check_failure()?;
         self.make_room()?;
-        let (never_flushed, freezes) = self.never_flushed(batch)?;
+        let (never_flushed, freezes) = self.never_flushed(&batch)?;
         let tables = &mut *self.tables_mut();
         if tables.is_closed {
             return Err(KvError::Io("the index is closed".to_owned()));
         }
         let before = tables.active_bytes;
-        for (key, value) in batch.iter() {
-            tables.active_bytes += row_bytes(key, value);
-            if let Some(old) = tables.active.insert(key.to_vec(), value.map(<[u8]>::to_vec)) {
-                tables.active_bytes -= row_bytes(key, old.as_deref());
+        for (key, mut value) in batch {
+            // A row is counted by its length.
+            value.iter_mut().for_each(Vec::shrink_to_fit);
+            let key_bytes = row_bytes(&key, None);
+            tables.active_bytes += row_bytes(&key, value.as_deref());
+            if let Some(old) = tables.active.replace(key, value) {
+                tables.active_bytes -= key_bytes + old.map_or(0, |old| old.len());
             }
         }
         if tables.freezes == freezes {
             for key in never_flushed {
-                tables.active.remove(key);
-                tables.active_bytes -= row_bytes(key, None);
+                tables.active.forget(&key);
+                tables.active_bytes -= row_bytes(&key, None);
             }
         }
         tables.writes += 1;
@@ -370,13 +366,6 @@ async fn checkpoint_when_settled(layer: Weak<WriteBack>, freezes: u64) {
 
 fn row_bytes(key: &[u8], value: Option<&[u8]>) -> usize {
     ROW_BYTES + key.len() + value.map_or(0, <[u8]>::len)
-}
-
-fn copy_row(batch: &mut Batch, (key, value): (&Vec<u8>, &Option<Vec<u8>>)) {
-    match value {
-        Some(value) => batch.put(key.as_slice(), value.as_slice()),
-        None => batch.delete(key.as_slice()),
-    }
 }
 
 #[cfg(test)]

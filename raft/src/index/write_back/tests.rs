@@ -1,5 +1,7 @@
 //! The write-back layer against a model, and with an engine that fails.
 
+use std::collections::BTreeMap;
+
 use core_types::Entropy;
 use platform::{InlinePool, SeededEntropy, TokioPool};
 use state::{KeptEngine, MemoryEngine};
