@@ -1,8 +1,8 @@
 //! One connection: carries out what the machine asks for.
 //!
 //! Invariants: answers in the order of the commands; nothing is deleted but by [`Action::Commit`]; a large
-//! message is in memory only piece by piece; what an idle session holds is its maildrop's list, a few KiB, and at most one
-//! small message that was read ahead.
+//! message is in memory only piece by piece; what an idle session holds is its maildrop's list, a few KiB, and at most two
+//! small messages that were read ahead.
 //!
 //! Not here: what is answered to which command ([`crate::proto`]).
 
@@ -290,7 +290,8 @@ impl Session {
         let (Some(maildrop), Some(guid)) = (&mut self.maildrop, self.machine.guid(index)) else {
             return Err(Refusal::Temporary);
         };
-        let next = self.machine.guid(index.saturating_add(1));
+        // Two, because reading and verifying a message takes longer than a nearby client needs to ask for the next.
+        let next = [1, 2].map(|step| self.machine.guid(index.saturating_add(step)));
         self.message = Some(maildrop.open_message(guid, next).await?);
         Ok(Verdict::Accepted)
     }

@@ -551,8 +551,10 @@ async fn the_next_message_is_read_ahead_and_served_only_if_asked_for_and_not_del
         .paths()
         .iter()
         .for_each(|path| test.disk.make_unreadable(path));
-    assert!(client.ask("RETR 2").await.starts_with("+OK"));
-    assert_eq!(client.message().await, message(2));
+    for number in [2, 3] {
+        assert!(client.ask(&format!("RETR {number}")).await.starts_with("+OK"));
+        assert_eq!(client.message().await, message(number));
+    }
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ const BATCH_BYTES_MAX: u64 = 512 * 1024;
 /// Batches that are read while one is used. Verifying a message takes longer than sending it.
 const BATCHES_AHEAD: usize = 2;
 
-/// The size of a message that is read before any command names it. An idle session may hold that much.
+/// The size of a message that is read before any command names it. An idle session may hold two.
 const UNASKED_BYTES_MAX: u64 = 128 * 1024;
 
 impl AccountMail {

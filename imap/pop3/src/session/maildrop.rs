@@ -1,5 +1,6 @@
 //! The INBOX behind a session's maildrop: its list at login, its messages' bytes, its deletes.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -17,8 +18,8 @@ use crate::refusal::of_store;
 pub(super) struct MaildropSource {
     mail: AccountMail,
     inbox: MailboxGuid,
-    /// The message after the last one that was opened. It is read while the client takes that one.
-    next: Option<(MessageGuid, JoinHandle<Option<MessageBytes>>)>,
+    /// The messages after the last one that was opened. They are read while the client takes that one.
+    ahead: BTreeMap<MessageGuid, JoinHandle<Option<MessageBytes>>>,
     /// Counts the session.
     _admitted: Admitted,
 }
@@ -42,7 +43,7 @@ impl MaildropSource {
                 Self {
                     mail,
                     inbox,
-                    next: None,
+                    ahead: BTreeMap::new(),
                     _admitted: admitted,
                 },
                 entries,
@@ -59,15 +60,15 @@ impl MaildropSource {
     pub(super) async fn open_message(
         &mut self,
         guid: MessageGuid,
-        next: Option<MessageGuid>,
+        next: [Option<MessageGuid>; 2],
     ) -> Result<OpenMessage, Refusal> {
-        let ahead = self.next.take().filter(|(expected, _)| *expected == guid);
+        let ahead = self.ahead.remove(&guid);
         let opened = async {
             let Some((_, row)) = self.mail.message_by_guid(guid).await? else {
                 return Ok(None);
             };
             let ahead = match ahead {
-                Some((_, task)) => task.await.ok().flatten(),
+                Some(task) => task.await.ok().flatten(),
                 None => None,
             };
             let bytes = match ahead {
@@ -83,10 +84,13 @@ impl MaildropSource {
             Ok(Some(message))
         };
         let opened = opened.await;
-        self.next = next.map(|guid| {
-            let mail = self.mail.clone();
-            (guid, tokio::spawn(async move { mail.read_ahead(guid).await }))
-        });
+        self.ahead.retain(|guid, _| next.contains(&Some(*guid)));
+        for guid in next.into_iter().flatten() {
+            self.ahead.entry(guid).or_insert_with(|| {
+                let mail = self.mail.clone();
+                tokio::spawn(async move { mail.read_ahead(guid).await })
+            });
+        }
         match opened {
             Ok(message) => message.ok_or(Refusal::Gone),
             Err(error) => Err(logged(guid, &error)),
