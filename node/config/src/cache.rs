@@ -11,13 +11,13 @@ const FLUSH_BYTES_MAX: u64 = 16 * MIB;
 pub struct CacheSizes {
     /// Views of closed mailboxes, and header fields: 6/16 of the budget.
     pub mailboxes: usize,
-    /// Messages and structures from other sites: 5/16.
+    /// Messages and structures from other sites: 6/16.
     pub remote: usize,
-    /// sled's cache: 2/16. sled is told half, since it counts a page by its size on disk.
+    /// sled's cache: 3/32. sled is told half, since it counts a page by its size on disk.
     pub index: u64,
     /// The size at which the write-back table is flushed: 2/16 hold two tables of twice that size.
     pub index_flush: usize,
-    /// Recent log entries: 1/16. The log is told half, since an entry may keep a larger buffer alive.
+    /// Recent log entries: 1/32. The log is told half, since an entry may keep a larger buffer alive.
     pub log: usize,
 }
 
@@ -29,14 +29,14 @@ impl Config {
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
         CacheSizes {
             mailboxes: bytes(6 * sixteenth),
-            remote: bytes(5 * sixteenth),
+            remote: bytes(6 * sixteenth),
             // sled panics on a cache of nothing.
             index: self
                 .index_cache_mib
-                .map_or(sixteenth, |mib| mib.saturating_mul(MIB))
-                .max(MIB),
+                .map_or(sixteenth / 4 * 3, |mib| mib.saturating_mul(MIB))
+                .max(MIB / 2),
             index_flush: bytes((sixteenth / 2).clamp(MIB / 4, FLUSH_BYTES_MAX)),
-            log: bytes(sixteenth / 2),
+            log: bytes(sixteenth / 4),
         }
     }
 }

@@ -224,7 +224,7 @@ impl Config {
     }
 }
 
-/// Reason: the smallest shares are then 1 MiB.
+/// Reason: the smallest share is then 512 KiB.
 const CACHE_MIB_MIN: u64 = 16;
 /// A tebibyte. A larger number is a size in bytes.
 const CACHE_MIB_MAX: u64 = 1 << 20;
