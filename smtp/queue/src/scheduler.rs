@@ -181,6 +181,11 @@ impl Scheduler {
         self.known.contains(&entry)
     }
 
+    /// How many such entries there are.
+    pub(crate) fn known_count(&self) -> usize {
+        self.known.len()
+    }
+
     /// All such entries of a group.
     pub(crate) fn known_of(&self, group: GroupId) -> BTreeSet<QueueId> {
         let first = EntryRef {

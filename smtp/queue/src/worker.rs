@@ -77,9 +77,13 @@ pub async fn run(mut worker: Worker, shutdown: Shutdown) {
         routes: Routes::default(),
     };
     let (mut last_look, mut next_look) = (Instant::now(), Instant::now());
+    let mut gather = LOOK_PAUSE;
     while !shutdown.is_stopped() {
         if Instant::now() >= next_look {
+            let known = rounds.lanes.known_count();
             let pause = rounds.look().await;
+            let is_busy = rounds.lanes.known_count() >= known + BUSY_ENTRIES;
+            gather = if is_busy { BUSY_LOOK_PAUSE } else { LOOK_PAUSE };
             last_look = Instant::now();
             next_look = last_look + pause;
         }
@@ -92,7 +96,7 @@ pub async fn run(mut worker: Worker, shutdown: Shutdown) {
             biased;
             () = shutdown.stopped() => break,
             Some(ended) = rounds.tasks.join_next(), if !rounds.tasks.is_empty() => rounds.ended(ended),
-            () = watch.changed() => next_look = next_look.min(last_look + LOOK_PAUSE),
+            () = watch.changed() => next_look = next_look.min(last_look + gather),
             () = tokio::time::sleep_until(rounds.lanes.next_start().map_or(next_look, |at| at.min(next_look))) => {}
         }
     }
@@ -398,6 +402,11 @@ async fn abandon_attempts(worker: &Worker, group: GroupId, node: NodeId, under_w
 const LOOK_AGAIN: Duration = Duration::from_secs(5);
 /// The pause between two looks, however much happens.
 const LOOK_PAUSE: Duration = Duration::from_millis(50);
+/// How long new entries are gathered after a look that found [`BUSY_ENTRIES`]. Reason: attempts that begin together share their
+/// log writes and quorum checks, which cost more than the SMTP transaction.
+const BUSY_LOOK_PAUSE: Duration = Duration::from_millis(250);
+/// Entries found in one look from which the queues count as busy.
+const BUSY_ENTRIES: usize = 4;
 /// How long an entry rests whose group could not be told.
 const PAUSE_AFTER_ERROR: Duration = Duration::from_secs(5);
 /// How long attempts under way may take to end when the node stops.
