@@ -5,6 +5,8 @@
 mod alone;
 #[path = "stories/back.rs"]
 mod back;
+#[path = "stories/batching.rs"]
+mod batching;
 #[path = "stories/elsewhere.rs"]
 mod elsewhere;
 #[path = "stories/local.rs"]

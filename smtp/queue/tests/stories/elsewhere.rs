@@ -72,32 +72,6 @@ pub(crate) fn worker_with(test: &TestStore, relay: &Arc<FakeRelay>) -> Worker {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_entries_are_gathered_only_while_the_queue_is_busy() {
-    let test = TestStore::new(1).await;
-    let relay = Arc::new(FakeRelay::taking());
-    start(worker_with(&test, &relay));
-    pass(&test, Duration::from_secs(5)).await;
-    let started_after = async |millis| {
-        tokio::time::sleep(Duration::from_millis(millis)).await;
-        relay.attempts().len()
-    };
-    let from = submitted(&test);
-    sent_to(
-        &test,
-        &from,
-        &["a@1.example", "a@2.example", "a@3.example", "a@4.example"],
-        0,
-    )
-    .await;
-    assert_eq!(started_after(60).await, 4);
-    sent_to(&test, &from, &["a@5.example"], 0).await;
-    assert_eq!(started_after(100).await, 4);
-    assert_eq!(started_after(160).await, 5);
-    sent_to(&test, &from, &["a@6.example"], 0).await;
-    assert_eq!(started_after(60).await, 6);
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_message_goes_once_to_each_domain_without_its_return_path() {
     let test = TestStore::new(1).await;
     let relay = Arc::new(FakeRelay::taking());
