@@ -79,7 +79,6 @@ impl RecordType for Keys {
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
-#[allow(clippy::missing_errors_doc, reason = "said at the error type")]
 impl Keyring {
     /// Does what is due for a domain: makes its first keys and its SRS secret, begins or completes a rotation, and
     /// withdraws old keys. It does nothing while the cluster's feature level has no records.
