@@ -51,7 +51,10 @@ pub trait DomainDns: Send + Sync {
         request: api::UpdateServer,
     ) -> Result<api::UpdatePlan, AdminError>;
 
-    /// Ends those updates.
+    /// Fails if other domains' records would break without this domain. It accepts a domain that is not local.
+    async fn check_removal(&self, domain: &Domain) -> Result<(), AdminError>;
+
+    /// Ends the updates by RFC 2136.
     async fn stop_updates(&self, domain: &Domain) -> Result<(), AdminError>;
 }
 

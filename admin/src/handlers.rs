@@ -59,6 +59,9 @@ pub(crate) async fn add_domain(State(context): State<Context>, Body(request): Bo
 
 pub(crate) async fn remove_domain(State(context): State<Context>, Path(domain): Path<String>) -> Answer<()> {
     let domain = parse_domain(&domain)?;
+    if let Some(dns) = context.node.dns() {
+        dns.check_removal(&domain).await?;
+    }
     change(&context, DirectoryOp::RemoveDomain { domain }).await
 }
 

@@ -91,14 +91,17 @@ impl Checker<'_> {
         let ours = self.view.all();
         found.retain(|record| record.ip_addr().is_none_or(|address| !ours.contains(&address)));
         let why = match kind {
-            RecordType::TLSA => "Unless it matches your certificate, senders that use DANE hold mail back: remove it.",
+            RecordType::TLSA => {
+                "The cluster does not maintain it, and unless it matches the certificate, senders that use DANE hold \
+                 mail back: remove it. If you maintain it yourself, enter it with `everpost domain record add`."
+            }
             _ => "It is not an address of this cluster, so mail over IPv6 goes elsewhere: remove it.",
         };
         (!found.is_empty()).then(|| DnsFinding {
             name,
             kind: kind.to_string(),
             state: FindingState::Wrong,
-            required: kind == RecordType::AAAA && self.view.is_public(),
+            required: kind == RecordType::TLSA || self.view.is_public(),
             found: found.iter().map(text).collect(),
             wanted: Vec::new(),
             why: why.to_owned(),
@@ -179,7 +182,7 @@ impl Checker<'_> {
             }
             (Role::Alias, _) => Verdict::optional(is_complete || self.is_ours(&name).await?, "It leads elsewhere."),
             (Role::Srv, _) => self.judge_srv(first, found).await?,
-            (Role::Feature, RecordType::TLSA) if present == 0 && !found.is_empty() => Verdict::Required(
+            (_, RecordType::TLSA) if present == 0 && !found.is_empty() => Verdict::Required(
                 "No record matches the certificate, so senders that use DANE hold mail back.".to_owned(),
             ),
             (Role::Feature, RecordType::TXT) => {
@@ -229,6 +232,12 @@ impl Checker<'_> {
             _ => None,
         };
         let hosts: BTreeSet<(u16, String)> = found.iter().filter_map(host).collect();
+        // Such as a filter in front of the cluster.
+        let own = self
+            .wanted
+            .iter()
+            .filter(|entry| entry.is_own && plain(&entry.name) == domain);
+        let added: Vec<String> = own.filter_map(|entry| Some(host(&entry.data)?.1)).collect();
         let best = hosts.first().map(|(preference, _)| *preference);
         let has_policy = self.wanted.iter().any(|entry| is_under(entry, "_mta-sts"))
             && !self
@@ -237,7 +246,7 @@ impl Checker<'_> {
                 .is_empty();
         // Those of a higher preference are backups.
         for (preference, host) in &hosts {
-            if Some(*preference) == best && !self.is_ours(host).await? {
+            if Some(*preference) == best && !added.contains(host) && !self.is_ours(host).await? {
                 return Ok(Verdict::Required(format!(
                     "Mail goes to {host:?}, which is not this cluster."
                 )));

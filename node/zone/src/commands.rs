@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::Domain;
 use directory::{RecordError, RecordType as Stored, Typed, is_reserved_name};
+use dns::Dns;
 use hickory_proto::dnssec::PublicKey;
 use hickory_proto::rr::{Name, RecordType};
 use state::records::Scope;
@@ -15,7 +16,10 @@ use state::records::Scope;
 use crate::addresses::View;
 use crate::authority::Key;
 use crate::plan::{LONG_TTL, TTL, plan};
-use crate::record::{Entry, Role, parse_data, parse_name, parse_owner, parse_type, plain, stored_value, unquote};
+use crate::record::{
+    Entry, Role, ancestors, parse_data, parse_name, parse_owner, parse_type, plain, stored_value, unquote,
+};
+use crate::spf::or_empty;
 use crate::stored::{LocalDomain, OwnRecords, Snapshot, ZoneSettings};
 use crate::tsig::UpdateServer;
 use crate::{Zones, update, workers};
@@ -120,6 +124,12 @@ impl DomainDns for Zones {
         if apex.is_wildcard() {
             return Err(usage("a wildcard cannot be delegated".to_owned()));
         }
+        let (snapshot, view) = self.current(domain).await?;
+        let served = local(&snapshot, domain)?.apex();
+        if view.ports.contains_key("dns") && !apex.zone_of(&served) {
+            let entries = plan(&snapshot, &view).remove(domain).unwrap_or_default();
+            check_not_delegated(self.dns.as_ref(), &served, &entries).await?;
+        }
         stored.value.sub_zone = (apex != name).then(|| plain(&apex));
         Ok(self.directory().save(&Scope::Domain(domain.clone()), stored).await?)
     }
@@ -147,6 +157,15 @@ impl DomainDns for Zones {
             self.save_update_server(domain, Some(server)).await?;
         }
         Ok(changes)
+    }
+
+    async fn check_removal(&self, domain: &Domain) -> Result<(), AdminError> {
+        if check_removal(&Snapshot::read(self.directory()).await?, domain).is_ok() {
+            return Ok(());
+        }
+        // The host name may just have been changed through another node.
+        self.directory().confirm().await?;
+        check_removal(&Snapshot::read(self.directory()).await?, domain)
     }
 
     async fn stop_updates(&self, domain: &Domain) -> Result<(), AdminError> {
@@ -195,6 +214,47 @@ impl Zones {
         let name = self.name_of(domain).await?;
         Ok((name, self.directory().load(&Scope::Domain(domain.clone()), "").await?))
     }
+}
+
+/// Refuses to remove the domain of the primary host name while the cluster publishes other domains under that name.
+fn check_removal(snapshot: &Snapshot, domain: &Domain) -> Result<(), AdminError> {
+    let Some(names) = &snapshot.names else { return Ok(()) };
+    let host = parse_name(names.client.as_str()).unwrap_or_else(|_| Name::root());
+    let home = ancestors(&host).find_map(|name| snapshot.domains.iter().find(|(_, local)| local.name == name));
+    let mut others = snapshot.domains.iter().filter(|(other, _)| *other != domain);
+    let dependent = others.find(|(_, local)| snapshot.serves_dns() || local.settings.update.is_some());
+    match (home, dependent) {
+        (Some((home, _)), Some((other, _))) if home == domain => {
+            let text = format!(
+                "{domain} has the cluster's host name {}, which the DNS records of {other} point to: first run \
+                 `everpost setting set hostname mail.{other}`, and give the registrar of each delegated domain the \
+                 name servers that `everpost domain ds` then prints",
+                names.client
+            );
+            Err(AdminError::new(Kind::NotAllowed, text))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses to stop serving a zone for which resolvers are sent to the name servers in `entries`.
+async fn check_not_delegated(dns: &dyn Dns, zone: &Name, entries: &[Entry]) -> Result<(), AdminError> {
+    let name = plain(zone);
+    let found = or_empty(dns.lookup(&name, RecordType::NS).await).map_err(|why| {
+        let text = format!("cannot tell whether {name} is delegated to the cluster: {why}");
+        AdminError::new(Kind::TryAgain, text)
+    })?;
+    let mut ours = entries
+        .iter()
+        .filter(|entry| entry.name == *zone && entry.kind() == RecordType::NS);
+    if ours.any(|entry| found.records.contains(&entry.data)) {
+        let text = format!(
+            "{name} is delegated to the cluster and would stop resolving, which stops mail: first move it to other \
+             name servers with the records of `everpost domain dns`, and wait for the TTL of its NS records"
+        );
+        return Err(AdminError::new(Kind::NotAllowed, text));
+    }
+    Ok(())
 }
 
 /// The records that the domain's own zone needs. Of a delegated sub-zone that is only the delegation.
@@ -290,6 +350,8 @@ fn add(records: &mut Vec<OwnRecord>, domain: &Name, record: &OwnRecord) -> Resul
         _ if record.ttl.is_some_and(|ttl| ttl > TTL_MAX) => "the TTL must be at most seven days",
         RecordType::CNAME | RecordType::DS if name == *domain => "the domain itself cannot have this type of record",
         RecordType::NS | RecordType::DS if name.is_wildcard() => "a wildcard cannot be delegated",
+        // RFC 7505 3.
+        RecordType::MX if name == *domain && added.value.ends_with(" .") => "a domain with mail cannot have a null MX",
         RecordType::DS if !has("NS") => "add the NS records of the delegation first",
         // RFC 1034 3.6.2.
         _ if has("CNAME") || kind == RecordType::CNAME && !others.is_empty() => {
@@ -365,7 +427,7 @@ fn usage(text: String) -> AdminError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{domain, name, snapshot, view};
+    use crate::testing::{FakeDns, domain, name, node, snapshot, view};
 
     fn added(records: &mut Vec<OwnRecord>, owner: &str, kind: &str, value: &str) -> Result<OwnRecord, String> {
         let record = OwnRecord {
@@ -388,6 +450,7 @@ mod tests {
             ("www", "CNAME", "host", "no other records"),
             ("host", "CNAME", "www", "no other records"),
             ("@", "CNAME", "www", "itself"),
+            ("@", "MX", "0 .", "null MX"),
             ("*", "NS", "host", "wildcard"),
             ("sub", "DS", "1 13 2 AA", "NS records"),
         ] {
@@ -416,6 +479,36 @@ mod tests {
             Kind::NoSuchObject
         );
         assert_eq!(records.len(), 1);
+    }
+
+    #[test]
+    fn the_domain_of_the_host_name_stays_while_others_are_published_under_it() {
+        let (mut both, first) = (snapshot(&["a.test", "b.test"]), domain("a.test"));
+        check_removal(&both, &first).unwrap();
+        let serving = (core_types::SiteId(1), node("192.0.2.1"));
+        both.nodes.insert(core_types::NodeId(1), serving);
+        let refusal = check_removal(&both, &first).unwrap_err().message;
+        assert!(refusal.contains("setting set hostname mail.b.test"), "{refusal}");
+        check_removal(&both, &domain("b.test")).unwrap();
+        let mut alone = both.clone();
+        alone.domains.remove(&domain("b.test"));
+        check_removal(&alone, &first).unwrap();
+        both.names.as_mut().unwrap().client = domain("mail.b.test");
+        check_removal(&both, &first).unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_zone_that_is_delegated_to_the_cluster_is_not_given_up() {
+        let plan = plan(&snapshot(&["a.test"]), &view("192.0.2.1"));
+        for (published, expected) in [
+            ("a.test NS NS2.a.test", Some(Kind::NotAllowed)),
+            ("a.test NS ns.provider.test", None),
+            ("b.test NS ns1.a.test", None),
+        ] {
+            let dns = FakeDns::new(&[published]);
+            let result = check_not_delegated(&dns, &name("a.test"), &plan[&domain("a.test")]).await;
+            assert_eq!(result.err().map(|error| error.kind), expected, "{published}");
+        }
     }
 
     #[test]

@@ -59,14 +59,25 @@ struct Shared {
 
     /// The zones that are served.
     catalog: Option<Arc<Catalog>>,
-    /// The records to send by RFC 2136, while that is this node's job.
-    to_update: Option<Arc<Plan>>,
+    /// When the replica last had all that a quorum had acknowledged. Kept only while updates are sent.
+    confirmed_at: Option<Instant>,
+    /// The records to send by RFC 2136 and what they were made from, while that is this node's job.
+    to_update: Option<(Arc<Snapshot>, Arc<Plan>)>,
     /// What was sent by RFC 2136 and is not in the directory yet.
     unsaved: BTreeMap<Domain, Published>,
     /// Updates that keep failing.
     update_errors: BTreeMap<Domain, String>,
     /// The required records that the last check found missing or wrong.
     wrong_records: BTreeMap<Domain, Vec<String>>,
+}
+
+impl Shared {
+    fn wrong_record_checks(&self) -> impl Iterator<Item = Check> {
+        self.wrong_records.iter().map(|(domain, records)| {
+            let records = records.join(", ");
+            HealthCode::DnsRecordsWrong.check(format!("DNS records of {domain} are missing or wrong: {records}."))
+        })
+    }
 }
 
 impl Zones {
@@ -106,10 +117,7 @@ impl Zones {
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
         let shared = self.shared();
-        let wrong = shared.wrong_records.iter().map(|(domain, records)| {
-            let records = records.join(", ");
-            HealthCode::DnsRecordsWrong.check(format!("DNS records of {domain} are missing or wrong: {records}."))
-        });
+        let wrong = shared.wrong_record_checks();
         let others = shared.reports.iter();
         let others = others.filter(|(node, (at, _))| **node != self.node() && peers::is_fresh(*at));
         let errors = others.flat_map(|(_, (_, report))| &report.update_errors);

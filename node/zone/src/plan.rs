@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use core_types::Domain;
 use directory::HostNames;
-use hickory_proto::rr::{Name, RecordType};
+use hickory_proto::rr::{Name, RData, RecordType};
 
 use crate::addresses::{Address, View};
 use crate::authority::Key;
@@ -286,7 +286,8 @@ fn mailto(user: &str, host: &str) -> String {
     format!("mailto:{}@{host}", user.bytes().map(escape).collect::<String>())
 }
 
-/// Adds the administrator's records. Each replaces the generated ones that it competes with.
+/// Adds the administrator's records. Each replaces the generated ones that it competes with; an MX record, only the one
+/// for the same host.
 fn add_own(entries: &mut Vec<Entry>, local: &LocalDomain) {
     let mut all = Vec::new();
     for record in &local.own {
@@ -300,9 +301,16 @@ fn add_own(entries: &mut Vec<Entry>, local: &LocalDomain) {
             // It is still checked for all addresses.
             own.role = Role::Spf;
         }
+        if own.name == local.name && own.kind() == RecordType::MX {
+            // RFC 2181 5.2: an RRset has one TTL.
+            own.ttl = SHORT_TTL;
+        }
         entries.retain(|generated| {
             let is_alias = [own.kind(), generated.kind()].contains(&RecordType::CNAME);
-            let is_rival = own.kind() == generated.kind() && tag == version_tag(&generated.data);
+            let is_rival = match (&own.data, &generated.data) {
+                (RData::MX(own), RData::MX(generated)) => own.exchange == generated.exchange,
+                _ => own.kind() == generated.kind() && tag == version_tag(&generated.data),
+            };
             generated.name != own.name || !(is_alias || is_rival)
         });
         all.push(own);

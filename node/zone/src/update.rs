@@ -17,8 +17,9 @@ use state::records::Scope;
 use tokio::time::{Instant, sleep};
 
 use crate::addresses::{State, View};
+use crate::plan::Plan;
 use crate::record::{Entry, Role, parse_name, plain, text, version_tag};
-use crate::stored::{LocalDomain, Published};
+use crate::stored::{LocalDomain, Published, Snapshot};
 use crate::tsig::{Session, UpdateServer};
 use crate::{Zones, peers, workers};
 
@@ -45,8 +46,8 @@ pub(crate) async fn run(zones: Arc<Zones>) {
     let mut all: BTreeMap<Domain, Progress> = BTreeMap::new();
     loop {
         sleep(workers::INTERVAL / 2).await;
-        let plan = zones.shared().to_update.clone();
-        let (Some(plan), Some(snapshot)) = (plan, zones.snapshot()) else {
+        let to_update = zones.shared().to_update.clone();
+        let Some((snapshot, plan)) = to_update else {
             all.clear();
             zones.shared().update_errors.clear();
             continue;
@@ -86,6 +87,19 @@ pub(crate) async fn run(zones: Arc<Zones>) {
         let is_failing = |domain: &Domain| all.get(domain).is_some_and(|progress| progress.failures > 0);
         zones.shared().update_errors.retain(|domain, _| is_failing(domain));
     }
+}
+
+/// What a node may send while its replica may be outdated: the addresses, which it knows first hand. The domains are
+/// marked as incomplete, so that their other records are not deleted.
+pub(crate) fn addresses_only(snapshot: &Snapshot, plan: &Plan) -> (Arc<Snapshot>, Arc<Plan>) {
+    let (mut snapshot, mut plan) = (snapshot.clone(), plan.clone());
+    for local in snapshot.domains.values_mut() {
+        local.error = Some("the directory has no quorum".to_owned());
+    }
+    for entries in plan.values_mut() {
+        entries.retain(|entry| matches!(entry.role, Role::Address | Role::NodeAddress));
+    }
+    (Arc::new(snapshot), Arc::new(plan))
 }
 
 /// Refuses to replace a working zone's records with addresses that nobody can reach.
@@ -289,7 +303,7 @@ fn listed(record: &Record) -> DnsRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::{domain, entry, view};
+    use crate::testing::{domain, entry, snapshot, view};
 
     fn changed(role: Role, kind: &str, wanted: &[&str], found: &[&str], ours: &[&str]) -> Vec<String> {
         let entries =
@@ -341,6 +355,20 @@ mod tests {
         let found = [entry("a.test NS ns.other.test.", Role::Other).record()];
         let (delete, add) = changes(&[&own], &found, &BTreeSet::new());
         assert_eq!((delete.len(), add.len()), (0, 1));
+    }
+
+    #[test]
+    fn an_outdated_replica_sends_only_addresses() {
+        let (snapshot, domain) = (snapshot(&["a.test"]), domain("a.test"));
+        let mut plan = crate::plan::plan(&snapshot, &view("192.0.2.1"));
+        let tlsa = entry("_25._tcp.mail.a.test TLSA 3 1 1 AA", Role::Feature);
+        plan.get_mut(&domain).unwrap().push(tlsa);
+        let (snapshot, plan) = addresses_only(&snapshot, &plan);
+        let sent = plan[&domain]
+            .iter()
+            .map(|one| format!("{} {}", plain(&one.name), one.value));
+        assert_eq!(Vec::from_iter(sent), ["mail.a.test 192.0.2.1"]);
+        assert!(snapshot.domains[&domain].error.is_some());
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::authority::{Catalog, Key};
 use crate::check::Checker;
 use crate::plan::{Plan, plan};
 use crate::stored::{LEVEL, ParentServers, Published, Snapshot, ZoneSettings};
-use crate::{Zones, peers, probe};
+use crate::{Shared, Zones, peers, probe, update};
 
 /// Between two passes.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(2);
@@ -29,6 +29,8 @@ const RESIGN_SECONDS: u32 = 3600;
 const PARENT_INTERVAL: Duration = Duration::from_secs(3600);
 /// The same after a failure.
 const PARENT_RETRY: Duration = Duration::from_secs(20);
+/// How long the replica counts as current after a quorum confirmed it.
+const CONFIRMATION_LIFETIME: Duration = Duration::from_secs(15);
 /// Between two checks of a domain.
 const CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// Before the first check, and after one that was not clean.
@@ -39,14 +41,19 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
     let worker = zones.cluster.workers.register("dns-zones");
     let serves = !zones.cluster.config.listen.dns.is_empty();
     let mut built: Option<(Arc<Snapshot>, View, Arc<Plan>, u32)> = None;
-    let mut read_at = Instant::now();
+    let (mut read_at, mut is_confirmed) = (Instant::now(), false);
     loop {
         let (run, begin) = (worker.start(), Instant::now());
         if begin >= read_at {
             // While the replica is closed, the last snapshot serves.
-            if let Err(error) = read(&zones, serves).await {
-                run.fail(&error);
-            }
+            let confirmed_at = zones.shared().confirmed_at;
+            is_confirmed = match read(&zones, serves).await {
+                Ok(is_new) => is_new && confirmed_at.is_some_and(|at| begin < at + CONFIRMATION_LIFETIME),
+                Err(error) => {
+                    run.fail(&error);
+                    false
+                }
+            };
             // With thousands of domains, reading still takes a small part of the time.
             read_at = begin + (20 * begin.elapsed()).min(30 * INTERVAL);
         }
@@ -68,7 +75,13 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
                 built = Some((Arc::clone(&snapshot), view, plan, now));
             }
             let sends = snapshot.sends_updates() && peers::is_updater(&zones);
-            to_update = built.as_ref().filter(|_| sends).map(|(_, _, plan, _)| Arc::clone(plan));
+            to_update = built
+                .as_ref()
+                .filter(|_| sends)
+                .map(|(from, _, plan, _)| match is_confirmed {
+                    true => (Arc::clone(from), Arc::clone(plan)),
+                    false => update::addresses_only(from, plan),
+                });
         }
         zones.shared().to_update = to_update;
         run.finish();
@@ -76,7 +89,8 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
     }
 }
 
-async fn read(zones: &Zones, serves: bool) -> Result<(), RecordError> {
+/// Returns whether the snapshot was replaced.
+async fn read(zones: &Zones, serves: bool) -> Result<bool, RecordError> {
     let mut snapshot = Snapshot::read(zones.directory()).await?;
     if serves || snapshot.sends_updates() {
         let before = zones.snapshot();
@@ -85,7 +99,8 @@ async fn read(zones: &Zones, serves: bool) -> Result<(), RecordError> {
             .await?;
     }
     // A replica that is being rebuilt is empty for a moment.
-    if snapshot.nodes.contains_key(&zones.node()) {
+    let is_usable = snapshot.nodes.contains_key(&zones.node());
+    if is_usable {
         let mut shared = zones.shared();
         shared.reports.retain(|node, _| snapshot.nodes.contains_key(node));
         shared
@@ -94,7 +109,7 @@ async fn read(zones: &Zones, serves: bool) -> Result<(), RecordError> {
         shared.unsaved.retain(|domain, _| snapshot.domains.contains_key(domain));
         shared.snapshot = Some(Arc::new(snapshot));
     }
-    Ok(())
+    Ok(is_usable)
 }
 
 /// Writes what other nodes need, and finds the servers that uplinks are probed against.
@@ -105,6 +120,9 @@ pub(crate) async fn store(zones: Arc<Zones>) {
         sleep(INTERVAL).await;
         let Some(snapshot) = zones.snapshot() else { continue };
         let (run, is_following) = (worker.start(), zones.is_following(&snapshot));
+        if snapshot.sends_updates() && zones.directory().confirm().await.is_ok() {
+            zones.shared().confirmed_at = Some(Instant::now());
+        }
         let has_records = zones
             .cluster
             .store
@@ -201,22 +219,14 @@ pub(crate) async fn check_daily(zones: Arc<Zones>) {
         return;
     }
     let worker = zones.cluster.workers.register("dns-check");
-    let mut due: BTreeMap<Domain, Instant> = BTreeMap::new();
+    let mut schedule = Schedule::default();
     loop {
         sleep(Duration::from_secs(60)).await;
         let Some(snapshot) = zones.snapshot().filter(|snapshot| !snapshot.is_check_off) else {
             continue;
         };
-        let (run, now) = (worker.start(), Instant::now());
-        due.retain(|domain, _| snapshot.domains.contains_key(domain));
-        for domain in snapshot
-            .domains
-            .keys()
-            .filter(|domain| !is_reserved_name(domain.as_str()))
-        {
-            due.entry(domain.clone()).or_insert(now + RECHECK_INTERVAL);
-        }
-        if due.values().all(|at| *at > now) {
+        let (run, due) = (worker.start(), schedule.due(&snapshot));
+        if due.is_empty() {
             continue;
         }
         let (snapshot, view) = match current(&zones).await {
@@ -227,13 +237,38 @@ pub(crate) async fn check_daily(zones: Arc<Zones>) {
             }
         };
         let plan = plan(&snapshot, &view.all_open());
-        for (domain, at) in due.iter_mut().filter(|(_, at)| **at <= now) {
-            let findings = check(&zones, &snapshot, &view, &plan, domain).await;
-            let is_clean = findings
-                .iter()
-                .all(|one| !one.required && one.state != FindingState::Unknown);
-            *at = Instant::now() + if is_clean { CHECK_INTERVAL } else { RECHECK_INTERVAL };
+        for domain in due {
+            let findings = check(&zones, &snapshot, &view, &plan, &domain).await;
+            schedule.checked(domain, &findings);
         }
+    }
+}
+
+/// When each domain is checked next.
+#[derive(Default)]
+struct Schedule(BTreeMap<Domain, Instant>);
+
+impl Schedule {
+    fn due(&mut self, snapshot: &Snapshot) -> Vec<Domain> {
+        let now = Instant::now();
+        self.0.retain(|domain, _| snapshot.domains.contains_key(domain));
+        for domain in snapshot
+            .domains
+            .keys()
+            .filter(|domain| !is_reserved_name(domain.as_str()))
+        {
+            self.0.entry(domain.clone()).or_insert(now + RECHECK_INTERVAL);
+        }
+        let due = self.0.iter().filter(|(_, at)| **at <= now);
+        due.map(|(domain, _)| domain.clone()).collect()
+    }
+
+    fn checked(&mut self, domain: Domain, findings: &[DnsFinding]) {
+        let is_clean = findings
+            .iter()
+            .all(|one| !one.required && one.state != FindingState::Unknown);
+        let pause = if is_clean { CHECK_INTERVAL } else { RECHECK_INTERVAL };
+        self.0.insert(domain, Instant::now() + pause);
     }
 }
 
@@ -275,16 +310,56 @@ pub(crate) async fn check(
         wanted,
     };
     let findings = checker.run().await;
-    let wrong = findings
-        .iter()
-        .filter(|one| one.required)
-        .map(|one| format!("{} {}", one.name, one.kind));
-    let wrong: Vec<String> = wrong.collect();
-    let is_watched = !snapshot.is_check_off && !is_reserved_name(domain.as_str());
-    if !wrong.is_empty() && is_watched && !is_local_only(zones) {
-        zones.shared().wrong_records.insert(domain.clone(), wrong);
-    } else if findings.iter().all(|one| one.state != FindingState::Unknown) {
-        zones.shared().wrong_records.remove(domain);
-    }
+    let is_watched = !snapshot.is_check_off && !is_reserved_name(domain.as_str()) && !is_local_only(zones);
+    note_findings(&mut zones.shared(), domain, &findings, is_watched);
     findings
+}
+
+/// Raises or clears a domain's health check. A lookup without an answer does neither.
+fn note_findings(shared: &mut Shared, domain: &Domain, findings: &[DnsFinding], is_watched: bool) {
+    let wrong = findings.iter().filter(|one| one.required);
+    let wrong: Vec<String> = wrong.map(|one| format!("{} {}", one.name, one.kind)).collect();
+    if !wrong.is_empty() && is_watched {
+        shared.wrong_records.insert(domain.clone(), wrong);
+    } else if findings.iter().all(|one| one.state != FindingState::Unknown) {
+        shared.wrong_records.remove(domain);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use admin_api::HealthCode;
+    use dns::RecordType;
+
+    use super::*;
+    use crate::testing::{FakeDns, domain, snapshot, view};
+
+    #[tokio::test(start_paused = true)]
+    async fn the_daily_check_warns_of_a_missing_mx_until_it_is_back() {
+        let (snapshot, view) = (snapshot(&["office.org", "a.test"]), view("192.0.2.1"));
+        let wanted = plan(&snapshot, &view).remove(&domain("office.org")).unwrap();
+        let (mut schedule, mut shared, mut runs) = (Schedule::default(), Shared::default(), Vec::new());
+        for minute in 0..3000 {
+            for domain in schedule.due(&snapshot) {
+                let mut dns = FakeDns(wanted.clone());
+                dns.0
+                    .retain(|one| one.kind() != RecordType::MX || !(100..1460).contains(&minute));
+                let checker = Checker {
+                    dns: &dns,
+                    names: snapshot.names.as_ref().unwrap(),
+                    view: &view,
+                    has_smart_host: false,
+                    wanted: &wanted,
+                };
+                let findings = checker.run().await;
+                note_findings(&mut shared, &domain, &findings, true);
+                schedule.checked(domain, &findings);
+                runs.push((minute, Vec::from_iter(shared.wrong_record_checks())));
+            }
+            sleep(Duration::from_secs(60)).await;
+        }
+        let text = "DNS records of office.org are missing or wrong: office.org MX.";
+        let warning = vec![HealthCode::DnsRecordsWrong.check(text.to_owned())];
+        assert_eq!(runs, [(15, vec![]), (1455, warning), (1470, vec![]), (2910, vec![])]);
+    }
 }

@@ -91,7 +91,7 @@ async fn only_what_harms_mail_is_required() {
 #[tokio::test(start_paused = true)]
 async fn records_of_the_previous_server_are_found() {
     let old = ["mail.a.test AAAA 2001:db8::9", "_25._tcp.mail.a.test TLSA 3 1 1 BB"];
-    assert_eq!(problems(&[], &old, "").await, ["AAAA Wrong!", "TLSA Wrong"]);
+    assert_eq!(problems(&[], &old, "").await, ["AAAA Wrong!", "TLSA Wrong!"]);
 }
 
 #[tokio::test(start_paused = true)]

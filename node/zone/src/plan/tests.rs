@@ -93,6 +93,29 @@ fn an_own_record_replaces_only_its_rivals() {
 }
 
 #[test]
+fn a_backup_mx_joins_that_of_the_cluster() {
+    let mut snapshot = snapshot(&["example.org"]);
+    for (added, expected) in [
+        ("50 backup.test.", ["10 mail.example.org.", "50 backup.test."]),
+        ("5 mail.example.org.", ["50 backup.test.", "5 mail.example.org."]),
+    ] {
+        snapshot
+            .domains
+            .get_mut(&domain("example.org"))
+            .unwrap()
+            .own
+            .push(OwnRecord {
+                name: "example.org".to_owned(),
+                kind: "MX".to_owned(),
+                value: added.to_owned(),
+                ttl: None,
+            });
+        let plan = plan(&snapshot, &view("192.0.2.1"));
+        assert_eq!(values(&plan, "example.org", "example.org", RecordType::MX), expected);
+    }
+}
+
+#[test]
 fn without_https_nothing_points_to_the_web_documents() {
     let (mut snapshot, mut view) = (snapshot(&["example.org"]), view("192.0.2.1"));
     snapshot.domains.get_mut(&domain("example.org")).unwrap().features = vec![dns::ZoneRecord {
