@@ -6,6 +6,7 @@
 //! root zone, which is always signed, and is not used for validation if it fails.
 
 mod anchors;
+mod unsigned;
 mod wildcard;
 
 use std::collections::BTreeMap;
@@ -229,12 +230,24 @@ impl Validator {
                 {
                     self.ask(&name, RecordType::CNAME).await
                 }
+                // The proofs for the alias and for its target may be of different zones.
+                Ok(response)
+                    if wildcard::lacks_proof(&response, &name, kind)
+                        && !owned(&response, &name, RecordType::CNAME).is_empty() =>
+                {
+                    self.ask(&name, RecordType::CNAME).await
+                }
                 response => response,
             };
             let response = match response {
+                Ok(response) if wildcard::lacks_proof(&response, &name, kind) => return Err(BOGUS.to_owned()),
                 Ok(response) => response,
                 // RFC 9276 3.2: too many NSEC3 iterations.
-                Err(NetError::Dns(ResponseError::Nsec { proof, .. })) if proof.is_insecure() => return Ok(insecure),
+                Err(NetError::Dns(ResponseError::Nsec { proof, response, .. }))
+                    if proof.is_insecure() && !has_foreign_denial(&response, &name) =>
+                {
+                    return Ok(insecure);
+                }
                 Err(NetError::Dns(ResponseError::Nsec { .. })) => return Err(BOGUS.to_owned()),
                 Err(error) => return Err(error.to_string()),
             };
@@ -251,9 +264,7 @@ impl Validator {
             };
             let proof = match records.first() {
                 Some(record) => record.proof,
-                // hickory has accepted the denial: it is proven, or the zone is unsigned.
-                None if response.authorities.iter().any(is_signed_denial) => Proof::Secure,
-                None => Proof::Insecure,
+                None => denial_proof(&response, &name),
             };
             match (proof, records.first().map(|record| &record.data)) {
                 (Proof::Secure, Some(RData::CNAME(target))) => {
@@ -265,11 +276,30 @@ impl Validator {
                         records: records.iter().map(|record| record.data.clone()).collect(),
                     });
                 }
-                (Proof::Insecure, _) => return Ok(insecure),
+                (Proof::Insecure, _) => return self.confirm_unsigned(&name).await.map(|()| insecure),
                 (Proof::Bogus | Proof::Indeterminate, _) => return Err(BOGUS.to_owned()),
             }
         }
         Err("its CNAME records do not end".to_owned())
+    }
+
+    /// Looks for the unsigned delegation at or above a name, from the top. Each DS response is a proof by itself.
+    async fn confirm_unsigned(&self, name: &Name) -> Result<(), String> {
+        let mut failure = BOGUS.to_owned();
+        for labels in 1..=name.iter().len() {
+            let cut = name.trim_to(labels);
+            match self.ask(&cut, RecordType::DS).await {
+                Ok(response) if unsigned::is_proven(&response, &cut) => return Ok(()),
+                Err(NetError::Dns(ResponseError::Nsec { proof, response, .. }))
+                    if proof.is_insecure() && !has_foreign_denial(&response, &cut) =>
+                {
+                    return Ok(());
+                }
+                Ok(_) | Err(NetError::Dns(ResponseError::Nsec { .. })) => {}
+                Err(error) => failure = error.to_string(),
+            }
+        }
+        Err(failure)
     }
 
     async fn ask(&self, name: &Name, kind: RecordType) -> Result<DnsResponse, NetError> {
@@ -280,7 +310,6 @@ impl Validator {
             Err(NetError::Dns(ResponseError::Nsec { response, .. })) if wildcard::is_proven(&response, name, kind) => {
                 Ok(*response)
             }
-            Ok(response) if wildcard::lacks_proof(&response, name, kind) => Err(NetError::from(BOGUS.to_owned())),
             result => result,
         }
     }
@@ -314,6 +343,27 @@ fn signed_substitution(response: &DnsResponse, name: &Name) -> Option<Name> {
     })
 }
 
+/// The status of a response that hickory has accepted, and that has neither the records nor an alias for `name`.
+fn denial_proof(response: &DnsResponse, name: &Name) -> Proof {
+    if !response.authorities.iter().any(is_signed_denial) {
+        Proof::Insecure
+    } else if response.answers.is_empty() && !has_foreign_denial(response, name) {
+        Proof::Secure
+    } else {
+        // With any signature among the answers, hickory checks the proof for a wildcard in place of the denial.
+        Proof::Bogus
+    }
+}
+
+/// Whether a denial is signed by a zone that is not above `name`. hickory does not compare them.
+fn has_foreign_denial(response: &DnsResponse, name: &Name) -> bool {
+    let mut denials = response.authorities.iter().filter(|record| is_signed_denial(record));
+    denials.any(|record| {
+        let signature = wildcard::signature(&response.authorities, &record.name, record.record_type());
+        signature.is_none_or(|input| !input.signer_name.zone_of(name))
+    })
+}
+
 fn is_signed_denial(record: &Record) -> bool {
     matches!(record.record_type(), RecordType::NSEC | RecordType::NSEC3) && record.proof.is_secure()
 }
@@ -337,15 +387,22 @@ impl DnsHandle for Upstream {
     type Runtime = TokioRuntimeProvider;
 
     fn send(&self, request: DnsRequest) -> Self::Response {
-        let query = request.queries.first();
-        let search = query.filter(|query| query.query_type() == RecordType::NS).cloned();
-        let responses = self.0.send(request).map(move |response| match (&search, response) {
-            (Some(query), Err(_)) => Err(NoRecords::new(query.clone(), ResponseCode::NoError).into()),
-            (_, Ok(response)) if response.as_buffer().len() > RESPONSE_BYTES_MAX => Err(NetError::from(format!(
-                "the answer is larger than {RESPONSE_BYTES_MAX} bytes"
-            ))),
-            (_, response) => response.map(with_canonical_dnames),
-        });
+        let query = request.queries.first().cloned().unwrap_or_default();
+        let responses = self
+            .0
+            .send(request)
+            .map(move |response| match (query.query_type(), response) {
+                (RecordType::NS, Err(_)) => Err(NoRecords::new(query.clone(), ResponseCode::NoError).into()),
+                (_, Ok(response)) if response.as_buffer().len() > RESPONSE_BYTES_MAX => Err(NetError::from(format!(
+                    "the answer is larger than {RESPONSE_BYTES_MAX} bytes"
+                ))),
+                // hickory uses these records whatever their owner is.
+                (RecordType::DS | RecordType::DNSKEY, Ok(mut response)) => {
+                    response.answers.retain(|record| record.name == *query.name());
+                    Ok(response)
+                }
+                (_, response) => response.map(with_canonical_dnames),
+            });
         responses.boxed()
     }
 }

@@ -16,6 +16,8 @@ use tokio::net::UdpSocket;
 use super::*;
 use crate::{Dns, DnsError, Resolver};
 
+mod zones;
+
 fn name(text: &str) -> Name {
     Name::from_ascii(text).unwrap()
 }
@@ -64,6 +66,11 @@ impl Root {
     }
 
     fn signed(&self, owner: &str, data: RData) -> Vec<Record> {
+        self.signed_by(".", owner, data)
+    }
+
+    /// All zones have the same key.
+    fn signed_by(&self, zone: &str, owner: &str, data: RData) -> Vec<Record> {
         let (plain, now) = (record(owner, data), SystemTime::now());
         let now = u32::try_from(now.duration_since(UNIX_EPOCH).unwrap().as_secs()).unwrap();
         let input = SigInput {
@@ -74,7 +81,7 @@ impl Root {
             sig_expiration: SerialNumber::new(now + 3600),
             sig_inception: SerialNumber::new(now - 3600),
             key_tag: self.dnskey().calculate_key_tag().unwrap(),
-            signer_name: Name::root(),
+            signer_name: name(zone),
         };
         let text = TBS::from_input(&plain.name, DNSClass::IN, &input, [&plain].into_iter()).unwrap();
         let signature = RRSIG::from_sig(input, self.key.sign(&text).unwrap());
@@ -102,6 +109,9 @@ impl Root {
     fn answer(&self, owner: &str, kind: RecordType) -> Option<(Vec<Record>, Vec<Record>)> {
         if self.fails.load(Ordering::Relaxed) {
             return None;
+        }
+        if let Some(sections) = zones::answer(self, owner, kind) {
+            return Some(sections);
         }
         let alias = |target| self.signed(owner, RData::CNAME(CNAME(name(target))));
         let dname = |from, to| {

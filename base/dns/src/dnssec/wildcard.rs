@@ -4,7 +4,7 @@
 //! reason it accepts a false one, for a name below another that exists.
 
 use hickory_proto::dnssec::rdata::{DNSSECRData, SigInput};
-use hickory_proto::op::DnsResponse;
+use hickory_proto::op::{DnsResponse, ResponseCode};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
 /// Whether a signed wildcard answers for `name`, and no closer name exists. hickory has checked the signatures.
@@ -28,12 +28,28 @@ pub(super) fn is_proven(response: &DnsResponse, name: &Name, kind: RecordType) -
     })
 }
 
-/// Whether an answer that hickory has accepted is from a wildcard, and is not proven. Its NSEC3 proofs are relied on.
+/// Whether an answer that hickory has accepted is from a wildcard, and is not proven.
 pub(super) fn lacks_proof(response: &DnsResponse, name: &Name, kind: RecordType) -> bool {
-    let is_nsec3 = |record: &Record| record.record_type() == RecordType::NSEC3 && record.proof.is_secure();
-    expansion(response, name, kind).is_some()
-        && !response.authorities.iter().any(is_nsec3)
-        && !is_proven(response, name, kind)
+    expansion(response, name, kind)
+        .is_some_and(|answer| !has_nsec3_proof(response, name, answer) && !is_proven(response, name, kind))
+}
+
+/// Whether the NSEC3 proof that hickory has accepted is one for this answer.
+///
+/// hickory takes the records of any zone above the name, and the wildcard from the first signature, valid or not.
+fn has_nsec3_proof(response: &DnsResponse, name: &Name, answer: &SigInput) -> bool {
+    let is_nsec3 = |record: &&Record| record.record_type() == RecordType::NSEC3 && record.proof.is_secure();
+    let records = response.authorities.iter().filter(is_nsec3);
+    let zones = records.map(|record| record.name.base_name());
+    let mut zones = zones.filter(|zone| zone.zone_of(name)).peekable();
+    let first_labels = response.answers.iter().find_map(|record| match &record.data {
+        RData::DNSSEC(DNSSECRData::RRSIG(rrsig)) => Some(rrsig.input().num_labels),
+        _ => None,
+    });
+    response.response_code == ResponseCode::NoError
+        && first_labels == Some(answer.num_labels)
+        && zones.peek().is_some()
+        && zones.all(|zone| zone == answer.signer_name)
 }
 
 /// The signature of the answer, if it is that of a wildcard.
