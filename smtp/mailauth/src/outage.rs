@@ -64,7 +64,8 @@ impl WatchedDns {
     }
 
     async fn probe(&self) {
-        let name = format!("everpost-probe-{}", self.probes.fetch_add(1, Relaxed));
+        // systemd-resolved does not send a name of one label to DNS.
+        let name = format!("probe.everpost-probe-{}", self.probes.fetch_add(1, Relaxed));
         let began = Instant::now();
         let lookups = Lookups::within(self.dns.as_ref(), PROBE_TIME);
         let is_down = lookups.answer(&name, RecordType::TXT).await.is_err() && began.elapsed() >= SLOW_TIME;
