@@ -81,6 +81,6 @@ fn position(owner: &Name, nsec3: &NSEC3, name: &Name) -> Option<Position> {
 pub(super) fn hashed(nsec3: &NSEC3, name: &Name) -> Option<Label> {
     let algorithm = nsec3.hash_algorithm();
     let hash = algorithm.hash(nsec3.salt(), name, nsec3.iterations()).ok()?;
-    let encoder = NSEC3::new(algorithm, false, 0, Vec::new(), hash.as_ref().to_vec(), []);
+    let encoder = NSEC3::try_new(algorithm, false, 0, Vec::new(), hash.as_ref().to_vec(), []).ok()?;
     encoder.next_hashed_owner_name_base32().cloned()
 }

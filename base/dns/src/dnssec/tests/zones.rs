@@ -14,7 +14,7 @@ fn chain(root: &Root, zone: &str, iterations: u16, names: &[(&str, &[RecordType]
     let mut records = Vec::new();
     for (index, (owner, types)) in names.iter().enumerate() {
         let next = hash(names[(index + 1) % names.len()].0);
-        let nsec3 = NSEC3::new(algorithm, true, iterations, Vec::new(), next, types.iter().copied());
+        let nsec3 = NSEC3::try_new(algorithm, true, iterations, Vec::new(), next, types.iter().copied()).unwrap();
         let label = unsigned::hashed(&nsec3, &name(owner)).unwrap().to_ascii();
         let data = RData::DNSSEC(DNSSECRData::NSEC3(nsec3));
         records.extend(root.signed_by(zone, &format!("{label}.{zone}"), data));
