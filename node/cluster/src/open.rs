@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use blobstore::{BlobConfig, BlobService, BlobStore, Fetcher, Manifest, Replicator};
 use config::Config;
-use consensus::Consensus;
 use core_types::{BlockingPool, Clock, Disk, DiskError, Entropy, NodeId, WatchedDisk};
 use directory::{Directory, OpIds, PasswordCost};
 use futures_util::future::BoxFuture;
@@ -96,10 +95,9 @@ impl Cluster {
         let clocks = Arc::new(Clocks::new(clock));
         let clock: Arc<dyn Clock> = Arc::<Clocks>::clone(&clocks);
         let survivors = GroupRouter::new(groups.clone(), Arc::clone(&clock), entropy.as_ref());
-        let consensus: Arc<dyn Consensus> = Arc::new(survivors.clone());
         let op_ids = OpIds::new(node, entropy.as_ref());
         let directory = Directory::new(directory::Dependencies {
-            groups: Arc::clone(&consensus),
+            groups: Arc::new(survivors.clone()),
             pool: Arc::clone(&pool),
             clock: Arc::clone(&clock),
             entropy: Arc::clone(&entropy),
@@ -109,7 +107,7 @@ impl Cluster {
         let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
         let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
         let parts = mailstore::Dependencies {
-            groups: consensus,
+            groups: Arc::new(survivors.clone()),
             directory,
             blobs: blobs.clone(),
             replicator: replicator.clone(),
