@@ -270,6 +270,13 @@ def main():
     with run.site(lambda _: Cluster(args.released.resolve())) as cluster:
         upgrade = Upgrade(cluster, args.binary, 2 if args.sites else 1, times)
         first, second, *others = upgrade.nodes
+        again = (f"node {first} is upgraded again", upgrade.replace, first, upgrade.new)
+        raising = [
+            (f"`cluster upgrade` waits for node {first}", upgrade.is_refused_for, first, second),
+            again,
+            ("`cluster upgrade` raises the level", upgrade.raise_level),
+            ("the released binary is refused", upgrade.released_binary_is_refused),
+        ]
         steps = [
             ("the released binary starts a cluster", upgrade.set_up),
             ("it takes mail and load", upgrade.write),
@@ -277,10 +284,7 @@ def main():
             (f"node {second} is upgraded", upgrade.replace, second, upgrade.new),
             (f"node {first} is rolled back", upgrade.replace, first, upgrade.old),
             *((f"node {node} is upgraded", upgrade.replace, node, upgrade.new) for node in others),
-            (f"`cluster upgrade` waits for node {first}", upgrade.is_refused_for, first, second),
-            (f"node {first} is upgraded again", upgrade.replace, first, upgrade.new),
-            ("`cluster upgrade` raises the level", upgrade.raise_level),
-            ("the released binary is refused", upgrade.released_binary_is_refused),
+            *(raising if level_of(args.released) < level_of(args.binary) else [again]),
             ("every node has all that was acknowledged", upgrade.finish),
             ("all mail for other domains is sent once", upgrade.all_is_relayed),
             *([("the mirror is current", upgrade.wait_for_mirrors)] if args.sites else []),
