@@ -133,9 +133,15 @@ class Story:
     def delegate(self):
         """Does at the parent zone what `domain ds` says. Unbound knows only the root's address and the DS record."""
         site, here = self.site, self.site.outside
-        delegation = json.loads(site.everpost("--json", "domain", "ds", DOMAIN))
-        glue = {record["value"] for record in delegation["name_servers"] if record["type"] == "A"}
-        assert glue == of("ab", (1, 2, 3)), delegation
+        delegation = {}
+
+        def has_all_glue():
+            delegation.update(json.loads(site.everpost("--json", "domain", "ds", DOMAIN)))
+            glue = {record["value"] for record in delegation["name_servers"] if record["type"] == "A"}
+            return glue == of("ab", (1, 2, 3))
+
+        # Nodes exchange their addresses every two seconds.
+        wait_for("glue for all six addresses", has_all_glue, 30, 0.5)
         records = "".join("{name}. {type} {value}\n".format(**record) for record in delegation["name_servers"])
         head = "$TTL 3600\n@ SOA ns.root.test. admin.test. 1 3600 600 86400 1\n@ NS ns.root.test.\n"
         (here / "root.zone").write_text(f"{head}test. NS ns.root.test.\nns.root.test. A {ROOT}\n")
