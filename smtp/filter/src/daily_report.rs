@@ -1,0 +1,1 @@
+//! The daily report to the administrator.
