@@ -107,10 +107,10 @@ impl<'a> Session<'a> {
         addresses: &mut Vec<IpAddr>,
     ) -> Result<Self, String> {
         let (signer, zone) = (server.signer()?, parse_name(&server.zone)?);
-        let patience = if addresses.is_empty() { TIMEOUT } else { TIMEOUT / 5 };
+        let limit = if addresses.is_empty() { TIMEOUT } else { TIMEOUT / 5 };
         if let Ok(address) = server.host.parse() {
             *addresses = vec![address];
-        } else if let Ok(Ok(found)) = timeout(patience, zones.dns.addresses(&server.host)).await {
+        } else if let Ok(Ok(found)) = timeout(limit, zones.dns.addresses(&server.host)).await {
             *addresses = found.known;
         }
         let mut failure = "its name does not resolve".to_owned();
