@@ -489,7 +489,7 @@ fn octets_of(entry: &QueueEntry) -> usize {
     recipients.sum::<usize>() + sender + text(&entry.envelope_id) + entry.structure.len() + 8 * FIXED_BYTES
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 

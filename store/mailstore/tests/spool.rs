@@ -271,6 +271,24 @@ async fn what_came_after_weeks_without_a_majority_is_not_old() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn mail_spooled_while_the_clock_was_ahead_waits_only_if_it_could_be_queued_twice() {
+    for (days_ahead, spooled) in [(2, 0), (4, 0), (5, 1)] {
+        let test = TestStore::new(1).await;
+        let now = test.clock.now();
+        set_all_available(&test, false);
+        test.clock.set(now.saturating_add(days_ahead * 24 * 3600 * 1000));
+        queued(&deliver(&test, &[to("user1@example.test", &test.accounts)]).await);
+        test.clock.set(now);
+        set_all_available(&test, true);
+        let running = run(&test);
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        assert_eq!(test.store.spool().status().messages, spooled, "{days_ahead} days");
+        assert_eq!(entries(&test).await.len() as u64, 1 - spooled);
+        running.abort();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn mail_for_a_mailbox_here_comes_into_no_second_queue_while_its_group_is_away() {
     let test = TestStore::new(1).await;
     let running = run(&test);

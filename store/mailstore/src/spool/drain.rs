@@ -3,19 +3,17 @@
 //! Each part of a record goes to the one group that it names, by the ids that it always had: a group that has taken it before, from
 //! whatever node and whether its answer came or not, does nothing. It remembers that for [`DELIVERY_MEMORY`] of its own time; what is
 //! nearly as old by that same time is not handed over any more, but held. No node's clock counts: a part names a time of its group
-//! before which nobody hands it over, and its age is counted from there. A group that was away for weeks is first brought to that
+//! from which its age is counted, and nobody hands it over more than [`EARLY_MAX`] before that. A group that was away for weeks is first brought to that
 //! time, and what it is handed then is as young as it is.
 //!
 //! A node hands over at once what it has accepted itself, and what others have accepted when their groups have been back for a
 //! while and nobody has said that it is done. To a group that goes on here without its majority it hands over only what nobody else has a
 //! copy of.
-//!
-//! [`DELIVERY_MEMORY`]: core_types::limits::DELIVERY_MEMORY
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use core_types::limits::{SPOOL_AGE_MAX, SPOOL_TAKEOVER};
+use core_types::limits::{DELIVERY_MEMORY, OP_TIME_STEP_MAX, SPOOL_AGE_MAX, SPOOL_TAKEOVER};
 use core_types::{GroupId, QueueId, UnixMillis};
 use futures_util::future::join_all;
 use state::MailboxOp;
@@ -23,7 +21,7 @@ use state::rows::QueueEntry;
 use tokio::time::{Instant, timeout};
 
 use super::{Kept, Part, Record};
-use crate::enqueue::steps;
+use crate::enqueue::{millis, steps};
 use crate::{MailStore, StoreError};
 
 /// A group that answers again.
@@ -174,20 +172,23 @@ impl MailStore {
         Ok(())
     }
 
-    /// Has a group's time come to `from`, by a step for each op, and gives it.
+    /// Advances a group's time towards `from`, by one step for each op, and returns it.
     async fn brought_to(&self, group: GroupId, from: UnixMillis) -> Result<UnixMillis, StoreError> {
         let mut time = self.group_time(group).await?;
         while time < from {
             // Any op does it; this one does nothing else.
             self.propose(group, MailboxOp::Prune { limit: 0 }).await?;
-            let now = self.group_time(group).await?;
-            if now <= time {
-                return Err(StoreError::Unavailable(format!(
-                    "the group's clock is before {}, the time at which a node accepted the message",
-                    from.0
-                )));
+            let before = std::mem::replace(&mut time, self.group_time(group).await?);
+            // Less than a whole step: the group has caught up with its leader's clock.
+            if time < before.saturating_add(millis(OP_TIME_STEP_MAX)) {
+                break;
             }
-            time = now;
+        }
+        if time.saturating_add(millis(EARLY_MAX)) < from {
+            return Err(StoreError::Unavailable(format!(
+                "the group's clock is before {}, the time at which a node accepted the message",
+                from.0
+            )));
         }
         Ok(time)
     }
@@ -202,6 +203,12 @@ impl MailStore {
     }
 }
 
+/// How far a group's time may be before a part's when the part is queued. A clock that was ahead, or a survivor's group
+/// time, puts a part in the future.
+const EARLY_MAX: Duration = Duration::from_secs(3 * 24 * 3600);
+// The group must still remember the part when another node queues it at the greatest age.
+const _: () =
+    assert!(EARLY_MAX.as_secs() + SPOOL_AGE_MAX.as_secs() + OP_TIME_STEP_MAX.as_secs() < DELIVERY_MEMORY.as_secs());
 /// How long a group may take to answer that it is back.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Messages that one group is handed before all groups are looked at again: another may be back meanwhile.

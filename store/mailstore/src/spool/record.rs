@@ -27,7 +27,7 @@ pub(crate) struct Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Part {
     pub(crate) group: GroupId,
-    /// A time of the group: no node hands this over before it.
+    /// The group time from which its age is counted.
     pub(crate) group_time: UnixMillis,
     pub(crate) entries: Vec<QueueEntry>,
 }
