@@ -1,13 +1,44 @@
-//! The checks that need no content: allow and block lists, DNS lists, greylisting and reputation.
+//! The checks that need no content: allow and block lists, DNS lists, reputation and greylisting, in that order.
+//!
+//! They run at RCPT. Where the answer depends on the From field or on DKIM, the recipient is accepted and they run again
+//! after DATA. A check that cannot be made, because the directory or DNS does not answer, refuses nothing.
+
+mod dns_list_syntax;
+mod dns_lists;
+mod greylist;
+mod identity;
+pub mod lists;
+mod memo;
+mod reputation;
+mod sharing;
+mod soft_state;
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
+use admin_api::Check;
+use admin_api::senders::{Action, DNS_LISTS, GREYLIST, URI_LISTS};
+use admin_api::settings::ON;
 use core_types::Address;
 use directory::Account;
+use dns::Dns;
 use mailauth::Results;
-use mailstore::DeliverTo;
-use smtp_proto::Reply;
+use mailstore::{DeliverTo, MailStore};
+use smtp_proto::{Enhanced, Reply};
 use spam::Rule;
+use state::directory::is_reserved;
+use worker::Worker;
+
+use self::dns_list_syntax::ListKind;
+pub use self::dns_list_syntax::normalize_dns_lists;
+use self::dns_lists::DnsLists;
+use self::greylist::Greylist;
+use self::lists::{Names, Standing};
+pub use self::sharing::SERVICE;
+use self::soft_state::SoftState;
+
+/// The switch without which reputation defers nobody.
+const ENFORCE_SETTING: &str = "filter.enforce";
 
 /// The sending side of an inbound transaction.
 #[derive(Clone, Debug)]
@@ -40,43 +71,237 @@ pub struct Refusal {
     pub reply: Reply,
 }
 
-/// One node's screening, with the soft state that it shares with its site.
+/// One node's screening, with the soft state that it shares with its site. Clones share everything.
 #[derive(Clone)]
-pub struct Screening {}
+pub struct Screening {
+    store: MailStore,
+    state: Arc<SoftState>,
+    dns_lists: Arc<DnsLists>,
+    greylist: Arc<Greylist>,
+}
+
+/// The cluster's settings.
+struct Settings {
+    greylists: bool,
+    enforces: bool,
+    dns_lists: String,
+    uri_lists: String,
+}
+
+/// A recipient address with one of its accounts, or without any.
+type Target<'a> = (&'a Address, Option<&'a Account>);
+
+/// How far the transaction is.
+#[derive(Clone, Copy)]
+enum Phase<'a> {
+    Rcpt,
+    Data(Option<&'a Results>),
+}
 
 impl Screening {
+    /// Starts without soft state. `dns` is only asked if DNS lists or greylisting are switched on.
+    #[must_use]
+    pub fn new(store: MailStore, dns: Arc<dyn Dns>) -> Self {
+        let boot = u32::from_le_bytes(store.entropy().bytes());
+        let state = Arc::new(SoftState::new(Arc::clone(store.clock()), boot));
+        let greylist = Greylist::new(store.directory().clone(), Arc::clone(&state), Arc::clone(&dns));
+        Self {
+            store,
+            state,
+            dns_lists: Arc::new(DnsLists::new(dns)),
+            greylist: Arc::new(greylist),
+        }
+    }
+
     /// At RCPT, for a recipient that exists.
-    pub async fn check_recipient(&self, _client: &Client, _to: &Address, _accounts: &[Account]) -> Result<(), Refusal> {
-        Ok(())
+    ///
+    /// # Errors
+    /// Every account behind the recipient refuses the sender.
+    pub async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Refusal> {
+        if is_reserved(to) {
+            return Ok(());
+        }
+        let targets = targets(to, accounts, accounts.is_empty());
+        // An allow entry is believed for now. After DATA it is known whether the sender is forged.
+        let Some((settings, standings)) = self.read(&Names::new(client, None, None), &targets).await else {
+            return Ok(());
+        };
+        let mut refusals = Vec::new();
+        for standing in &standings {
+            let result = match &standing.entry {
+                Some(entry) if entry.action == Action::Allow => Ok(()),
+                Some(entry) if entry.is_own => Err(BLOCKED),
+                _ if standing.may_allow_author => Ok(()),
+                Some(_) => Err(BLOCKED),
+                None => self.screen(client, to, &settings, standing, Phase::Rcpt).await,
+            };
+            match result {
+                Ok(()) => return Ok(()),
+                Err(refusal) => refusals.push(refusal),
+            }
+        }
+        mildest(refusals)
     }
 
     /// After DATA: the entry that decides for one account, or for an address without accounts.
     pub async fn listed(
         &self,
-        _client: &Client,
-        _author: Option<&str>,
-        _results: Option<&Results>,
-        _to: &Address,
-        _account: Option<&Account>,
+        client: &Client,
+        author: Option<&str>,
+        results: Option<&Results>,
+        to: &Address,
+        account: Option<&Account>,
     ) -> Option<Listed> {
-        None
+        let names = Names::new(client, author, results);
+        let directory = self.store.directory();
+        let standing = directory.query(|reader| lists::standing(reader, &names, to, account));
+        let entry = standing.await.ok()?.entry?;
+        Some(match entry.action {
+            Action::Allow => Listed::Allowed(entry.description),
+            Action::Block => Listed::Blocked(entry.description),
+        })
     }
 
-    /// After DATA, unless every recipient allows the sender: the rules of DNS lists, URI lists and reputation, or
-    /// the greylisting that had to wait for DKIM.
+    /// After DATA, unless every recipient allows the sender: the rules of DNS lists, URI lists and reputation.
+    ///
+    /// # Errors
+    /// Every recipient refuses the sender, by a check that had to wait for the message.
     pub async fn check_message(
         &self,
-        _client: &Client,
-        _to: &[DeliverTo],
-        _results: Option<&Results>,
-        _link_hosts: &[String],
+        client: &Client,
+        to: &[DeliverTo],
+        results: Option<&Results>,
+        link_hosts: &[String],
     ) -> Result<Vec<Rule>, Refusal> {
-        Ok(Vec::new())
+        if client.is_exempt {
+            return Ok(Vec::new());
+        }
+        let mut all = Vec::new();
+        for one in to {
+            let leads_elsewhere = one.accounts.is_empty() || !one.foreign.is_empty();
+            all.extend(targets(&one.address, &one.accounts, leads_elsewhere));
+        }
+        let Some((settings, standings)) = self.read(&Names::new(client, None, results), &all).await else {
+            return Ok(Vec::new());
+        };
+        let mut refusals = Vec::new();
+        for ((address, _), standing) in all.iter().zip(&standings) {
+            // A single recipient does not allow the author, or this would not have been called.
+            let may_allow = standing.may_allow_author && all.len() > 1;
+            let result = match &standing.entry {
+                _ if may_allow || is_reserved(address) => Ok(()),
+                Some(entry) if entry.action == Action::Allow => Ok(()),
+                Some(_) => continue,
+                None => {
+                    let phase = Phase::Data(results);
+                    self.screen(client, address, &settings, standing, phase).await
+                }
+            };
+            let Err(refusal) = result else {
+                refusals.clear();
+                break;
+            };
+            refusals.push(refusal);
+        }
+        mildest(refusals)?;
+        let mut rules = reputation::rules(&self.state, client.address, results);
+        if standings.iter().any(Standing::uses_dns_lists) {
+            let (of_client, of_links) = tokio::join!(
+                self.dns_lists.of_client(&settings.dns_lists, client.address),
+                self.dns_lists.of_links(&settings.uri_lists, link_hosts),
+            );
+            rules.extend(of_client.rules(ListKind::Client));
+            rules.extend(of_links.rules(ListKind::Uri));
+        }
+        Ok(rules)
     }
 
     /// Adds an inbound message to the sender's history.
-    pub fn record(&self, _client: &Client, _results: Option<&Results>, _is_spam: bool) {}
+    pub fn record(&self, client: &Client, results: Option<&Results>, is_spam: bool) {
+        if !client.is_exempt {
+            reputation::record(&self.state, client.address, results, is_spam);
+        }
+    }
 
     /// Notes that a user wrote to these addresses, which makes them known.
-    pub fn record_outbound(&self, _to: &[Address]) {}
+    pub fn record_outbound(&self, to: &[Address]) {
+        to.iter().for_each(|address| self.greylist.add_correspondent(address));
+    }
+
+    /// The health checks of the DNS lists.
+    #[must_use]
+    pub fn checks(&self) -> Vec<Check> {
+        self.dns_lists.checks()
+    }
+
+    /// The `dns-lists` worker, which tests the configured lists. It never returns.
+    pub async fn watch_dns_lists(self, worker: Worker) {
+        self.dns_lists.watch(self.store.directory(), worker).await;
+    }
+
+    /// The checks behind the allow and block lists.
+    async fn screen(
+        &self,
+        client: &Client,
+        to: &Address,
+        settings: &Settings,
+        standing: &Standing,
+        phase: Phase<'_>,
+    ) -> Result<(), Refusal> {
+        if client.is_exempt {
+            return Ok(());
+        }
+        if standing.uses_dns_lists() {
+            let listings = self.dns_lists.of_client(&settings.dns_lists, client.address).await;
+            listings.check(client.address)?;
+        }
+        if settings.enforces {
+            reputation::check_rate(&self.state, client.address)?;
+        }
+        if standing.greylist.unwrap_or(settings.greylists) {
+            self.greylist.check(client, to, phase).await?;
+        }
+        Ok(())
+    }
+
+    /// The settings and each target's standing, from the local replica of the directory.
+    async fn read(&self, names: &Names, targets: &[Target<'_>]) -> Option<(Settings, Vec<Standing>)> {
+        let read = self.store.directory().query(|reader| {
+            let settings = Settings {
+                greylists: reader.setting(GREYLIST.name)?.as_deref() == Some(ON),
+                enforces: reader.setting(ENFORCE_SETTING)?.as_deref() == Some(ON),
+                dns_lists: reader.setting(DNS_LISTS.name)?.unwrap_or_default(),
+                uri_lists: reader.setting(URI_LISTS.name)?.unwrap_or_default(),
+            };
+            let mut standings = Vec::new();
+            for (to, account) in targets {
+                standings.push(lists::standing(reader, names, to, *account)?);
+            }
+            Ok((settings, standings))
+        });
+        read.await.ok()
+    }
 }
+
+fn targets<'a>(to: &'a Address, accounts: &'a [Account], leads_elsewhere: bool) -> Vec<Target<'a>> {
+    let here = accounts.iter().map(|account| (to, Some(account)));
+    here.chain(leads_elsewhere.then_some((to, None))).collect()
+}
+
+/// A temporary refusal if there is one, since its recipient will take the message later.
+fn mildest(refusals: Vec<Refusal>) -> Result<(), Refusal> {
+    let mildest = refusals.into_iter().min_by_key(|refusal| refusal.reply.code);
+    mildest.map_or(Ok(()), Err)
+}
+
+const BLOCKED: Refusal = Refusal {
+    stage: "block_list",
+    reply: Reply::new(
+        550,
+        Enhanced(5, 7, 1),
+        "This recipient does not accept mail from this sender",
+    ),
+};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,138 @@
+//! The values of `filter.dns_lists` and `filter.uri_lists`: `on`, `off`, or entries such as
+//! `zen.spamhaus.org=127.0.0.[2..9]*10`, as in Postfix's `postscreen_dnsbl_sites`.
+
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+
+use admin_api::settings::{OFF, ON};
+use admin_api::values::trim;
+use core_types::Domain;
+
+/// Entries of one setting. Each zone costs a query for each client or link.
+const LISTS_MAX: usize = 16;
+/// Spamhaus's SBL, CSS, XBL and DROP refuse. Its PBL, which lists end users' networks, files to Junk.
+const DEFAULT_CLIENT_LISTS: &str = "zen.spamhaus.org=127.0.0.[2..9]*10, zen.spamhaus.org=127.0.0.[10..11]*5";
+/// Spamhaus's DBL: bad domains, and legitimate ones that are being abused.
+const DEFAULT_URI_LISTS: &str = "dbl.spamhaus.org=127.0.1.[2..99]*6, dbl.spamhaus.org=127.0.1.[102..199]*2";
+
+/// What a list is asked about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ListKind {
+    /// The client's address.
+    Client,
+    /// The hosts of links.
+    Uri,
+}
+
+/// One entry.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct List {
+    pub(super) zone: String,
+    codes: Codes,
+    /// What a listing adds to the score.
+    pub(super) weight: f32,
+}
+
+/// The return codes that count.
+#[derive(Clone, Debug, PartialEq)]
+enum Codes {
+    Any,
+    /// The values of each of the four octets.
+    Octets(Vec<Vec<RangeInclusive<u8>>>),
+    /// One of these bits is set in the last octet.
+    Bits(u8),
+}
+
+/// The stored form of a value.
+///
+/// # Errors
+/// A sentence that names the malformed entry.
+pub fn normalize_dns_lists(text: &str) -> Result<String, String> {
+    let text = trim(text).to_lowercase();
+    match text.as_str() {
+        ON | "yes" | "true" | "1" => return Ok(ON.to_owned()),
+        OFF | "no" | "false" | "0" => return Ok(OFF.to_owned()),
+        _ => {}
+    }
+    let words: Vec<&str> = words(&text).collect();
+    if !(1..=LISTS_MAX).contains(&words.len()) {
+        return Err(format!("give `on`, `off`, or 1 to {LISTS_MAX} lists"));
+    }
+    match words.iter().find(|word| List::parse(word).is_none()) {
+        Some(word) => Err(format!(
+            "{word:?} is not ZONE, ZONE=CODES or ZONE&BITS with an optional *WEIGHT from -100 to 100, such as \
+             zen.spamhaus.org=127.0.0.[2..9]*10"
+        )),
+        None => Ok(words.join(", ")),
+    }
+}
+
+/// The entries of a stored value. Malformed ones, and `off`, are left out.
+pub(super) fn parse(kind: ListKind, setting: &str) -> Vec<List> {
+    let text = match (setting, kind) {
+        (ON, ListKind::Client) => DEFAULT_CLIENT_LISTS,
+        (ON, ListKind::Uri) => DEFAULT_URI_LISTS,
+        _ => setting,
+    };
+    words(text).filter_map(List::parse).take(LISTS_MAX).collect()
+}
+
+/// A zone without the subscriber's key that commercial lists have as their first label.
+pub(super) fn public_name(zone: &str) -> &str {
+    match zone.split_once('.') {
+        Some((key, rest)) if key.len() >= 20 && rest.contains('.') => rest,
+        _ => zone,
+    }
+}
+
+impl List {
+    pub(super) fn counts(&self, code: Ipv4Addr) -> bool {
+        match (&self.codes, code.octets()) {
+            (Codes::Any, _) => true,
+            (Codes::Bits(bits), [.., last]) => last & bits != 0,
+            (Codes::Octets(allowed), octets) => {
+                let mut pairs = allowed.iter().zip(octets);
+                pairs.all(|(ranges, octet)| ranges.iter().any(|range| range.contains(&octet)))
+            }
+        }
+    }
+
+    fn parse(word: &str) -> Option<Self> {
+        let (rest, weight) = match word.split_once('*') {
+            Some((rest, weight)) => (rest, weight.parse::<f32>().ok().filter(|it| it.abs() <= 100.0)?),
+            None => (word, spam::SPAM_SCORE),
+        };
+        let (zone, codes) = match (rest.split_once('='), rest.split_once('&')) {
+            (Some((zone, pattern)), _) => (zone, Codes::Octets(parse_octets(pattern)?)),
+            (None, Some((zone, bits))) => (zone, Codes::Bits(bits.parse().ok().filter(|bits| *bits != 0)?)),
+            (None, None) => (rest, Codes::Any),
+        };
+        let zone = Domain::parse(zone).ok()?.to_string();
+        let (_, top) = zone.rsplit_once('.')?;
+        top.starts_with(char::is_alphabetic)
+            .then_some(Self { zone, codes, weight })
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| c == ',' || c.is_whitespace());
+    words.filter(|word| !word.is_empty())
+}
+
+/// Four parts, each a number, or numbers and ranges in brackets: `127.0.0.[2;4..7]`.
+fn parse_octets(pattern: &str) -> Option<Vec<Vec<RangeInclusive<u8>>>> {
+    let range = |text: &str| {
+        let (low, high) = text.split_once('-').unwrap_or((text, text));
+        Some(low.parse::<u8>().ok()?..=high.parse::<u8>().ok()?).filter(|range| !range.is_empty())
+    };
+    let octet = |text: &str| {
+        let inner = text.strip_prefix('[').and_then(|text| text.strip_suffix(']'));
+        inner.unwrap_or(text).split(';').map(range).collect::<Option<Vec<_>>>()
+    };
+    let octets: Vec<_> = pattern
+        .replace("..", "-")
+        .split('.')
+        .map(octet)
+        .collect::<Option<_>>()?;
+    (octets.len() == 4).then_some(octets)
+}
