@@ -1,0 +1,62 @@
+//! The grammar of `everpost sender`.
+
+use clap::{Args, Subcommand, ValueEnum};
+
+/// `everpost sender VERB`
+#[derive(Debug, Subcommand)]
+pub enum Sender {
+    /// Never treat these senders' mail as spam, unless it is forged.
+    Allow(SenderEntries),
+    /// Refuse these senders' mail.
+    Block(SenderEntries),
+    /// Remove entries.
+    Remove(SenderEntries),
+    /// List the entries and switches of the cluster, a domain or an account.
+    List(SenderScope),
+    /// Switch greylisting or the DNS lists on or off for a domain or an account.
+    #[command(group = clap::ArgGroup::new("switch").required(true).multiple(true))]
+    Set {
+        /// Whose switches.
+        #[command(flatten)]
+        scope: SenderScope,
+        /// Whether its mail is greylisted.
+        #[arg(long, group = "switch")]
+        greylist: Option<SenderSwitch>,
+        /// Whether the cluster's DNS and URI lists apply to its mail.
+        #[arg(long, group = "switch")]
+        dns_lists: Option<SenderSwitch>,
+    },
+}
+
+/// Entries of one list.
+#[derive(Debug, Args)]
+pub struct SenderEntries {
+    /// Addresses, domains (with their subdomains), IP addresses or networks.
+    #[arg(required = true)]
+    pub senders: Vec<String>,
+    /// Whose list.
+    #[command(flatten)]
+    pub scope: SenderScope,
+}
+
+/// Whose list is meant.
+#[derive(Debug, Args)]
+pub struct SenderScope {
+    /// For mail to this local domain (default: the whole cluster).
+    #[arg(long, conflicts_with = "account")]
+    pub domain: Option<String>,
+    /// For mail to this account.
+    #[arg(long)]
+    pub account: Option<String>,
+}
+
+/// The position of a switch.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum SenderSwitch {
+    /// On.
+    On,
+    /// Off.
+    Off,
+    /// As for the domain or the cluster.
+    Default,
+}

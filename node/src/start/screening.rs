@@ -1,0 +1,25 @@
+//! Builds the node's sender checks and starts their background work.
+
+use std::sync::Arc;
+
+use cluster::{Cluster, StartError};
+use config::Role;
+use filter::screening::{SERVICE, Screening};
+use tokio::task::JoinSet;
+use transport::Transport;
+
+/// The checks have a resolver of their own, so that strangers cannot empty the queue's cache.
+pub(super) fn open(cluster: &Cluster) -> Result<Screening, StartError> {
+    let dns = cluster.network.dns(&cluster.config.relay.dns);
+    let dns = dns.map_err(|error| StartError::Configuration(format!("relay.dns: {error}")))?;
+    Ok(Screening::new(cluster.store.clone(), dns))
+}
+
+/// A node without front ends keeps the soft state too, as a copy for those that restart.
+pub(super) fn start(cluster: &Cluster, screening: &Screening, tasks: &mut JoinSet<()>) {
+    cluster.transport.register(SERVICE, Arc::new(screening.clone()));
+    tasks.spawn(screening.clone().share(Arc::<Transport>::clone(&cluster.transport)));
+    if cluster.config.has_role(Role::Front) {
+        tasks.spawn(screening.clone().watch_dns_lists(cluster.workers.register("dns-lists")));
+    }
+}
