@@ -1,0 +1,192 @@
+"""Allow and block lists, DNS and URI lists against BIND, and greylisting across nodes."""
+
+import contextlib
+import itertools
+import json
+import smtplib
+import time
+
+from outside import NameServer, OutsideSite
+from signers import txt
+from testsite import DOMAIN, Run, find_message, message, wait_for
+
+DELAY = 2
+LISTS = "bl.test=127.0.0.[2..9]*10, bl.test=127.0.0.[10..11]*6"
+ZONE = [
+    "2.0.0.127.bl A 127.0.0.2",
+    "1.20.0.127.bl A 127.0.0.4",
+    "2.20.0.127.bl A 127.0.0.10",
+    "*.refusing A 127.255.255.254",
+    "pills.test.uri A 127.0.1.2",
+    txt("friend.test", "v=spf1 ip4:127.0.20.1 -all"),
+    txt("large.test", "v=spf1 ip4:127.0.33.1 -all"),
+]
+IDENTS = (f"sender-{number}" for number in itertools.count())
+
+
+def send(site, source, sender, user=1, node=1, link=None):
+    """Sends from an address of loopback. Returns the last reply, and the message's id."""
+    ident = next(IDENTS)
+    text = message(ident, 0).replace(b"sender@outside.test", sender.encode(), 1)
+    if link:
+        text += f"See {link}\r\n".encode()
+    options = {"local_hostname": "mx.sender.test", "timeout": 60, "source_address": (source, 0)}
+    with contextlib.closing(smtplib.SMTP(*site.address(node, "smtp"), **options)) as client:
+        client.ehlo()
+        assert client.mail(sender, ["BODY=8BITMIME"])[0] == 250
+        code, reply = client.rcpt(site.user(user))
+        if code == 250:
+            code, reply = client.data(text)
+    return f"{code} {reply.decode()}", ident
+
+
+def refused(expected, *arguments, **options):
+    reply, _ = send(*arguments, **options)
+    assert reply.startswith(expected), reply
+
+
+def delivered(mailbox, site, source, sender, user=1, **options):
+    reply, ident = send(site, source, sender, user, **options)
+    assert reply.startswith("250"), reply
+    with site.imap(1, user, select=mailbox) as client:
+        return find_message(client, ident)
+
+
+def change(site, *arguments):
+    site.everpost(*arguments)
+    site.wait_equal()
+
+
+@contextlib.contextmanager
+def setting(site, name, value):
+    change(site, "setting", "set", name, value)
+    try:
+        yield
+    finally:
+        change(site, "setting", "clear", name)
+
+
+def list_problems(site):
+    return [check["message"] for check in site.status(1)["checks"] if check["code"] == "DNS_LIST_FAILING"]
+
+
+def domain_check_recommends_what_is_not_set(site):
+    def recommended():
+        return json.loads(site.everpost("--json", "domain", "check", DOMAIN, check=False)[1])["recommendations"]
+
+    assert len(recommended()) == 2
+    with setting(site, "filter.greylist", "off"):
+        assert ["filter.dns_lists" in advice for advice in recommended()] == [True]
+
+
+def bad_input_is_refused(site):
+    for code, *arguments in (
+        (2, "sender", "block", "0.0.0.0/0"),
+        (2, "sender", "block", "good.test", "not a sender"),
+        (2, "sender", "set", "--greylist", "off"),
+        (2, "setting", "set", "filter.dns_lists", "bl.test=127.0.0"),
+        (67, "sender", "remove", "good.test"),
+        (67, "sender", "allow", "a.test", "--account", f"nobody@{DOMAIN}"),
+        (67, "sender", "list", "--domain", "foreign.test"),
+    ):
+        result = site.everpost(*arguments, check=False)
+        assert result[0] == code, (arguments, result)
+    assert json.loads(site.everpost("--json", "sender", "list"))["entries"] == []
+
+
+def a_users_entry_overrules_the_clusters(site):
+    change(site, "sender", "block", "*@Pest.test", "127.0.10.0/24")
+    change(site, "sender", "allow", "ann@pest.test", "--account", site.user(2))
+    assert "127.0.10.0/24  block" in site.everpost("sender", "list")
+    refused("550 5.7.1", site, "127.0.11.1", "ann@pest.test", node=2)
+    refused("550 5.7.1", site, "127.0.10.7", "ann@other.test", node=3)
+    delivered("INBOX", site, "127.0.10.7", "ann@pest.test", user=2)
+    refused("55", site, "127.0.11.1", "bob@pest.test", user=2)
+    change(site, "sender", "remove", "pest.test", "127.0.10.0/24")
+    delivered("INBOX", site, "127.0.10.7", "bob@pest.test")
+
+
+def dns_lists_refuse_or_add_to_the_score(site):
+    with setting(site, "filter.dns_lists", LISTS):
+        refused("554 5.7.1 Your address 127.0.20.1 is listed by bl.test", site, "127.0.20.1", "ann@other.test")
+        assert b"DNSBL_BL_TEST" in delivered("Junk", site, "127.0.20.2", "ann@other.test")
+        delivered("INBOX", site, "127.0.20.3", "ann@other.test")
+        assert list_problems(site) == []
+
+
+def an_allow_entry_overrules_dns_lists_unless_the_sender_is_forged(site):
+    change(site, "sender", "allow", "friend.test", "--account", site.user(2))
+    with setting(site, "filter.dns_lists", "bl.test*10"):
+        delivered("INBOX", site, "127.0.20.1", "ann@friend.test", user=2)
+        refused("554 5.7.1", site, "127.0.20.2", "ann@friend.test", user=2)
+
+
+def a_listed_link_goes_to_junk(site):
+    with setting(site, "filter.uri_lists", "uri.test*6"):
+        assert b"URIBL_URI_TEST" in delivered("Junk", site, "127.0.21.1", "a@other.test", link="http://www.pills.test/a")
+        delivered("INBOX", site, "127.0.21.1", "a@other.test", link="http://www.books.test/a")
+
+
+def failing_lists_refuse_nothing_and_are_reported(site):
+    with setting(site, "filter.dns_lists", "refusing.test*10, bl.silent.test*10"):
+        delivered("INBOX", site, "127.0.22.1", "ann@other.test")
+        wait_for("both health checks", lambda: len(list_problems(site)) == 2, 30, 0.5)
+        assert "public resolvers" in " ".join(list_problems(site))
+    wait_for("the end of the health checks", lambda: not list_problems(site), 30, 0.5)
+
+
+def a_greylisted_sender_that_retries_at_another_node_is_accepted(site):
+    with setting(site, "filter.greylist", "on"):
+        refused("451 4.7.1 Greylisted", site, "127.0.30.1", "ann@new.test", node=1)
+        time.sleep(DELAY)
+        delivered("INBOX", site, "127.0.30.2", "ann@new.test", node=2)
+        time.sleep(2)
+        delivered("INBOX", site, "127.0.30.3", "bob@new.test", user=3, node=3)
+        refused("451 4.7.1 Greylisted", site, "127.0.31.1", "ann@new.test", node=3)
+
+
+def a_restarted_node_knows_who_was_greylisted(site):
+    with setting(site, "filter.greylist", "on"):
+        refused("451 4.7.1 Greylisted", site, "127.0.32.1", "ann@new.test", node=3)
+        time.sleep(DELAY)
+        site.kill(3)
+        site.restart(3)
+        site.wait_equal()
+        time.sleep(2)
+        delivered("INBOX", site, "127.0.32.1", "ann@new.test", node=3)
+
+
+def large_senders_and_exempt_accounts_are_not_greylisted(site):
+    change(site, "sender", "set", "--account", site.user(3), "--greylist", "off")
+    with setting(site, "filter.greylist", "on"), setting(site, "filter.large_senders", "large.test"):
+        delivered("INBOX", site, "127.0.33.1", "ann@large.test")
+        refused("451 4.7.1 Greylisted", site, "127.0.34.1", "ann@large.test")
+        delivered("INBOX", site, "127.0.35.1", "ann@new.test", user=3)
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    with run.site(OutsideSite, users=3) as site:
+        if site:
+            with NameServer(site, ZONE):
+                site.everpost("setting", "clear", "checks.exempt_networks")
+                change(site, "setting", "set", "filter.greylist_delay", DELAY)
+                for case in (
+                    domain_check_recommends_what_is_not_set,
+                    bad_input_is_refused,
+                    a_users_entry_overrules_the_clusters,
+                    dns_lists_refuse_or_add_to_the_score,
+                    an_allow_entry_overrules_dns_lists_unless_the_sender_is_forged,
+                    a_listed_link_goes_to_junk,
+                    failing_lists_refuse_nothing_and_are_reported,
+                    a_greylisted_sender_that_retries_at_another_node_is_accepted,
+                    a_restarted_node_knows_who_was_greylisted,
+                    large_senders_and_exempt_accounts_are_not_greylisted,
+                ):
+                    run.case(case.__name__.replace("_", " "), case, site)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
