@@ -21,6 +21,7 @@ mod relocations;
 mod reports;
 mod router;
 mod routes;
+mod senders;
 mod server;
 mod settings;
 mod sites;

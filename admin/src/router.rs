@@ -43,6 +43,8 @@ pub(crate) fn router(context: Context) -> Router {
         .serve(endpoints::ACCESS, access::show)
         .serve(endpoints::CHANGE_ACCESS, access::change)
         .serve(endpoints::CHANGE_SEND_AS, access::change_send_as)
+        .serve(endpoints::SENDERS, crate::senders::list)
+        .serve(endpoints::CHANGE_SENDERS, crate::senders::change)
         .serve(endpoints::BANS, access::list_bans)
         .serve(endpoints::CLEAR_BANS, access::clear_bans)
         .serve(endpoints::ACCOUNT_MOVE, relocations::show)

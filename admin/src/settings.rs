@@ -7,6 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use core_types::{Address, Domain};
 use directory::Networks;
+use filter::screening::normalize_dns_lists;
 use queue::{ALL_DOMAINS, format_route, parse_route};
 use state::DirectoryOp;
 
@@ -68,6 +69,7 @@ fn stored_form(name: &str, text: String) -> String {
         Some(ValueType::OneOf(_)) => trim(&text).to_lowercase(),
         Some(ValueType::HttpsUrl) => trim(&text).to_owned(),
         Some(ValueType::HostNames) => acme::parse_names(&text).map_or(text, |names| names.join(", ")),
+        Some(ValueType::DnsLists) => normalize_dns_lists(&text).unwrap_or(text),
         Some(ValueType::Address) => clean_address(&text),
         Some(ValueType::LocalDomain | ValueType::HostName) => match parse_domain(trim(&text).trim_start_matches('@')) {
             Ok(domain) => domain.to_string(),
@@ -124,6 +126,7 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
         })),
         (Some(text), ValueType::Servers) => must_be(api::dns::parse_servers(text).is_ok_and(|all| !all.is_empty())),
         (Some(text), ValueType::Networks) => text.parse::<Networks>().err().map(|error| format!("{name}: {error}")),
+        (Some(text), ValueType::DnsLists) => normalize_dns_lists(text).err().map(|error| format!("{name}: {error}")),
         (Some(text), ValueType::Switch) => must_be(text == ON || text == OFF),
         (Some(text), ValueType::Seconds { min }) => {
             must_be(text == NEVER || text.parse::<u64>().is_ok_and(|seconds| seconds >= min))

@@ -2,6 +2,7 @@
 
 mod acme;
 mod reporting;
+mod screening;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -28,6 +29,7 @@ pub struct Node {
     backend: Arc<Backend>,
     pub(crate) certificate: Arc<Certificate>,
     floating: Arc<vip::Trouble>,
+    screening: filter::screening::Screening,
     guard: ShutdownGuard,
     listeners: JoinSet<()>,
     /// The queue's worker and the tunnels, which end by themselves.
@@ -168,9 +170,18 @@ impl Node {
             .transport
             .register(ServiceId::TRACE, Arc::<trace::Store>::clone(&trace));
         let (certificate, floating) = (Arc::<Certificate>::default(), Arc::<vip::Trouble>::default());
+        let screening = screening::open(&cluster)?;
         let host_checks = {
+            let screening = screening.clone();
             let (certificate, floating) = (Arc::clone(&certificate), Arc::clone(&floating));
-            move |now| certificate.checks(now).into_iter().chain(floating.check()).collect()
+            move |now| {
+                certificate
+                    .checks(now)
+                    .into_iter()
+                    .chain(floating.check())
+                    .chain(screening.checks())
+                    .collect()
+            }
         };
         let served = Arc::clone(&certificate);
         let egress = Arc::new(Egress::new(&cluster)?);
@@ -197,6 +208,7 @@ impl Node {
             backend,
             certificate,
             floating,
+            screening,
             guard,
             listeners: JoinSet::new(),
             queue: JoinSet::new(),
@@ -216,6 +228,7 @@ impl Node {
         let keyring = Arc::clone(&self.backend.keyring);
         self.tasks
             .spawn(crate::authentication::maintain_keys(Arc::clone(cluster), keyring));
+        screening::start(cluster, &self.screening, &mut self.tasks);
         egress::offer(&self.backend.egress, &mut self.tasks, &mut self.queue);
         let reports = Arc::clone(&self.backend.reports);
         self.tasks.spawn(reports.run(cluster.workers.register("reports")));

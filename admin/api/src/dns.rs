@@ -43,6 +43,9 @@ pub struct DnsCheck {
     /// Why the domain cannot work on the Internet, whatever DNS says.
     #[serde(default)]
     pub notes: Vec<String>,
+    /// Settings that are worth switching on. They do not affect `ok`.
+    #[serde(default)]
+    pub recommendations: Vec<String>,
 }
 
 /// The comparison of wanted records with DNS.

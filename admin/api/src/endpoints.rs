@@ -97,6 +97,11 @@ endpoints! {
     /// Cancel a move (`account move --stop`).
     STOP_ACCOUNT_MOVE = Delete "/v1/accounts/{address}/move", str, () => ();
 
+    /// List the allowed and blocked senders of the cluster, a domain or an account (`sender list`).
+    SENDERS = Post "/v1/senders/search", (), senders::SenderScope => senders::Senders;
+    /// Change them, or the switches of a domain or account (`sender allow`, `block`, `remove`, `set`).
+    CHANGE_SENDERS = Put "/v1/senders", (), senders::SenderChange => senders::Senders;
+
     /// List the networks that any node has banned for failed logins (`ban list`).
     BANS = Get "/v1/bans", (), () => access::Bans;
     /// End bans on all nodes; returns those that were ended (`ban clear`).

@@ -109,6 +109,11 @@ health_codes! {
     DiskLow = "DISK_LOW", Error,
         "Free up disk space (`df -h`) or inodes (`df -i`): mail is temporarily rejected when the disk is full.";
 
+    /// A DNS list or URI list refuses this node's resolver, does not answer, or fails its test. Mail is accepted
+    /// without it. See [When a list fails](../guides/sender-checks.md#when-a-list-fails).
+    DnsListFailing = "DNS_LIST_FAILING", Warning,
+        "Check its name in `filter.dns_lists` or `filter.uri_lists`, and point `relay.dns` at a resolver of your own.";
+
     /// The daily check found a required DNS record missing or wrong. It is repeated every 15 minutes until that is
     /// corrected. See [Checking the records](../guides/dns.md#checking-the-records).
     DnsRecordsWrong = "DNS_RECORDS_WRONG", Warning,

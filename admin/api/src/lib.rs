@@ -15,6 +15,7 @@ mod queue;
 mod relocations;
 pub mod reports;
 mod routes;
+pub mod senders;
 pub mod settings;
 pub mod trace;
 pub mod values;

@@ -25,6 +25,11 @@ pub const ALL: &[Definition] = &[
     crate::certificates::MTA_STS_MODE,
     DNS_CHECK,
     DNS_PROBE,
+    crate::senders::DNS_LISTS,
+    crate::senders::GREYLIST,
+    crate::senders::GREYLIST_DELAY,
+    crate::senders::LARGE_SENDERS,
+    crate::senders::URI_LISTS,
     HOSTNAME,
     PACE,
     POSTMASTER,
@@ -299,6 +304,8 @@ pub enum ValueType {
     Servers,
     /// A list of IP addresses and networks.
     Networks,
+    /// [`ON`], [`OFF`], or DNS lists with return codes and weights.
+    DnsLists,
     /// [`ON`] or [`OFF`].
     Switch,
 }
@@ -392,6 +399,7 @@ impl fmt::Display for ValueType {
             Self::HostName => f.write_str("a full host name such as mail.example.org"),
             Self::Servers => f.write_str("IP addresses, each with a port unless that is 53, separated by commas"),
             Self::Networks => f.write_str("IP addresses and networks such as 192.0.2.0/24, separated by commas"),
+            Self::DnsLists => f.write_str("`on`, `off`, or lists such as `zone.example=127.0.0.[2..9]*10`"),
             Self::Switch => write!(f, "`{ON}` or `{OFF}`"),
         }
     }

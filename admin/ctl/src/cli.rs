@@ -8,6 +8,7 @@ mod examples;
 mod local;
 mod queue;
 mod reports;
+mod senders;
 mod sites;
 mod trace;
 
@@ -22,6 +23,7 @@ pub use dns::{DomainDns, Record};
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use reports::Report;
+pub use senders::{Sender, SenderEntries, SenderScope, SenderSwitch};
 pub use sites::{Mirror, Site, Whose};
 pub use trace::Trace;
 
@@ -152,6 +154,9 @@ pub enum Command {
     /// Show and end the bans of networks with too many failed logins.
     #[command(subcommand)]
     Ban(Ban),
+    /// Allow and block senders of incoming mail.
+    #[command(subcommand)]
+    Sender(Sender),
     /// Manage aliases, which redirect mail to other addresses.
     #[command(subcommand)]
     Alias(Alias),

@@ -17,6 +17,7 @@ mod recovery;
 mod relocations;
 mod reports;
 mod routes;
+mod senders;
 mod sites;
 mod status;
 mod trace;
@@ -184,6 +185,7 @@ impl Session {
                 self.drain_uplink(self.node_id(&node).await?, &uplink, time, force)
                     .await
             }
+            Command::Sender(command) => self.sender(command).await,
             Command::Site(command) => self.site(command).await,
             Command::Mirror(command) => self.mirror(command).await,
             Command::Node(Node::Add { name, site }) => self.add_node(name, site).await,

@@ -56,7 +56,23 @@ impl DomainDns for Zones {
             .iter()
             .all(|one| !one.required && one.state != FindingState::Unknown);
         let notes = notes(domain.as_str(), &view);
-        Ok(api::DnsCheck { ok, findings, notes })
+        let mut recommendations = Vec::new();
+        for (setting, advice) in admin_api::senders::RECOMMENDED {
+            if self
+                .directory()
+                .query(|reader| reader.setting(setting))
+                .await?
+                .is_none()
+            {
+                recommendations.push(advice.to_owned());
+            }
+        }
+        Ok(api::DnsCheck {
+            ok,
+            findings,
+            notes,
+            recommendations,
+        })
     }
 
     async fn delegation(&self, domain: &Domain) -> Result<api::Delegation, AdminError> {

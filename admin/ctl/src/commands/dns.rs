@@ -283,6 +283,10 @@ fn check_lines(check: &api::DnsCheck) -> Vec<String> {
                 .map(|sentence| sentence.trim_end().to_owned()),
         );
     }
+    if !check.recommendations.is_empty() {
+        lines.extend([String::new(), "Recommended against spam:".to_owned()]);
+        lines.extend(check.recommendations.iter().map(|advice| format!("  {advice}")));
+    }
     lines
 }
 
