@@ -41,7 +41,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("imap", 5),
     ("pop3", 5),
     ("smtp", 6),
-    ("admin", 6),
+    ("admin", 5),
     ("ctl", 5),
     ("config", 5),
     ("trace", 5),
@@ -66,10 +66,11 @@ const SIDEWAYS: &[(&str, &str)] = &[
     ("queue", "mailauth"),
     ("acme", "relay"),
     ("raft", "consensus"),
+    ("admin", "filter"),
 ];
 
 /// Crates that do no IO, read no clock and spawn nothing.
-const PURE: &[&str] = &["core_types", "state", "mime", "imap_proto", "smtp_proto"];
+const PURE: &[&str] = &["core_types", "state", "mime", "spam", "imap_proto", "smtp_proto"];
 
 /// What only some crates may import, and why: an alpha behind one face, an engine behind a trait.
 const BEHIND_A_FACE: &[(&str, &[&str])] = &[
