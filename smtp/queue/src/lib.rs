@@ -41,6 +41,6 @@ pub use route::{ROUTE_PREFIX, RouteError, format_route, parse_route};
 pub use routes::{ALL_DOMAINS, Routes, SavedRoute};
 pub use scan::{
     ALL_ENTRIES, LATE_HERE, MANY_DOMAINS, QueueSummary, STUCK_ATTEMPTS_MIN, Scanner, Seen, Standing, StuckRoute,
-    for_each_entry,
+    filter_reason, for_each_entry,
 };
 pub use worker::{Leads, Worker, run};

@@ -3,6 +3,9 @@
 //! A queue may hold tens of thousands of entries. It is read a part at a time, so that its group's replica goes on meanwhile, and
 //! nothing is kept but what is counted. An entry whose row is damaged is counted and passed over.
 //!
+//! Mail that a filter holds is not waiting for delivery, so a summary only counts it. Where there is much of it, most summaries
+//! read the due index instead of all entries.
+//!
 //! Not here: what is due now (`due`), what a person sees (`admin`).
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +50,12 @@ impl Standing {
     }
 }
 
+/// The reason in its delivery plan, if that is why an entry is held. `queue hold` replaces it.
+#[must_use]
+pub fn filter_reason(entry: &QueueEntry) -> Option<&str> {
+    entry.held.as_deref()?.strip_prefix("held by a filter: ")
+}
+
 /// An entry as [`for_each_entry`] meets it.
 pub enum Seen<'a> {
     /// It, and where it stands.
@@ -76,12 +85,7 @@ pub async fn for_each_entry(
             let time = state::group::Reader::new(view).time()?.unwrap_or_default();
             let ids = reader.queue_ids(after, PART_MAX)?;
             for id in ids.iter().copied().filter(|id| *id <= last) {
-                match reader.queue_entry(id) {
-                    Ok(Some(entry)) => visit(Seen::Entry(&entry, Standing::of(&entry, time))),
-                    Ok(None) => {}
-                    Err(ReadError::Corrupt(_)) => visit(Seen::Damaged(id)),
-                    Err(error) => return Err(error),
-                }
+                show(&reader, id, time, visit)?;
             }
             Ok(ids.last().copied().filter(|_| ids.len() == PART_MAX))
         });
@@ -92,7 +96,51 @@ pub async fn for_each_entry(
             Some(id) if id < last => after = Some(id),
             _ => return Ok(true),
         }
+        tokio::task::yield_now().await;
     }
+}
+
+/// The same for the entries that are not held, each once, without reading the others.
+async fn for_each_scheduled(
+    groups: &dyn Consensus,
+    group: GroupId,
+    visit: &mut (dyn FnMut(Seen<'_>) + Send),
+) -> Result<bool, QueryError> {
+    // An attempt moves its entry further back in the index.
+    let (mut above, mut visited) = (None, BTreeSet::new());
+    loop {
+        let shown = groups.query(group, |view| {
+            let reader = Reader::new(view);
+            let time = state::group::Reader::new(view).time()?.unwrap_or_default();
+            let due = reader.queue_due(above, UnixMillis(u64::MAX), PART_MAX)?;
+            for (_, id) in due.iter().filter(|(_, id)| visited.insert(*id)) {
+                show(&reader, *id, time, visit)?;
+            }
+            Ok(due.last().copied().filter(|_| due.len() == PART_MAX))
+        });
+        let Ok(shown) = timeout(ROWS_AWAITED, shown).await else {
+            return Ok(false);
+        };
+        above = shown?;
+        if above.is_none() {
+            return Ok(true);
+        }
+    }
+}
+
+fn show(
+    reader: &Reader<'_>,
+    id: QueueId,
+    group_time: UnixMillis,
+    visit: &mut (dyn FnMut(Seen<'_>) + Send),
+) -> Result<(), ReadError> {
+    match reader.queue_entry(id) {
+        Ok(Some(entry)) => visit(Seen::Entry(&entry, Standing::of(&entry, group_time))),
+        Ok(None) => {}
+        Err(ReadError::Corrupt(_)) => visit(Seen::Damaged(id)),
+        Err(error) => return Err(error),
+    }
+    Ok(())
 }
 
 /// All ids.
@@ -103,6 +151,8 @@ pub const ALL_ENTRIES: (QueueId, QueueId) = (QueueId([0; 16]), QueueId([0xff; 16
 pub struct QueueSummary {
     /// How many entries stand where.
     pub counts: BTreeMap<Standing, u64>,
+    /// Entries that a filter holds. No other field includes them.
+    pub filter_held: u64,
     /// Entries whose rows are damaged.
     pub damaged: u64,
     /// The first four of them.
@@ -137,7 +187,15 @@ impl QueueSummary {
         self.counts.values().sum::<u64>() + self.damaged
     }
 
+    fn held(&self) -> u64 {
+        self.counts.get(&Standing::Held).copied().unwrap_or(0)
+    }
+
     fn add(&mut self, group: GroupId, entry: &QueueEntry, standing: Standing, now: UnixMillis, routes: &Routes) {
+        if filter_reason(entry).is_some() {
+            self.filter_held += 1;
+            return;
+        }
         *self.counts.entry(standing).or_default() += 1;
         self.oldest = Some(self.oldest.map_or(entry.created, |oldest| oldest.min(entry.created)));
         let waiting = entry.recipients.iter().filter(|recipient| recipient.is_waiting());
@@ -188,6 +246,16 @@ fn last_reply(entry: &QueueEntry) -> Option<&str> {
 #[derive(Debug, Default)]
 pub struct Scanner {
     last: Mutex<Option<(QueueSummary, Instant)>>,
+    /// The groups in which a filter holds [`MUCH_HELD`] entries or more.
+    much_held: Mutex<BTreeMap<GroupId, HeldCounts>>,
+}
+
+/// The held entries of a group when all entries were last read.
+#[derive(Clone, Copy, Debug)]
+struct HeldCounts {
+    by_filter: u64,
+    by_administrator: u64,
+    at: Instant,
 }
 
 impl Scanner {
@@ -202,7 +270,11 @@ impl Scanner {
             return survey.clone();
         }
         let mut survey = QueueSummary::default();
+        let mut much_held = self.much_held.lock().await;
+        much_held.retain(|_, counts| begun < counts.at + RECOUNT_HELD_AFTER);
         for group in groups.groups_at_home() {
+            let known = much_held.get(&group).copied();
+            let (filter_held, held, damaged) = (survey.filter_held, survey.held(), survey.damaged);
             let mut visit = |seen: Seen<'_>| match seen {
                 Seen::Entry(entry, standing) => survey.add(group, entry, standing, now, routes),
                 Seen::Damaged(id) => {
@@ -212,11 +284,30 @@ impl Scanner {
                     }
                 }
             };
-            match for_each_entry(groups, group, ALL_ENTRIES, ROWS_AWAITED, &mut visit).await {
-                Ok(true) => {}
-                Ok(false) => return last.as_ref().map(|(survey, _)| survey.clone()).unwrap_or_default(),
+            let read = match known {
+                Some(_) => for_each_scheduled(groups, group, &mut visit).await,
+                None => for_each_entry(groups, group, ALL_ENTRIES, ROWS_AWAITED, &mut visit).await,
+            };
+            match (read, known) {
+                (Ok(true), Some(known)) => {
+                    survey.filter_held += known.by_filter;
+                    if known.by_administrator > 0 {
+                        *survey.counts.entry(Standing::Held).or_default() += known.by_administrator;
+                    }
+                }
+                // A damaged entry may be missing from the due index.
+                (Ok(true), None) if survey.filter_held - filter_held >= MUCH_HELD && survey.damaged == damaged => {
+                    let counts = HeldCounts {
+                        by_filter: survey.filter_held - filter_held,
+                        by_administrator: survey.held() - held,
+                        at: begun,
+                    };
+                    much_held.insert(group, counts);
+                }
+                (Ok(true), None) => {}
+                (Ok(false), _) => return last.as_ref().map(|(survey, _)| survey.clone()).unwrap_or_default(),
                 // A group that is closed here is told of by a check of its own.
-                Err(error) => tracing::debug!(%group, %error, "its queue was not looked at"),
+                (Err(error), _) => tracing::debug!(%group, %error, "its queue was not looked at"),
             }
         }
         let ended = Instant::now();
@@ -229,6 +320,10 @@ impl Scanner {
 const ROWS_AWAITED: Duration = Duration::from_secs(1);
 /// Entries that are read at a time. Reason: the group's replica is held meanwhile.
 const PART_MAX: usize = 500;
+/// From this many entries that a filter holds in a group, not every summary reads them.
+const MUCH_HELD: u64 = 100;
+/// How old their count may then be.
+const RECOUNT_HELD_AFTER: Duration = Duration::from_secs(10 * 60);
 /// After how long mail for mailboxes here is late: their groups take it within seconds when they are well.
 pub const LATE_HERE: Duration = Duration::from_secs(15 * 60);
 /// Damaged entries that are named.
