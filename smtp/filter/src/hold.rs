@@ -1,4 +1,28 @@
-//! Mail that the filter holds.
+//! Mail that the filter holds: finding, reading, releasing, deleting and expiring it, at all sites.
+//!
+//! A held message is a held queue entry for each account or other domain. The queue's ops do not check that an
+//! entry is still held, so the leader of its group makes all decisions about it, one batch at a time (`control`).
+
+mod content;
+mod control;
+mod expiry;
+mod peers;
+mod search;
+mod selection;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{GroupId, NodeId};
+use directory::{LookupError, RecordError};
+use mailstore::{MailStore, StoreError};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use transport::Rpc;
+
+pub use peers::SERVICE;
 
 /// Why a message is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +39,83 @@ pub enum Cause {
     Scanner,
 }
 
-/// The value of `DeliveryPlan::hold` for a message that the filter holds.
+/// The value of `DeliveryPlan::hold` for a message that the filter holds. Its form is stored.
 #[must_use]
-pub fn reason(_cause: Cause, detail: &str) -> String {
-    detail.to_owned()
+pub fn reason(cause: Cause, detail: &str) -> String {
+    let name = match cause {
+        Cause::Spam => "spam",
+        Cause::Virus => "virus",
+        Cause::Attachment => "attachment",
+        Cause::Blocked => "blocked",
+        Cause::Scanner => "scanner",
+    };
+    format!("{name}: {detail}")
 }
+
+/// The node that leads a group, or serves it in survivor mode, as far as this node knows.
+pub type Leaders = Arc<dyn Fn(GroupId) -> Option<NodeId> + Send + Sync>;
+
+/// The held mail of the cluster, as one node reaches it. Clones share their state.
+#[derive(Clone)]
+pub struct Holds {
+    store: MailStore,
+    rpc: Arc<dyn Rpc>,
+    leaders: Leaders,
+    /// Locked from reading that entries are held until the decision about them is committed.
+    deciding: Arc<Mutex<()>>,
+}
+
+impl Holds {
+    /// Starts nothing. Register it as [`SERVICE`], and spawn [`Self::run`].
+    #[must_use]
+    pub fn new(store: MailStore, rpc: Arc<dyn Rpc>, leaders: Leaders) -> Self {
+        Self {
+            store,
+            rpc,
+            leaders,
+            deciding: Arc::default(),
+        }
+    }
+
+    /// Waits until this node's replica has everything that the group has committed.
+    async fn confirm(&self, group: GroupId) -> Result<(), Error> {
+        let confirmed = self.store.groups().read_barrier(group, QUORUM_TIMEOUT).await;
+        confirmed.map_err(|error| Error::Unavailable(error.to_string()))
+    }
+}
+
+/// Why a request about held mail or the daily report failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Error {
+    /// The request is malformed.
+    #[error("{0}")]
+    Usage(String),
+    /// There is no such message or recipient.
+    #[error("{0}")]
+    NotFound(String),
+    /// A group or a node cannot answer now.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+impl From<StoreError> for Error {
+    fn from(error: StoreError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+impl From<LookupError> for Error {
+    fn from(error: LookupError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+impl From<RecordError> for Error {
+    fn from(error: RecordError) -> Self {
+        Self::Unavailable(error.to_string())
+    }
+}
+
+/// How long a group may take to confirm its quorum. Longer than an election.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
