@@ -1,0 +1,129 @@
+//! The counts for the daily report, derived from the log lines of mail, refusals and logins.
+
+use std::sync::Mutex;
+
+use admin_api::daily_report::{Counter, Counts};
+use admin_api::trace::TraceEvent;
+
+use crate::recorder::lock;
+
+/// What has happened since it was last taken.
+#[derive(Debug, Default)]
+pub struct Tally(Mutex<Counts>);
+
+impl Tally {
+    /// Returns the counts, and starts again at zero.
+    #[must_use]
+    pub fn take(&self) -> Counts {
+        std::mem::take(&mut *lock(&self.0))
+    }
+
+    pub(crate) fn count(&self, message: &str, event: &TraceEvent) {
+        let is_virus = event.event == "filtered" && event.field("cause") == Some("virus");
+        for counter in counter(message, event)
+            .into_iter()
+            .chain(is_virus.then_some(Counter::Viruses))
+        {
+            *lock(&self.0).entry(counter).or_default() += 1;
+        }
+    }
+}
+
+fn counter(message: &str, event: &TraceEvent) -> Option<Counter> {
+    let field = |name| event.field(name).unwrap_or_default();
+    Some(match (event.event.as_str(), message) {
+        ("accepted", _) if field("recipient_number") != "1" => return None,
+        ("accepted", _) if field("protocol") == "submission" => Counter::Submitted,
+        ("accepted", _) => Counter::Received,
+        ("relayed", _) => Counter::Relayed,
+        ("bounced" | "expired", _) => Counter::Bounced,
+        ("filtered", _) => match (field("action"), field("cause")) {
+            ("junk", _) => Counter::Junk,
+            ("hold", _) => Counter::Held,
+            ("discard", _) => Counter::Discarded,
+            ("refuse", "virus") => Counter::RefusedVirus,
+            ("refuse", "attachment") => Counter::RefusedAttachment,
+            ("refuse", "blocked") => Counter::RefusedBlocked,
+            ("refuse", _) => Counter::RefusedSpam,
+            _ => return None,
+        },
+        (_, "login") => Counter::Logins,
+        (_, "login failed") => Counter::FailedLogins,
+        (_, "refused") => return refusal(field("command"), field("stage"), field("reply")),
+        _ => return None,
+    })
+}
+
+fn refusal(command: &str, stage: &str, reply: &str) -> Option<Counter> {
+    let is_data = matches!(command, "DATA" | "BDAT");
+    let status = reply.split(' ').nth(1).unwrap_or_default();
+    Some(match (stage, status) {
+        _ if !is_data && !matches!(command, "MAIL" | "RCPT") => return None,
+        // A command out of sequence, as after the refusal of all pipelined recipients.
+        (_, "5.5.1") => return None,
+        ("greylist", _) => Counter::Greylisted,
+        _ if reply.starts_with('4') => Counter::Deferred,
+        ("block_list" | "dns_list", _) => Counter::RefusedBlocked,
+        (_, "5.1.1") => Counter::RefusedUnknownRecipient,
+        (_, "5.2.2" | "5.3.4") => Counter::RefusedSize,
+        _ if reply.ends_with("Relaying denied") => Counter::RefusedRelay,
+        _ if reply.contains("DMARC") => Counter::RefusedForged,
+        // The filter's decision is counted by its own event, which has the cause.
+        ("", "5.7.1") if is_data && !reply.contains("From field") => return None,
+        _ => Counter::RefusedOther,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::info;
+    use tracing_subscriber::layer::SubscriberExt;
+
+    use super::*;
+    use crate::Recorder;
+
+    #[test]
+    fn each_thing_that_happens_is_counted_once() {
+        let recorder = Recorder::default();
+        let subscriber = tracing_subscriber::registry().with(recorder.clone().layer());
+        let (protocol, client, blob) = ("smtp", "192.0.2.1", "b");
+        tracing::subscriber::with_default(subscriber, || {
+            for (protocol, recipient_number) in [("smtp", 1), ("smtp", 2), ("lmtp", 1), ("submission", 1)] {
+                info!(event = "accepted", protocol, recipient_number, blob, "message taken");
+            }
+            for (action, cause) in [("refuse", "virus"), ("hold", "virus"), ("tag", "spam")] {
+                info!(event = "filtered", action, cause, blob, "message filtered");
+            }
+            for (command, stage, reply) in [
+                ("DATA", "", "550 5.7.1 This message contains a virus"),
+                (
+                    "DATA",
+                    "",
+                    "550 5.7.1 The DMARC policy of a.example rejects this message",
+                ),
+                ("DATA", "", "554 5.5.1 No valid recipients"),
+                ("RCPT", "", "550 5.1.1 No such user here"),
+                ("RCPT", "greylist", "450 4.7.1 Try again later"),
+                ("RCPT", "dns_list", "554 5.7.1 Listed"),
+                ("VRFY", "", "550 5.1.1 No such user here"),
+            ] {
+                info!(protocol, client, command, stage, reply, "refused");
+            }
+            info!(protocol, client, "login failed");
+        });
+        let expected = [
+            (Counter::Received, 2),
+            (Counter::Submitted, 1),
+            (Counter::Held, 1),
+            (Counter::Viruses, 2),
+            (Counter::RefusedVirus, 1),
+            (Counter::RefusedBlocked, 1),
+            (Counter::RefusedForged, 1),
+            (Counter::RefusedUnknownRecipient, 1),
+            (Counter::Greylisted, 1),
+            (Counter::FailedLogins, 1),
+        ];
+        assert_eq!(recorder.tally().take(), expected.into());
+        assert!(recorder.tally().take().is_empty());
+    }
+}
