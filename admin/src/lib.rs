@@ -13,6 +13,7 @@ mod dkim;
 mod dns;
 mod error;
 mod handlers;
+mod hold;
 mod mirrors;
 mod nodes;
 mod queues;
@@ -32,4 +33,5 @@ mod upgrade;
 
 pub use dns::DomainDns;
 pub use error::{AdminError, Kind};
+pub use hold::serve_hold_list;
 pub use server::{Node, serve};

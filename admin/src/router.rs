@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub(crate) fn router(context: Context) -> Router {
-    dns_routes(Routes(Router::new()))
+    dns_routes(hold_routes(Routes(Router::new())))
         .serve(endpoints::STATUS, handlers::status)
         .serve(endpoints::CHECK, nodes::check)
         .serve(endpoints::VERSIONS, upgrade::versions)
@@ -111,6 +111,15 @@ fn dns_routes(routes: Routes) -> Routes {
         .serve(endpoints::REMOVE_OWN_RECORDS, dns::remove_records)
         .serve(endpoints::SET_UPDATE_SERVER, dns::set_update_server)
         .serve(endpoints::STOP_UPDATES, dns::stop_updates)
+}
+
+fn hold_routes(routes: Routes) -> Routes {
+    routes
+        .serve(endpoints::SEARCH_HELD, crate::hold::search)
+        .serve(endpoints::SHOW_HELD, crate::hold::show)
+        .serve(endpoints::CONTROL_HELD, crate::hold::control)
+        .serve(endpoints::SHOW_DAILY_REPORT, crate::hold::show_report)
+        .serve(endpoints::SEND_DAILY_REPORT, crate::hold::send_report)
 }
 
 struct Routes(Router<Context>);

@@ -163,6 +163,16 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn send_reports(&self) -> Result<api::reports::ReportsSent, AdminError>;
 
+    /// The mail that the filter holds.
+    fn holds(&self) -> Option<filter::hold::Holds> {
+        None
+    }
+
+    /// The daily report.
+    fn daily_report(&self) -> Option<Arc<filter::daily_report::DailyReport>> {
+        None
+    }
+
     /// This node's background workers.
     fn workers(&self) -> Vec<api::Worker>;
 

@@ -1,6 +1,7 @@
 //! Starts a node's components in order, and stops them in reverse.
 
 mod acme;
+mod hold;
 mod reporting;
 mod screening;
 
@@ -71,6 +72,7 @@ impl Node {
             node.listeners
                 .spawn(async move { while early.join_next().await.is_some() {} });
         }
+        hold::bind_list_socket(&backend, &mut node.listeners).await?;
         if let Some(address) = cluster.config.listen.floating {
             node.tasks
                 .spawn(vip::run(address, Arc::clone(&node.floating), cluster.shutdown.clone()));
@@ -140,6 +142,7 @@ impl Node {
         let listeners = async { while self.listeners.join_next().await.is_some() {} };
         tokio::join!(queue, listeners);
         self.backend.reports.close().await;
+        hold::close(&self.backend).await;
         self.backend.trace.close().await;
         self.cluster.stop(&mut self.tasks).await;
     }
@@ -194,7 +197,8 @@ impl Node {
         let backend = Arc::new(Backend {
             cluster: Arc::clone(&cluster),
             zones: zone::Zones::new(&cluster, published)?,
-            reports: reporting::open(&cluster, &egress, pool),
+            reports: reporting::open(&cluster, &egress, Arc::clone(&pool)),
+            hold: OnceLock::new(),
             egress,
             queue_counters: Arc::default(),
             keyring,
@@ -203,6 +207,7 @@ impl Node {
             host_checks: Box::new(host_checks),
             certificate: Box::new(move || served.status()),
         });
+        hold::open(&backend, pool);
         Ok(Self {
             cluster,
             backend,
@@ -232,6 +237,7 @@ impl Node {
         egress::offer(&self.backend.egress, &mut self.tasks, &mut self.queue);
         let reports = Arc::clone(&self.backend.reports);
         self.tasks.spawn(reports.run(cluster.workers.register("reports")));
+        hold::start(&self.backend, &mut self.tasks);
         let groups = cluster.groups.clone();
         let worker = queue::Worker {
             store: cluster.store.clone(),

@@ -189,6 +189,17 @@ endpoints! {
     /// Retry, hold, release or drop queue entries (`queue retry`, `hold`, `release`, `drop`).
     CONTROL_QUEUE = Post "/v1/queue/control", (), QueueControl => QueueControlled;
 
+    /// Return one page of the mail that the filter holds (`hold list`).
+    SEARCH_HELD = Post "/v1/hold/search", (), hold::HoldSearch => hold::HoldPage;
+    /// Show a held message (`hold show`).
+    SHOW_HELD = Get "/v1/hold/messages/{id}", str, () => hold::HeldContent;
+    /// Release or delete one batch of a group's held mail (`hold release`, `hold delete`).
+    CONTROL_HELD = Post "/v1/hold/control", (), hold::HoldControl => hold::HoldControlled;
+    /// Write the daily report (`daily-report show`).
+    SHOW_DAILY_REPORT = Post "/v1/daily-report/show", (), daily_report::ReportDay => daily_report::Report;
+    /// Send it now (`daily-report send`).
+    SEND_DAILY_REPORT = Post "/v1/daily-report/send", (), daily_report::ReportDay => daily_report::Report;
+
     /// Search the message trace of all nodes (`trace`).
     TRACE = Post "/v1/trace", (), trace::TraceSearch => trace::Trace;
 

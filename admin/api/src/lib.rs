@@ -4,12 +4,14 @@
 pub mod access;
 mod addresses;
 pub mod certificates;
+pub mod daily_report;
 pub mod dkim;
 pub mod dns;
 mod endpoint;
 pub mod endpoints;
 mod groups;
 mod health;
+pub mod hold;
 mod mirrors;
 mod queue;
 mod relocations;
@@ -710,6 +712,7 @@ mod tests {
                 "damaged",
                 "deferred",
                 "done",
+                "filter_held",
                 "held",
                 "oldest_seconds",
                 "under_way",

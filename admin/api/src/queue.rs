@@ -13,6 +13,9 @@ pub struct QueueStatus {
     pub under_way: u64,
     /// Entries that an administrator holds.
     pub held: u64,
+    /// Entries that the filter holds. No other number includes them.
+    #[serde(default)]
+    pub filter_held: u64,
     /// Entries whose rows are damaged.
     pub damaged: u64,
     /// For how many seconds the oldest entry has been there.

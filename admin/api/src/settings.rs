@@ -11,6 +11,8 @@ pub use self::transport::{ENFORCE_TLS_POLICIES, REPORTS_ADDRESS, SEND_REPORTS, T
 /// Every setting.
 pub const ALL: &[Definition] = &[
     EXEMPT_NETWORKS,
+    crate::daily_report::SEND,
+    crate::daily_report::TO,
     DKIM_ROTATE_AFTER,
     DKIM_SIGN,
     DMARC_ENFORCE,
@@ -30,6 +32,7 @@ pub const ALL: &[Definition] = &[
     crate::senders::GREYLIST_DELAY,
     crate::senders::LARGE_SENDERS,
     crate::senders::URI_LISTS,
+    crate::hold::EXPIRE_AFTER,
     HOSTNAME,
     PACE,
     POSTMASTER,

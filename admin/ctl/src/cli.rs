@@ -5,6 +5,7 @@ mod certificates;
 mod dkim;
 mod dns;
 mod examples;
+mod hold;
 mod local;
 mod queue;
 mod reports;
@@ -20,6 +21,7 @@ pub use accounts::{Account, Ban, Password};
 pub use certificates::Cert;
 pub use dkim::Dkim;
 pub use dns::{DomainDns, Record};
+pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use reports::Report;
@@ -166,6 +168,12 @@ pub enum Command {
     /// Inspect and manage the mail queue.
     #[command(subcommand)]
     Queue(Queue),
+    /// List, read, release and delete the mail that the filter holds.
+    #[command(subcommand)]
+    Hold(Hold),
+    /// Show and send the daily report to the administrator.
+    #[command(subcommand)]
+    DailyReport(DailyReport),
     /// Show what happened to messages, on all nodes and sites.
     Trace(Trace),
     /// Read and send DMARC and TLS reports.

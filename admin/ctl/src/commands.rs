@@ -8,6 +8,7 @@ mod certificates;
 mod dkim;
 mod dns;
 mod drills;
+mod hold;
 mod islands;
 mod matrix;
 mod mirrors;
@@ -229,6 +230,8 @@ impl Session {
             Command::Alias(command) => self.alias(command).await,
             Command::List(command) => self.list(command).await,
             Command::Queue(command) => self.queue(command).await,
+            Command::Hold(command) => self.hold(command).await,
+            Command::DailyReport(command) => self.daily_report(command).await,
             Command::Report(command) => self.reports(command).await,
             Command::Route(command) => self.route(command).await,
             // The others were handed on before a node was looked for.

@@ -56,6 +56,10 @@ impl Filter {
     }
 
     pub(super) fn fits(&self, entry: &QueueEntry, standing: Standing) -> bool {
+        // Otherwise `queue release --all` would deliver every virus, and `queue hold --all` keep it for ever.
+        if self.ids == ALL_ENTRIES && queue::filter_reason(entry).is_some() {
+            return false;
+        }
         let mut recipients = entry.recipients.iter().map(|recipient| &recipient.address);
         self.state.is_none_or(|state| state == state_of(standing))
             && self.came_until.is_none_or(|until| entry.created <= until)

@@ -91,6 +91,37 @@ async fn entries_are_found_by_what_they_are_and_come_in_pages() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn what_the_filter_holds_is_found_only_by_its_id() {
+    let (test, context, _) = site().await;
+    queued(&test, "a@here.example", &["x@one.example"]).await;
+    let group = GroupId(found(&context, json!({})).await.entries[0].group);
+    let read = test
+        .store
+        .groups()
+        .query(group, |view| Reader::new(view).queue(None, 1));
+    let held = QueueEntry {
+        id: QueueId([7; 16]),
+        held: Some("held by a filter: virus: Eicar".to_owned()),
+        ..read.await.unwrap().remove(0)
+    };
+    test.store
+        .propose(group, MailboxOp::EnqueueAll(vec![held]))
+        .await
+        .unwrap();
+    for (filter, total) in [
+        (json!({}), 1),
+        (json!({"state": "held"}), 0),
+        (json!({"id": "07070707"}), 1),
+    ] {
+        assert_eq!(
+            found(&context, json!({"filter": filter})).await.total,
+            total,
+            "{filter}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_filter_that_makes_no_sense_is_refused() {
     let (_test, context, _) = site().await;
     for (filter, kind) in [

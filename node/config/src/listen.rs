@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
 
 use admin_api::values::trim;
 use directory::Networks;
@@ -45,6 +46,8 @@ pub struct Listen {
     pub advertised_ports: BTreeMap<String, u16>,
     /// Metrics and health over HTTP.
     pub metrics: Option<SocketAddr>,
+    /// The directory of an admin socket that can only list held mail.
+    pub hold_list: Option<PathBuf>,
     /// An address of the LAN that one of the live nodes that name it holds (Linux).
     pub floating: Option<Ipv4Addr>,
     /// Authoritative DNS over UDP and TCP, port 53.
@@ -212,6 +215,7 @@ struct Section {
     advertised_ports: BTreeMap<String, u16>,
     #[serde(deserialize_with = "single")]
     metrics: Entries,
+    hold_list: Option<PathBuf>,
     floating: Option<Ipv4Addr>,
     dns: Entries,
     #[serde(
@@ -253,6 +257,7 @@ impl From<Section> for Listen {
             proxies: section.proxies,
             advertised_ports: section.advertised_ports,
             metrics: section.metrics.addresses(LOOPBACK).first().copied(),
+            hold_list: section.hold_list,
             floating: section.floating,
             dns: section.dns.addresses(EVERYWHERE),
             public: section.public,
@@ -281,6 +286,7 @@ impl From<Listen> for Section {
             proxies: listen.proxies.clone(),
             advertised_ports: listen.advertised_ports.clone(),
             metrics: single(listen.metrics),
+            hold_list: listen.hold_list.clone(),
             floating: listen.floating,
             dns: Entries(listen.dns.iter().copied().map(Entry::Address).collect()),
             public: listen.public.clone(),

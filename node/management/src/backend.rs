@@ -38,6 +38,8 @@ pub struct Backend {
     pub keyring: Arc<mailauth::Keyring>,
     /// DMARC and TLS reports.
     pub reports: Arc<reports::Reports>,
+    /// Held mail and the daily report, once they are built.
+    pub hold: OnceLock<(filter::hold::Holds, Arc<filter::daily_report::DailyReport>)>,
     /// This node's message trace.
     pub trace: Arc<trace::Store>,
     /// The service and the connection counts of each listener for clients, once they are bound.
@@ -176,6 +178,14 @@ impl admin::Node for Backend {
 
     async fn send_reports(&self) -> Result<api::reports::ReportsSent, AdminError> {
         self.reports.send_now().await.map_err(crate::report_errors::to_admin)
+    }
+
+    fn holds(&self) -> Option<filter::hold::Holds> {
+        self.hold.get().map(|(holds, _)| holds.clone())
+    }
+
+    fn daily_report(&self) -> Option<Arc<filter::daily_report::DailyReport>> {
+        self.hold.get().map(|(_, report)| Arc::clone(report))
     }
 
     fn workers(&self) -> Vec<api::Worker> {
@@ -354,6 +364,7 @@ fn queue_status(survey: &QueueSummary, counts: Counts, now: UnixMillis) -> Queue
         deferred: count(Standing::Deferred),
         under_way: count(Standing::UnderWay),
         held: count(Standing::Held),
+        filter_held: survey.filter_held,
         damaged: survey.damaged,
         oldest_seconds: survey.oldest.map(|oldest| now.0.saturating_sub(oldest.0) / 1000),
         done: QueueCounts {

@@ -13,6 +13,7 @@ mod query;
 mod recorder;
 mod search;
 mod store;
+mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -21,3 +22,4 @@ pub use query::Query;
 pub use recorder::Recorder;
 pub use search::{Member, search};
 pub use store::Store;
+pub use tally::Tally;

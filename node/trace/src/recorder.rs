@@ -16,7 +16,7 @@ use tracing_subscriber::Layer;
 use tracing_subscriber::layer::{Context, Filter};
 use tracing_subscriber::registry::LookupSpan;
 
-use crate::Metrics;
+use crate::{Metrics, Tally};
 
 /// Memory for events of one [`Stream`] that are not written yet. Enough for a list with 10,000 members.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
@@ -41,6 +41,7 @@ struct Shared {
     buffers: Mutex<BTreeMap<Stream, Buffer>>,
     has_events: Notify,
     metrics: Metrics,
+    tally: Tally,
 }
 
 /// Events without their time, which the store derives from the instant.
@@ -66,6 +67,12 @@ impl Recorder {
     #[must_use]
     pub fn metrics(&self) -> &Metrics {
         &self.0.metrics
+    }
+
+    /// What it has counted for the daily report.
+    #[must_use]
+    pub fn tally(&self) -> &Tally {
+        &self.0.tally
     }
 
     /// Takes the buffered events.
@@ -101,6 +108,7 @@ impl<S: Subscriber> Layer<S> for Recorder {
         let mut line = Line::default();
         event.record(&mut line);
         let Line { message, mut event } = line;
+        self.0.tally.count(&message, &event);
         let metrics = &self.0.metrics;
         if event.fields.contains_key("blob") {
             metrics.count_mail(&event);

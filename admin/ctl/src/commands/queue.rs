@@ -255,6 +255,9 @@ pub(super) fn in_short(status: &api::Status) -> String {
     if let Some(seconds) = queue.oldest_seconds {
         text.push_str(&format!(", the oldest for {}", duration(seconds.saturating_mul(1000))));
     }
+    if queue.filter_held > 0 {
+        text.push_str(&format!("; {} held by the filter", queue.filter_held));
+    }
     if status.spool > 0 {
         text.push_str(&format!(
             "; {} spooled on this node",

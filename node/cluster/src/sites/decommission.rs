@@ -155,7 +155,9 @@ pub(super) async fn queues(cluster: &Cluster) -> Vec<String> {
         let first = groups.query(group, |view| state::mailbox::Reader::new(view).queue(None, 1));
         match (confirmed, first.await) {
             (Ok(()), Ok(first)) if first.is_empty() => None,
-            (_, Ok(first)) if !first.is_empty() => Some(format!("group {group}: its queue is not empty")),
+            (_, Ok(first)) if !first.is_empty() => Some(format!(
+                "group {group}: its queue is not empty; see `everpost queue list` and `everpost hold list`"
+            )),
             _ => Some(format!("group {group}: its queue cannot be read now")),
         }
     });

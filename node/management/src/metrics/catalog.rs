@@ -258,6 +258,13 @@ const QUEUE: &[Metric] = &[
         },
     },
     Metric {
+        name: "everpost_held_messages",
+        kind: Gauge,
+        labels: &[],
+        help: "Entries that the filter holds; the other metrics of the queue leave them out",
+        read: |node, out| out.integer(&[], node.status.queue_status.filter_held),
+    },
+    Metric {
         name: "everpost_queue_oldest_seconds",
         kind: Gauge,
         labels: &[],
