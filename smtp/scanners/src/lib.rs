@@ -1,9 +1,32 @@
 //! Clients for external scanners: clamd, rspamd, spamd, milters, and SMTP or LMTP content filters.
+//!
+//! A scan takes at most the scanner's timeout. It holds one piece of the body in memory, and a bounded header or reply.
+//!
+//! Not here: what a verdict does to a message (crate `filter`).
+
+mod clamd;
+mod content_filter;
+mod definition;
+mod header;
+mod health;
+mod manager;
+mod milter;
+mod rspamd;
+mod scan;
+mod sockets;
+mod spamd;
+#[cfg(test)]
+mod tests;
+mod wire;
 
 use std::net::IpAddr;
 
 use core_types::Address;
-use mailstore::{HeaderEdit, Ingested, MailStore};
+use mailstore::{HeaderEdit, Ingested};
+
+pub use manager::{ManageError, Manager};
+pub use scan::Scanners;
+pub use sockets::{Endpoint, Sockets, SystemSockets};
 
 /// A message to scan, with its envelope.
 #[derive(Clone, Copy)]
@@ -58,15 +81,4 @@ pub struct Outcome {
     pub header_edits: Vec<HeaderEdit>,
     /// The message to deliver instead, if a scanner rewrote it.
     pub replacement: Option<Ingested>,
-}
-
-/// The scanners that the cluster's directory lists.
-#[derive(Clone)]
-pub struct Scanners {}
-
-impl Scanners {
-    /// Runs the scanners for the message's direction. Costs next to nothing if there are none.
-    pub async fn scan(&self, _store: &MailStore, _request: Request<'_>) -> Outcome {
-        Outcome::default()
-    }
 }

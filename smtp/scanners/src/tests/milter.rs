@@ -1,0 +1,161 @@
+//! The milter protocol.
+
+use super::*;
+
+fn packet(code: u8, data: &[u8]) -> Vec<u8> {
+    [&(data.len() as u32 + 1).to_be_bytes(), [code].as_slice(), data].concat()
+}
+
+/// A milter that continues, except where `replies` names the beginning of a packet. Returns the packets that it gets.
+fn milter(world: &World, version: u32, options: u32, replies: &[(&'static str, Vec<u8>)]) -> Arc<Mutex<Vec<String>>> {
+    let (seen, replies) = (Arc::<Mutex<Vec<String>>>::default(), replies.to_vec());
+    let log = Arc::clone(&seen);
+    world.serve("it", move |mut peer| {
+        let (seen, replies) = (Arc::clone(&log), replies.clone());
+        async move {
+            while let Ok(length) = peer.read_u32().await {
+                let mut data = vec![0; length as usize];
+                peer.read_exact(&mut data).await.unwrap();
+                let text = String::from_utf8_lossy(&data).replace('\0', "|");
+                let reply = match replies.iter().find(|(start, _)| text.starts_with(start)) {
+                    Some((_, reply)) => reply.clone(),
+                    None if data[0] == b'O' => packet(b'O', &[version, 0x1ff, options].map(u32::to_be_bytes).concat()),
+                    None if b"DQ".contains(&data[0]) => Vec::new(),
+                    None => packet(b'c', &[]),
+                };
+                seen.lock().unwrap().push(text);
+                let _ = peer.write_all(&reply).await;
+            }
+        }
+    });
+    seen
+}
+
+fn commands(seen: &Mutex<Vec<String>>) -> String {
+    let seen = seen.lock().unwrap();
+    seen.iter()
+        .filter_map(|text| text.chars().next())
+        .filter(|it| !"DQ".contains(*it))
+        .collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_transaction_is_replayed_without_our_trace_fields() {
+    let world = World::with(Protocol::Milter).await;
+    let seen = milter(&world, 6, 0, &[]);
+    let outcome = world.scan_as(CONTENT, true).await;
+    assert!(outcome.replacement.is_none() && outcome.verdicts[0].1 == Verdict::Clean);
+    let expected = [
+        "DCj|mx.example|v|Everpost|_|[192.0.2.7] [192.0.2.7]|{daemon_name}|ORIGINATING|{client_addr}|192.0.2.7|\
+         {client_name}|unknown|",
+        "C[192.0.2.7]|4||192.0.2.7|",
+        "Ha.example|",
+        "DMi|ID1|{mail_addr}|ann@a.example|{auth_authen}|ann@a.example|{auth_type}|PLAIN|",
+        "M<ann@a.example>|",
+        "DR{rcpt_addr}|bob@b.example|",
+        "R<bob@b.example>|",
+        "DR{rcpt_addr}|eve@b.example|",
+        "R<eve@b.example>|",
+        "DTi|ID1|",
+        "T",
+        "LSubject|one\n two|",
+        "LX-Old|1|",
+        "LX-Old|2|",
+        "N",
+        "B.body\r\n",
+        "DEi|ID1|",
+        "E",
+    ];
+    assert_eq!(seen.lock().unwrap()[1..=expected.len()], expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_milter_gets_only_what_it_asks_for() {
+    let world = World::with(Protocol::Milter).await;
+    let silent = ["C", "H", "M", "R", "T", "L", "N", "B"].map(|command| (command, Vec::new()));
+    let skip = [("B", [packet(b'p', &[]), packet(b's', &[])].concat())];
+    for (version, options, replies, expected) in [
+        (6, 0x37f, [].as_slice(), "OE"),
+        (6, 0xd_f080, &silent, "OCHMRRTLLLNBBBE"),
+        (6, 0x400, &skip, "OCHMRRTLLLNBE"),
+        (2, 0x10, &[], "OCHMRRLLLNE"),
+        (6, 0, &[("H", packet(b'a', &[]))], "OCH"),
+    ] {
+        let seen = milter(&world, version, options, replies);
+        assert_eq!(world.scan(&large(140_000)).await, (Verdict::Clean, None));
+        assert_eq!(commands(&seen), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_stay_below_our_trace_fields_and_cannot_end_the_header() {
+    let world = World::with(Protocol::Milter).await;
+    let changes = [
+        packet(b'b', b"new\r"),
+        packet(b'p', &[]),
+        packet(b'm', b"\0\0\0\x02x-old\0\0"),
+        packet(b'm', b"\0\0\0\x01Subject\0three\0"),
+        packet(b'm', b"\0\0\0\x01Received\0\0"),
+        packet(b'i', b"\0\0\0\0X-Spam-Flag\0YES\0"),
+        packet(b'h', b"X-New\0a\n\nBcc: b\n c\0"),
+        packet(b'b', b"\nbody\n"),
+        packet(b'a', &[]),
+    ];
+    milter(&world, 6, 0, &[("E", changes.concat())]);
+    let fields = "X-Spam-Flag: YES\r\nSubject: three\r\nX-Old: 1\r\nX-New: a\r\n\tBcc: b\r\n c\r\n";
+    let expected = format!("{TRACE}{fields}\r\nnew\r\nbody\r\n");
+    assert_eq!(world.scan(CONTENT).await, (Verdict::Score(5.0), Some(expected)));
+
+    let exact = [packet(b'h', b"X-New\0\ta\0"), packet(b'c', &[])].concat();
+    let seen = milter(&world, 6, 0x10_0000, &[("E", exact)]);
+    let expected = format!("{TRACE}A: b\r\nX-New:\ta\r\n");
+    assert_eq!(world.scan("A: b").await, (Verdict::Clean, Some(expected)));
+    assert!(seen.lock().unwrap().contains(&"LA| b|".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_replies_of_a_milter_become_verdicts() {
+    let world = World::with(Protocol::Milter).await;
+    let text = |text: &str| text.to_owned();
+    let accepted = |first: Vec<u8>| [first, packet(b'a', &[])].concat();
+    let one = "the milter refused the recipient eve@b.example: rejected by the milter";
+    let too_long = "the scanner's reply is too long";
+    for (at, reply, verdict) in [
+        (
+            "E",
+            packet(b'y', b"550-5.7.1 100%%\r\n550 5.7.1 bad\0"),
+            Verdict::Reject(text("100% bad")),
+        ),
+        ("M", packet(b'y', b"451 later on\0"), Verdict::Defer(text("later on"))),
+        ("C", packet(b't', &[]), Verdict::Defer(text("deferred by the milter"))),
+        (
+            "B",
+            packet(b'd', &[]),
+            Verdict::Discard(text("discarded by the milter")),
+        ),
+        ("R", packet(b'r', &[]), Verdict::Reject(text("rejected by the milter"))),
+        ("R<eve", packet(b'r', &[]), Verdict::Hold(text(one))),
+        ("E", accepted(packet(b'q', b"why\0")), Verdict::Hold(text("why"))),
+        (
+            "E",
+            accepted(packet(b'-', b"<a>\0")),
+            Verdict::Hold(text("the milter removed <a>")),
+        ),
+        (
+            "E",
+            packet(b'y', b"250 fine\0"),
+            Verdict::Defer(text("unexpected reply: milter reply y")),
+        ),
+        (
+            "E",
+            packet(b'h', b"A: B\0c\0"),
+            Verdict::Defer(text("unexpected reply: a header field called A: B")),
+        ),
+        ("E", packet(b'p', &[]).repeat(100_001), Verdict::Defer(text(too_long))),
+    ] {
+        milter(&world, 6, 0, &[(at, reply)]);
+        assert_eq!(world.scan(CONTENT).await, (verdict, None));
+    }
+    let padded = format!("{}{CONTENT}", "X-Padding: 0123456789\r\n".repeat(12_000));
+    assert!(matches!(world.scan(&padded).await.0, Verdict::Hold(text) if text.contains("too large")));
+}
