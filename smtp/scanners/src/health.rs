@@ -22,7 +22,8 @@ const FAILURE_MEMORY: Duration = Duration::from_secs(300);
 /// The time for a test. It stays below the command line's timeout.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(40);
 /// The EICAR test file in base64, which keeps virus scanners from flagging this program.
-const EICAR: &str = "Content-Type: application/octet-stream; name=eicar.txt\r\nContent-Transfer-Encoding: base64\r\n\r\n\
+const EICAR: &str = "Content-Type: application/octet-stream; name=eicar.txt\r\n\
+    Content-Transfer-Encoding: base64\r\n\r\n\
     WDVPIVAlQEFQWzRcUFpYNTQoUF4pN0NDKTd9JEVJQ0FSLVNUQU5EQVJE\r\nLUFOVElWSVJVUy1URVNULUZJTEUhJEgrSCo=\r\n";
 const GTUBE: &str = "Content-Type: text/plain\r\n\r\n\
     XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n";
