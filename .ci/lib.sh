@@ -127,7 +127,8 @@ missing_packages() {
     for pair in swaks:swaks isync:mbsync mpop:mpop fetchmail:fetchmail curl:curl zstd:zstd python3:python3 \
         openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip xz-utils:xz \
         fail2ban:fail2ban-regex opendkim:opendkim python3-dkim:dkimsign haproxy:haproxy pebble:pebble \
-        unbound:unbound bind9-dnsutils:dig bind9-utils:named-checkzone ldnsutils:ldns-signzone; do
+        unbound:unbound bind9-dnsutils:dig bind9-utils:named-checkzone ldnsutils:ldns-signzone \
+        clamav-daemon:clamd clamav-milter:clamav-milter rspamd:rspamd spamd:spamd amavisd-new:amavisd; do
         command -v "${pair#*:}" >/dev/null || echo "${pair%%:*}"
     done
     /usr/bin/python3 -c 'import nacl' 2>/dev/null || echo python3-nacl

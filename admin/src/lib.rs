@@ -22,6 +22,7 @@ mod relocations;
 mod reports;
 mod router;
 mod routes;
+mod scanners;
 mod senders;
 mod server;
 mod settings;

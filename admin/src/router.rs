@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub(crate) fn router(context: Context) -> Router {
-    dns_routes(hold_routes(Routes(Router::new())))
+    scanner_routes(dns_routes(hold_routes(Routes(Router::new()))))
         .serve(endpoints::STATUS, handlers::status)
         .serve(endpoints::CHECK, nodes::check)
         .serve(endpoints::VERSIONS, upgrade::versions)
@@ -120,6 +120,14 @@ fn hold_routes(routes: Routes) -> Routes {
         .serve(endpoints::CONTROL_HELD, crate::hold::control)
         .serve(endpoints::SHOW_DAILY_REPORT, crate::hold::show_report)
         .serve(endpoints::SEND_DAILY_REPORT, crate::hold::send_report)
+}
+
+fn scanner_routes(routes: Routes) -> Routes {
+    routes
+        .serve(endpoints::SCANNERS, crate::scanners::list)
+        .serve(endpoints::ADD_SCANNER, crate::scanners::add)
+        .serve(endpoints::TEST_SCANNER, crate::scanners::test)
+        .serve(endpoints::REMOVE_SCANNER, crate::scanners::remove)
 }
 
 struct Routes(Router<Context>);

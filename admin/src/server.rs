@@ -143,6 +143,11 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// The external scanners.
+    fn scanners(&self) -> Option<scanners::Manager> {
+        None
+    }
+
     /// The DNS records of the domains.
     fn dns(&self) -> Option<Arc<dyn crate::DomainDns>> {
         None

@@ -3,6 +3,7 @@
 mod acme;
 mod hold;
 mod reporting;
+mod scanners;
 mod screening;
 
 use std::net::SocketAddr;
@@ -199,6 +200,7 @@ impl Node {
             zones: zone::Zones::new(&cluster, published)?,
             reports: reporting::open(&cluster, &egress, Arc::clone(&pool)),
             hold: OnceLock::new(),
+            scanners: scanners::open(&cluster),
             egress,
             queue_counters: Arc::default(),
             keyring,
@@ -238,6 +240,7 @@ impl Node {
         let reports = Arc::clone(&self.backend.reports);
         self.tasks.spawn(reports.run(cluster.workers.register("reports")));
         hold::start(&self.backend, &mut self.tasks);
+        scanners::start(cluster, &self.backend.scanners, &mut self.tasks);
         let groups = cluster.groups.clone();
         let worker = queue::Worker {
             store: cluster.store.clone(),

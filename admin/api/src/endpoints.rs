@@ -208,6 +208,15 @@ endpoints! {
     /// Send this node's DMARC and TLS reports now (`report send`).
     SEND_REPORTS = Post "/v1/reports/send", (), () => reports::ReportsSent;
 
+    /// List the external scanners (`scanner list`).
+    SCANNERS = Get "/v1/scanners", (), () => Vec<scanners::Scanner>;
+    /// Test a scanner from every node, and add it if it passes (`scanner add`).
+    ADD_SCANNER = Post "/v1/scanners", (), scanners::NewScanner => scanners::ScannerTested;
+    /// Test a scanner from every node (`scanner test`).
+    TEST_SCANNER = Post "/v1/scanners/{name}/test", str, () => scanners::ScannerTested;
+    /// Remove a scanner (`scanner remove`).
+    REMOVE_SCANNER = Delete "/v1/scanners/{name}", str, () => ();
+
     /// List the outbound routes, without passwords (`route list`).
     ROUTES = Get "/v1/routes", (), () => Vec<Route>;
     /// Set a route; `problem` is ignored (`route set`).

@@ -323,4 +323,7 @@ health_codes! {
     /// clients. See [Using another MTA in front](../start/production.md#using-another-mta-in-front).
     LmtpExposed = "LMTP_EXPOSED", Warning,
         "Set `listen.lmtp` to a loopback or private address with port 24, and restart the node.";
+    /// An [external scanner](../guides/scanners.md) does not answer this node, or failed its last scan.
+    ScannerFailing = "SCANNER_FAILING", Warning,
+        "Restart the scanner and run `everpost scanner test`, or remove it with `everpost scanner remove`.";
 }

@@ -17,6 +17,7 @@ mod queue;
 mod relocations;
 pub mod reports;
 mod routes;
+pub mod scanners;
 pub mod senders;
 pub mod settings;
 pub mod trace;

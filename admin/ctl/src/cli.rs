@@ -9,6 +9,7 @@ mod hold;
 mod local;
 mod queue;
 mod reports;
+mod scanners;
 mod senders;
 mod sites;
 mod trace;
@@ -25,6 +26,7 @@ pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use reports::Report;
+pub use scanners::{Scanner, ScannerOptions};
 pub use senders::{Sender, SenderEntries, SenderScope, SenderSwitch};
 pub use sites::{Mirror, Site, Whose};
 pub use trace::Trace;
@@ -147,6 +149,9 @@ pub enum Command {
     /// List and rotate the keys that sign outgoing mail.
     #[command(subcommand)]
     Dkim(Dkim),
+    /// Use external spam and virus scanners: clamd, rspamd, spamd, milters and Amavis.
+    #[command(subcommand)]
+    Scanner(Scanner),
     /// Get and renew TLS certificates automatically, by ACME.
     #[command(subcommand)]
     Cert(Cert),

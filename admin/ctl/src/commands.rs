@@ -18,6 +18,7 @@ mod recovery;
 mod relocations;
 mod reports;
 mod routes;
+mod scanners;
 mod senders;
 mod sites;
 mod status;
@@ -224,6 +225,7 @@ impl Session {
             Command::Check => self.check().await,
             Command::Domain(command) => self.domain(command).await,
             Command::Dkim(command) => self.dkim(command).await,
+            Command::Scanner(command) => self.scanner(command).await,
             Command::Account(command) => self.account(command).await,
             Command::Cert(command) => self.cert(command).await,
             Command::Ban(command) => self.ban(command).await,

@@ -40,6 +40,8 @@ pub struct Backend {
     pub reports: Arc<reports::Reports>,
     /// Held mail and the daily report, once they are built.
     pub hold: OnceLock<(filter::hold::Holds, Arc<filter::daily_report::DailyReport>)>,
+    /// The external scanners.
+    pub scanners: scanners::Manager,
     /// This node's message trace.
     pub trace: Arc<trace::Store>,
     /// The service and the connection counts of each listener for clients, once they are bound.
@@ -125,6 +127,7 @@ impl admin::Node for Backend {
         checks.extend(uplinks::checks(cluster).await);
         checks.extend(egress::checks(&self.egress).await);
         checks.extend(self.zones.checks());
+        checks.extend(self.scanners.scanners().checks());
         checks.extend((self.host_checks)(now));
         Ok(Status {
             health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),
@@ -160,6 +163,10 @@ impl admin::Node for Backend {
 
     async fn trace(&self, search: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError> {
         crate::trace::search(self, search).await
+    }
+
+    fn scanners(&self) -> Option<scanners::Manager> {
+        Some(self.scanners.clone())
     }
 
     fn keyring(&self) -> Option<Arc<mailauth::Keyring>> {
