@@ -121,20 +121,29 @@ finish() {
     exit $((bad > 0))
 }
 
-# The Debian packages that are not installed, each recognised by one of its programs or modules.
-missing_packages() {
+# not_installed PACKAGE:PROGRAM...: the Debian packages whose program is missing.
+not_installed() {
     local pair
-    for pair in swaks:swaks isync:mbsync mpop:mpop fetchmail:fetchmail curl:curl zstd:zstd python3:python3 \
-        openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip xz-utils:xz \
-        fail2ban:fail2ban-regex opendkim:opendkim python3-dkim:dkimsign haproxy:haproxy pebble:pebble \
-        unbound:unbound bind9-dnsutils:dig bind9-utils:named-checkzone ldnsutils:ldns-signzone \
-        clamav-daemon:clamd clamav-milter:clamav-milter rspamd:rspamd spamd:spamd amavisd-new:amavisd; do
+    for pair in "$@"; do
         command -v "${pair#*:}" >/dev/null || echo "${pair%%:*}"
     done
-    /usr/bin/python3 -c 'import nacl' 2>/dev/null || echo python3-nacl
+}
+
+# The missing packages that the gate needs.
+missing_packages() {
+    not_installed swaks:swaks isync:mbsync mpop:mpop fetchmail:fetchmail curl:curl zstd:zstd python3:python3 \
+        openssl:openssl postfix:postfix sasl2-bin:saslpasswd2 bind9:named iproute2:ip xz-utils:xz
     # swaks needs it for TLS.
     perl -MNet::SSLeay -e 1 2>/dev/null || echo libnet-ssleay-perl
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime
+}
+
+# The missing packages that only .ci/full needs.
+missing_full_packages() {
+    not_installed fail2ban:fail2ban-regex opendkim:opendkim python3-dkim:dkimsign haproxy:haproxy pebble:pebble \
+        unbound:unbound bind9-dnsutils:dig bind9-utils:named-checkzone ldnsutils:ldns-signzone \
+        clamav-daemon:clamd clamav-milter:clamav-milter rspamd:rspamd spamd:spamd amavisd-new:amavisd
+    /usr/bin/python3 -c 'import nacl' 2>/dev/null || echo python3-nacl
 }
 
 # packages PACKAGE...: a step that installs these Debian packages, if any.
