@@ -6,6 +6,7 @@
 //! it: whatever is repeated is repeated under the same [`MessageGuid`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::ProposeError;
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 use crate::enqueue::Waiting;
 use crate::plan::Plans;
 use crate::remote::Redirects;
-use crate::{AccountMail, GROUP_TIMEOUT, Ingested, MailStore, StoreError};
+use crate::{AccountMail, Decision, GROUP_TIMEOUT, Ingested, MailStore, StoreError};
 
 /// One accepted recipient of a transaction.
 #[derive(Clone, Debug)]
@@ -55,6 +56,10 @@ pub struct EnvelopeFrom {
     pub submitter: Option<AccountId>,
     /// The sender's domain disowns the message (DMARC): an account with the default plan gets it in Junk.
     pub quarantine: bool,
+    /// What the filter decided for each account. It is the planner's input and default.
+    pub decisions: Arc<BTreeMap<AccountId, Decision>>,
+    /// The reason to hold the queue entries for other domains.
+    pub hold_remote: Option<String>,
 }
 
 /// How a message is delivered to the accounts of one group.
@@ -126,7 +131,10 @@ impl MailStore {
                 far.insert(group);
             }
         }
-        let near = guids.iter().filter(|(_, (group, _))| !far.contains(group));
+        let is_discarded = |account: &AccountId| plans.get(account).is_some_and(|(_, verdict)| verdict.is_discard());
+        let near = guids
+            .iter()
+            .filter(|(account, (group, _))| !far.contains(group) || is_discarded(account));
         let near = near.map(|(account, home)| (*account, *home)).collect();
         let mut placed = self.store_now(message, &near, &plans, enforce_quota).await;
         let again: BTreeMap<_, _> = overrun(recipients, &placed)
@@ -134,7 +142,7 @@ impl MailStore {
             .filter_map(|account| Some((account, *guids.get(&account)?)))
             .collect();
         placed.extend(self.store_now(message, &again, &plans, false).await);
-        crate::log::delivered(message, from, recipients, &guids, &placed);
+        crate::log::delivered(message, from, recipients, &guids, &placed, &plans);
 
         let mut results: Vec<Option<Result<Delivered, StoreError>>> = Vec::with_capacity(recipients.len());
         let mut waiting = Waiting::new(far, plans);

@@ -23,7 +23,7 @@ use state::command::Receipts;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 
 use crate::deliver::queued_recipient;
-use crate::plan::{Plans, StoredPlan};
+use crate::plan::{Plans, StoredPlan, held_reason};
 use crate::spool::{Part, Record};
 use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError, log};
 use tokio::time::Instant;
@@ -219,8 +219,11 @@ impl MailStore {
                 let id = QueueId::of_message(seed, number);
                 let was_tried = home.is_some() && verdict.is_none_or(|verdict| verdict.immediate().is_some());
                 let mut entry = self.new_entry(message, from, id, destination.clone(), recipients, was_tried);
-                if let Some(verdict) = verdict {
-                    StoredPlan::new(verdict.clone(), 1).attach(&mut entry);
+                if let (Some(verdict), Some(account)) = (verdict, with_plan) {
+                    let plan = StoredPlan::new(verdict.clone(), 1).with_decision(from.decision(account));
+                    plan.attach(&mut entry);
+                } else if destination != Destination::Local {
+                    entry.held = from.hold_remote.as_deref().map(held_reason);
                 }
                 pending.push(Pending {
                     entry,

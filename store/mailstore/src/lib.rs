@@ -38,7 +38,7 @@ pub use ingest::{Ingest, Ingested};
 pub use intake::Intake;
 pub use log::HeaderKeys;
 pub use message::MessageBytes;
-pub use plan::{DeliveryPlan, Filing, HeaderEdit, PlanProgress, PlanRequest, Planner, Verdict};
+pub use plan::{Decision, DeliveryPlan, Filing, HeaderEdit, PlanProgress, PlanRequest, Planner, Verdict};
 pub use read_ahead::ReadAhead;
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};

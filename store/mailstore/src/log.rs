@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use core_types::{AccountId, GroupId, MessageGuid};
+use core_types::{AccountId, Address, GroupId, MessageGuid};
+use directory::Account;
 use state::rows::QueueEntry;
 
+use crate::plan::Plans;
 use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
 
 /// The length of a header line (RFC 5322 2.1.1).
@@ -57,13 +59,14 @@ impl MailStore {
     }
 }
 
-/// One line for each account in which the message was stored at once.
+/// One line for each account for which the message was stored or discarded at once.
 pub(crate) fn delivered(
     message: &Ingested,
     from: &EnvelopeFrom,
     recipients: &[DeliverTo],
     guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
     placed: &BTreeMap<AccountId, Result<(), StoreError>>,
+    plans: &Plans,
 ) {
     let message_id = message.header_keys().message_id;
     let sender = from.reverse_path.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -71,6 +74,10 @@ pub(crate) fn delivered(
     for recipient in recipients {
         for account in &recipient.accounts {
             if let (Some(Ok(())), Some((_, guid))) = (placed.get(&account.id), unlogged.remove(&account.id)) {
+                if plans.get(&account.id).is_some_and(|(_, verdict)| verdict.is_discard()) {
+                    discarded(message, from, &recipient.address, account);
+                    continue;
+                }
                 tracing::info!(
                     event = "delivered",
                     queue_id = %guid,
@@ -82,6 +89,36 @@ pub(crate) fn delivered(
                     "message delivered"
                 );
             }
+        }
+    }
+}
+
+pub(crate) fn discarded(message: &Ingested, from: &EnvelopeFrom, recipient: &Address, account: &Account) {
+    tracing::info!(
+        event = "discarded",
+        sender = from.reverse_path.as_ref().map(ToString::to_string).unwrap_or_default(),
+        message_id = message.header_keys().message_id,
+        recipient = recipient.to_string(),
+        account = account.address.to_string(),
+        blob = %message.blob(),
+        "message discarded by its delivery plan"
+    );
+}
+
+/// One line for each target of an account's redirects. `sent` is the message that their entries have.
+pub(crate) fn redirected(original: &Ingested, sent: &Ingested, account: &Account, entries: &[QueueEntry]) {
+    for entry in entries {
+        for recipient in &entry.recipients {
+            tracing::info!(
+                event = "redirected",
+                queue_id = %entry.id,
+                sender = entry.reverse_path.as_ref().map(ToString::to_string).unwrap_or_default(),
+                recipient = recipient.address.to_string(),
+                account = account.address.to_string(),
+                parent = %original.blob(),
+                blob = %sent.blob(),
+                "message redirected"
+            );
         }
     }
 }

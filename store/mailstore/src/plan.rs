@@ -4,6 +4,7 @@
 //! under GUIDs and queue ids derived from the GUID that the account got at the end of DATA. A repeated step therefore
 //! has no second effect.
 
+mod decision;
 mod filing;
 mod headers;
 mod queued;
@@ -22,11 +23,12 @@ use serde::{Deserialize, Serialize};
 use state::rows::{QueueEntry, SpecialUse};
 
 use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
+pub use decision::Decision;
 pub use headers::HeaderEdit;
 pub use queued::PlanProgress;
-pub(crate) use stored::StoredPlan;
+pub(crate) use stored::{StoredPlan, held_reason};
 
-/// The hook for filters and Sieve. Without one, every account gets [`DeliveryPlan::default`].
+/// The hook for Sieve. Without one, every account gets the plan of its [`Decision`].
 #[async_trait]
 pub trait Planner: Send + Sync {
     /// Decides what happens to a message for one account.
@@ -47,6 +49,8 @@ pub struct PlanRequest<'a> {
     pub recipient: &'a Address,
     /// The account.
     pub account: &'a Account,
+    /// What the filter found, and the plan to start from. The same at every call for this delivery.
+    pub decision: &'a Decision,
     /// Identifies this delivery; the same at every call for it.
     pub guid: MessageGuid,
     /// The notes of the [`Verdict::Deferred`] with which the message was queued; `None` at the end of DATA.
@@ -154,6 +158,11 @@ impl Verdict {
         }
     }
 
+    /// Whether the message goes nowhere.
+    pub(crate) fn is_discard(&self) -> bool {
+        self.immediate().is_some_and(|plan| plan.copies.is_empty())
+    }
+
     /// For a message that no planner has seen.
     pub(crate) fn unevaluated() -> Self {
         Self::Deferred { notes: String::new() }
@@ -182,18 +191,20 @@ impl MailStore {
         recipients: &[DeliverTo],
         guids: &BTreeMap<AccountId, (GroupId, MessageGuid)>,
     ) -> Plans {
-        if self.planner().is_none() && !from.quarantine {
+        if self.planner().is_none() && from.has_default_plans() {
             return Plans::new();
         }
+        let decisions: BTreeMap<_, _> = guids.keys().map(|id| (*id, from.decision(*id))).collect();
         let mut requests = BTreeMap::new();
         for recipient in recipients {
             for account in &recipient.accounts {
-                if let Some((_, guid)) = guids.get(&account.id) {
+                if let (Some((_, guid)), Some(decision)) = (guids.get(&account.id), decisions.get(&account.id)) {
                     requests.entry(account.id).or_insert(PlanRequest {
                         message,
                         from,
                         recipient: &recipient.address,
                         account,
+                        decision,
                         guid: *guid,
                         notes: None,
                     });
@@ -228,7 +239,7 @@ impl MailStore {
     /// The planner's verdict, in bounded time and of bounded size.
     async fn ask_planner(&self, request: PlanRequest<'_>) -> Verdict {
         let Some(planner) = self.planner() else {
-            return Verdict::Ready(DeliveryPlan::default());
+            return Verdict::Ready(request.decision.plan.clone());
         };
         let (account, blob) = (request.account.id, request.message.blob());
         let Ok(verdict) = tokio::time::timeout(PLANNER_TIMEOUT, planner.plan(self, request)).await else {
@@ -241,10 +252,13 @@ impl MailStore {
         }
         tracing::error!(%account, %blob, "the delivery plan is too large and is replaced by a safe one");
         match verdict {
-            Verdict::Ready(plan) => Verdict::Ready(DeliveryPlan {
-                hold: plan.hold.map(|_| "the plan is too large".to_owned()),
-                ..DeliveryPlan::default()
-            }),
+            Verdict::Ready(plan) => {
+                let mut safe = request.decision.plan.clone();
+                safe.hold = safe
+                    .hold
+                    .or_else(|| plan.hold.map(|_| "the plan is too large".to_owned()));
+                Verdict::Ready(safe)
+            }
             Verdict::Deferred { .. } => Verdict::unevaluated(),
         }
     }

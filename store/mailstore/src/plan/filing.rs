@@ -42,7 +42,6 @@ impl MailStore {
                 continue;
             };
             if plan.copies.is_empty() {
-                log_discard(account, message);
                 results.insert(account.id, Ok(()));
                 continue;
             }
@@ -206,8 +205,4 @@ async fn find(mail: &AccountMail, filing: &Filing) -> Result<Option<MailboxGuid>
         }
     }
     Ok(mail.mailbox_by_name(&filing.name).await?.map(|row| row.guid))
-}
-
-pub(super) fn log_discard(account: &Account, message: &Ingested) {
-    tracing::info!(account = %account.id, blob = %message.blob(), "message discarded by its delivery plan");
 }

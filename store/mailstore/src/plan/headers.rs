@@ -81,7 +81,10 @@ fn format_field(name: &str, value: &str) -> Vec<u8> {
 
 impl MailStore {
     /// The message with a plan's edits. One that they would make too large stays as it is.
-    pub(super) async fn edit_header(&self, message: &Ingested, edits: &[HeaderEdit]) -> Result<Ingested, StoreError> {
+    ///
+    /// # Errors
+    /// [`StoreError`], if the message cannot be read or written.
+    pub async fn edit_header(&self, message: &Ingested, edits: &[HeaderEdit]) -> Result<Ingested, StoreError> {
         let (allowed, ignored): (Vec<_>, Vec<_>) = edits.iter().cloned().partition(HeaderEdit::is_allowed);
         if !ignored.is_empty() {
             tracing::warn!(blob = %message.blob(), ?ignored, "ignoring header edits of invalid or protected fields");

@@ -10,10 +10,10 @@ use directory::Account;
 use state::mailbox::Reader;
 use state::rows::{QueueEntry, QueuedRecipient, RecipientState};
 
-use super::filing::{Stage, log_discard};
-use super::{DeliveryPlan, Filing, PlanRequest, StoredPlan, Verdict, derive};
+use super::filing::Stage;
+use super::{Decision, DeliveryPlan, Filing, PlanRequest, StoredPlan, Verdict, derive};
 use crate::enqueue::steps;
-use crate::{EnvelopeFrom, Ingested, MailStore, StoreError};
+use crate::{EnvelopeFrom, Ingested, MailStore, StoreError, log};
 
 /// What an attempt at an entry with a plan achieved. Either way it is durable, and the entry is finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl MailStore {
                 smtputf8: entry.smtputf8,
                 require_tls: entry.require_tls,
                 submitter: entry.submitter,
-                quarantine: false,
+                ..EnvelopeFrom::default()
             },
             fan_out: stored.fan_out,
         };
@@ -73,7 +73,10 @@ impl MailStore {
         }
         let message = self.take_again(entry.blob).await?.with_received_at(entry.created);
         match &stored.verdict {
-            Verdict::Deferred { notes } => self.evaluate(&planned, &message, notes).await,
+            Verdict::Deferred { notes } => {
+                let decision = stored.decision.clone().unwrap_or_default();
+                self.evaluate(&planned, &message, &decision, notes).await
+            }
             Verdict::Ready(plan) => self.carry_out(&planned, &message, plan).await,
         }
     }
@@ -82,6 +85,7 @@ impl MailStore {
         &self,
         planned: &PlannedEntry<'_>,
         message: &Ingested,
+        decision: &Decision,
         notes: &str,
     ) -> Result<PlanProgress, StoreError> {
         let PlannedEntry { entry, recipient, .. } = *planned;
@@ -90,6 +94,7 @@ impl MailStore {
             from: &planned.from,
             recipient: &recipient.address,
             account: planned.account,
+            decision,
             guid: recipient.guid,
             notes: Some(notes),
         };
@@ -123,9 +128,10 @@ impl MailStore {
         plan: &DeliveryPlan,
     ) -> Result<PlanProgress, StoreError> {
         if plan.copies.is_empty() && plan.redirects.is_empty() {
-            log_discard(planned.account, message);
+            log::discarded(message, &planned.from, &planned.recipient.address, planned.account);
             return Ok(PlanProgress::Done);
         }
+        let original = message;
         let message = self.edit_header(message, &plan.header_edits).await?;
         let redirect = self.prepare_redirect(planned, &message, &plan.redirects).await?;
         let inbox = [Filing::default()];
@@ -137,8 +143,9 @@ impl MailStore {
             self.store_copies(planned.account, planned.recipient.guid, &message, copies, Stage::Queued)
                 .await?;
         }
-        self.enqueue_beside(planned, &redirect.message, redirect.entries)
+        self.enqueue_beside(planned, &redirect.message, redirect.entries.clone())
             .await?;
+        log::redirected(original, &redirect.message, planned.account, &redirect.entries);
         Ok(PlanProgress::Done)
     }
 

@@ -7,7 +7,7 @@ use core_types::limits::{QUEUE_REPLY_CHARS_MAX, STRUCTURE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use state::rows::QueueEntry;
 
-use super::{DeliveryPlan, Verdict};
+use super::{Decision, DeliveryPlan, Verdict};
 use crate::StoreError;
 
 /// See the module.
@@ -18,6 +18,9 @@ pub(crate) struct StoredPlan {
     /// The product of the numbers of targets of the redirects that led here; 1 if there was none.
     pub(super) fan_out: u64,
     pub(super) verdict: Verdict,
+    /// The planner's input, if the verdict is deferred and the message was filtered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) decision: Option<Decision>,
 }
 
 impl StoredPlan {
@@ -26,18 +29,22 @@ impl StoredPlan {
             version: VERSION,
             fan_out,
             verdict,
+            decision: None,
         }
+    }
+
+    /// Keeps the filter's decision if the planner will be asked again.
+    pub(crate) fn with_decision(mut self, decision: Decision) -> Self {
+        let is_needed = matches!(self.verdict, Verdict::Deferred { .. }) && decision != Decision::default();
+        self.decision = is_needed.then_some(decision);
+        self
     }
 
     /// Makes an entry carry this plan, and holds the entry if the plan says so.
     pub(crate) fn attach(&self, entry: &mut QueueEntry) {
         entry.set_plan(&self.encode());
         entry.held = match &self.verdict {
-            Verdict::Ready(DeliveryPlan { hold: Some(reason), .. }) => {
-                let printable = reason.chars().filter(|c| !c.is_control());
-                let reason: String = printable.take(QUEUE_REPLY_CHARS_MAX).collect();
-                Some(format!("held by a filter: {reason}"))
-            }
+            Verdict::Ready(DeliveryPlan { hold: Some(reason), .. }) => Some(held_reason(reason)),
             Verdict::Ready(_) | Verdict::Deferred { .. } => None,
         };
     }
@@ -57,6 +64,13 @@ impl StoredPlan {
             "cannot read the delivery plan; upgrade this node: {reason}"
         )))
     }
+}
+
+/// The `held` text of an entry that a plan or the filter holds.
+pub(crate) fn held_reason(reason: &str) -> String {
+    let printable = reason.chars().filter(|c| !c.is_control());
+    let reason: String = printable.take(QUEUE_REPLY_CHARS_MAX).collect();
+    format!("held by a filter: {reason}")
 }
 
 /// Whether a verdict is small enough to be stored and carried out.
