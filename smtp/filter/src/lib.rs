@@ -1,7 +1,24 @@
 //! The spam and virus filter between SMTP and the mail store.
+//!
+//! [`Filter`] collects evidence from its [`Stages`] and decides for each recipient by that recipient's [`policy`]. It
+//! stores no message: the mail store carries out the resulting delivery plans. Nothing that an SMTP session calls waits
+//! for a quorum.
 
 pub mod attachments;
+mod authentication;
 pub mod daily_report;
+mod evidence;
 pub mod hold;
+mod judgement;
+mod log;
+mod pipeline;
+pub mod policy;
 pub mod screening;
+mod stages;
+pub mod stops;
+mod targets;
 pub mod training;
+
+pub use pipeline::{Accepted, Filter, Rejected, Source, Transaction};
+pub use stages::{Parts, Sender, Stages};
+pub use stops::Stops;

@@ -1,0 +1,84 @@
+//! The policy of the spam and virus filter: its settings, and the requests of `everpost filter`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::settings::{Definition, Scope, Unset, ValueType};
+
+/// The switch for the built-in content checks.
+pub const FILTER_BUILTIN: Definition = Definition {
+    name: "filter.builtin",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("on"),
+    secret: false,
+    help: "Whether the built-in filter scores mail and blocks executables. Scanners and your own rules act regardless.",
+    guide: "guides/spam.md#switches",
+};
+
+/// The switch between tagging and acting.
+pub const FILTER_ENFORCE: Definition = Definition {
+    name: "filter.enforce",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::InitiallyOn,
+    secret: false,
+    help: "Whether the filter's defaults file spam in Junk, refuse executables and stop accounts. If not, they only tag.",
+    guide: "guides/spam.md#switches",
+};
+
+/// Whose policy is meant: the cluster's, unless one of the two is given.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilterScope {
+    /// A local domain.
+    pub domain: Option<String>,
+    /// An account's address.
+    pub account: Option<String>,
+}
+
+/// Sets or removes one value of a policy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilterChange {
+    /// As in [`FilterScope`].
+    pub domain: Option<String>,
+    /// As in [`FilterScope`].
+    pub account: Option<String>,
+    /// The key, such as `junk`.
+    pub key: String,
+    /// Empty to remove the value. Only `attachments` takes more than one.
+    pub values: Vec<String>,
+}
+
+/// The policy that applies to the cluster, a domain or an account.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilterPolicy {
+    /// The setting `filter.builtin`.
+    pub builtin: bool,
+    /// The setting `filter.enforce`.
+    pub enforce: bool,
+    /// One for each key.
+    pub values: Vec<FilterValue>,
+    /// The accounts of the scope that are stopped.
+    pub stopped: Vec<StoppedAccount>,
+}
+
+/// The value that applies for one key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FilterValue {
+    /// The key.
+    pub key: String,
+    /// Its value.
+    pub values: Vec<String>,
+    /// `default`, `cluster`, `domain` or `account`.
+    pub source: String,
+}
+
+/// An account that may not send mail because it sent spam.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoppedAccount {
+    /// Its address.
+    pub address: String,
+    /// When it was stopped, in milliseconds since 1970.
+    pub since: u64,
+    /// What it did.
+    pub reason: String,
+}

@@ -1,0 +1,80 @@
+//! The score's rules for the results of SPF, DKIM, DMARC and iprev.
+//!
+//! Forwarders and mailing lists break all of these for legitimate mail, so together they stay below the spam score.
+//! A DNS failure counts for nothing.
+
+use mailauth::{Policy, Results, Verdict};
+use spam::Rule;
+
+pub(crate) fn rules(results: &Results) -> Vec<Rule> {
+    let (spf, dmarc) = (results.spf.verdict, &results.dmarc);
+    let has_signature = |verdict| results.dkim.iter().any(|signature| signature.verdict == verdict);
+    let is_aligned = dmarc.verdict == Verdict::Pass;
+    let is_signed = has_signature(Verdict::Pass);
+    let has_no_name = matches!(results.iprev, Verdict::Fail | Verdict::PermError);
+    let is_disowned = dmarc.verdict == Verdict::Fail && dmarc.requested != Policy::None;
+    let all = [
+        ("DMARC_PASS", -0.5, is_aligned),
+        ("DMARC_FAIL", 0.8, dmarc.verdict == Verdict::Fail && !is_disowned),
+        ("DMARC_DISOWNED", 1.5, is_disowned),
+        ("SPF_FAIL", 1.2, spf == Verdict::Fail && !is_aligned),
+        ("SPF_SOFTFAIL", 0.5, spf == Verdict::SoftFail && !is_aligned),
+        ("DKIM_INVALID", 0.3, has_signature(Verdict::Fail) && !is_signed),
+        ("UNAUTHENTICATED", 0.5, spf == Verdict::None && results.dkim.is_empty()),
+        ("IPREV_FAIL", 1.0, has_no_name && !mailauth::is_private(results.client)),
+    ];
+    let matched = all.into_iter().filter(|(_, _, matches)| *matches);
+    let rule = |(name, score, _): (&'static str, f32, bool)| Rule {
+        name: name.into(),
+        score,
+    };
+    matched.map(rule).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use core_types::UnixMillis;
+    use mailauth::{Dkim, Dmarc, Spf};
+
+    use super::*;
+
+    /// The rules for a message with this result from every method.
+    fn rules_for(verdict: Verdict) -> Vec<Rule> {
+        let domain = || "a.example".to_owned();
+        rules(&Results {
+            time: UnixMillis(0),
+            client: "203.0.114.1".parse().unwrap(),
+            iprev: verdict,
+            client_name: None,
+            spf: Spf {
+                verdict,
+                domain: domain(),
+                is_helo: false,
+            },
+            dkim: vec![Dkim {
+                verdict,
+                domain: domain(),
+                selector: "s".to_owned(),
+                reason: None,
+            }],
+            arc: verdict,
+            dmarc: Dmarc {
+                verdict,
+                header_from: domain(),
+                record: None,
+                is_spf_aligned: false,
+                is_dkim_aligned: false,
+                requested: Policy::Reject,
+                applied: Policy::None,
+            },
+        })
+    }
+
+    #[test]
+    fn failures_count_but_never_make_spam_alone() {
+        let score = |verdict| rules_for(verdict).iter().map(|rule| rule.score).sum::<f32>();
+        assert!((3.0..spam::SPAM_SCORE).contains(&score(Verdict::Fail)));
+        assert!(score(Verdict::Pass) < 0.0);
+        assert_eq!(rules_for(Verdict::TempError), []);
+    }
+}

@@ -1,0 +1,456 @@
+//! The filter as an SMTP session sees it: one check at MAIL, one at RCPT and one at the end of DATA.
+//!
+//! A stage that is too slow is skipped. If the message or the directory cannot be read, the client keeps the message.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{AccountId, Address, BlockingPool};
+use directory::{Account, LookupError};
+use futures_util::future::join_all;
+use mailauth::Results;
+use mailstore::{Decision, DeliverTo, DeliveryPlan, Ingested, MailStore, StoreError};
+use smtp_proto::{Enhanced, Reply};
+use spam::{Analysis, Rule, SPAM_SCORE};
+use state::directory::is_reserved;
+use state::records::Scope;
+
+use crate::attachments::Attachments;
+use crate::evidence::{self, Findings, Particulars, Scanned};
+use crate::hold::Cause;
+use crate::judgement::{Case, Judgement};
+use crate::policy::{Action, Overrides, Policy, Switches, scopes_of};
+use crate::screening::{Client, Listed, Refusal};
+use crate::targets::{self, Target};
+use crate::{Sender, Stages, Stops, authentication, log};
+
+/// One node's filter. Clones share everything.
+#[derive(Clone)]
+pub struct Filter {
+    store: MailStore,
+    pool: Arc<dyn BlockingPool>,
+    stages: Arc<dyn Stages>,
+    stops: Stops,
+}
+
+/// Where a message comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// Another server.
+    Inbound,
+    /// The mail server in front, which has accepted the message and would bounce it.
+    Lmtp,
+    /// A user, or a trusted network that relays.
+    Outbound,
+}
+
+/// The envelope of a message, and what the session knows about its sender.
+#[derive(Clone, Copy)]
+pub struct Transaction<'a> {
+    /// The ID in its Received field.
+    pub id: &'a str,
+    /// Where it comes from.
+    pub source: Source,
+    /// The client and the envelope sender.
+    pub client: &'a Client,
+    /// The account that logged in.
+    pub user: Option<&'a Account>,
+    /// The results of authentication, unless the client is exempt.
+    pub results: Option<&'a Results>,
+    /// Each RCPT, with everyone behind it, members of lists included.
+    pub recipients: &'a [DeliverTo],
+}
+
+/// A message that the session goes on to deliver.
+pub struct Accepted {
+    /// The message, with the scanners' changes.
+    pub message: Ingested,
+    /// The decision for each account.
+    pub decisions: BTreeMap<AccountId, Decision>,
+    /// The remote addresses that do not simply get the message. A plan's copy stands for sending it.
+    pub remote: BTreeMap<Address, DeliveryPlan>,
+}
+
+/// A 4xx or 5xx reply of the filter.
+#[derive(Clone, Debug)]
+pub struct Rejected {
+    /// The stage, for the refusal's log line. `None` if a `filtered` event gives the cause, or no stage is to blame.
+    pub stage: Option<&'static str>,
+    /// The reply.
+    pub reply: Reply,
+}
+
+impl Filter {
+    /// `pool` analyses large messages.
+    #[must_use]
+    pub fn new(store: MailStore, pool: Arc<dyn BlockingPool>, stages: Arc<dyn Stages>, stops: Stops) -> Self {
+        Self {
+            store,
+            pool,
+            stages,
+            stops,
+        }
+    }
+
+    /// At MAIL: whether an account may send.
+    ///
+    /// # Errors
+    /// The reply to the client.
+    pub async fn check_user(&self, user: &Account) -> Result<(), Rejected> {
+        if self.stops.is_stopped(user.id).await? {
+            return Err(Rejected {
+                stage: Some("account_stopped"),
+                reply: STOPPED,
+            });
+        }
+        Ok(())
+    }
+
+    /// At RCPT, for a local recipient of mail from another server.
+    ///
+    /// # Errors
+    /// The reply to the client.
+    pub async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Rejected> {
+        let checked = bounded(
+            "screening",
+            SCREENING_TIMEOUT,
+            self.stages.check_recipient(client, to, accounts),
+        );
+        let Some(Err(refusal)) = checked.await else {
+            return Ok(());
+        };
+        if refusal.stage == "block_list" && !self.refuses_blocked(to, accounts).await? {
+            return Ok(());
+        }
+        Err(refusal.into())
+    }
+
+    /// At the end of DATA.
+    ///
+    /// # Errors
+    /// The reply for all recipients. It is permanent only if each of them refuses the message, and never over LMTP.
+    pub async fn check_message(&self, transaction: Transaction<'_>, message: Ingested) -> Result<Accepted, Rejected> {
+        let directory = self.store.directory();
+        let mut switches = directory.query(Switches::read).await?;
+        let analysis = match switches.builtin {
+            true => evidence::analyze(&self.store, &self.pool, &message).await?,
+            false => Analysis::default(),
+        };
+        let author = analysis.author.clone().unwrap_or_else(|| message.header_keys().from);
+        let sender = Sender {
+            client: transaction.client,
+            author: Some(author.as_str()).filter(|author| !author.is_empty()),
+            results: transaction.results,
+        };
+        let read_targets = |switches| directory.query(move |reader| targets::read(reader, &transaction, switches));
+        let (mut targets, mut outbound) = read_targets(switches).await?;
+        let mut particulars = self.look_up_lists(transaction.source, sender, &targets).await;
+        let is_allowed = |own: &Particulars| matches!(own.listed, Some(Listed::Allowed(_)));
+        let mut rules = Vec::new();
+        if transaction.source != Source::Outbound && !particulars.iter().all(is_allowed) {
+            rules = self.screen(&transaction, sender, &analysis.link_hosts).await?;
+        }
+        let (message, scanned) = self.scan(&transaction, message).await?;
+        // The administrator added that scanner, so its verdict acts even where the defaults only tag.
+        if !switches.enforce && scanned.score.as_ref().is_some_and(|(score, _)| *score >= SPAM_SCORE) {
+            switches.enforce = true;
+            let (enforced, sender_policy) = read_targets(switches).await?;
+            for (target, enforced) in targets.iter_mut().zip(enforced) {
+                target.policy = enforced.policy;
+            }
+            outbound = sender_policy;
+        }
+        if switches.builtin {
+            rules.extend(analysis.rules.iter().cloned());
+            rules.extend(transaction.results.map(authentication::rules).unwrap_or_default());
+            self.classify(transaction.source, &analysis, &targets, &mut particulars)
+                .await;
+        }
+        self.check_attachments(&message, &targets, &mut particulars).await?;
+        let findings = Findings {
+            rules: (switches.builtin || !rules.is_empty()).then_some(rules),
+            is_gtube: analysis.is_gtube,
+            scanned,
+        };
+        let cases = targets.iter().zip(&particulars).map(|(target, own)| Case {
+            findings: &findings,
+            target,
+            own,
+            sender: outbound.as_deref(),
+        });
+        let (mut judged, refusal) = judge_all(&cases.collect::<Vec<_>>(), transaction.source);
+        if let (None, Some(reason)) = (&refusal, &findings.scanned.deferred) {
+            let text = format!("The message cannot be scanned now, try again later ({reason})");
+            return Err(Rejected {
+                stage: Some("scanner"),
+                reply: Reply::with_text(451, Enhanced(4, 7, 1), text),
+            });
+        }
+        self.remember(&transaction, sender, outbound.as_deref(), &findings, &judged);
+        if let Some(reply) = refusal {
+            log::filtered(&transaction, &message, &findings, &judged);
+            return Err(Rejected { stage: None, reply });
+        }
+        let accepted = self.accept(transaction.source, message, &findings, &mut judged).await?;
+        log::filtered(&transaction, &accepted.message, &findings, &judged);
+        Ok(accepted)
+    }
+
+    /// Whether every policy behind a recipient refuses blocked senders. If not, the end of DATA decides.
+    async fn refuses_blocked(&self, to: &Address, accounts: &[Account]) -> Result<bool, LookupError> {
+        let mut all: Vec<Vec<Scope>> = accounts.iter().map(scopes_of).collect();
+        if all.is_empty() {
+            all.push(vec![Scope::Cluster, Scope::Domain(to.domain.clone())]);
+        }
+        let read = self.store.directory().query(|reader| {
+            let switches = Switches::read(reader)?;
+            for scopes in &all {
+                if Overrides::read(reader, scopes)?.policy(switches).on_blocked != Action::Refuse {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        });
+        read.await
+    }
+
+    /// Allow and block lists are about strangers, so users' mail skips them.
+    async fn look_up_lists(&self, source: Source, sender: Sender<'_>, targets: &[Target<'_>]) -> Vec<Particulars> {
+        let mut all = Vec::with_capacity(targets.len());
+        for target in targets {
+            let mut own = Particulars::default();
+            if source != Source::Outbound {
+                own.listed = self
+                    .stages
+                    .listed(sender, target.recipient, target.account.as_ref())
+                    .await;
+            }
+            all.push(own);
+        }
+        all
+    }
+
+    async fn screen(&self, mail: &Transaction<'_>, sender: Sender<'_>, links: &[String]) -> Result<Vec<Rule>, Refusal> {
+        let checked = self.stages.check_message(sender, mail.recipients, links);
+        match bounded("screening", SCREENING_TIMEOUT, checked).await {
+            Some(Err(refusal)) if mail.source != Source::Lmtp => Err(refusal),
+            Some(Ok(rules)) => Ok(rules),
+            Some(Err(_)) | None => Ok(Vec::new()),
+        }
+    }
+
+    /// Runs the scanners, which have timeouts of their own, and applies their changes.
+    async fn scan(&self, transaction: &Transaction<'_>, message: Ingested) -> Result<(Ingested, Scanned), StoreError> {
+        let recipients: Vec<Address> = transaction.recipients.iter().map(|to| to.address.clone()).collect();
+        let request = scanners::Request {
+            id: transaction.id,
+            message: &message,
+            client: transaction.client.address,
+            client_name: transaction.results.and_then(|results| results.client_name.as_deref()),
+            hello: &transaction.client.hello,
+            sender: transaction.client.sender.as_ref(),
+            recipients: &recipients,
+            user: transaction.user.map(|user| &user.address),
+            is_outbound: transaction.source == Source::Outbound,
+        };
+        let outcome = self.stages.scan(&self.store, request).await;
+        let mut message = outcome.replacement.unwrap_or(message);
+        if !outcome.header_edits.is_empty() {
+            message = self.store.edit_header(&message, &outcome.header_edits).await?;
+        }
+        Ok((message, Scanned::of(outcome.verdicts)))
+    }
+
+    /// The first targets of inbound mail are classified by their accounts' models, and the rest by the shared one.
+    async fn classify(&self, source: Source, analysis: &Analysis, targets: &[Target<'_>], all: &mut [Particulars]) {
+        let ask = |account| {
+            bounded(
+                "classifier",
+                CLASSIFIER_TIMEOUT,
+                self.stages.classify(account, &analysis.features),
+            )
+        };
+        let own_count = if source == Source::Outbound { 0 } else { OWN_MODELS_MAX };
+        let mut calls = Vec::new();
+        for target in targets.iter().take(own_count) {
+            calls.push(ask(target.account.as_ref()));
+        }
+        let mut rules = join_all(calls).await.into_iter();
+        let shared = match targets.len() > own_count {
+            true => ask(None).await,
+            false => None,
+        };
+        for own in all {
+            own.classifier = rules.next().unwrap_or_else(|| shared.clone()).flatten();
+        }
+    }
+
+    async fn check_attachments(
+        &self,
+        message: &Ingested,
+        targets: &[Target<'_>],
+        particulars: &mut [Particulars],
+    ) -> Result<(), StoreError> {
+        if targets.iter().all(|target| target.policy.attachments.is_empty()) {
+            return Ok(());
+        }
+        let attachments = Attachments::read(&self.store, message).await?;
+        for (target, own) in targets.iter().zip(particulars) {
+            own.attachment = attachments.blocked(&target.policy.attachments);
+        }
+        Ok(())
+    }
+
+    /// Adds the message to the history of its sender: a stranger's reputation, or an account's count of spam.
+    fn remember(
+        &self,
+        transaction: &Transaction<'_>,
+        sender: Sender<'_>,
+        outbound: Option<&Policy>,
+        findings: &Findings,
+        judged: &[Judged<'_>],
+    ) {
+        let is_unwanted = |it: &Judgement| it.is_spam || (it.cause == Some(Cause::Scanner) && it.action > Action::Hold);
+        let is_spam = findings.scanned.virus.is_some() || judged.iter().all(|(_, it)| is_unwanted(it));
+        if transaction.source == Source::Inbound {
+            self.stages.record(sender, is_spam);
+        }
+        let Some(policy) = outbound else { return };
+        // A complaint quotes spam.
+        let is_complaint = judged.iter().all(|(target, _)| is_reserved(target.recipient));
+        if let (Some(user), Some(stop_after), false) = (transaction.user, policy.stop_after, is_complaint) {
+            self.stops.count(user, is_spam, stop_after);
+        }
+        if !is_spam && transaction.client.sender.is_some() {
+            let sent = judged
+                .iter()
+                .filter(|(to, it)| to.is_remote && it.action == Action::Accept);
+            let addresses: Vec<Address> = sent.map(|(target, _)| target.address.clone()).collect();
+            self.stages.record_outbound(&addresses);
+        }
+    }
+
+    /// Turns the judgements into plans.
+    async fn accept(
+        &self,
+        source: Source,
+        mut message: Ingested,
+        findings: &Findings,
+        judged: &mut [Judged<'_>],
+    ) -> Result<Accepted, StoreError> {
+        let tags = judged
+            .iter()
+            .find(|(_, it)| it.action != Action::Accept)
+            .map(|(_, it)| it.tags());
+        let mut has_own_tags = true;
+        if let Some(tags) = tags
+            && !self.store.can_queue_plans().await
+        {
+            // Below feature level 2 there are no records, so all targets have one policy and one score. Tags in the
+            // message itself need no plan.
+            has_own_tags = false;
+            if source != Source::Outbound || judged.iter().all(|(target, _)| !target.is_remote) {
+                message = self.store.edit_header(&message, &tags).await?;
+            }
+            self.avoid_the_queue(judged).await;
+        }
+        let (mut decisions, mut remote) = (BTreeMap::new(), BTreeMap::new());
+        // Whoever is behind several recipients gets the message once, by the mildest judgement, which comes last.
+        judged.sort_by_key(|(_, it)| std::cmp::Reverse(it.action));
+        for (target, it) in judged.iter() {
+            let mut plan = it.plan();
+            plan.header_edits.retain(|_| has_own_tags);
+            match &target.account {
+                Some(account) if !target.is_remote => {
+                    let decision = Decision {
+                        score_tenths: it.score.map(|score| (score * 10.0).round() as i32),
+                        virus: findings.scanned.virus.clone(),
+                        plan,
+                    };
+                    decisions.insert(account.id, decision);
+                }
+                _ => drop(remote.insert(target.address.clone(), plan)),
+            }
+        }
+        let default = DeliveryPlan::default();
+        remote.retain(|_, plan| *plan != default);
+        Ok(Accepted {
+            message,
+            decisions,
+            remote,
+        })
+    }
+
+    /// Replaces the actions whose plans could never be queued.
+    async fn avoid_the_queue(&self, judged: &mut [Judged<'_>]) {
+        for (target, it) in judged {
+            if let (Some(account), false, Action::Junk | Action::Hold) = (&target.account, target.is_remote, it.action)
+            {
+                let is_far = self.store.is_at_other_site(account).await;
+                it.action = if is_far { Action::Tag } else { Action::Junk };
+            }
+        }
+    }
+}
+
+type Judged<'a> = (&'a Target<'a>, Judgement);
+
+/// The judgement of each target, and the reply if all of them refuse: SMTP has one reply for all (RFC 5321 4.2.5).
+fn judge_all<'a>(cases: &[Case<'a>], source: Source) -> (Vec<Judged<'a>>, Option<Reply>) {
+    let mut judged: Vec<Judged<'a>> = cases.iter().map(|case| (case.target, case.judge(true))).collect();
+    if source != Source::Lmtp && judged.iter().all(|(_, it)| it.action == Action::Refuse) {
+        let reply = judged.first().map(|(_, it)| it.refusal());
+        return (judged, reply);
+    }
+    for ((_, it), case) in judged.iter_mut().zip(cases) {
+        if it.action == Action::Refuse {
+            *it = case.judge(false);
+        }
+    }
+    (judged, None)
+}
+
+async fn bounded<T>(stage: &str, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let result = tokio::time::timeout(timeout, work).await.ok();
+    if result.is_none() {
+        tracing::warn!(stage, "a stage of the filter timed out and was skipped");
+    }
+    result
+}
+
+impl From<Refusal> for Rejected {
+    fn from(refusal: Refusal) -> Self {
+        Self {
+            stage: Some(refusal.stage),
+            reply: refusal.reply,
+        }
+    }
+}
+
+impl From<StoreError> for Rejected {
+    fn from(error: StoreError) -> Self {
+        tracing::warn!(%error, "the filter failed; the client keeps the message");
+        Self {
+            stage: None,
+            reply: Reply::new(451, Enhanced(4, 3, 0), "Mail cannot be filtered now, try again later"),
+        }
+    }
+}
+
+impl From<LookupError> for Rejected {
+    fn from(error: LookupError) -> Self {
+        StoreError::Unavailable(error.to_string()).into()
+    }
+}
+
+const STOPPED: Reply = Reply::new(
+    550,
+    Enhanced(5, 7, 1),
+    "This account was stopped because it sent spam; ask your administrator",
+);
+/// Longer than the DNS lookups of the screening take.
+const SCREENING_TIMEOUT: Duration = Duration::from_secs(30);
+const CLASSIFIER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Targets of one message that use their own model. A large list would otherwise empty the cache of models.
+const OWN_MODELS_MAX: usize = 100;

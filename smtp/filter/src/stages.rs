@@ -1,0 +1,100 @@
+//! The checks that keep state or use the network, behind one interface.
+
+use async_trait::async_trait;
+use core_types::Address;
+use directory::Account;
+use mailauth::Results;
+use mailstore::{DeliverTo, MailStore};
+use scanners::{Outcome, Request, Scanners};
+use spam::{Features, Rule};
+
+use crate::screening::{Client, Listed, Refusal, Screening};
+use crate::training::Classifier;
+
+/// What [`crate::Filter`] asks. A node uses [`Parts`].
+#[async_trait]
+pub trait Stages: Send + Sync {
+    /// See [`Screening::check_recipient`].
+    async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Refusal>;
+
+    /// See [`Screening::listed`].
+    async fn listed(&self, sender: Sender<'_>, to: &Address, account: Option<&Account>) -> Option<Listed>;
+
+    /// See [`Screening::check_message`].
+    async fn check_message(&self, sender: Sender<'_>, to: &[DeliverTo], links: &[String])
+    -> Result<Vec<Rule>, Refusal>;
+
+    /// See [`Classifier::classify`].
+    async fn classify(&self, account: Option<&Account>, features: &Features) -> Option<Rule>;
+
+    /// See [`Scanners::scan`].
+    async fn scan(&self, store: &MailStore, request: Request<'_>) -> Outcome;
+
+    /// See [`Screening::record`].
+    fn record(&self, sender: Sender<'_>, is_spam: bool);
+
+    /// See [`Screening::record_outbound`].
+    fn record_outbound(&self, to: &[Address]);
+}
+
+/// What is known about the sender of an inbound message.
+#[derive(Clone, Copy)]
+pub struct Sender<'a> {
+    /// The client and its envelope sender.
+    pub client: &'a Client,
+    /// The address in From.
+    pub author: Option<&'a str>,
+    /// The results of authentication, unless the client is exempt.
+    pub results: Option<&'a Results>,
+}
+
+/// The stages of a node.
+pub struct Parts {
+    /// Lists, greylisting and reputation.
+    pub screening: Screening,
+    /// The statistical classifier.
+    pub classifier: Classifier,
+    /// The external scanners.
+    pub scanners: Scanners,
+}
+
+#[async_trait]
+impl Stages for Parts {
+    async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Refusal> {
+        self.screening.check_recipient(client, to, accounts).await
+    }
+
+    async fn listed(&self, sender: Sender<'_>, to: &Address, account: Option<&Account>) -> Option<Listed> {
+        let listed = self
+            .screening
+            .listed(sender.client, sender.author, sender.results, to, account);
+        listed.await
+    }
+
+    async fn check_message(
+        &self,
+        sender: Sender<'_>,
+        to: &[DeliverTo],
+        links: &[String],
+    ) -> Result<Vec<Rule>, Refusal> {
+        self.screening
+            .check_message(sender.client, to, sender.results, links)
+            .await
+    }
+
+    async fn classify(&self, account: Option<&Account>, features: &Features) -> Option<Rule> {
+        self.classifier.classify(account, features).await
+    }
+
+    async fn scan(&self, store: &MailStore, request: Request<'_>) -> Outcome {
+        self.scanners.scan(store, request).await
+    }
+
+    fn record(&self, sender: Sender<'_>, is_spam: bool) {
+        self.screening.record(sender.client, sender.results, is_spam);
+    }
+
+    fn record_outbound(&self, to: &[Address]) {
+        self.screening.record_outbound(to);
+    }
+}

@@ -1,0 +1,328 @@
+//! Stopping an account that suddenly sends spam, and telling the administrator.
+//!
+//! Each node counts for itself, in memory. A stop holds on that node at once. Its worker then writes the directory
+//! record that makes it hold on all nodes, and keeps trying while the directory has no quorum.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use admin_api::filter::StoppedAccount;
+use admin_api::{Check, HealthCode};
+use core_types::{AccountId, Address};
+use directory::{Account, LookupError, Recipient, RecordError, RecordType};
+use mailstore::{DeliverTo, EnvelopeFrom, MailStore, StoreError};
+use serde::{Deserialize, Serialize};
+use state::Refusal;
+use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use worker::Worker;
+
+/// One node's view of the stopped accounts. Clones share everything.
+#[derive(Clone)]
+pub struct Stops {
+    store: MailStore,
+    state: Arc<Mutex<State>>,
+    has_work: Arc<Notify>,
+}
+
+/// At most one entry in each map for each account that sent spam.
+#[derive(Default)]
+struct State {
+    windows: BTreeMap<AccountId, Window>,
+    pending: BTreeMap<AccountId, Pending>,
+}
+
+/// An account's messages since one of them was spam.
+struct Window {
+    start: Instant,
+    spam_count: u32,
+    total_count: u32,
+}
+
+/// A stop that is not yet both saved and reported.
+#[derive(Clone)]
+struct Pending {
+    account: Account,
+    stop: StoppedAccount,
+    start: Instant,
+    is_saved: bool,
+    is_reported: bool,
+    /// An earlier write failed, and may have been applied.
+    was_tried: bool,
+}
+
+/// A record of the cluster, named by the account's id, so that one listing finds them all.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(transparent)]
+struct StopRecord(StoppedAccount);
+
+impl RecordType for StopRecord {
+    const KIND: &'static str = "filter-stop";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl Stops {
+    /// Nothing is saved or reported until [`Self::run`] is spawned.
+    #[must_use]
+    pub fn new(store: MailStore) -> Self {
+        Self {
+            store,
+            state: Arc::default(),
+            has_work: Arc::default(),
+        }
+    }
+
+    /// The worker that saves and reports this node's stops.
+    pub async fn run(self, worker: Worker) {
+        loop {
+            let run = worker.start();
+            let all: Vec<Pending> = self.lock().pending.values().cloned().collect();
+            for mut pending in all {
+                if let Err(error) = self.save(&mut pending).await {
+                    run.fail(&error);
+                }
+                if !pending.is_reported {
+                    let reported = self.report(&pending).await;
+                    pending.is_reported = reported.inspect_err(|error| run.fail(error)).is_ok();
+                }
+                match pending.is_saved && pending.is_reported {
+                    true => self.lock().pending.remove(&pending.account.id),
+                    false => self.lock().pending.insert(pending.account.id, pending),
+                };
+            }
+            run.finish();
+            let is_idle = self.lock().pending.is_empty();
+            match is_idle {
+                true => self.has_work.notified().await,
+                false => tokio::time::sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    /// One health check for each stopped account.
+    pub async fn checks(&self) -> Vec<Check> {
+        let mut all = saved(&self.store).await.unwrap_or_default();
+        for pending in self.lock().pending.values() {
+            if !pending.is_saved && all.iter().all(|stop| stop.address != pending.stop.address) {
+                all.push(pending.stop.clone());
+            }
+        }
+        let message = |stop: StoppedAccount| format!("{} may not send mail: {}.", stop.address, stop.reason);
+        let check = |stop| HealthCode::AccountStopped.check(message(stop));
+        all.into_iter().map(check).collect()
+    }
+
+    pub(crate) async fn is_stopped(&self, account: AccountId) -> Result<bool, LookupError> {
+        if self.lock().pending.get(&account).is_some_and(|it| !it.is_saved) {
+            return Ok(true);
+        }
+        let record = self.store.directory().record(&Scope::Cluster, &key(account)).await?;
+        if record.is_some() {
+            // The count starts anew when the account is resumed.
+            self.lock().windows.remove(&account);
+        }
+        Ok(record.is_some())
+    }
+
+    /// Counts a message of an account, and stops the account if too many were spam.
+    pub(crate) fn count(&self, account: &Account, is_spam: bool, stop_after: u32) {
+        let (mut state, start) = (self.lock(), Instant::now());
+        if is_spam {
+            state.windows.retain(|_, window| window.start.elapsed() < WINDOW);
+            state.windows.entry(account.id).or_insert(Window {
+                start,
+                spam_count: 0,
+                total_count: 0,
+            });
+        }
+        let Some(window) = state.windows.get_mut(&account.id) else {
+            return;
+        };
+        window.total_count = window.total_count.saturating_add(1);
+        window.spam_count = window.spam_count.saturating_add(u32::from(is_spam));
+        let (spam, total) = (window.spam_count, window.total_count);
+        if !is_spam || spam < stop_after || spam.saturating_mul(SHARE_DIVISOR) < total {
+            return;
+        }
+        state.windows.remove(&account.id);
+        let stop = StoppedAccount {
+            address: account.address.to_string(),
+            since: self.store.clock().now().0,
+            reason: format!("{spam} of its last {total} messages were spam or malware"),
+        };
+        tracing::warn!(user = stop.address, reason = stop.reason, "account stopped");
+        let pending = Pending {
+            account: account.clone(),
+            stop,
+            start,
+            is_saved: false,
+            is_reported: false,
+            was_tried: false,
+        };
+        state.pending.entry(account.id).or_insert(pending);
+        self.has_work.notify_one();
+    }
+
+    async fn save(&self, pending: &mut Pending) -> Result<(), RecordError> {
+        if pending.is_saved {
+            return Ok(());
+        }
+        let (directory, name) = (self.store.directory(), pending.account.id.to_string());
+        let mut record = directory.load::<StopRecord>(&Scope::Cluster, &name).await?;
+        let was_tried = std::mem::replace(&mut pending.was_tried, true);
+        if record.version().is_some() {
+            // Another node stopped the account first, and reports it.
+            pending.is_reported |= !was_tried;
+        } else {
+            record.value = StopRecord(pending.stop.clone());
+            match directory.save(&Scope::Cluster, record).await {
+                Ok(()) => {}
+                Err(RecordError::Refused(Refusal::RecordConflict(_))) => pending.is_reported |= !was_tried,
+                // Without records nobody could resume the account, so the stop ends by itself.
+                Err(RecordError::Refused(Refusal::NeedsLevel(_))) if pending.start.elapsed() >= WINDOW => {}
+                Err(error) => return Err(error),
+            }
+            // The local stop ends only when this node's replica has the record.
+            directory.confirm().await?;
+        }
+        pending.is_saved = true;
+        Ok(())
+    }
+
+    async fn report(&self, pending: &Pending) -> Result<(), StoreError> {
+        let found = self.administrator(&pending.account).await;
+        let Some(to) = found.map_err(|error| StoreError::Unavailable(error.to_string()))? else {
+            tracing::warn!(
+                user = pending.stop.address,
+                "no techadmin or postmaster to tell of the stopped account"
+            );
+            return Ok(());
+        };
+        let StoppedAccount { address, reason, .. } = &pending.stop;
+        let (recipient, domain, id) = (&to.address, &to.address.domain, self.store.new_message_guid());
+        let date = mime::format_date(self.store.clock().now());
+        let text = format!(
+            "Return-Path: <>\r\nFrom: Everpost <MAILER-DAEMON@{domain}>\r\nTo: {recipient}\r\nDate: {date}\r\n\
+             Message-ID: <{id}@{domain}>\r\nSubject: An account was stopped for sending spam\r\n\
+             Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\
+             Content-Transfer-Encoding: 8bit\r\n\r\n\
+             {address} may not send mail any more:\r\n{reason}.\r\n\
+             Its password may have been stolen. It still receives mail.\r\n\r\n\
+             1. See what it sent:    everpost trace --from {address}\r\n\
+             2. Check the queue:     everpost queue list --sender {address}\r\n\
+             3. Change its password: everpost account passwd {address}\r\n\
+             4. Let it send again:   everpost filter resume {address}\r\n"
+        );
+        let mut ingest = self.store.ingest();
+        ingest.write(text.as_bytes()).await?;
+        let message = self.store.finish_ingest(ingest).await?;
+        let results = self
+            .store
+            .deliver(&message, &EnvelopeFrom::default(), &[to], false)
+            .await;
+        results.into_iter().try_for_each(|result| result.map(drop))
+    }
+
+    /// `techadmin` of the account's domain or of another one, else `postmaster`. A catch-all does not count as
+    /// `techadmin`.
+    async fn administrator(&self, account: &Account) -> Result<Option<DeliverTo>, LookupError> {
+        let directory = self.store.directory();
+        let found = directory.query(|reader| {
+            let others = reader.domains()?.into_iter().map(|row| row.domain);
+            for domain in std::iter::once(account.address.domain.clone()).chain(others) {
+                if let Ok(address) = Address::parse(&format!("techadmin@{domain}"))
+                    && reader.is_taken(&address)?
+                {
+                    return Ok(Some(address));
+                }
+            }
+            Ok(None)
+        });
+        let postmaster = Address::parse(&format!("postmaster@{}", account.address.domain)).ok();
+        let Some(address) = found.await?.or(postmaster) else {
+            return Ok(None);
+        };
+        let Recipient::Known {
+            mut accounts,
+            mut foreign,
+            lists,
+        } = directory.recipient(&address).await?
+        else {
+            return Ok(None);
+        };
+        for list in lists {
+            accounts.extend(list.accounts);
+            foreign.extend(list.foreign);
+        }
+        Ok(Some(DeliverTo {
+            address,
+            accounts,
+            foreign,
+            notify: 0,
+            original: None,
+        }))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The stops that the directory has, of accounts that still exist.
+///
+/// # Errors
+/// [`LookupError`].
+pub async fn saved(store: &MailStore) -> Result<Vec<StoppedAccount>, LookupError> {
+    let read = store.directory().query(|reader| {
+        let (mut all, mut after) = (Vec::new(), None);
+        loop {
+            let page = reader.records(&Scope::Cluster, StopRecord::KIND, "", after.as_deref(), PAGE_RECORDS)?;
+            for record in page.records {
+                if let Value::Bytes(bytes) = &record.value
+                    && let Ok(stop) = serde_json::from_slice::<StoppedAccount>(bytes)
+                    && let Ok(address) = Address::parse(&stop.address)
+                    && let Some(row) = reader.account_by_address(&address)?
+                    && row.account.to_string() == record.name
+                {
+                    all.push(stop);
+                }
+                after = Some(record.name);
+            }
+            if !page.more {
+                return Ok(all);
+            }
+        }
+    });
+    read.await
+}
+
+/// Lets an account send again. Returns whether it was stopped.
+///
+/// # Errors
+/// [`RecordError`].
+pub async fn resume(store: &MailStore, account: AccountId) -> Result<bool, RecordError> {
+    let directory = store.directory();
+    if directory.record(&Scope::Cluster, &key(account)).await?.is_none() {
+        return Ok(false);
+    }
+    let change = DirectoryChange {
+        scope: Scope::Cluster,
+        key: key(account),
+        expected: Expected::Any,
+        value: None,
+    };
+    directory.change_records(vec![change]).await.map(|_| true)
+}
+
+fn key(account: AccountId) -> RecordKey {
+    RecordKey::new(StopRecord::KIND, &account.to_string())
+}
+
+/// How long spam counts against an account, from its first spam message on.
+const WINDOW: Duration = Duration::from_secs(3600);
+/// At least one in so many messages must be spam, so that the false positives of a busy account do not stop it.
+const SHARE_DIVISOR: u32 = 5;
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const PAGE_RECORDS: usize = 100;

@@ -1,0 +1,78 @@
+//! The mailboxes and remote addresses behind a transaction's recipients, and whose policy applies to each.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use core_types::Address;
+use directory::Account;
+use state::ReadError;
+use state::directory::Reader;
+use state::records::Scope;
+
+use crate::policy::{Overrides, Policy, Switches, scopes_of};
+use crate::{Source, Transaction};
+
+/// One place that a message would go to.
+pub(crate) struct Target<'a> {
+    /// RCPT TO.
+    pub(crate) recipient: &'a Address,
+    /// The address of the account, or the remote one.
+    pub(crate) address: &'a Address,
+    pub(crate) is_remote: bool,
+    /// The account, or for a remote address the account that forwards to it.
+    pub(crate) account: Option<Account>,
+    /// The recipient's; for outbound mail to a remote address, the sender's.
+    pub(crate) policy: Arc<Policy>,
+}
+
+/// The targets of a transaction, and the sender's policy if it is outbound.
+pub(crate) fn read<'a>(
+    reader: &Reader<'_>,
+    transaction: &Transaction<'a>,
+    switches: Switches,
+) -> Result<(Vec<Target<'a>>, Option<Arc<Policy>>), ReadError> {
+    // The members of a large list share a few policies.
+    let mut known: BTreeMap<Overrides, Arc<Policy>> = BTreeMap::new();
+    let mut policy_of = |account: Option<&Account>, address: Option<&Address>| -> Result<Arc<Policy>, ReadError> {
+        let domain = address.map(|address| Scope::Domain(address.domain.clone()));
+        let scopes = account.map_or_else(|| [Scope::Cluster].into_iter().chain(domain).collect(), scopes_of);
+        let entry = known.entry(Overrides::read(reader, &scopes)?);
+        Ok(Arc::clone(entry.or_insert_with_key(|it| Arc::new(it.policy(switches)))))
+    };
+    let sender = match transaction.source {
+        Source::Outbound => Some(policy_of(transaction.user, transaction.client.sender.as_ref())?),
+        Source::Inbound | Source::Lmtp => None,
+    };
+    let mut targets = Vec::new();
+    for to in transaction.recipients {
+        for account in &to.accounts {
+            targets.push(Target {
+                recipient: &to.address,
+                address: &account.address,
+                is_remote: false,
+                account: Some(account.clone()),
+                policy: policy_of(Some(account), None)?,
+            });
+        }
+        if to.foreign.is_empty() {
+            continue;
+        }
+        let forwarder = reader.account_by_address(&to.address)?.map(|row| Account {
+            id: row.account,
+            address: row.address,
+            group: row.group,
+        });
+        let policy = match &sender {
+            Some(policy) => Arc::clone(policy),
+            None => policy_of(forwarder.as_ref(), Some(&to.address))?,
+        };
+        targets.extend(to.foreign.iter().map(|address| Target {
+            recipient: &to.address,
+            address,
+            is_remote: true,
+            account: forwarder.clone(),
+            policy: Arc::clone(&policy),
+        }));
+    }
+    Ok((targets, sender))
+}
