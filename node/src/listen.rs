@@ -27,6 +27,7 @@ pub(crate) fn bind_all<'a>(
     cluster: &'a Arc<Cluster>,
     tls: &'a Arc<ServerTls>,
     checks: smtp::Checks,
+    filter: filter::Filter,
     listeners: &'a mut JoinSet<()>,
 ) -> BoxFuture<'a, Result<Limiters, StartError>> {
     Box::pin(async move {
@@ -50,6 +51,7 @@ pub(crate) fn bind_all<'a>(
                 role,
                 known_clients: smtp::KnownClients::default(),
                 checks: Some(checks.clone()),
+                filter: Some(filter.clone()),
             };
             let serve = move |connection: Connection| smtp::serve(connection, context.clone());
             bind.serve(service, implicit_tls, smtp::BUSY, serve, listeners).await?;

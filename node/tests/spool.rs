@@ -126,6 +126,7 @@ impl Story {
             role,
             known_clients: smtp::KnownClients::default(),
             checks: None,
+            filter: None,
         };
         tokio::spawn(smtp::serve(connection, context));
         let mut stream = BufReader::new(ours);

@@ -6,7 +6,7 @@
 
 use core_types::{AccountId, Address};
 use directory::{Account, List};
-use mailstore::{DeliverTo, EnvelopeFrom};
+use mailstore::{DeliverTo, EnvelopeFrom, HeaderEdit};
 use smtp_proto::{Notify, Ret, ReversePath, Transaction};
 use state::rows::QueuedRecipient;
 
@@ -45,6 +45,8 @@ pub(crate) struct Envelope {
     pub(crate) from: EnvelopeFrom,
     pub(crate) to: Vec<DeliverTo>,
     pub(crate) purpose: Purpose,
+    /// The filter's tags, if the envelope is for remote addresses that get them.
+    pub(crate) header_edits: Vec<HeaderEdit>,
 }
 
 /// For which recipients of the transaction, by their index, an envelope is.
@@ -90,6 +92,7 @@ pub(crate) fn envelopes(from: &EnvelopeFrom, transaction: &Transaction, recipien
         from: from.clone(),
         to,
         purpose: Purpose::Direct(indexes),
+        header_edits: Vec::new(),
     };
     let lists = lists.into_iter().map(|(list, behind)| Envelope {
         // RFC 3461 5.2.7: what the author said about reports ends at the list.
@@ -104,6 +107,7 @@ pub(crate) fn envelopes(from: &EnvelopeFrom, transaction: &Transaction, recipien
             recipients: behind,
             gone: list.gone.clone(),
         },
+        header_edits: Vec::new(),
     });
     let direct = (!direct.to.is_empty()).then_some(direct);
     direct.into_iter().chain(lists).collect()
@@ -134,7 +138,7 @@ pub(crate) fn envelope_from(transaction: &Transaction, submitter: Option<Account
         smtputf8: transaction.smtputf8,
         require_tls: transaction.require_tls,
         submitter,
-        quarantine: false,
+        ..EnvelopeFrom::default()
     }
 }
 

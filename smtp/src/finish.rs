@@ -10,10 +10,12 @@
 //! A list has a message when every member has it, it is queued for them, or the owner was told why not: one full mailbox is not
 //! the author's concern.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use core_types::Address;
+use filter::Rejected;
 use mailauth::Policy;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, Ingested, StoreError};
 use queue::{Action, Elsewhere, Origin, Reported, Reporter, Status};
@@ -26,38 +28,49 @@ use tokio::time::Instant;
 use crate::envelope::{Envelope, Named, Purpose};
 use crate::log::{self, MessageLog};
 use crate::message::Message;
-use crate::{Context, policy};
+use crate::{Context, filtering, policy};
 
 type Taken = Result<Delivered, StoreError>;
 
-/// Delivers a complete message; the replies in the order of the transaction's recipients, or one for SMTP.
-pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Message) -> Vec<Reply> {
+/// Delivers a complete message; the replies in the order of the transaction's recipients, or one for SMTP. The
+/// filter's refusal is for all of them.
+pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Message) -> Result<Vec<Reply>, Rejected> {
     let recipients = message.recipients();
     let began = Instant::now();
-    let (message, authentication) = match Box::pin(message.authenticate()).await {
+    let (mut message, authentication) = match Box::pin(message.authenticate()).await {
         Ok(authenticated) => authenticated,
-        Err(reply) => return vec![reply],
+        Err(reply) => return Ok(vec![reply]),
     };
     let mut from = message.envelope_from();
     from.quarantine = authentication.as_ref().map(|it| it.dmarc.applied) == Some(Policy::Quarantine);
-    let envelopes = message.envelopes(&from);
-    let id = message.id().to_owned();
-    let ingested = match message.finish().await {
+    let mut envelopes = message.envelopes(&from);
+    let (id, filtering) = (message.id().to_owned(), message.filtering.take());
+    let mut ingested = match message.finish().await {
         Ok(ingested) => ingested,
         Err(error) => {
             tracing::warn!(%peer, %id, error = error.to_string(), "message not accepted");
-            return replies(context.role, &vec![Err(error); recipients.len()]);
+            return Ok(replies(context.role, &vec![Err(error); recipients.len()]));
         }
     };
+    let mut remote = BTreeMap::new();
+    if let Some(filtering) = filtering {
+        let accepted = Box::pin(filtering.check(&id, authentication.as_ref(), ingested)).await?;
+        let decisions = Arc::new(accepted.decisions);
+        for envelope in &mut envelopes {
+            envelope.from.decisions = Arc::clone(&decisions);
+        }
+        (ingested, remote) = (accepted.message, accepted.remote);
+    }
     let lines = MessageLog::new(context, peer, &id, &from, &ingested).await;
     if let Some(results) = &authentication {
         lines.checked(results);
     }
     lines.expanded(&recipients, &envelopes);
+    let envelopes = filtering::split_remote(envelopes, &remote);
     let results = deliver(context, &ingested, &envelopes, recipients.len()).await;
     report_success(context, &ingested, &from, &recipients, &results).await;
     lines.finished(&recipients, &results, began.elapsed());
-    replies(context.role, &results)
+    Ok(replies(context.role, &results))
 }
 
 /// Delivers under each envelope. The results are in the order of the transaction's `count` recipients.
@@ -70,6 +83,16 @@ async fn deliver(context: &Context, message: &Ingested, envelopes: &[Envelope], 
     let with_lists: BTreeSet<usize> = lists.flatten().copied().collect();
     for envelope in envelopes {
         let has_failed = results.iter().flatten().any(Result::is_err);
+        let message = &match tagged(context, message, envelope).await {
+            Ok(message) => message,
+            Err(error) => {
+                let (Purpose::Direct(recipients) | Purpose::List { recipients, .. }) = &envelope.purpose;
+                for index in recipients {
+                    settle(&mut results, *index, Err(error.clone()));
+                }
+                continue;
+            }
+        };
         match &envelope.purpose {
             Purpose::Direct(recipients) => {
                 let taken = deliver_to_named(context, message, envelope, recipients, &with_lists).await;
@@ -96,6 +119,15 @@ async fn deliver(context: &Context, message: &Ingested, envelopes: &[Envelope], 
         .into_iter()
         .map(|result| result.unwrap_or_else(nobody))
         .collect()
+}
+
+/// The message with an envelope's header edits.
+async fn tagged(context: &Context, message: &Ingested, envelope: &Envelope) -> Result<Ingested, StoreError> {
+    let edited = context.store.edit_header(message, &envelope.header_edits).await?;
+    if edited.blob() != message.blob() {
+        log::tagged(message, &edited, &envelope.from);
+    }
+    Ok(edited)
 }
 
 /// Delivers to those behind the transaction's `recipients` who are on no list. Quotas are enforced where each recipient has an answer

@@ -12,6 +12,7 @@
 
 mod checks;
 mod envelope;
+mod filtering;
 mod finish;
 mod from;
 mod header;

@@ -24,7 +24,8 @@ pub(crate) fn logged_in(role: Role, peer: IpAddr, account: &Account) {
     tracing::info!(protocol, %client, outcome = "ok", user = account.address.to_string(), "login");
 }
 
-pub(crate) fn refused(role: Role, peer: IpAddr, refused: &Refused) {
+/// `stage` is the stage of the filter that refused.
+pub(crate) fn refused(role: Role, peer: IpAddr, refused: &Refused, stage: Option<&str>) {
     let (protocol, client) = (protocol(role), peer.to_canonical());
     let Refused {
         command,
@@ -35,7 +36,7 @@ pub(crate) fn refused(role: Role, peer: IpAddr, refused: &Refused) {
     } = refused;
     let (code, reply) = (reply.code, reply.to_string());
     if *command != "AUTH" {
-        tracing::info!(protocol, %client, user, command, sender, recipient, code, reply, "refused");
+        tracing::info!(protocol, %client, user, command, sender, recipient, code, reply, stage, "refused");
         return;
     }
     let outcome = match code {
@@ -184,6 +185,12 @@ pub(crate) fn members_bounced(message: &Ingested, from: &EnvelopeFrom, members: 
         let (sender, recipient, reply) = (sender(from), member.address.to_string(), member.reason);
         tracing::info!(event = "bounced", sender, recipient, reply, blob = %message.blob(), "list member bounced");
     }
+}
+
+/// Links the tagged copy for other servers to the message in the trace.
+pub(crate) fn tagged(message: &Ingested, copy: &Ingested, from: &EnvelopeFrom) {
+    let (sender, parent, blob) = (sender(from), message.blob(), copy.blob());
+    tracing::info!(event = "tagged", sender, %parent, %blob, "message tagged for forwarding");
 }
 
 fn sender(from: &EnvelopeFrom) -> String {

@@ -14,6 +14,7 @@ use smtp_proto::{ForwardPath, Reply, ReversePath, Role, Transaction};
 use crate::Context;
 use crate::checks::{Checking, ClientRules};
 use crate::envelope::{self, Envelope, Named};
+use crate::filtering::Filtering;
 use crate::from::FromFields;
 use crate::header::{HeaderRepair, Missing};
 use crate::policy::{self, Resolved};
@@ -34,6 +35,8 @@ pub(crate) struct Message {
     neutralizer: Option<Neutralizer>,
     /// For mail from outside.
     checking: Option<Box<Checking>>,
+    /// `None` if the listener has no filter.
+    pub(crate) filtering: Option<Filtering>,
 }
 
 impl Message {
@@ -72,6 +75,7 @@ impl Message {
             let trace = std::mem::take(&mut trace);
             Box::new(Checking::new(checks, rules, peer, &transaction, hostname, trace))
         });
+        let filtering = Filtering::new(context, rules, peer, submitter, &transaction, &recipients);
         let mut message = Self {
             ingest: Ok(store.ingest()),
             store,
@@ -83,6 +87,7 @@ impl Message {
             from: submitter.map(|_| FromFields::default()),
             neutralizer,
             checking,
+            filtering,
         };
         message.store_bytes(trace.as_bytes()).await;
         message
@@ -176,6 +181,10 @@ impl Message {
     /// The transaction's recipients, as the sender named them.
     pub(crate) fn recipients(&self) -> Vec<Named> {
         envelope::named(&self.transaction, &self.recipients)
+    }
+
+    pub(crate) fn recipient_count(&self) -> usize {
+        self.recipients.len()
     }
 
     pub(crate) fn envelope_from(&self) -> EnvelopeFrom {

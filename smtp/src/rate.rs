@@ -1,4 +1,5 @@
-//! To how many external recipients an account may send at a time. Addresses in local domains do not count.
+//! To how many external recipients an account may send at a time. Addresses in local domains do not count, and
+//! newsletter accounts have no limit.
 //!
 //! A transaction's recipients are counted together, right before its data, in the account's own group; so the limit holds
 //! over all nodes. While the group does not answer each node has the limit by itself, and never is it "as many as you like".
@@ -6,6 +7,7 @@
 
 use core_types::limits::SUBMISSION_WINDOW;
 use directory::Account;
+use filter::policy::{Overrides, scopes_of};
 use mailstore::StoreError;
 use smtp_proto::{Enhanced, Reply, Verdict};
 use state::Refusal;
@@ -18,7 +20,9 @@ const ACCOUNT_GONE: Reply = Reply::new(550, Enhanced(5, 7, 1), "Your account doe
 /// Whether one more external recipient fits into a transaction. More of them would never be let through together: the
 /// client sends to the rest in another transaction (RFC 5321 4.5.3.1.10).
 pub(crate) async fn check_recipient(context: &Context, account: &Account, accepted: &[Resolved]) -> Result<(), Reply> {
-    let limit = limit_of(context, account).await?;
+    let Some(limit) = limit_of(context, account).await? else {
+        return Ok(());
+    };
     if external_count(accepted) < limit {
         return Ok(());
     }
@@ -39,7 +43,9 @@ pub(crate) async fn count(context: &Context, account: &Account, recipients: &[Re
 }
 
 async fn try_count(context: &Context, account: &Account, recipients: u32) -> Result<(), Reply> {
-    let limit = limit_of(context, account).await?;
+    let Some(limit) = limit_of(context, account).await? else {
+        return Ok(());
+    };
     match context.store.count_recipients(account, recipients, limit).await {
         Ok(None) => Ok(()),
         Ok(Some(wait)) => {
@@ -59,11 +65,13 @@ fn external_count(recipients: &[Resolved]) -> u32 {
     u32::try_from(external.count()).unwrap_or(u32::MAX)
 }
 
-async fn limit_of(context: &Context, account: &Account) -> Result<u32, Reply> {
-    let limit = context
-        .store
-        .directory()
-        .query(|reader| reader.submission_limit(&account.address));
+async fn limit_of(context: &Context, account: &Account) -> Result<Option<u32>, Reply> {
+    let limit = context.store.directory().query(|reader| {
+        if Overrides::read(reader, &scopes_of(account))?.is_newsletter() {
+            return Ok(None);
+        }
+        reader.submission_limit(&account.address).map(Some)
+    });
     limit.await.map_err(|error| policy::lookup_refusal(&error))
 }
 

@@ -13,16 +13,17 @@ use core_types::limits::{
     SMTP_LINGER, SMTP_READ_BYTES_MAX,
 };
 use directory::{Login, Revocation, Revoked};
+use filter::{Filter, Rejected};
 use listener::{BoxStream, Connection, Output, OutputError, ServerTls, Shutdown, TlsError};
 use mailstore::MailStore;
-use smtp_proto::{Action, Config, Input, Machine, Phase, ReversePath, Role, Tls, Verdict};
+use smtp_proto::{Action, Config, Input, Machine, Phase, Recipient, Reply, ReversePath, Role, Tls, Verdict};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Duration, Instant};
 
 use crate::message::Message;
 use crate::policy::Resolved;
 use crate::posting::Author;
-use crate::{Checks, KnownClients, finish, log, policy, rate};
+use crate::{Checks, KnownClients, filtering, finish, log, policy, rate};
 
 /// What all connections of a listener share.
 #[derive(Clone)]
@@ -37,6 +38,8 @@ pub struct Context {
     pub known_clients: KnownClients,
     /// The authentication checks of mail from outside. Only [`Role::Relay`] runs them.
     pub checks: Option<Checks>,
+    /// The spam and virus filter.
+    pub filter: Option<Filter>,
 }
 
 /// Serves a connection until it ends.
@@ -78,6 +81,8 @@ struct Session {
     /// The accepted recipients of the transaction, in the order in which the machine has them.
     recipients: Vec<Resolved>,
     message: Option<Box<Message>>,
+    /// The filter's last refusal, whose stage belongs in the log lines of its reply.
+    rejected: Option<Rejected>,
     /// When the command that is awaited has to be complete.
     command_deadline: Instant,
     rate: Rate,
@@ -120,6 +125,7 @@ impl Session {
             reverse_path: ReversePath::Null,
             recipients: Vec::new(),
             message: None,
+            rejected: None,
             command_deadline: Instant::now() + SMTP_COMMAND_TIMEOUT,
             rate: Rate::default(),
             _permit: permit,
@@ -231,7 +237,10 @@ impl Session {
                 self.output.add(&mut self.stream, &bytes).await?;
                 self.command_deadline = Instant::now() + SMTP_COMMAND_TIMEOUT;
             }
-            Action::Refused(refused) => log::refused(self.context.role, self.peer, &refused),
+            Action::Refused(refused) => {
+                let rejected = self.rejected.as_ref().filter(|it| it.reply == refused.reply);
+                log::refused(self.context.role, self.peer, &refused, rejected.and_then(|it| it.stage));
+            }
             Action::StartTls => {
                 self.start_tls().await?;
                 self.answer(Input::TlsDone, todo);
@@ -245,14 +254,8 @@ impl Session {
             }
             Action::CheckSender { reverse_path, size } => {
                 self.recipients.clear();
-                // RFC 1870 6.1: without room for the announced size 452 here, and not after the message was sent.
-                let verdict = match policy::check_room(&self.context, size).await {
-                    Verdict::Accepted => {
-                        policy::check_sender(&self.context, self.peer, self.login.as_ref(), &reverse_path).await
-                    }
-                    refused => refused,
-                };
                 self.reverse_path = reverse_path;
+                let verdict = self.check_sender(size).await;
                 self.verdict(verdict, todo);
             }
             Action::CheckRoom { size } => {
@@ -266,13 +269,7 @@ impl Session {
                 self.verdict(verdict, todo);
             }
             Action::CheckRecipient { recipient, size } => {
-                let author = Author {
-                    reverse_path: &self.reverse_path,
-                    account: self.login.as_ref().map(|login| &login.account),
-                    peer: self.peer,
-                };
-                let checked = policy::check_recipient(&self.context, author, &recipient, size, &self.recipients).await;
-                let verdict = match checked {
+                let verdict = match self.check_recipient(&recipient, size).await {
                     Ok(resolved) => {
                         self.recipients.push(resolved);
                         Verdict::Accepted
@@ -317,14 +314,49 @@ impl Session {
         Ok(())
     }
 
-    async fn end_data(&mut self) -> Vec<smtp_proto::Reply> {
+    async fn check_sender(&mut self, size: u64) -> Verdict {
+        // RFC 1870 6.1: without room for the announced size 452 here, and not after the message was sent.
+        let verdict = match policy::check_room(&self.context, size).await {
+            Verdict::Accepted => {
+                policy::check_sender(&self.context, self.peer, self.login.as_ref(), &self.reverse_path).await
+            }
+            refused => refused,
+        };
+        if let (Verdict::Accepted, Some(filter), Some(login)) = (&verdict, &self.context.filter, &self.login)
+            && let Err(rejected) = filter.check_user(&login.account).await
+        {
+            return Verdict::Refused(self.note(rejected));
+        }
+        verdict
+    }
+
+    async fn check_recipient(&mut self, recipient: &Recipient, size: u64) -> Result<Resolved, Reply> {
+        let author = Author {
+            reverse_path: &self.reverse_path,
+            account: self.login.as_ref().map(|login| &login.account),
+            peer: self.peer,
+        };
+        let resolved = policy::check_recipient(&self.context, author, recipient, size, &self.recipients).await?;
+        let screened = filtering::check_recipient(&self.context, author, self.machine.hello_name(), &resolved).await;
+        screened.map(|()| resolved).map_err(|rejected| self.note(rejected))
+    }
+
+    /// Keeps a refusal of the filter for the log, and returns its reply.
+    fn note(&mut self, rejected: Rejected) -> Reply {
+        self.rejected.insert(rejected).reply.clone()
+    }
+
+    async fn end_data(&mut self) -> Vec<Reply> {
         let Some(mut message) = self.message.take() else {
             return Vec::new();
         };
-        match message.check_from().await {
-            Ok(()) => finish::finish_data(&self.context, self.peer, *message).await,
-            Err(reply) => vec![reply],
+        if let Err(reply) = message.check_from().await {
+            return vec![reply];
         }
+        let count = message.recipient_count();
+        let finished = finish::finish_data(&self.context, self.peer, *message).await;
+        // LMTP needs a reply for each recipient. SMTP takes the first.
+        finished.unwrap_or_else(|rejected| vec![self.note(rejected); count])
     }
 
     fn revocation(&self) -> Revocation {

@@ -9,6 +9,8 @@ mod access;
 mod authentication;
 #[path = "stories/delivery.rs"]
 mod delivery;
+#[path = "stories/filtering.rs"]
+mod filtering;
 #[path = "stories/list_members.rs"]
 mod list_members;
 #[path = "stories/lmtp.rs"]

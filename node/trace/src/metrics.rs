@@ -15,7 +15,15 @@ const QUEUE_BUCKETS: [f64; 12] = [
     0.1, 0.5, 1.0, 5.0, 15.0, 60.0, 300.0, 900.0, 3600.0, 14_400.0, 86_400.0, 432_000.0,
 ];
 /// The events that say what became of one recipient.
-const RESULTS: [&str; 6] = ["delivered", "relayed", "deferred", "bounced", "expired", "dropped"];
+const RESULTS: [&str; 7] = [
+    "delivered",
+    "relayed",
+    "deferred",
+    "bounced",
+    "expired",
+    "dropped",
+    "discarded",
+];
 
 /// The metrics of a node since it started.
 #[derive(Debug)]
@@ -40,6 +48,10 @@ pub struct Counts {
     pub accepted: BTreeMap<String, (u64, u64)>,
     /// Recipients, by what became of them.
     pub recipients: BTreeMap<&'static str, u64>,
+    /// The filter's decisions, by direction, action and cause.
+    pub filtered: BTreeMap<[String; 3], u64>,
+    /// The filter's refusals that have no decision, by stage.
+    pub filter_refusals: BTreeMap<String, u64>,
     /// Trace events that were lost.
     pub dropped_events: u64,
 }
@@ -57,7 +69,7 @@ impl Default for Metrics {
             refusals: zeros(smtp, ["temporary", "permanent"]),
             accepted: smtp.map(|protocol| (protocol.to_owned(), (0, 0))).into(),
             recipients: RESULTS.map(|result| (result, 0)).into(),
-            dropped_events: 0,
+            ..Counts::default()
         };
         Self {
             counts: Mutex::new(counts),
@@ -93,6 +105,11 @@ impl Metrics {
                 *bytes += number("size").unwrap_or(0);
                 observe(&self.accept_duration, "duration_ms");
             }
+            "filtered" => {
+                let labels =
+                    ["direction", "action", "cause"].map(|name| event.field(name).unwrap_or("none").to_owned());
+                *counts.filtered.entry(labels).or_default() += 1;
+            }
             "delivered" => observe(&self.local_delay, "delay_ms"),
             "relayed" => observe(&self.relay_delay, "delay_ms"),
             _ => {}
@@ -108,7 +125,11 @@ impl Metrics {
         let is_temporary = event.field("code").is_some_and(|code| code.starts_with('4'));
         let class = if is_temporary { "temporary" } else { "permanent" };
         let labels = (label(event, "protocol"), class.to_owned());
-        *lock(&self.counts).refusals.entry(labels).or_default() += 1;
+        let mut counts = lock(&self.counts);
+        *counts.refusals.entry(labels).or_default() += 1;
+        if let Some(stage) = event.field("stage") {
+            *counts.filter_refusals.entry(stage.to_owned()).or_default() += 1;
+        }
     }
 
     pub(crate) fn count_dropped(&self, events: usize) {

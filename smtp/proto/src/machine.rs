@@ -312,6 +312,12 @@ impl Machine {
         self.session.identity.as_deref()
     }
 
+    /// The name that the client gave in its last hello; empty before that.
+    #[must_use]
+    pub fn hello_name(&self) -> &str {
+        self.session.hello.as_deref().unwrap_or_default()
+    }
+
     /// Octets of input that are held: bounded by [`SMTP_PENDING_BYTES_MAX`], [`SMTP_READ_BYTES_MAX`] and one line.
     #[must_use]
     pub const fn buffered_bytes(&self) -> usize {

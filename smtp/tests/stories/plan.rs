@@ -11,7 +11,10 @@ use core_types::{AccountId, Address, Entropy, Flags, GroupId, Keyword, MailboxNa
 use directory::{Account, OpIds};
 use listener::Shutdown;
 use mailstore::testing::TestStore;
-use mailstore::{DeliveryPlan, Filing, HeaderEdit, MailStore, PlanRequest, Planner, Spool, Verdict};
+use mailstore::{
+    Decision, DeliverTo, DeliveryPlan, EnvelopeFrom, Filing, HeaderEdit, MailStore, PlanRequest, Planner, Spool,
+    Verdict,
+};
 use platform::{InlinePool, SeededEntropy};
 use queue::testing::FakeRelay;
 use smtp::Role;
@@ -33,12 +36,14 @@ const USER2: &str = "user2@example.test";
 struct TestPlanner {
     verdicts: Mutex<BTreeMap<AccountId, Verdict>>,
     notes: Mutex<Vec<Option<String>>>,
+    decisions: Mutex<Vec<Decision>>,
 }
 
 #[async_trait]
 impl Planner for TestPlanner {
     async fn plan(&self, _: &MailStore, request: PlanRequest<'_>) -> Verdict {
         self.notes.lock().unwrap().push(request.notes.map(str::to_owned));
+        self.decisions.lock().unwrap().push(request.decision.clone());
         let verdict = self.verdicts.lock().unwrap().get(&request.account.id).cloned();
         verdict.unwrap_or_else(|| Verdict::Ready(DeliveryPlan::default()))
     }
@@ -518,6 +523,43 @@ async fn a_deferred_plan_is_evaluated_when_the_group_is_back_and_reported_once()
     assert_eq!(rig.filed(1).await, ["Junk"]);
     assert_eq!(rig.filed(2).await, ["Archive"], "one DSN, filed by the sender's plan");
     assert!(rig.entries().await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_filters_decision_survives_the_spool_and_the_queue() {
+    for has_planner in [true, false] {
+        let mut rig = Rig::new(1).await;
+        let decision = Decision {
+            score_tenths: Some(73),
+            virus: Some("Eicar".to_owned()),
+            plan: DeliveryPlan::junk(),
+        };
+        let from = EnvelopeFrom {
+            decisions: Arc::new([(rig.user(1).id, decision.clone())].into()),
+            ..EnvelopeFrom::default()
+        };
+        let to = DeliverTo {
+            address: rig.user(1).address.clone(),
+            accounts: vec![rig.user(1).clone()],
+            foreign: Vec::new(),
+            notify: 0,
+            original: None,
+        };
+        rig.defer(1, "");
+        rig.set_all_available(false);
+        let message = rig.test.ingest(TEXT.as_bytes()).await;
+        assert!(rig.test.store.deliver(&message, &from, &[to], false).await[0].is_ok());
+        rig.restart().await;
+        rig.set_all_available(true);
+        if has_planner {
+            rig.plan(1, plan(&["Archive"], &[]));
+            rig.test.store.set_planner(rig.planner.clone());
+        }
+        rig.work().await;
+        assert_eq!(rig.filed(1).await, [if has_planner { "Archive" } else { "Junk" }]);
+        let seen = rig.planner.decisions.lock().unwrap().clone();
+        assert_eq!(seen, vec![decision; 1 + usize::from(has_planner)]);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -36,7 +36,7 @@ pub(crate) async fn outbound(test: &TestStore) -> Vec<(String, QueueEntry)> {
     all
 }
 
-async fn add_list(test: &TestStore, name: &str, posting: Posting, members: &[&str]) {
+pub(crate) async fn add_list(test: &TestStore, name: &str, posting: Posting, members: &[&str]) {
     let list = ListRow {
         address: address(name),
         owner: address("owner@example.test"),

@@ -21,6 +21,7 @@ pub(crate) struct Setup<'a> {
     pub(crate) shutdown: Shutdown,
     pub(crate) known_clients: KnownClients,
     pub(crate) checks: Option<smtp::Checks>,
+    pub(crate) filter: Option<filter::Filter>,
 }
 
 impl<'a> Setup<'a> {
@@ -34,6 +35,7 @@ impl<'a> Setup<'a> {
             shutdown: Shutdown::never(),
             known_clients: KnownClients::default(),
             checks: None,
+            filter: None,
         }
     }
 
@@ -44,6 +46,7 @@ impl<'a> Setup<'a> {
             role: self.role,
             known_clients: self.known_clients.clone(),
             checks: self.checks.clone(),
+            filter: self.filter.clone(),
         }
     }
 

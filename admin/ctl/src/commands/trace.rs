@@ -76,7 +76,12 @@ fn heading(message: &TracedMessage) -> String {
         Some("") => "<>",
         sender => sender.unwrap_or("an unknown sender"),
     };
-    let kind = field("action").map_or("Message", |_| "Report");
+    let is_report = |event: &TraceEvent| event.event != "filtered" && event.field("action").is_some();
+    let kind = if message.events.iter().any(is_report) {
+        "Report"
+    } else {
+        "Message"
+    };
     let header_from = field("header_from").filter(|from| !from.eq_ignore_ascii_case(sender));
     let parts = [
         Some(format!("{kind} from {sender}")),
@@ -100,6 +105,18 @@ fn detail(event: &TraceEvent) -> String {
             ("dmarc", "; DMARC {}"),
             ("applied", ", policy applied: {}"),
         ],
+        "filtered" => &[
+            ("action", "{}"),
+            ("targets", " for {}"),
+            ("cause", " ({})"),
+            ("reason", ": {}"),
+            ("score", "; score {}"),
+            ("rules", " from {}"),
+            ("unscanned", "; not scanned by {}"),
+        ],
+        "discarded" => &[("account", "for the mailbox of {}")],
+        "redirected" => &[("account", "by {}"), ("queue_id", ", queue ID {}")],
+        "tagged" => &[],
         "signed" => &[("domain", "by {}"), ("destination", " for {}")],
         "rewritten" => &[("reverse_path", "sender {}"), ("destination", " for {}")],
         "expanded" => &[("targets", "to {}"), ("owner", " (a list owned by {})")],
@@ -124,6 +141,8 @@ fn detail(event: &TraceEvent) -> String {
     };
     let said = phrases.iter().filter_map(|(name, phrase)| {
         let value = match (*name, event.field(name)?) {
+            // The reason for spam is its score, which follows.
+            ("reason", _) if event.field("cause") == Some("spam") && event.event == "filtered" => return None,
             ("tls", "yes") => "with",
             ("tls", "no") => "without",
             (_, value) => value,

@@ -1,0 +1,170 @@
+//! The session's calls to the spam and virus filter, and how its result changes the envelopes.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use core_types::Address;
+use directory::Account;
+use filter::screening::Client;
+use filter::{Accepted, Filter, Rejected, Source};
+use mailauth::Results;
+use mailstore::{DeliverTo, DeliveryPlan, EnvelopeFrom, Ingested};
+use smtp_proto::{ReversePath, Role, Transaction};
+
+use crate::Context;
+use crate::checks::ClientRules;
+use crate::envelope::{Envelope, Purpose};
+use crate::policy::Resolved;
+use crate::posting::Author;
+
+/// At RCPT. Only mail from other servers is screened: over LMTP, a refusal would become a bounce.
+pub(crate) async fn check_recipient(
+    context: &Context,
+    author: Author<'_>,
+    hello: &str,
+    to: &Resolved,
+) -> Result<(), Rejected> {
+    let is_inbound = context.role == Role::Relay && author.account.is_none() && !to.is_external() && !to.is_probe;
+    let Some(filter) = context.filter.as_ref().filter(|_| is_inbound) else {
+        return Ok(());
+    };
+    let is_exempt = ClientRules::of(context, author.peer).await.is_exempt;
+    let client = client(author.peer, hello, author.reverse_path, is_exempt);
+    filter.check_recipient(&client, &to.address, &to.accounts).await
+}
+
+/// What the filter needs to know about a transaction at the end of DATA.
+pub(crate) struct Filtering {
+    filter: Filter,
+    source: Source,
+    client: Client,
+    user: Option<Account>,
+    recipients: Vec<DeliverTo>,
+}
+
+impl Filtering {
+    pub(crate) fn new(
+        context: &Context,
+        rules: ClientRules,
+        peer: IpAddr,
+        user: Option<&Account>,
+        transaction: &Transaction,
+        recipients: &[Resolved],
+    ) -> Option<Self> {
+        let filter = context.filter.clone()?;
+        let source = match context.role {
+            Role::Lmtp => Source::Lmtp,
+            // A trusted gateway that only hands in mail for our own addresses brings it from outside.
+            Role::Relay if user.is_none() && !recipients.iter().any(Resolved::is_external) => Source::Inbound,
+            Role::Relay | Role::Submission => Source::Outbound,
+        };
+        let is_exempt = rules.is_exempt || source != Source::Inbound;
+        Some(Self {
+            filter,
+            source,
+            client: client(peer, &transaction.hello, &transaction.reverse_path, is_exempt),
+            user: user.cloned(),
+            recipients: recipients.iter().map(with_members).collect(),
+        })
+    }
+
+    pub(crate) async fn check(
+        &self,
+        id: &str,
+        results: Option<&Results>,
+        message: Ingested,
+    ) -> Result<Accepted, Rejected> {
+        let transaction = filter::Transaction {
+            id,
+            source: self.source,
+            client: &self.client,
+            user: self.user.as_ref(),
+            results,
+            recipients: &self.recipients,
+        };
+        self.filter.check_message(transaction, message).await
+    }
+}
+
+/// Moves each remote address that has a plan to an envelope for that plan, or drops it if the plan discards.
+pub(crate) fn split_remote(envelopes: Vec<Envelope>, plans: &BTreeMap<Address, DeliveryPlan>) -> Vec<Envelope> {
+    if plans.is_empty() {
+        return envelopes;
+    }
+    let mut all = Vec::new();
+    for mut envelope in envelopes {
+        // By hold reason and header edits: the positions in `envelope.to`, and their parts.
+        let mut moved: BTreeMap<_, BTreeMap<usize, Vec<Address>>> = BTreeMap::new();
+        for (position, to) in envelope.to.iter_mut().enumerate() {
+            for address in std::mem::take(&mut to.foreign) {
+                match plans.get(&address) {
+                    None => to.foreign.push(address),
+                    Some(plan) if plan.copies.is_empty() => {}
+                    Some(plan) => {
+                        let parts = moved.entry((&plan.hold, &plan.header_edits)).or_default();
+                        parts.entry(position).or_default().push(address);
+                    }
+                }
+            }
+        }
+        let split = moved.into_iter().map(|((hold, edits), parts)| Envelope {
+            from: EnvelopeFrom {
+                hold_remote: hold.clone(),
+                ..envelope.from.clone()
+            },
+            purpose: match &envelope.purpose {
+                Purpose::Direct(indexes) => {
+                    Purpose::Direct(parts.keys().filter_map(|at| indexes.get(*at).copied()).collect())
+                }
+                Purpose::List { recipients, .. } => Purpose::List {
+                    recipients: recipients.clone(),
+                    gone: Vec::new(),
+                },
+            },
+            to: parts
+                .into_iter()
+                .filter_map(|(at, foreign)| {
+                    let (to, accounts) = (envelope.to.get(at)?.clone(), Vec::new());
+                    Some(DeliverTo {
+                        accounts,
+                        foreign,
+                        ..to
+                    })
+                })
+                .collect(),
+            // A held message keeps its blob, so that the trace and the hold list show it under its own name.
+            header_edits: if hold.is_some() { Vec::new() } else { edits.clone() },
+        });
+        let split: Vec<Envelope> = split.collect();
+        all.push(envelope);
+        all.extend(split);
+    }
+    all
+}
+
+fn client(peer: IpAddr, hello: &str, sender: &ReversePath, is_exempt: bool) -> Client {
+    Client {
+        address: peer.to_canonical(),
+        hello: hello.to_owned(),
+        sender: match sender {
+            ReversePath::Null => None,
+            ReversePath::Mailbox(address) => Some(address.clone()),
+        },
+        is_exempt,
+    }
+}
+
+fn with_members(recipient: &Resolved) -> DeliverTo {
+    let (mut accounts, mut foreign) = (recipient.accounts.clone(), recipient.foreign.clone());
+    for list in &recipient.lists {
+        accounts.extend(list.accounts.iter().cloned());
+        foreign.extend(list.foreign.iter().chain(&list.unconfirmed).cloned());
+    }
+    DeliverTo {
+        address: recipient.address.clone(),
+        accounts,
+        foreign,
+        notify: 0,
+        original: None,
+    }
+}
