@@ -1,0 +1,236 @@
+"""The filter's policy and actions, GTUBE, outbound mail, survivor mode and a cut-off site. Needs bind9 and postfix."""
+
+import base64
+import contextlib
+import json
+import os
+import signal
+import smtplib
+import urllib.request
+
+from outside import NameServer, OutsideSite, Sink
+from testsite import DOMAIN, PASSWORD, Run, check_stored, find_message, message, ok, wait_for
+
+GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
+SINK, FAR = "127.0.8.1", "bob@far.test"
+
+
+def spam(ident):
+    return message(ident, 500) + GTUBE
+
+
+def executable(ident):
+    return (
+        f"From: sender@outside.test\r\nSubject: setup\r\nX-E2E-Id: {ident}\r\nMIME-Version: 1.0\r\n"
+        'Content-Type: application/octet-stream\r\nContent-Disposition: attachment; filename="setup.exe"\r\n'
+        f"Content-Transfer-Encoding: base64\r\n\r\n{base64.b64encode(b'not a program').decode()}\r\n"
+    ).encode()
+
+
+def places(site, user, ident, node=1):
+    found = []
+    with site.imap(node, user) as client:
+        for name in ("INBOX", "Junk"):
+            ok(client.select(name))
+            found += [name] * len(ok(client.search(None, "HEADER", "X-E2E-Id", f'"{ident}"'))[0].split())
+    return found
+
+
+def stored(site, user, ident, mailbox="INBOX"):
+    with site.imap(1, user, select=mailbox) as client:
+        return find_message(client, ident)
+
+
+def event(site, ident, kind, **fields):
+    """Waits for an event of a message's trace."""
+
+    def find():
+        traced = json.loads(site.everpost("--json", "trace", "--message-id", f"{ident}@outside.test"))["messages"]
+        events = (event for each in traced for event in each["events"])
+        return next((event for event in events if {"event": kind, **fields}.items() <= event.items()), None)
+
+    return wait_for(f"{kind} {fields} of {ident}", find, 30, 0.3)
+
+
+def assert_refused(text, send, *arguments, **options):
+    try:
+        send(*arguments, **options)
+    except smtplib.SMTPResponseException as error:
+        assert error.smtp_code == 550 and text.encode() in error.smtp_error, error
+    else:
+        raise AssertionError(f"accepted; expected {text}")
+
+
+def submit(site, user, recipients, text, node=1):
+    with contextlib.closing(site.smtp(node, "submission")) as client:
+        client.starttls()
+        client.login(site.user(user), PASSWORD)
+        text = text.replace(b"sender@outside.test", site.user(user).encode(), 1)
+        refused = client.sendmail(site.user(user), recipients, text, ["BODY=8BITMIME"])
+        assert not refused, refused
+
+
+def codes(site, node):
+    return [check["code"] for check in site.status(node)["checks"]]
+
+
+@contextlib.contextmanager
+def policy(site, key, value, *scope):
+    site.everpost("filter", "set", key, value, *scope)
+    site.wait_equal()
+    try:
+        yield
+    finally:
+        site.everpost("filter", "unset", key, *scope)
+        site.wait_equal()
+
+
+def clean_mail_is_unchanged(site, _):
+    text = message("clean")
+    site.deliver(1, [1], text)
+    check_stored(stored(site, 1, "clean"), text)
+    assert float(event(site, "clean", "filtered", action="accept")["score"]) < 5
+
+
+def gtube_goes_to_junk(site, _):
+    for service in ("smtp", "lmtp"):
+        site.deliver(1, [1], spam(service), service)
+        assert b"\r\nX-Spam-Flag: YES\r\n" in stored(site, 1, service, "Junk")
+    assert "GTUBE" in event(site, "smtp", "filtered", action="junk", cause="spam", direction="inbound")["rules"]
+    text = site.everpost("trace", "--message-id", "smtp@outside.test")
+    assert text.startswith("Message from") and "junk (spam); score 1000.0" in text, text
+    with urllib.request.urlopen("http://{}:{}/metrics".format(*site.address(1, "metrics"))) as page:
+        assert b'everpost_filter_decisions_total{direction="inbound",action="junk",cause="spam"}' in page.read()
+
+
+def each_recipient_has_its_own_policy(site, _):
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(policy(site, "refuse", 100, "--domain", DOMAIN))
+        assert_refused("as spam", site.deliver, 2, [1, 2], spam("refused"))
+        event(site, "refused", "filtered", action="refuse")
+        for user, key in ((2, "hold"), (3, "discard")):
+            stack.enter_context(policy(site, "refuse", "never", "--account", site.user(user)))
+            stack.enter_context(policy(site, key, 100, "--account", site.user(user)))
+        shown = json.loads(site.everpost("--json", "filter", "show", "--account", site.user(2)))["values"]
+        assert {"key": "hold", "values": ["100"], "source": "account"} in shown, shown
+        site.deliver(2, [1, 2, 3], spam("mixed"))
+    assert [places(site, user, "mixed") for user in (1, 2, 3)] == [["Junk"], [], []]
+    event(site, "mixed", "discarded", account=site.user(3))
+    (held,) = site.queue(site.user(2))
+    assert held["state"] == "held", held
+    site.everpost("queue", "release", held["id"])
+    wait_for("the released message", lambda: places(site, 2, "mixed") == ["INBOX"], 30, 0.3)
+
+
+def bad_values_are_refused(site, _):
+    for words, expected in ((["junk", "high"], 2), (["colour", "5"], 2), (["junk", "5", "--domain", "no.test"], 67)):
+        code, _, error = site.everpost("filter", "set", *words, check=False)
+        assert code == expected, (words, code, error)
+
+
+def executables_are_refused(site, _):
+    assert_refused("setup.exe", site.deliver, 1, [1], executable("exe"))
+    assert_refused("setup.exe", submit, site, 1, [FAR], executable("exe"))
+    with policy(site, "attachments", "none", "--account", site.user(1)):
+        site.deliver(1, [1], executable("exe"))
+    assert places(site, 1, "exe") == ["INBOX"]
+
+
+def forwarded_spam_is_tagged(site, sink):
+    site.everpost("account", "forward", site.user(4), "--to", FAR)
+    site.wait_equal()
+    site.deliver(1, [4], spam("forwarded"))
+    wait_for("the message", lambda: any(b"X-Spam-Flag: YES" in text for _, text in sink.transactions()), 60, 0.3)
+
+
+def a_spamming_account_is_stopped(site, _):
+    site.everpost("alias", "set", f"techadmin@{DOMAIN}", site.user(1))
+    site.wait_equal()
+    for number in range(10):
+        assert_refused("as spam", submit, site, 2, [FAR], spam(f"out-{number}"))
+    for node in (1, 2, 3):
+        wait_for("the health check", lambda node=node: "ACCOUNT_STOPPED" in codes(site, node), 30, 0.3)
+        assert_refused("was stopped", submit, site, 2, [FAR], message("stopped"), node)
+
+    def reports():
+        with site.imap(1, 1, select="INBOX") as client:
+            return ok(client.search(None, "SUBJECT", '"was stopped"'))[0].split()
+
+    assert len(wait_for("the report", reports, 30, 0.3)) == 1
+    # The node that stopped it gives way to the directory's record.
+    wait_for("the record", lambda: site.user(2) in site.everpost("filter", "show"), 30, 0.3)
+    site.everpost("filter", "resume", site.user(2))
+    site.wait_equal()
+    submit(site, 2, [FAR], message("resumed"))
+    assert "ACCOUNT_STOPPED" not in codes(site, 1)
+
+
+def a_newsletter_has_no_rate_limit(site, _):
+    with policy(site, "newsletter", "on", "--account", site.user(3)):
+        submit(site, 3, [f"reader{number}@far.test" for number in range(90)], message("news"))
+
+
+def survivor_mode(site, _):
+    with policy(site, "stop-after", 2), policy(site, "hold", 100, "--account", site.user(2)):
+        site.kill(2, 3)
+        try:
+            site.deliver(1, [1], message("alone"))
+            site.deliver(1, [1, 2], spam("alone-spam"))
+            wait_for("Junk", lambda: places(site, 1, "alone-spam") == ["Junk"], 60, 0.5)
+            for number in range(2):
+                assert_refused("as spam", submit, site, 3, [site.user(1)], spam(f"alone-{number}"))
+            assert_refused("was stopped", submit, site, 3, [site.user(1)], message("stopped"))
+        finally:
+            for node in (2, 3):
+                site.restart(node)
+        wait_for("the stop on node 2", lambda: "ACCOUNT_STOPPED" in codes(site, 2), 90, 0.5)
+        wait_for("the merge", lambda: places(site, 1, "alone-spam", 2) == ["Junk"], 90, 0.5)
+        wait_for("the held message", lambda: [it["state"] for it in site.queue(site.user(2))] == ["held"], 90, 0.5)
+
+
+def a_cut_off_site(site):
+    """Users with odd numbers live at the first site."""
+    away = site.node(1)["pid"]
+    os.kill(away, signal.SIGSTOP)
+    try:
+        site.deliver(2, [1, 2], spam("cut"))
+        assert places(site, 2, "cut", 2) == ["Junk"]
+    finally:
+        os.kill(away, signal.SIGCONT)
+    wait_for("Junk at the other site", lambda: places(site, 1, "cut") == ["Junk"], 180, 0.5)
+
+
+def start_outside(site, stack):
+    stack.enter_context(NameServer(site, ["far MX 10 mx.far", f"mx.far A {SINK}"]))
+    return stack.enter_context(Sink(site, SINK))
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    with contextlib.ExitStack() as stack:
+        site = stack.enter_context(run.site(OutsideSite))
+        only, run.args.only = run.args.only, None
+        sink = site and run.case("the outside starts", start_outside, site, stack)
+        run.args.only = only
+        if sink:
+            for case in (
+                clean_mail_is_unchanged,
+                gtube_goes_to_junk,
+                each_recipient_has_its_own_policy,
+                bad_values_are_refused,
+                executables_are_refused,
+                forwarded_spam_is_tagged,
+                a_spamming_account_is_stopped,
+                a_newsletter_has_no_rate_limit,
+                survivor_mode,
+            ):
+                run.case(case.__name__.replace("_", " "), case, site, sink)
+    with run.site(OutsideSite, nodes=1, sites=2) as site:
+        if site:
+            run.case("a cut-off site", a_cut_off_site, site)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()

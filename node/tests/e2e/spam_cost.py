@@ -1,0 +1,56 @@
+"""What the built-in filter costs: the delivery rate with it, as a share of the rate without, within one run.
+
+smtp-source sends a message of words and links, with filter.builtin on and off in turn. The goal is a ratio of at least
+0.75; the program only reports it. Use an optimised binary.
+"""
+
+import json
+import random
+
+from authentication_cost import USERS, compare, pour
+from outside import OutsideSite
+from testsite import Run, message, wait_for
+
+
+def prose(size):
+    source, text = random.Random(0), message("cost", 0)
+    words = ["".join(source.choices("etaoinshrdlucmfw", k=source.randint(2, 9))) for _ in range(2000)]
+    while len(text) < size:
+        link = f" https://www.outside.test/{source.choice(words)}" if source.random() < 0.1 else ""
+        text += f"{' '.join(source.choices(words, k=10))}{link}\r\n".encode()
+    return text
+
+
+def filtering(site, args):
+    text, turns = prose(args.size), iter(range(2 * args.rounds))
+
+    def work(is_on):
+        sender = f"turn{next(turns)}@outside.test"
+
+        def check():
+            def traced():
+                return json.loads(site.everpost("--json", "trace", "--from", sender, "--limit", 1))["messages"]
+
+            events = wait_for("the trace", traced, 30, 0.3)[0]["events"]
+            actions = {event["action"] for event in events if event["event"] == "filtered"}
+            assert actions == ({"accept"} if is_on else set()), actions
+
+        pour(site, args, text, sender, site.user)
+        return check
+
+    compare(site, args, "filtering", (("set", "filter.builtin", "off"), ("set", "filter.builtin", "on")), work)
+
+
+def main():
+    run = Run(__doc__)
+    for name, default in (("messages", 3000), ("size", 4000), ("sessions", 48), ("rounds", 3)):
+        run.parser.add_argument(f"--{name}", type=int, default=default)
+    args = run.parse()
+    with run.site(OutsideSite, users=USERS) as site:
+        if site:
+            run.case("filtering", filtering, site, args)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
