@@ -12,6 +12,7 @@ mod certificates;
 mod dkim;
 mod dns;
 mod error;
+mod filter;
 mod handlers;
 mod hold;
 mod mirrors;

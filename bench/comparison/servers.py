@@ -54,6 +54,9 @@ class Everpost(Server):
         options = ["--users", users, "--domain", DOMAIN, "--password", PASSWORD, "--base-port", base_port]
         run(*self.command, "quickstart", *options, "--nodes", nodes, "--detach")
         run(*self.command, "setting", "set", "submission.recipients_per_5min", 1_000_000_000)
+        # The peers run no filter. Versions before 0.5 have none either, and do not know the setting.
+        if "filter.enforce" in run(*self.command, "setting", "list"):
+            run(*self.command, "setting", "set", "filter.builtin", "off")
         services = ("imap", "pop3", "lmtp", "smtp", "submission")
         addresses = {service: self.of_nodes(service) for service in services}
         super().__init__(label, run(binary, "--version").strip(), addresses, list(map(int, self.of_nodes("pid"))))

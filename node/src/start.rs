@@ -1,6 +1,7 @@
 //! Starts a node's components in order, and stops them in reverse.
 
 mod acme;
+mod filter;
 mod hold;
 mod reporting;
 mod scanners;
@@ -12,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use cluster::environment::Environment;
 use cluster::{Cluster, ShutdownGuard, StartError, leads, maintenance};
 use config::{Config, Role};
-use core_types::GroupId;
+use core_types::{BlockingPool, GroupId};
 use egress::Egress;
 use mailstore::MailStore;
 use management::Backend;
@@ -31,7 +32,8 @@ pub struct Node {
     backend: Arc<Backend>,
     pub(crate) certificate: Arc<Certificate>,
     floating: Arc<vip::Trouble>,
-    screening: filter::screening::Screening,
+    screening: ::filter::screening::Screening,
+    pool: Arc<dyn BlockingPool>,
     guard: ShutdownGuard,
     listeners: JoinSet<()>,
     /// The queue's worker and the tunnels, which end by themselves.
@@ -201,6 +203,7 @@ impl Node {
             reports: reporting::open(&cluster, &egress, Arc::clone(&pool)),
             hold: OnceLock::new(),
             scanners: scanners::open(&cluster),
+            stops: ::filter::Stops::new(cluster.store.clone()),
             egress,
             queue_counters: Arc::default(),
             keyring,
@@ -216,6 +219,7 @@ impl Node {
             certificate,
             floating,
             screening,
+            pool,
             guard,
             listeners: JoinSet::new(),
             queue: JoinSet::new(),
@@ -258,7 +262,19 @@ impl Node {
             self.certificate.serve(&tls);
             acme::start(cluster, Some(&tls), &self.certificate, &mut self.tasks).await?;
             let checks = crate::authentication::checks(cluster, Arc::clone(&self.backend.egress.counters))?;
-            let limiters = listen::bind_all(cluster, &tls, checks, &mut self.listeners).await?;
+            let parts = ::filter::Parts {
+                screening: ::filter::screening::Screening {},
+                classifier: ::filter::training::Classifier {},
+                scanners: scanners::Scanners {},
+            };
+            let filter = filter::start(
+                cluster,
+                Arc::clone(&self.pool),
+                parts,
+                &self.backend.stops,
+                &mut self.tasks,
+            );
+            let limiters = listen::bind_all(cluster, &tls, checks, filter, &mut self.listeners).await?;
             self.backend.listeners.get_or_init(|| limiters);
             if let Some(files) = cluster.config.tls.clone() {
                 let worker = cluster.workers.register("certificate");

@@ -70,6 +70,13 @@ endpoints! {
     /// Make pending keys, or activate them if DNS shows them (`dkim rotate`).
     ROTATE_DKIM_KEYS = Post "/v1/domains/{domain}/dkim/rotate", str, () => Vec<dkim::DkimKey>;
 
+    /// Show the filter's policy for the cluster, a domain or an account (`filter show`).
+    SHOW_FILTER = Post "/v1/filter/show", (), filter::FilterScope => filter::FilterPolicy;
+    /// Set or remove a value of the filter's policy (`filter set`, `filter unset`).
+    CHANGE_FILTER = Put "/v1/filter", (), filter::FilterChange => filter::FilterValue;
+    /// Let an account that was stopped for spam send again (`filter resume`).
+    RESUME_ACCOUNT = Post "/v1/accounts/{address}/resume", str, () => ();
+
     /// List the accounts (`account list`).
     ACCOUNTS = Get "/v1/accounts", (), () => Vec<Account>;
     /// Add an account (`account add`).

@@ -60,6 +60,10 @@ macro_rules! health_codes {
 }
 
 health_codes! {
+    /// An account sent spam and may not send mail. See [Stopped accounts](../guides/spam.md#stopped-accounts).
+    AccountStopped = "ACCOUNT_STOPPED", Warning,
+        "Its password may be stolen. Change it (`everpost account passwd`), then run `everpost filter resume ADDRESS`.";
+
     /// An account move cannot proceed. The account stays usable.
     AccountMoveWaits = "ACCOUNT_MOVE_WAITS", Warning,
         "It stays usable; the move resumes automatically. To cancel: `everpost account move ADDRESS --stop`.";

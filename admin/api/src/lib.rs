@@ -9,6 +9,7 @@ pub mod dkim;
 pub mod dns;
 mod endpoint;
 pub mod endpoints;
+pub mod filter;
 mod groups;
 mod health;
 pub mod hold;

@@ -16,6 +16,8 @@ pub const ALL: &[Definition] = &[
     DKIM_ROTATE_AFTER,
     DKIM_SIGN,
     DMARC_ENFORCE,
+    crate::filter::FILTER_BUILTIN,
+    crate::filter::FILTER_ENFORCE,
     SRS,
     crate::certificates::ACME_CHALLENGE,
     crate::certificates::ACME_CONTACT,

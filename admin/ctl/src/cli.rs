@@ -152,6 +152,9 @@ pub enum Command {
     /// Use external spam and virus scanners: clamd, rspamd, spamd, milters and Amavis.
     #[command(subcommand)]
     Scanner(Scanner),
+    /// Show and change what happens to spam and viruses.
+    #[command(subcommand)]
+    Filter(crate::commands::filter::Filter),
     /// Get and renew TLS certificates automatically, by ACME.
     #[command(subcommand)]
     Cert(Cert),

@@ -8,6 +8,7 @@ mod certificates;
 mod dkim;
 mod dns;
 mod drills;
+pub(crate) mod filter;
 mod hold;
 mod islands;
 mod matrix;
@@ -226,6 +227,7 @@ impl Session {
             Command::Domain(command) => self.domain(command).await,
             Command::Dkim(command) => self.dkim(command).await,
             Command::Scanner(command) => self.scanner(command).await,
+            Command::Filter(command) => self.filter(command).await,
             Command::Account(command) => self.account(command).await,
             Command::Cert(command) => self.cert(command).await,
             Command::Ban(command) => self.ban(command).await,

@@ -42,6 +42,8 @@ pub struct Backend {
     pub hold: OnceLock<(filter::hold::Holds, Arc<filter::daily_report::DailyReport>)>,
     /// The external scanners.
     pub scanners: scanners::Manager,
+    /// The accounts that are stopped for sending spam.
+    pub stops: filter::Stops,
     /// This node's message trace.
     pub trace: Arc<trace::Store>,
     /// The service and the connection counts of each listener for clients, once they are bound.
@@ -128,6 +130,7 @@ impl admin::Node for Backend {
         checks.extend(egress::checks(&self.egress).await);
         checks.extend(self.zones.checks());
         checks.extend(self.scanners.scanners().checks());
+        checks.extend(self.stops.checks().await);
         checks.extend((self.host_checks)(now));
         Ok(Status {
             health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),

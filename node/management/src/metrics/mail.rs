@@ -72,10 +72,31 @@ pub(super) const MAIL: &[Metric] = &[
         name: "everpost_recipients_total",
         kind: Counter,
         labels: &["result"],
-        help: "Recipients that were delivered, relayed, deferred, bounced, expired or dropped",
+        help: "Recipients that were delivered, relayed, deferred, bounced, expired, dropped or discarded",
         read: |node, out| {
             let mut recipients = node.mail.metrics().counts().recipients.into_iter();
             recipients.try_for_each(|(result, count)| out.integer(&[&result], count))
+        },
+    },
+    Metric {
+        name: "everpost_filter_decisions_total",
+        kind: Counter,
+        labels: &["direction", "action", "cause"],
+        help: "Decisions of the spam and virus filter, per recipient",
+        read: |node, out| {
+            let mut counts = node.mail.metrics().counts().filtered.into_iter();
+            counts
+                .try_for_each(|([direction, action, cause], count)| out.integer(&[&direction, &action, &cause], count))
+        },
+    },
+    Metric {
+        name: "everpost_filter_refusals_total",
+        kind: Counter,
+        labels: &["stage"],
+        help: "Recipients that the filter refused or deferred before a decision, such as by greylisting",
+        read: |node, out| {
+            let mut counts = node.mail.metrics().counts().filter_refusals.into_iter();
+            counts.try_for_each(|(stage, count)| out.integer(&[&stage], count))
         },
     },
     Metric {
