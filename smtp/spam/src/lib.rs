@@ -1,8 +1,29 @@
 //! Content rules and the statistical spam classifier. No I/O and no clock.
+//!
+//! Every input is accepted, in time and memory linear in [`ANALYSIS_BYTES_MAX`]. The rules are conservative: no single
+//! one but GTUBE reaches [`SPAM_SCORE`], and mail that is merely sloppy stays far below it.
+//!
+//! Not here: authentication results, DNS lists, what a score leads to, and where models are stored.
+
+mod content;
+mod features;
+mod html;
+mod links;
+mod message;
+mod model;
+mod phrases;
+mod rules;
+mod script;
+mod sketch;
 
 use std::borrow::Cow;
 
 use core_types::UnixMillis;
+
+pub use crate::features::Features;
+pub use crate::model::{Class, Model, classify};
+
+use crate::message::Message;
 
 /// How much of a message's start is analysed.
 pub const ANALYSIS_BYTES_MAX: usize = 256 * 1024;
@@ -18,71 +39,56 @@ pub struct Rule {
     pub score: f32,
 }
 
-/// What the classifier sees of a message.
-#[derive(Clone, Debug, Default)]
-pub struct Features(pub Vec<u32>);
+impl Rule {
+    fn new(name: &'static str, score: f32) -> Self {
+        Self {
+            name: Cow::Borrowed(name),
+            score,
+        }
+    }
+}
+
+/// The rules of a table of names, scores and whether each matched.
+fn matching<const N: usize>(table: [(&'static str, f32, bool); N]) -> impl Iterator<Item = Rule> {
+    let matched = table.into_iter().filter(|(_, _, matches)| *matches);
+    matched.map(|(name, score, _)| Rule::new(name, score))
+}
 
 /// What a message's content shows.
 #[derive(Clone, Debug, Default)]
 pub struct Analysis {
-    /// The header, structure and link rules that matched.
+    /// The header, structure, link and wording rules that matched.
     pub rules: Vec<Rule>,
     /// The classifier's input.
     pub features: Features,
     /// The hosts of its links: distinct, lowercase A-labels or addresses, bounded.
     pub link_hosts: Vec<String>,
-    /// The address in From.
+    /// The address in From, in lower case.
     pub author: Option<String>,
-    /// Whether it contains the GTUBE test string.
+    /// Whether it contains the GTUBE test string. The rule `GTUBE` then outweighs all others.
     pub is_gtube: bool,
 }
 
 /// Analyses the start of a message as it is stored.
 #[must_use]
-pub fn analyze(_message: &[u8], _received: UnixMillis) -> Analysis {
-    Analysis::default()
-}
-
-/// A training label.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Class {
-    /// Legitimate mail.
-    Ham,
-    /// Spam.
-    Spam,
-}
-
-/// What an account or the whole cluster has learned.
-#[derive(Clone, Debug, Default)]
-pub struct Model {}
-
-impl Model {
-    /// Learns one message. Learning it again with the other class corrects the first.
-    pub fn learn(&mut self, _features: &Features, _class: Class) {}
-    /// How many messages of a class it has learned.
-    #[must_use]
-    pub fn learned(&self, _class: Class) -> u32 {
-        0
+pub fn analyze(message: &[u8], received: UnixMillis) -> Analysis {
+    let message = Message::parse(message.get(..ANALYSIS_BYTES_MAX).unwrap_or(message));
+    let words = features::body_words(&message.content);
+    let mut rules: Vec<Rule> = rules::header(&message, received)
+        .chain(rules::structure(&message))
+        .chain(links::rules(&message))
+        .chain(phrases::rules(&words))
+        .collect();
+    let features = Features::of(&message, &words, &rules);
+    let is_gtube = message.is_gtube();
+    if is_gtube {
+        rules.push(Rule::new("GTUBE", 1000.0));
     }
-    /// The stored form, which carries a version.
-    #[must_use]
-    pub fn to_bytes(&self) -> Vec<u8> {
-        Vec::new()
+    Analysis {
+        rules,
+        features,
+        link_hosts: links::hosts(&message.content.links),
+        author: message.author.map(|author| author.address),
+        is_gtube,
     }
-    /// `None` for a corrupt model or an unknown version.
-    #[must_use]
-    pub fn from_bytes(_bytes: &[u8]) -> Option<Self> {
-        None
-    }
-    /// Its size in memory.
-    #[must_use]
-    pub fn memory_bytes(&self) -> usize {
-        0
-    }
-}
-
-/// The classifier's contribution to the score; `None` if neither model has learned enough.
-#[must_use]
-pub fn classify(_account: Option<&Model>, _shared: Option<&Model>, _features: &Features) -> Option<Rule> {
-    None
 }

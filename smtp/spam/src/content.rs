@@ -1,0 +1,64 @@
+//! The text and the links of a message's parts.
+
+use mime::{Encoding, Kind, Part, Structure};
+
+use crate::html::Html;
+use crate::links::{self, Link};
+
+#[derive(Default)]
+pub(crate) struct Content {
+    /// The text parts that are not HTML, joined.
+    pub(crate) plain: String,
+    pub(crate) html: Html,
+    pub(crate) has_html: bool,
+    /// Whether a part in base64 holds nothing but ASCII.
+    pub(crate) has_needless_base64: bool,
+    pub(crate) links: Vec<Link>,
+}
+
+impl Content {
+    pub(crate) fn read(raw: &[u8], structure: &Structure) -> Self {
+        let mut content = Self::default();
+        for part in structure.parts.iter().filter(|part| part.kind == Kind::Leaf) {
+            let is_page = |name: String| {
+                [".htm", ".html"]
+                    .iter()
+                    .any(|it| name.to_ascii_lowercase().ends_with(it))
+            };
+            let is_html = part.content_type.is("text", "html") || file_name(part).is_some_and(is_page);
+            if !is_html && !part.is_text() {
+                continue;
+            }
+            let offset = |at: u64| usize::try_from(at).unwrap_or(usize::MAX);
+            let body = raw.get(offset(part.body_start)..offset(part.end)).unwrap_or_default();
+            // Mail clients show a body in an unknown encoding as it stands.
+            let encoding = match &part.encoding {
+                Encoding::Other(_) => &Encoding::Binary,
+                known => known,
+            };
+            let text = mime::decode_body(body, encoding, part.charset());
+            let is_attached = part.disposition.as_ref().is_some_and(|it| it.kind == "attachment");
+            content.has_needless_base64 |= *encoding == Encoding::Base64 && !is_attached && text.is_ascii();
+            if is_html {
+                content.has_html = true;
+                content.html.read(&text, &mut content.links);
+            } else {
+                content.plain.push_str(&text);
+                content.plain.push('\n');
+            }
+        }
+        links::find(&content.plain, &mut content.links);
+        links::find(&content.html.text, &mut content.links);
+        content
+    }
+
+    /// The text that a mail client shows.
+    pub(crate) fn shown(&self) -> &str {
+        if self.has_html { &self.html.text } else { &self.plain }
+    }
+}
+
+pub(crate) fn file_name(part: &Part) -> Option<String> {
+    let name = part.disposition.as_ref().and_then(|it| it.parameter_text("filename"));
+    name.or_else(|| part.content_type.parameter_text("name"))
+}

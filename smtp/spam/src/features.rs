@@ -1,0 +1,236 @@
+//! Turns a message into the classifier's input: a set of hashed words, word pairs and header values.
+//!
+//! Stored models hold these hashes, so neither the hash function nor the way that a feature is spelt may ever change.
+//! Only the listed header fields count. Trace fields and the verdicts of filters, ours or others', are not among them:
+//! a message has the same features before and after delivery, and a model cannot learn its own labels.
+
+use mime::Kind;
+
+use crate::Rule;
+use crate::content::{Content, file_name};
+use crate::links::site;
+use crate::message::{Message, decode};
+
+/// How many bits a feature has.
+pub(crate) const FEATURE_BITS: u32 = 24;
+/// How many words of the body count.
+const BODY_WORDS_MAX: usize = 1000;
+/// How many pairs of words count. More make models larger and no better.
+const PAIRS_MAX: usize = 300;
+/// How many words of a header field, a file name or a link's path count.
+const FIELD_WORDS_MAX: usize = 24;
+/// How many links, and how many parts, count.
+const ITEMS_MAX: usize = 30;
+/// A longer word is encoded data or noise, and counts only as being long.
+const WORD_CHARS_MAX: usize = 24;
+
+/// Fields whose words count. Those that a mailing list adds are left out: spam sent through it would pass for ham.
+const WORD_FIELDS: [&str; 4] = ["from", "x-mailer", "user-agent", "x-priority"];
+/// Fields whose presence counts.
+const FLAG_FIELDS: [&str; 4] = ["in-reply-to", "references", "mime-version", "auto-submitted"];
+
+/// What the classifier sees of a message.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Features {
+    /// Sorted and distinct.
+    pub(crate) hashes: Vec<u32>,
+    /// The hash of the address in From; 0 if there is none.
+    pub(crate) author: u32,
+}
+
+impl Features {
+    pub(crate) fn of(message: &Message<'_>, body: &[Hash], rules: &[Rule]) -> Self {
+        let mut out = Collector(Vec::with_capacity(1024));
+        out.header(message);
+        out.parts(message);
+        out.text("body", body);
+        for link in message.content.links.iter().take(ITEMS_MAX) {
+            out.value("host", &link.host);
+            out.value("site", site(&link.host));
+            out.value("top", link.host.rsplit('.').next().unwrap_or_default());
+            out.words("path", &link.path);
+        }
+        for rule in rules {
+            out.value("rule", &rule.name);
+        }
+        let mut hashes = out.0;
+        hashes.sort_unstable();
+        hashes.dedup();
+        let author = message.author.as_ref();
+        Self {
+            hashes,
+            author: author.map_or(0, |author| Hash::of(&author.address).mixed()),
+        }
+    }
+}
+
+/// The first words of the body. What the reader sees comes first, so that padding elsewhere cannot displace it.
+pub(crate) fn body_words(content: &Content) -> Vec<Hash> {
+    let texts = [&content.html.text, &content.plain, &content.html.hidden];
+    texts
+        .into_iter()
+        .flat_map(|text| words(text))
+        .take(BODY_WORDS_MAX)
+        .collect()
+}
+
+/// 64-bit FNV-1a, over code points instead of bytes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Hash(u64);
+
+impl Hash {
+    const EMPTY: Self = Self(0xcbf2_9ce4_8422_2325);
+
+    pub(crate) fn of(text: &str) -> Self {
+        text.chars().fold(Self::EMPTY, Self::push)
+    }
+
+    fn push(self, char: char) -> Self {
+        Self((self.0 ^ u64::from(char)).wrapping_mul(0x0100_0000_01b3))
+    }
+
+    fn and(self, next: Self) -> Self {
+        Self((self.0.rotate_left(23) ^ next.0).wrapping_mul(0x9e37_79b9_7f4a_7c15))
+    }
+
+    fn mixed(self) -> u32 {
+        ((self.0 ^ (self.0 >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32) as u32
+    }
+
+    fn feature(self) -> u32 {
+        self.mixed() >> (32 - FEATURE_BITS)
+    }
+}
+
+struct Collector(Vec<u32>);
+
+impl Collector {
+    fn value(&mut self, place: &str, value: &str) {
+        self.0.push(Hash::of(place).and(Hash::of(value)).feature());
+    }
+
+    fn words(&mut self, place: &str, text: &str) {
+        let place = Hash::of(place);
+        self.0
+            .extend(words(text).take(FIELD_WORDS_MAX).map(|word| place.and(word).feature()));
+    }
+
+    /// Adds words, and pairs of neighbours.
+    fn text(&mut self, place: &str, words: &[Hash]) {
+        let place = Hash::of(place);
+        self.0.extend(words.iter().map(|word| place.and(*word).feature()));
+        let pairs = words.iter().zip(words.iter().skip(1)).take(PAIRS_MAX);
+        self.0
+            .extend(pairs.map(|(first, second)| place.and(*first).and(*second).feature()));
+    }
+
+    fn header(&mut self, message: &Message<'_>) {
+        self.text(
+            "subject",
+            &words(&message.subject).take(FIELD_WORDS_MAX).collect::<Vec<_>>(),
+        );
+        for name in WORD_FIELDS {
+            if let Some(field) = message.fields.iter().find(|field| field.is(name)) {
+                self.words(name, &decode(field.value, message.structure.text_charset()));
+            }
+        }
+        for name in FLAG_FIELDS.into_iter().filter(|name| message.has(name)) {
+            self.value("field", name);
+        }
+        if let Some(author) = &message.author {
+            self.value("author", &author.address);
+            self.value("author site", site(author.domain()));
+        }
+        for (name, value) in [
+            ("date", &message.envelope.date),
+            ("message-id", &message.envelope.message_id),
+        ] {
+            let value = decode(value.as_deref().unwrap_or_default(), None);
+            let (start, end) = value.rsplit_once(['@', ' ']).unwrap_or((&value, ""));
+            self.value(name, &shape(start));
+            self.value(name, end);
+        }
+    }
+
+    fn parts(&mut self, message: &Message<'_>) {
+        for part in message.structure.parts.iter().take(ITEMS_MAX) {
+            let kind = &part.content_type;
+            self.value(&kind.main, &kind.sub);
+            if part.kind == Kind::Leaf {
+                self.value(&kind.sub, part.encoding.name());
+            }
+            if let Some(charset) = part.charset() {
+                self.value("charset", &decode(charset, None).to_ascii_lowercase());
+            }
+            if let Some(boundary) = kind.parameter("boundary") {
+                self.value("boundary", &shape(&decode(boundary, None)));
+            }
+            if let Some(file) = file_name(part) {
+                self.words("file", &file);
+            }
+        }
+    }
+}
+
+/// A generated value with each run of letters and digits as one `x`, which tells what program made it.
+fn shape(value: &str) -> String {
+    let class = |char: char| if char.is_ascii_alphanumeric() { 'x' } else { char };
+    let mut shape: Vec<char> = value.chars().map(class).collect();
+    shape.dedup();
+    shape.into_iter().collect()
+}
+
+/// The role of a character in splitting text into words.
+enum Role {
+    Letter,
+    /// A word of its own: a symbol, or a character of a script that is written without spaces.
+    Single,
+    /// Not shown, so it neither belongs to a word nor ends one.
+    Invisible,
+    Separator,
+}
+
+/// Goes by ranges, which unlike Unicode's properties are the same in every release.
+fn role(char: char) -> Role {
+    match char {
+        'a'..='z' | 'A'..='Z' | '0'..='9' => Role::Letter,
+        '$' | '!' | '%' | '£' | '¥' | '€' => Role::Single,
+        '\u{ad}' | '\u{34f}' | '\u{200b}'..='\u{200f}' | '\u{2060}'..='\u{2064}' | '\u{fe0f}' | '\u{feff}' => {
+            Role::Invisible
+        }
+        '\0'..='\u{bf}' | '\u{60c}' | '\u{61f}' | '\u{964}' | '\u{2000}'..='\u{25ff}' | '\u{3000}'..='\u{303f}' => {
+            Role::Separator
+        }
+        '\u{ff00}'..='\u{ff0f}' | '\u{ff1a}'..='\u{ff20}' | '\u{fffd}' => Role::Separator,
+        // Thai, Lao, Tibetan and Myanmar; Khmer; symbols, kana and Han; Hangul; half-width kana; emoji and rare Han.
+        '\u{e00}'..='\u{109f}' | '\u{1780}'..='\u{17ff}' | '\u{2600}'..='\u{9fff}' | '\u{ac00}'..='\u{faff}' => {
+            Role::Single
+        }
+        '\u{ff66}'..='\u{ff9f}' | '\u{1f000}'.. => Role::Single,
+        _ => Role::Letter,
+    }
+}
+
+/// The hashes of a text's words in lower case.
+fn words(text: &str) -> impl Iterator<Item = Hash> {
+    let mut chars = text.chars();
+    let mut single = None;
+    std::iter::from_fn(move || {
+        let (mut word, mut length) = (Hash::EMPTY, 0);
+        while single.is_none() {
+            let Some(char) = chars.next() else { break };
+            match role(char) {
+                Role::Letter if char.is_ascii() => (word, length) = (word.push(char.to_ascii_lowercase()), length + 1),
+                Role::Letter => (word, length) = (char.to_lowercase().fold(word, Hash::push), length + 1),
+                Role::Single => single = Some(Hash::EMPTY.push(char)),
+                Role::Separator if length > 0 => break,
+                Role::Separator | Role::Invisible => {}
+            }
+        }
+        match length {
+            0 => single.take(),
+            1..=WORD_CHARS_MAX => Some(word),
+            _ => Some(Hash::EMPTY),
+        }
+    })
+}

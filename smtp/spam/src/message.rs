@@ -1,0 +1,98 @@
+//! A message decoded for the rules and the classifier.
+
+use memchr::memmem;
+use mime::{Address, Envelope, Field, Scanner, Structure};
+
+use crate::content::Content;
+
+/// How many header fields are read.
+const FIELDS_MAX: usize = 500;
+/// How much of a field's value is read.
+const FIELD_BYTES_MAX: usize = 2048;
+/// The longest address that SMTP can carry (RFC 5321 4.5.3.1.3).
+const ADDRESS_BYTES_MAX: usize = 254;
+
+const GTUBE: &[u8] = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X";
+
+/// An address with its display name.
+pub(crate) struct Mailbox {
+    pub(crate) name: String,
+    /// In lower case.
+    pub(crate) address: String,
+}
+
+impl Mailbox {
+    fn first(list: &[Address], charset: Option<&[u8]>) -> Option<Self> {
+        list.iter().find_map(|address| match address {
+            Address::Mailbox {
+                name, mailbox, host, ..
+            } if !host.is_empty() && mailbox.len() + host.len() < ADDRESS_BYTES_MAX => Some(Self {
+                name: decode(name.as_deref().unwrap_or_default(), charset),
+                address: String::from_utf8_lossy(&[mailbox.as_slice(), host].join(&b'@')).to_lowercase(),
+            }),
+            _ => None,
+        })
+    }
+
+    pub(crate) fn domain(&self) -> &str {
+        self.address.rsplit('@').next().unwrap_or_default()
+    }
+}
+
+pub(crate) struct Message<'a> {
+    raw: &'a [u8],
+    pub(crate) fields: Vec<Field<'a>>,
+    pub(crate) structure: Structure,
+    pub(crate) envelope: Envelope,
+    pub(crate) subject: String,
+    pub(crate) author: Option<Mailbox>,
+    pub(crate) reply_to: Option<Mailbox>,
+    pub(crate) content: Content,
+}
+
+impl<'a> Message<'a> {
+    pub(crate) fn parse(raw: &'a [u8]) -> Self {
+        let mut scanner = Scanner::new();
+        scanner.feed(raw);
+        let mut structure = scanner.finish();
+        let envelope = structure.parts.first_mut().and_then(|root| root.envelope.take());
+        let envelope = *envelope.unwrap_or_default();
+        let charset = structure.text_charset();
+        Self {
+            raw,
+            fields: mime::fields(raw).take(FIELDS_MAX).collect(),
+            subject: decode(envelope.subject.as_deref().unwrap_or_default(), charset),
+            author: Mailbox::first(&envelope.from, charset),
+            reply_to: Mailbox::first(&envelope.reply_to, charset),
+            content: Content::read(raw, &structure),
+            envelope,
+            structure,
+        }
+    }
+
+    /// How many fields have this name.
+    pub(crate) fn count(&self, name: &str) -> usize {
+        self.fields.iter().filter(|field| field.is(name)).count()
+    }
+
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.count(name) > 0
+    }
+
+    /// Whether it declares itself a newsletter or came through a mailing list (RFC 2369, RFC 2919).
+    pub(crate) fn is_list_mail(&self) -> bool {
+        self.has("list-unsubscribe") || self.has("list-id")
+    }
+
+    pub(crate) fn is_gtube(&self) -> bool {
+        let finder = memmem::Finder::new(GTUBE);
+        let content = &self.content;
+        let texts = [&self.subject, &content.plain, &content.html.text, &content.html.hidden];
+        finder.find(self.raw).is_some() || texts.iter().any(|text| finder.find(text.as_bytes()).is_some())
+    }
+}
+
+/// The start of a field's value as text.
+pub(crate) fn decode(value: &[u8], charset: Option<&[u8]>) -> String {
+    mime::decode_header_text_in(value.get(..FIELD_BYTES_MAX).unwrap_or(value), charset)
+}

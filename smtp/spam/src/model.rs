@@ -1,0 +1,286 @@
+//! The classifier: naive Bayes in which a message counts the more, the worse the model judged it before.
+//!
+//! Unlike online logistic regression, it hardly depends on the order of training, which comes in long runs of one class
+//! when a user files mail or a folder is learned. All arithmetic is exact in IEEE 754, so every machine computes the
+//! same model.
+
+mod stored;
+
+use std::hint::select_unpredictable;
+
+use crate::sketch::Sketch;
+use crate::{Features, Rule};
+
+/// How many features a model keeps. With [`TOTAL_MAX`] it bounds the stored form to 512 KiB.
+const ENTRIES_MAX: usize = 80_000;
+/// How many of the last messages a model remembers one by one.
+const EXAMPLES_MAX: usize = 256;
+/// The weight of a message that was judged quite wrongly. One that was judged rightly has 1.
+const WEIGHT_MAX: u8 = 16;
+/// Beyond this weight the counts of a class are halved, so that old mail fades.
+const TOTAL_MAX: u16 = 16_383;
+/// The weight of the assumption that a feature says nothing.
+const PRIOR_WEIGHT: f32 = 1.6;
+/// The evidence at which a message counts as half known.
+const MARGIN: f32 = 4.0;
+/// How many messages of each class a model needs for an opinion.
+const LEARNED_MIN: u32 = 10;
+/// With this many messages of each class a model's opinion counts half.
+const LEARNED_HALF: f32 = 20.0;
+/// The score for one unit of evidence.
+const SCORE_PER_EVIDENCE: f32 = 1.8;
+/// The lowest score. It does not make up for a forged sender and a deceptive link.
+const SCORE_MIN: f32 = -3.0;
+/// The highest score.
+const SCORE_MAX: f32 = 7.5;
+
+/// A training label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Class {
+    /// Legitimate mail.
+    Ham,
+    /// Spam.
+    Spam,
+}
+
+/// A number for each class.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct PerClass<T> {
+    ham: T,
+    spam: T,
+}
+
+impl<T> PerClass<T> {
+    fn of(&mut self, class: Class) -> &mut T {
+        match class {
+            Class::Ham => &mut self.ham,
+            Class::Spam => &mut self.spam,
+        }
+    }
+}
+
+/// A feature, and the weight of the messages that had it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Entry {
+    feature: u32,
+    counts: PerClass<u16>,
+}
+
+impl Entry {
+    fn weight(&self) -> u16 {
+        self.counts.ham + self.counts.spam
+    }
+}
+
+/// A message that was learned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Example {
+    sketch: Sketch,
+    class: Class,
+    weight: u8,
+}
+
+/// What an account or the whole cluster has learned.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Model {
+    learned: PerClass<u32>,
+    /// The weight of all messages.
+    totals: PerClass<u16>,
+    /// Sorted by feature.
+    entries: Vec<Entry>,
+    /// Oldest first.
+    examples: Vec<Example>,
+}
+
+impl Model {
+    /// Learns one message. Learning it again with the other class corrects the first.
+    pub fn learn(&mut self, features: &Features, class: Class) {
+        let sketch = Sketch::of(features);
+        let contradicted = |example: &mut Example| example.sketch == sketch && example.class != class;
+        for wrong in self.examples.extract_if(.., contradicted).collect::<Vec<_>>() {
+            self.subtract(features, &wrong);
+        }
+        let evidence = self.evidence(features);
+        let doubt = 0.3 * (MARGIN - if class == Class::Spam { evidence } else { -evidence });
+        let error = 0.5 + 0.5 * doubt / (1.0 + doubt * doubt).sqrt();
+        let weight = 1 + (error * f32::from(WEIGHT_MAX - 1)).round() as u8;
+        if *self.totals.of(class) + u16::from(weight) > TOTAL_MAX {
+            self.halve(class);
+        }
+        self.prune(features.hashes.len());
+        self.add(features, class, weight.into());
+        *self.learned.of(class) = self.learned(class).saturating_add(1);
+        if self.examples.len() == EXAMPLES_MAX {
+            // A run of one class must not push out the few corrections of the other.
+            let spam_count = self.examples.iter().filter(|it| it.class == Class::Spam).count();
+            let larger = if 2 * spam_count > EXAMPLES_MAX {
+                Class::Spam
+            } else {
+                Class::Ham
+            };
+            let oldest = self.examples.iter().position(|it| it.class == larger);
+            self.examples.remove(oldest.unwrap_or_default());
+        }
+        self.examples.push(Example { sketch, class, weight });
+    }
+
+    /// How many messages of a class it has learned, including those that were corrected later.
+    #[must_use]
+    pub fn learned(&self, class: Class) -> u32 {
+        *{ self.learned }.of(class)
+    }
+
+    /// Its size in memory.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        size_of::<Self>()
+            + self.entries.capacity() * size_of::<Entry>()
+            + self.examples.capacity() * size_of::<Example>()
+    }
+
+    /// The positions of the features that it knows. The binary searches run in step, so that their loads overlap.
+    fn positions(&self, features: &Features) -> Vec<usize> {
+        let feature_at = |at: usize| self.entries.get(at).map_or(u32::MAX, |entry| entry.feature);
+        let mut positions = vec![0; features.hashes.len()];
+        let mut size = self.entries.len();
+        while size > 1 {
+            let half = size / 2;
+            for (at, feature) in positions.iter_mut().zip(&features.hashes) {
+                *at = select_unpredictable(feature_at(*at + half) <= *feature, *at + half, *at);
+            }
+            size -= half;
+        }
+        let mut wanted = features.hashes.iter();
+        positions.retain(|at| wanted.next() == Some(&feature_at(*at)));
+        positions
+    }
+
+    fn add(&mut self, features: &Features, class: Class, weight: u16) {
+        let mut merged = Vec::with_capacity(self.entries.len() + features.hashes.len());
+        let mut rest = self.entries.as_slice();
+        for &feature in &features.hashes {
+            let (before, behind) = rest.split_at(rest.partition_point(|entry| entry.feature < feature));
+            merged.extend_from_slice(before);
+            let mut counts;
+            (counts, rest) = match behind {
+                [known, behind @ ..] if known.feature == feature => (known.counts, behind),
+                _ => (PerClass::default(), behind),
+            };
+            *counts.of(class) = TOTAL_MAX.min(*counts.of(class) + weight);
+            merged.push(Entry { feature, counts });
+        }
+        merged.extend_from_slice(rest);
+        self.entries = merged;
+        *self.totals.of(class) += weight;
+    }
+
+    fn subtract(&mut self, features: &Features, example: &Example) {
+        let reduce = |count: &mut u16| *count = count.saturating_sub(example.weight.into());
+        reduce(self.totals.of(example.class));
+        for at in self.positions(features) {
+            if let Some(entry) = self.entries.get_mut(at) {
+                reduce(entry.counts.of(example.class));
+            }
+        }
+    }
+
+    fn halve(&mut self, class: Class) {
+        *self.totals.of(class) /= 2;
+        self.entries.retain_mut(|entry| {
+            *entry.counts.of(class) /= 2;
+            entry.weight() > 0
+        });
+        for example in self.examples.iter_mut().filter(|example| example.class == class) {
+            example.weight /= 2;
+        }
+    }
+
+    /// Makes room for new features by dropping the lightest eighth.
+    fn prune(&mut self, room: usize) {
+        if self.entries.len() + room > ENTRIES_MAX {
+            // Among equals, a different choice each time.
+            let salt = self
+                .learned
+                .ham
+                .wrapping_add(self.learned.spam)
+                .wrapping_mul(0x9e37_79b9);
+            let rank = |entry: &Entry| (entry.weight(), entry.feature ^ salt);
+            let mut ranks: Vec<_> = self.entries.iter().map(rank).collect();
+            let dropped = (ENTRIES_MAX / 8).max(room).min(ranks.len() - 1);
+            let least = *ranks.select_nth_unstable(dropped).1;
+            self.entries.retain(|entry| rank(entry) >= least);
+        }
+    }
+
+    /// The sum of the features' log odds, over the root of their number. Positive for spam.
+    fn evidence(&self, features: &Features) -> f32 {
+        let (ham_total, spam_total) = (f32::from(self.totals.ham.max(1)), f32::from(self.totals.spam.max(1)));
+        let known = self
+            .positions(features)
+            .into_iter()
+            .filter_map(|at| self.entries.get(at));
+        let log_odds = known.filter(|entry| entry.weight() > 0).map(|entry| {
+            let (ham, spam) = (
+                f32::from(entry.counts.ham) * spam_total,
+                f32::from(entry.counts.spam) * ham_total,
+            );
+            let (scale, prior) = (f32::from(entry.weight()) / (ham + spam), PRIOR_WEIGHT / 2.0);
+            ln(prior + spam * scale) - ln(prior + ham * scale)
+        });
+        log_odds.sum::<f32>() / (features.hashes.len() as f32 + 1.0).sqrt()
+    }
+
+    /// How far it is trusted, from 0 to 1, and its evidence.
+    fn opinion(&self, features: &Features) -> Option<(f32, f32)> {
+        let count = Some(self.learned.ham.min(self.learned.spam)).filter(|count| *count >= LEARNED_MIN)? as f32;
+        Some((count / (count + LEARNED_HALF), self.evidence(features)))
+    }
+
+    /// The class of the most similar remembered message; of equals, the newest.
+    fn recall(&self, features: &Features) -> Option<Class> {
+        let sketch = Sketch::of(features);
+        let alike = self
+            .examples
+            .iter()
+            .filter_map(|it| Some((it.sketch.likeness(&sketch)?, it.class)));
+        alike.max_by_key(|(likeness, _)| *likeness).map(|(_, class)| class)
+    }
+}
+
+/// The natural logarithm, within 0.006. That of the standard library differs between machines.
+fn ln(value: f32) -> f32 {
+    let exponent = (value.to_bits() >> 23) as f32 - 127.0;
+    let fraction = (value.to_bits() & 0x7f_ffff) as f32 / 8_388_608.0;
+    (exponent + fraction + 0.347 * fraction * (1.0 - fraction)) * std::f32::consts::LN_2
+}
+
+/// The classifier's contribution to the score; `None` if neither model has learned enough.
+///
+/// A message like one that the account has learned gets that one's class, from the first correction on. Otherwise the
+/// account's model counts as far as it is trusted, and the shared one for the rest.
+#[must_use]
+pub fn classify(account: Option<&Model>, shared: Option<&Model>, features: &Features) -> Option<Rule> {
+    match account.and_then(|model| model.recall(features)) {
+        Some(Class::Ham) => return Some(Rule::new("CLASSIFIER_LIKE_OWN_HAM", SCORE_MIN)),
+        Some(Class::Spam) => return Some(Rule::new("CLASSIFIER_LIKE_OWN_SPAM", SCORE_MAX)),
+        None => {}
+    }
+    let opinions = [shared, account]
+        .into_iter()
+        .filter_map(|model| model?.opinion(features));
+    let evidence = opinions.fold(None, |fallback, (trust, evidence)| {
+        Some(trust * evidence + (1.0 - trust) * fallback.unwrap_or(0.0))
+    })?;
+    let name = if evidence > 0.0 {
+        "CLASSIFIER_SPAM"
+    } else {
+        "CLASSIFIER_HAM"
+    };
+    Some(Rule::new(
+        name,
+        (evidence * SCORE_PER_EVIDENCE).clamp(SCORE_MIN, SCORE_MAX),
+    ))
+}
+
+#[cfg(test)]
+mod tests;

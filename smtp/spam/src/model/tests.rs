@@ -1,0 +1,98 @@
+//! The bounds and the arithmetic of models.
+
+use super::*;
+
+/// The features with these numbers, spread over all hashes.
+fn features(numbers: impl Iterator<Item = u32>) -> Features {
+    let mut hashes: Vec<u32> = numbers.map(|it| it.wrapping_mul(0x9e37_79b9) & 0xff_ffff).collect();
+    hashes.sort_unstable();
+    Features { hashes, author: 0 }
+}
+
+#[test]
+fn the_largest_model_is_within_its_bounds() {
+    let most = PerClass {
+        ham: TOTAL_MAX,
+        spam: TOTAL_MAX,
+    };
+    let entry = |number| Entry {
+        feature: number * 200,
+        counts: most,
+    };
+    let example = Example {
+        sketch: Sketch {
+            author: u32::MAX,
+            bins: [u16::MAX; _],
+        },
+        class: Class::Spam,
+        weight: WEIGHT_MAX,
+    };
+    let mut model = Model {
+        learned: PerClass {
+            ham: u32::MAX,
+            spam: u32::MAX,
+        },
+        totals: most,
+        entries: (0..ENTRIES_MAX as u32).map(entry).collect(),
+        examples: vec![example; EXAMPLES_MAX],
+    };
+    assert!(model.to_bytes().len() <= 512 * 1024);
+    model.learn(&features(0..3000), Class::Ham);
+    assert!(model.memory_bytes() <= 700 * 1024);
+    assert_eq!(Model::from_bytes(&model.to_bytes()), Some(model));
+}
+
+#[test]
+fn a_full_model_keeps_what_recurs_and_still_learns() {
+    let mut model = Model::default();
+    for number in 1..40 {
+        let (class, start) = [(Class::Ham, 0), (Class::Spam, 100)][number as usize % 2];
+        let noise = number * 3000..(number + 1) * 3000;
+        model.learn(&features((start..start + 50).chain(noise)), class);
+        assert!(model.entries.len() <= ENTRIES_MAX);
+    }
+    assert!(model.evidence(&features(0..50)) < -20.0);
+    assert!(model.evidence(&features(100..150)) > 20.0);
+    model.learn(&features(200..250), Class::Spam);
+    assert!(model.evidence(&features(200..250)) > 10.0);
+}
+
+#[test]
+fn old_mail_fades() {
+    let mut model = Model::default();
+    model.learn(&features(0..5), Class::Spam);
+    for _ in 0..6 {
+        model.totals.spam = TOTAL_MAX;
+        model.learn(&features(5..10), Class::Spam);
+    }
+    assert_eq!(model.evidence(&features(0..5)), 0.0);
+    assert!(model.evidence(&features(5..10)) > 0.0);
+}
+
+#[test]
+fn a_correction_undoes_the_mistake() {
+    let (mut corrected, mut direct) = (Model::default(), Model::default());
+    corrected.learn(&features(0..100), Class::Spam);
+    corrected.learn(&features(0..100), Class::Ham);
+    direct.learn(&features(0..100), Class::Ham);
+    direct.learned = corrected.learned;
+    assert_eq!(corrected, direct);
+}
+
+#[test]
+fn a_run_of_spam_does_not_displace_a_correction() {
+    let mut model = Model::default();
+    model.learn(&features(1000..1200), Class::Ham);
+    for number in 0..300 {
+        model.learn(&features(number..number + 1), Class::Spam);
+    }
+    assert_eq!(model.examples.len(), EXAMPLES_MAX);
+    assert_eq!(model.recall(&features(1000..1200)), Some(Class::Ham));
+}
+
+#[test]
+fn the_logarithm_is_close() {
+    for value in (1..5000).map(|step| step as f32 * 0.37) {
+        assert!((ln(value) - value.ln()).abs() < 0.006, "{value}");
+    }
+}
