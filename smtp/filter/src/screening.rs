@@ -38,7 +38,6 @@ pub use self::sharing::SERVICE;
 use self::soft_state::SoftState;
 
 /// The switch without which reputation defers nobody.
-const ENFORCE_SETTING: &str = "filter.enforce";
 
 /// The sending side of an inbound transaction.
 #[derive(Clone, Debug)]
@@ -269,7 +268,7 @@ impl Screening {
         let read = self.store.directory().query(|reader| {
             let settings = Settings {
                 greylists: reader.setting(GREYLIST.name)?.as_deref() == Some(ON),
-                enforces: reader.setting(ENFORCE_SETTING)?.as_deref() == Some(ON),
+                enforces: reader.setting(admin_api::filter::FILTER_ENFORCE.name)?.as_deref() == Some(ON),
                 dns_lists: reader.setting(DNS_LISTS.name)?.unwrap_or_default(),
                 uri_lists: reader.setting(URI_LISTS.name)?.unwrap_or_default(),
             };
