@@ -1,6 +1,8 @@
 //! The engines behind [`core_types::KvEngine`]. The one in memory belongs to the crate `state`.
 
+mod directory;
 mod layout;
+mod redb_engine;
 mod sled_engine;
 mod sled_files;
 #[cfg(test)]
@@ -9,8 +11,10 @@ mod verify;
 mod watch;
 mod write_back;
 
+pub use directory::{Quarantined, quarantine};
+pub use redb_engine::RedbEngine;
+pub use sled_engine::SledEngine;
 #[cfg(test)]
 pub(crate) use sled_engine::reopen;
-pub use sled_engine::{Quarantined, SledEngine, quarantine};
 pub(crate) use verify::verify;
 pub use write_back::{FlushPolicy, WriteBack};

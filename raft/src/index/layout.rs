@@ -1,4 +1,4 @@
-//! The packed layout: how rows are stored in sled. It is local to a node, and no digest or snapshot depends on it.
+//! The packed layout: how rows are stored in an engine. It is local to a node, and no digest or snapshot depends on it.
 //!
 //! sled's cost is per entry, in time, memory and disk. So the rows that one op changes by the thousand share an entry, a
 //! *bucket*, and the one large kind of row is compressed. All other rows are stored as they are.

@@ -1,4 +1,4 @@
-//! The index engine of production: sled 0.34.7, one database and one tree per node.
+//! The default index engine: sled 0.34.7, one database and one tree per node.
 //!
 //! Everything in it can be rebuilt from snapshots and logs. Its `flush` calls no fsync on Linux (it was measured: after a
 //! model of a power loss nothing that it had acknowledged was left), so a checkpoint is `flush` and then our own
@@ -24,8 +24,6 @@
 //! Not used: `flush_async` and its threads, merge operators, subscribers, compression.
 
 use std::fs;
-use std::io;
-use std::os::unix::fs::PermissionsExt as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -37,6 +35,7 @@ use core_types::limits::{
 use core_types::{Batch, KvEngine, KvError, KvRead};
 use tokio::time::Instant;
 
+use super::directory::{self, Quarantined, REDB_FILE, from_io, restrict};
 use super::layout::{Packed, Storage, Visit};
 use super::sled_files::{self, Layout, Left, Redo};
 use super::verify::verify;
@@ -69,15 +68,6 @@ struct Backlog {
     bytes: usize,
 }
 
-/// Where a corrupt index was quarantined.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Quarantined {
-    /// The directory that holds the damaged index now; nothing needs it any more.
-    pub directory: PathBuf,
-    /// What was wrong with it.
-    pub reason: String,
-}
-
 impl SledEngine {
     /// Opens or creates the index in a directory. `cache_bytes` is how much of it sled keeps in memory.
     ///
@@ -90,8 +80,7 @@ impl SledEngine {
 
     /// Opens, and tells whether the index was closed in order.
     fn open_told(directory: &Path, cache_bytes: u64) -> Result<(Self, bool), KvError> {
-        fs::create_dir_all(directory).map_err(from_io)?;
-        restrict(directory, 0o700);
+        directory::prepare(directory, &[REDB_FILE])?;
         let left = Left::read(directory).map_err(from_io)?;
         // sled answers some damage with a panic; it has not touched anything of ours then.
         let opened = catch_unwind(AssertUnwindSafe(|| {
@@ -204,35 +193,9 @@ impl SledEngine {
         cache_bytes: u64,
         boot_id: Option<&str>,
     ) -> Result<(Self, Option<Quarantined>), KvError> {
-        let reason = match Self::open_verified(directory, cache_bytes, boot_id) {
-            Ok(engine) => return Ok((engine, None)),
-            Err(KvError::Damaged(reason)) => reason,
-            Err(error) => return Err(error),
-        };
-        let aside = quarantine(directory, reason)?;
-        Ok((Self::open_verified(directory, cache_bytes, boot_id)?, Some(aside)))
+        directory::open_or_quarantine(directory, || Self::open_verified(directory, cache_bytes, boot_id))
     }
-}
 
-/// Renames a damaged index to `<directory>.damaged-<n>`, whether it is open or not.
-///
-/// # Errors
-/// [`KvError::Io`].
-pub fn quarantine(directory: &Path, reason: String) -> Result<Quarantined, KvError> {
-    let name = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let aside = (1_u32..)
-        .map(|count| directory.with_file_name(format!("{name}.damaged-{count}")))
-        .find(|path| !path.exists())
-        .ok_or_else(|| KvError::Io("no unused name to quarantine the corrupt index under".to_owned()))?;
-    fs::rename(directory, &aside).map_err(from_io)?;
-    tracing::error!(directory = %aside.display(), reason, "index quarantined");
-    Ok(Quarantined {
-        directory: aside,
-        reason,
-    })
-}
-
-impl SledEngine {
     /// Has a thread watch over this engine until it is dropped. `end` is called, with the reason, when a write has not ended for
     /// [`INDEX_WRITE_TIME_MAX`] and a little longer, and is to end the process: its runtime may have no thread left that works.
     ///
@@ -512,13 +475,6 @@ const ROW_BYTES: usize = 512;
 /// The same for a bucket, as a multiple of its size: its page holds up to 16 like it.
 const BUCKET_COST: usize = 4;
 
-/// The index holds password hashes and the key of the cluster's authority, and sled creates world-readable files.
-fn restrict(path: &Path, mode: u32) {
-    if let Err(error) = fs::set_permissions(path, fs::Permissions::from_mode(mode)) {
-        tracing::warn!(path = %path.display(), %error, "cannot make the index private; other users may be able to read it");
-    }
-}
-
 fn from_sled(error: sled::Error) -> KvError {
     match error {
         sled::Error::Io(error) => from_io(error),
@@ -526,15 +482,6 @@ fn from_sled(error: sled::Error) -> KvError {
             KvError::Damaged(error.to_string())
         }
         sled::Error::Unsupported(detail) => KvError::Damaged(detail),
-    }
-}
-
-fn from_io(error: io::Error) -> KvError {
-    match error.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => KvError::Full,
-        // Both come from what is stored, not from the system: sled reads a length or a record that cannot be.
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => KvError::Damaged(error.to_string()),
-        _ => KvError::Io(error.to_string()),
     }
 }
 
