@@ -1,4 +1,4 @@
-//! The real environment of a node: the operating system's sockets, the data directory and the sled index.
+//! The real environment of a node: the operating system's sockets, the data directory and the index.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -7,16 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{BlockingPool, KvError, limits};
+use core_types::{BlockingPool, KvEngine, KvError, limits};
 use ctl::Exit;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
-use raft::index::{FlushPolicy, SledEngine, WriteBack, quarantine};
+use raft::index::{FlushPolicy, Quarantined, RedbEngine, SledEngine, WriteBack, quarantine};
 use relay::{Dns, Outbound};
 use transport::{Resolver, Socket, SystemResolver};
 
 use cluster::StartError;
 use cluster::environment::{AnyListener, Environment, Network, Tuning};
-use config::Config;
+use config::{Config, IndexEngine};
 
 use crate::allocator::Releasing;
 
@@ -139,10 +139,8 @@ pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
     let pool = Arc::new(Releasing(TokioPool::new(tokio::runtime::Handle::current())));
     let directory = disk.root().join("index");
     let caches = config.cache_sizes();
-    let engine = open_index(&directory, caches.index, &*pool, index_timeout(&directory)).await?;
-    engine
-        .watch(end_process)
-        .map_err(|error| StartError::Storage("index", error.to_string()))?;
+    let timeout = index_timeout(&directory);
+    let engine = open_index(&directory, config.index_engine, caches.index, &*pool, timeout).await?;
     let policy = FlushPolicy {
         bytes: caches.index_flush,
         ..FlushPolicy::default()
@@ -180,17 +178,16 @@ async fn open_data_dir(data_dir: &Path) -> Result<RealDisk, LockError> {
 /// loop for ever. That it is only slow is possible, too, and costs the time to make the index anew.
 async fn open_index(
     directory: &Path,
+    engine: IndexEngine,
     cache_bytes: u64,
     pool: &dyn BlockingPool,
     timeout: Duration,
-) -> Result<Arc<SledEngine>, StartError> {
+) -> Result<Arc<dyn KvEngine>, StartError> {
     let failed = |error: KvError| StartError::Storage("index", error.to_string());
     let (sender, opened) = tokio::sync::oneshot::channel();
     let path = directory.to_owned();
     pool.execute(Box::new(move || {
-        let boot_id = std::fs::read_to_string(BOOT_ID).unwrap_or_default();
-        let boot_id = Some(boot_id.trim()).filter(|id| !id.is_empty());
-        let _ = sender.send(SledEngine::open_in_boot(&path, cache_bytes, boot_id));
+        let _ = sender.send(open_engine(&path, engine, cache_bytes));
     }));
     let Ok(opened) = tokio::time::timeout(timeout, opened).await else {
         let reason = format!("it was not opened within {} s", timeout.as_secs());
@@ -202,7 +199,28 @@ async fn open_index(
     if let Some(aside) = aside {
         tracing::error!(path = %aside.directory.display(), reason = aside.reason, "the index was corrupt and is being rebuilt");
     }
-    Ok(Arc::new(engine))
+    Ok(engine)
+}
+
+/// Blocks.
+fn open_engine(
+    directory: &Path,
+    engine: IndexEngine,
+    cache_bytes: u64,
+) -> Result<(Arc<dyn KvEngine>, Option<Quarantined>), KvError> {
+    match engine {
+        IndexEngine::Sled => {
+            let boot_id = std::fs::read_to_string(BOOT_ID).unwrap_or_default();
+            let boot_id = Some(boot_id.trim()).filter(|id| !id.is_empty());
+            let (engine, aside) = SledEngine::open_in_boot(directory, cache_bytes, boot_id)?;
+            engine.watch(end_process)?;
+            Ok((Arc::new(engine), aside))
+        }
+        IndexEngine::Redb => {
+            let (engine, aside) = RedbEngine::open_or_quarantine(directory, cache_bytes)?;
+            Ok((Arc::new(engine), aside))
+        }
+    }
 }
 
 /// Ends the process from a thread that is none of the runtime's, which has none left that could stop the node: its other
@@ -217,7 +235,8 @@ fn end_process(reason: &str) {
 
 /// How long an index of this size may take to be opened. It is read as a whole after a power failure.
 fn index_timeout(directory: &Path) -> Duration {
-    let bytes = std::fs::metadata(directory.join("db")).map_or(0, |about| about.len());
+    let files = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let bytes: u64 = files.map(|file| file.metadata().map_or(0, |about| about.len())).sum();
     limits::INDEX_OPEN_TIME + Duration::from_secs(bytes / limits::INDEX_OPEN_BYTES_PER_SECOND)
 }
 
@@ -242,7 +261,7 @@ mod tests {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         let pool = TokioPool::new(tokio::runtime::Handle::current());
-        let open = |timeout| open_index(&directory, 1 << 20, &pool, timeout);
+        let open = |timeout| open_index(&directory, IndexEngine::Sled, 1 << 20, &pool, timeout);
         let stuck = open(Duration::from_millis(200)).await.err();
         assert!(matches!(stuck, Some(StartError::IndexStuck(_))), "{stuck:?}");
         assert!(data_dir.path().join("index.damaged-1/conf").exists());

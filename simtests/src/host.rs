@@ -684,6 +684,7 @@ impl Host {
             log: config::Log::default(),
             cache_mib: config::CACHE_MIB_DEFAULT,
             index_cache_mib: Some(1),
+            index_engine: config::IndexEngine::default(),
             password: PasswordHash {
                 memory_kib: 8,
                 passes: 1,

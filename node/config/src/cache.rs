@@ -1,6 +1,6 @@
 //! How `cache_mib` is divided among a node's caches.
 
-use crate::Config;
+use crate::{Config, IndexEngine};
 
 const MIB: u64 = 1024 * 1024;
 /// Reason: a flush of the index, and the log that a restart replays, should stay short with a large budget too.
@@ -13,7 +13,7 @@ pub struct CacheSizes {
     pub mailboxes: usize,
     /// Messages and structures from other sites: 6/16.
     pub remote: usize,
-    /// sled's cache: 3/32. sled is told half, since it counts a page by its size on disk.
+    /// The index engine's cache: 3/32. sled is told half, since it counts a page by its size on disk.
     pub index: u64,
     /// The size at which the write-back table is flushed: 2/16 hold two tables of twice that size.
     pub index_flush: usize,
@@ -27,13 +27,17 @@ impl Config {
     pub fn cache_sizes(&self) -> CacheSizes {
         let sixteenth = self.cache_mib.saturating_mul(MIB) / 16;
         let bytes = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
+        let index = match self.index_engine {
+            IndexEngine::Sled => sixteenth / 4 * 3,
+            IndexEngine::Redb => sixteenth / 2 * 3,
+        };
         CacheSizes {
             mailboxes: bytes(6 * sixteenth),
             remote: bytes(6 * sixteenth),
             // sled panics on a cache of nothing.
             index: self
                 .index_cache_mib
-                .map_or(sixteenth / 4 * 3, |mib| mib.saturating_mul(MIB))
+                .map_or(index, |mib| mib.saturating_mul(MIB))
                 .max(MIB / 2),
             index_flush: bytes((sixteenth / 2).clamp(MIB / 4, FLUSH_BYTES_MAX)),
             log: bytes(sixteenth / 4),

@@ -58,6 +58,9 @@ pub struct Config {
     /// The index engine's cache in MiB, in place of its share of `cache_mib`.
     #[serde(default, deserialize_with = "some_mib", skip_serializing_if = "Option::is_none")]
     pub index_cache_mib: Option<u64>,
+    /// The engine of the index. Changing it rebuilds the index at the next start.
+    #[serde(default, skip_serializing_if = "IndexEngine::is_default")]
+    pub index_engine: IndexEngine,
     /// What hashing a password costs.
     #[serde(default)]
     pub password: PasswordHash,
@@ -182,6 +185,24 @@ pub enum PlainLogin {
     Never,
     /// To everybody. Passwords cross the network in clear.
     Always,
+}
+
+/// The engine of the index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum IndexEngine {
+    /// Its memory and start time grow with the index.
+    #[default]
+    Sled,
+    /// For large stores.
+    Redb,
+}
+
+impl IndexEngine {
+    /// The default is not written: older versions refuse the key.
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// What is wrong with a configuration.
@@ -724,6 +745,18 @@ mod tests {
         let index = 64 << 20;
         assert_eq!(sizes("index_cache_mib = 64"), CacheSizes { index, ..sizes("") });
         assert!(!toml::to_string(&parse(SMALL, &[]).unwrap()).unwrap().contains("cache"));
+    }
+
+    #[test]
+    fn the_index_engine_is_sled_unless_another_is_chosen() {
+        let sled = parse(SMALL, &[]).unwrap();
+        assert_eq!(sled.index_engine, IndexEngine::Sled);
+        assert!(!toml::to_string(&sled).unwrap().contains("index_engine"));
+        let redb = parse(SMALL, &[("EVERPOST_INDEX_ENGINE", "redb")]).unwrap();
+        assert_eq!(redb.index_engine, IndexEngine::Redb);
+        assert_eq!(redb.cache_sizes().index, 2 * sled.cache_sizes().index);
+        let error = parse(&format!("index_engine = 'lmdb'\n{SMALL}"), &[]).unwrap_err();
+        assert!(error.to_string().contains("`sled` or `redb`"), "{error}");
     }
 
     #[test]

@@ -363,6 +363,7 @@ impl Layout {
             log: Log::default(),
             cache_mib: config::CACHE_MIB_DEFAULT,
             index_cache_mib: None,
+            index_engine: config::IndexEngine::default(),
             password: PasswordHash::default(),
             relay: Relay::default(),
             uplinks: Vec::new(),
