@@ -37,8 +37,6 @@ use self::lists::{Names, Standing};
 pub use self::sharing::SERVICE;
 use self::soft_state::SoftState;
 
-/// The switch without which reputation defers nobody.
-
 /// The sending side of an inbound transaction.
 #[derive(Clone, Debug)]
 pub struct Client {
