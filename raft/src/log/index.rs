@@ -107,6 +107,10 @@ impl GroupLog {
             .drain(..count.min(self.slots.len()))
             .map(|slot| slot.cached_bytes())
             .sum();
+        // A ring buffer keeps all its capacity resident, and each group would keep its peak.
+        if self.slots.capacity() / 4 > self.slots.len() {
+            self.slots.shrink_to(2 * self.slots.len());
+        }
         self.first = upto.index + 1;
         freed
     }
