@@ -6,17 +6,22 @@ use std::cell::Cell;
 use std::time::Duration;
 
 use core_types::BlockingPool;
-use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_purge_delay};
+use mimalloc::sys::{mi_option_arena_purge_mult, mi_option_page_full_retain, mi_option_purge_delay};
 use tokio::time::Instant;
 
 /// How long freed memory is kept for reuse. Reason: memory that is used again costs a page fault for each 4 KiB.
 const DELAY_MS: u16 = 250;
 
-/// Shortens mimalloc's delay, which is four seconds, unless the operator has chosen one.
+/// Makes mimalloc keep less memory, where the operator has not set its options.
 pub(crate) fn configure() {
     if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
         mimalloc::option_set(mi_option_purge_delay, DELAY_MS.into());
         mimalloc::option_set(mi_option_arena_purge_mult, 1);
+    }
+    // A thread gives up its full pages at once. Otherwise what others free in them is unusable while that thread sleeps,
+    // and a busy node has dozens of mostly sleeping threads.
+    if std::env::var_os("MIMALLOC_PAGE_FULL_RETAIN").is_none() {
+        mimalloc::option_set(mi_option_page_full_retain, 0);
     }
 }
 
