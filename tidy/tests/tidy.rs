@@ -76,6 +76,7 @@ const PURE: &[&str] = &["core_types", "state", "mime", "spam", "imap_proto", "sm
 const BEHIND_A_FACE: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("sled", &["raft"]),
+    ("redb", &["raft"]),
     ("quinn", &["transport", "node", "simtests"]),
     ("hickory-resolver", &["dns"]),
 ];
@@ -118,6 +119,8 @@ const SYSTEM_ALLOWED: &[&str] = &[
     "smtp/egress/src/client.rs",
     "admin/ctl/",
     "bench/",
+    "raft/src/index/directory.rs",
+    "raft/src/index/redb_engine.rs",
     "raft/src/index/sled_engine.rs",
     "raft/src/index/sled_files.rs",
     "raft/src/index/sled_pages.rs",
