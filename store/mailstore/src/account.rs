@@ -402,6 +402,9 @@ impl AccountMail {
                 outcome => return Err(StoreError::unexpected(&outcome)),
             }
         }
+        if change != FlagChange::Remove {
+            self.notify_flagged(mailbox, messages, flags);
+        }
         Ok(stored)
     }
 
@@ -414,6 +417,7 @@ impl AccountMail {
     ) -> Result<Copied, StoreError> {
         let seed = self.store.inner.entropy.bytes();
         self.transfer(
+            from,
             to,
             MailboxOp::Copy {
                 account: self.account.id,
@@ -434,6 +438,7 @@ impl AccountMail {
         messages: Vec<MessageGuid>,
     ) -> Result<Copied, StoreError> {
         self.transfer(
+            from,
             to,
             MailboxOp::Move {
                 account: self.account.id,
@@ -445,9 +450,12 @@ impl AccountMail {
         .await
     }
 
-    async fn transfer(&self, to: MailboxGuid, op: MailboxOp) -> Result<Copied, StoreError> {
+    async fn transfer(&self, from: MailboxGuid, to: MailboxGuid, op: MailboxOp) -> Result<Copied, StoreError> {
         match self.with_keyword_room(to, || self.propose(op.clone())).await? {
-            Outcome::Copied { uid_validity, uids, .. } => Ok(Copied { uid_validity, uids }),
+            Outcome::Copied { uid_validity, uids, .. } => {
+                self.notify_transferred(from, to, &uids);
+                Ok(Copied { uid_validity, uids })
+            }
             outcome => Err(StoreError::unexpected(&outcome)),
         }
     }

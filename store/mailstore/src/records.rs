@@ -139,7 +139,12 @@ impl AccountMail {
         self.put_bytes(&bytes, change).await
     }
 
-    async fn put_bytes(&self, bytes: &[u8], change: impl FnOnce(Value) -> RecordChange) -> Result<Version, StoreError> {
+    /// As [`Self::put_record`], with the change that `change` makes of the value.
+    pub async fn put_bytes(
+        &self,
+        bytes: &[u8],
+        change: impl FnOnce(Value) -> RecordChange,
+    ) -> Result<Version, StoreError> {
         let versions = if bytes.len() <= RECORD_INLINE_BYTES_MAX {
             self.change_records(vec![change(Value::Bytes(bytes.to_vec()))]).await?
         } else {

@@ -1,0 +1,98 @@
+//! Notices of the messages that users copy, move or tag on this node, from which the spam filter learns.
+//!
+//! A notice never delays its command: it is dropped if the receiver lags. Deliveries cause none.
+
+use std::sync::{PoisonError, RwLock};
+
+use core_types::{Flags, MailboxGuid, MessageGuid, Uid};
+use tokio::sync::mpsc;
+
+use crate::{AccountMail, MailStore};
+
+/// What a user has done with some messages.
+pub struct Filed {
+    /// The user's mail.
+    pub mail: AccountMail,
+    /// The mailbox in which the messages were.
+    pub from: MailboxGuid,
+    /// What was done.
+    pub action: FiledAction,
+}
+
+/// An action, with an even sample of its messages if there are many.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FiledAction {
+    /// They were copied or moved to this mailbox, where they have these UIDs.
+    Transferred(MailboxGuid, Vec<Uid>),
+    /// They got the keyword `$Junk` (RFC 9051 2.3.2), or Thunderbird's `Junk`.
+    MarkedJunk(Vec<MessageGuid>),
+    /// They got `$NotJunk` or one of its older forms.
+    MarkedNotJunk(Vec<MessageGuid>),
+}
+
+#[derive(Default)]
+pub(crate) struct Subscriber(RwLock<Option<mpsc::Sender<Filed>>>);
+
+impl MailStore {
+    /// The notices from now on. An earlier receiver gets no more.
+    #[must_use]
+    pub fn watch_filed(&self) -> mpsc::Receiver<Filed> {
+        let (sender, receiver) = mpsc::channel(NOTICES_MAX);
+        *self.inner.filed.0.write().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        receiver
+    }
+}
+
+impl AccountMail {
+    pub(crate) fn notify_transferred(&self, from: MailboxGuid, to: MailboxGuid, uids: &[(Uid, Uid)]) {
+        if from != to && !uids.is_empty() {
+            let uids = sample(uids).map(|(_, new)| *new).collect();
+            self.notify(from, FiledAction::Transferred(to, uids));
+        }
+    }
+
+    pub(crate) fn notify_flagged(&self, mailbox: MailboxGuid, messages: &[MessageGuid], added: &Flags) {
+        let has = |names: &[&str]| {
+            let mut keywords = added.keywords.iter();
+            keywords.any(|keyword| names.iter().any(|name| keyword.as_str().eq_ignore_ascii_case(name)))
+        };
+        let action = match (has(&["$Junk", "Junk"]), has(&["$NotJunk", "NotJunk", "NonJunk"])) {
+            (true, false) => FiledAction::MarkedJunk,
+            (false, true) => FiledAction::MarkedNotJunk,
+            _ => return,
+        };
+        self.notify(mailbox, action(sample(messages).copied().collect()));
+    }
+
+    fn notify(&self, from: MailboxGuid, action: FiledAction) {
+        let subscriber = &self.store().inner.filed.0;
+        if let Some(sender) = &*subscriber.read().unwrap_or_else(PoisonError::into_inner) {
+            let mail = self.clone();
+            let _ = sender.try_send(Filed { mail, from, action });
+        }
+    }
+}
+
+fn sample<T>(items: &[T]) -> impl Iterator<Item = &T> {
+    let count = items.len().min(SAMPLE_MAX);
+    (0..count).filter_map(move |index| items.get(index * items.len() / count))
+}
+
+/// Notices that wait for the receiver. Cost: up to 3 KiB each.
+const NOTICES_MAX: usize = 1024;
+/// Messages of one notice.
+const SAMPLE_MAX: usize = 200;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sample_is_bounded_and_even() {
+        let numbers: Vec<usize> = (0..100_000).collect();
+        let taken = |count: usize| sample(&numbers[..count]).copied().collect::<Vec<_>>();
+        assert!(taken(0).is_empty());
+        assert_eq!(taken(SAMPLE_MAX), numbers[..SAMPLE_MAX]);
+        assert_eq!(taken(100_000), (0..100_000).step_by(500).collect::<Vec<_>>());
+    }
+}
