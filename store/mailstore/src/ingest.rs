@@ -172,6 +172,12 @@ impl Ingested {
         self.size
     }
 
+    /// Its part tree. `None` if that was too large to keep: scan the bytes again.
+    #[must_use]
+    pub fn cached_structure(&self) -> Option<mime::Structure> {
+        mime::Structure::from_bytes(&self.structure).ok()
+    }
+
     /// When its last byte came.
     #[must_use]
     pub fn received_at(&self) -> UnixMillis {

@@ -1,0 +1,292 @@
+//! The walk through a message's parts, archives and attached messages.
+//!
+//! Only the first bytes of an ordinary file are decoded, so its size costs nothing. An archive or an encoded message is
+//! unpacked into a temporary blob, which is on disk unless it is small. Memory: one frame (1 MiB) for each level.
+
+use std::time::Duration;
+
+use core_types::limits::{MIME_DEPTH_MAX, MIME_DERIVED_BYTES_MAX, MIME_PARTS_MAX};
+use flate2::Decompress;
+use futures_util::future::BoxFuture;
+use mailstore::{Ingested, MailStore, StoreError};
+use mime::{Encoding, Kind, Part, Scanner, Structure, TransferDecoder};
+use tokio::time::Instant;
+
+use super::stream::{Decoder, Source, Stream};
+use super::zip_directory::{DEFLATED, Entry, STORED, ZipDirectory};
+use super::{Attachments, File, Obstacle, Stop, magic, names};
+
+pub(super) async fn inspect(store: &MailStore, message: &Ingested) -> Result<Attachments, StoreError> {
+    let mut walk = Walk {
+        store,
+        found: Attachments::default(),
+        deadline: Instant::now() + TIME_MAX,
+        entry_count: 0,
+        container_count: 0,
+        unpacked_bytes: 0,
+    };
+    let result = walk.message(message, None, 0).await;
+    walk.note(None, result)?;
+    Ok(walk.found)
+}
+
+struct Walk<'a> {
+    store: &'a MailStore,
+    found: Attachments,
+    deadline: Instant,
+    entry_count: usize,
+    container_count: usize,
+    unpacked_bytes: u64,
+}
+
+impl Walk<'_> {
+    /// Lists all parts before it opens one, so that a large archive hides no other part's name.
+    async fn message(&mut self, message: &Ingested, parent: Option<usize>, depth: usize) -> Result<(), Stop> {
+        let mut source = Source::new(self.store.open_ingested(message), self.deadline);
+        let structure = match message.cached_structure() {
+            Some(structure) => structure,
+            None => scan(&mut source).await?,
+        };
+        if is_incomplete(&structure) {
+            self.mark(parent, Obstacle::Unreadable);
+        }
+        let mut leaves = Vec::new();
+        for part in structure.parts.iter().filter(|part| is_attachment(part)) {
+            let length = part.body_start.saturating_sub(part.header_start);
+            let header = source.read(part.header_start, length.min(HEADER_BYTES_MAX)).await?;
+            let file = self.add(part_file(part, &header, parent))?;
+            leaves.extend((part.kind == Kind::Leaf).then_some((file, part)));
+        }
+        for (file, part) in leaves {
+            if matches!(part.encoding, Encoding::Other(_)) {
+                self.mark(Some(file), Obstacle::Unreadable);
+                continue;
+            }
+            let decoder = Decoder::Transfer(TransferDecoder::new(&part.encoding));
+            let stream = Stream::new(part.body_start..part.end, decoder);
+            let result = self.content(file, stream, &mut source, depth).await;
+            self.note(Some(file), result)?;
+        }
+        Ok(())
+    }
+
+    async fn archive(&mut self, archive: &Ingested, parent: usize, depth: usize) -> Result<(), Stop> {
+        let mut source = Source::new(self.store.open_ingested(archive), self.deadline);
+        let mut entries = Vec::new();
+        let listed = self.list(&mut source, parent, &mut entries).await;
+        self.note(Some(parent), listed)?;
+        entries.sort_by_key(|(_, entry)| entry.offset);
+        let mut end = 0;
+        for (file, entry) in entries {
+            // Only a bomb has entries that overlap.
+            if entry.offset < end {
+                return Err(Stop::At(Obstacle::OverLimit));
+            }
+            let result = self.entry(file, &entry, &mut end, &mut source, depth).await;
+            self.note(Some(file), result)?;
+        }
+        Ok(())
+    }
+
+    async fn list(
+        &mut self,
+        source: &mut Source,
+        parent: usize,
+        entries: &mut Vec<(usize, Entry)>,
+    ) -> Result<(), Stop> {
+        let mut directory = ZipDirectory::open(source).await?;
+        // Programs disagree about what precedes an archive, which may be another one.
+        if directory.prefix > 0 {
+            self.mark(Some(parent), Obstacle::Unreadable);
+        }
+        while let Some((entry, names)) = directory.next(source).await? {
+            let file = File {
+                parent: Some(parent),
+                names: names.iter().flat_map(|name| names::normalize(name)).collect(),
+                ..File::default()
+            };
+            entries.push((self.add(file)?, entry));
+        }
+        Ok(())
+    }
+
+    /// Inspects an entry, and sets `end` to the end of its data.
+    async fn entry(
+        &mut self,
+        file: usize,
+        entry: &Entry,
+        end: &mut u64,
+        source: &mut Source,
+        depth: usize,
+    ) -> Result<(), Stop> {
+        let (data, local_names) = entry.locate(source).await?;
+        *end = data.end;
+        if let Some(file) = self.found.files.get_mut(file) {
+            file.names
+                .extend(local_names.iter().flat_map(|name| names::normalize(name)));
+        }
+        let decoder = match entry.method {
+            _ if entry.is_encrypted => return Err(Stop::At(Obstacle::Encrypted)),
+            _ if data.is_empty() => return Ok(()),
+            STORED => Decoder::Transfer(TransferDecoder::new(&Encoding::Binary)),
+            DEFLATED => Decoder::Inflate(Decompress::new(false)),
+            _ => return Err(Stop::At(Obstacle::Unreadable)),
+        };
+        self.content(file, Stream::new(data, decoder), source, depth).await
+    }
+
+    /// Finds the kind of a file, and looks inside if it holds others.
+    fn content<'a>(
+        &'a mut self,
+        index: usize,
+        mut stream: Stream<'a>,
+        source: &'a mut Source,
+        depth: usize,
+    ) -> BoxFuture<'a, Result<(), Stop>> {
+        Box::pin(async move {
+            let mut head = Vec::new();
+            while head.len() < magic::HEAD_BYTES
+                && let Some(piece) = stream.next(source, HEAD_STEP_BYTES).await?
+            {
+                head.extend(piece);
+            }
+            let Some(file) = self.found.files.get_mut(index).filter(|_| !head.is_empty()) else {
+                return Ok(());
+            };
+            file.content = magic::kind(&head);
+            let is_named = |extension| file.names.iter().any(|name| name.ends_with(extension));
+            let is_typed = |media: &str| file.types.contains(media);
+            let is_zip = file.content == Some("zip") || is_named(".zip") || is_typed("application/zip");
+            let is_message = is_named(".eml") || is_typed("message/rfc822") || is_typed("message/global");
+            if matches!(file.content, Some("archive" | "tnef")) {
+                self.mark(Some(index), Obstacle::Unreadable);
+            }
+            if !is_zip && !is_message {
+                return Ok(());
+            }
+            self.container_count += 1;
+            if depth >= DEPTH_MAX || self.container_count > CONTAINERS_MAX {
+                return Err(Stop::At(Obstacle::OverLimit));
+            }
+            let unpacked = match self.unpack(head, stream, source).await {
+                Err(Stop::Store(StoreError::TooLarge(_))) => return Err(Stop::At(Obstacle::OverLimit)),
+                unpacked => unpacked?,
+            };
+            if is_message {
+                self.message(&unpacked, Some(index), depth + 1).await?;
+            }
+            if is_zip {
+                self.archive(&unpacked, index, depth + 1).await?;
+            }
+            Ok(())
+        })
+    }
+
+    async fn unpack(&mut self, head: Vec<u8>, mut stream: Stream<'_>, source: &mut Source) -> Result<Ingested, Stop> {
+        let (mut ingest, mut next) = (self.store.ingest(), Some(head));
+        while let Some(piece) = next {
+            self.unpacked_bytes += piece.len() as u64;
+            if self.unpacked_bytes > UNPACKED_BYTES_MAX {
+                return Err(Stop::At(Obstacle::OverLimit));
+            }
+            ingest.write(&piece).await?;
+            next = stream.next(source, STEP_BYTES).await?;
+        }
+        Ok(self.store.finish_ingest(ingest).await?)
+    }
+
+    fn add(&mut self, file: File) -> Result<usize, Stop> {
+        self.entry_count += file.names.len().max(file.types.len()).max(1);
+        if self.entry_count > ENTRIES_MAX {
+            return Err(Stop::At(Obstacle::OverLimit));
+        }
+        self.found.files.push(file);
+        Ok(self.found.files.len() - 1)
+    }
+
+    /// Records the obstacle that ended a file's inspection, after which the walk goes on.
+    fn note(&mut self, file: Option<usize>, result: Result<(), Stop>) -> Result<(), StoreError> {
+        match result {
+            Ok(()) => {}
+            Err(Stop::At(obstacle)) => self.mark(file, obstacle),
+            Err(Stop::Store(error)) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn mark(&mut self, file: Option<usize>, obstacle: Obstacle) {
+        self.found.obstacles.entry(obstacle).or_insert(file);
+    }
+}
+
+async fn scan(source: &mut Source) -> Result<Structure, StoreError> {
+    let mut scanner = Scanner::new();
+    for start in (0..source.size()).step_by(STEP_BYTES) {
+        scanner.feed(&source.read(start, STEP_BYTES as u64).await?);
+    }
+    Ok(scanner.finish())
+}
+
+/// Whether the MIME scanner has reached a limit, beyond which it reports no parts or fields.
+fn is_incomplete(structure: &Structure) -> bool {
+    let (mut depths, mut header_bytes) = (Vec::<usize>::new(), 0);
+    for part in &structure.parts {
+        let parent = part.parent.and_then(|parent| depths.get(parent as usize));
+        depths.push(parent.map_or(0, |depth| depth + 1));
+        header_bytes += part.body_start.saturating_sub(part.header_start);
+    }
+    depths.len() >= MIME_PARTS_MAX || depths.contains(&MIME_DEPTH_MAX) || header_bytes > MIME_DERIVED_BYTES_MAX as u64
+}
+
+/// Whether a part has a name, or is a leaf other than the text of a message.
+fn is_attachment(part: &Part) -> bool {
+    let is_text = part.content_type.is("text", "plain") || part.content_type.is("text", "html");
+    let is_inline = part.disposition.as_ref().is_none_or(|field| field.kind == "inline");
+    match part.kind {
+        Kind::Multipart => false,
+        Kind::Leaf if !is_text || !is_inline => true,
+        Kind::Leaf | Kind::Message => declared_names(part).next().is_some(),
+    }
+}
+
+fn declared_names(part: &Part) -> impl Iterator<Item = String> {
+    let filename = part
+        .disposition
+        .as_ref()
+        .and_then(|field| field.parameter_text("filename"));
+    filename.into_iter().chain(part.content_type.parameter_text("name"))
+}
+
+/// Clients differ in which of several names and types they take, so all count. The structure keeps only the first.
+fn part_file(part: &Part, header: &[u8], parent: Option<usize>) -> File {
+    let parameters = mime::fields(header).flat_map(|field| field.parameter_texts(None));
+    let names = parameters.filter_map(|(key, value)| matches!(key.as_str(), "name" | "filename").then_some(value));
+    let names: Vec<String> = names.chain(declared_names(part)).collect();
+    let mut types: Vec<_> = mime::fields(header).filter_map(|field| field.content_type()).collect();
+    if types.is_empty() {
+        types.push(part.content_type.clone());
+    }
+    let text =
+        |media: &mime::ContentType| names::shorten(&format!("{}/{}", media.main, media.sub), names::NAME_BYTES_MAX);
+    File {
+        parent,
+        names: names.iter().flat_map(|name| names::normalize(name)).collect(),
+        types: types.iter().map(text).collect(),
+        content: None,
+    }
+}
+
+/// Files of one message, with those in its archives. Cost: about 1 KiB each.
+const ENTRIES_MAX: usize = 20_000;
+/// Archives and encoded messages that are opened. Office documents are archives too.
+pub(super) const CONTAINERS_MAX: usize = 2000;
+/// Levels of them.
+pub(super) const DEPTH_MAX: usize = 5;
+/// Their total size. Reason: the largest message fits four levels deep. Cost: this much temporary disk space.
+const UNPACKED_BYTES_MAX: u64 = 200 * 1024 * 1024;
+/// The time for one message. Reason: crafted deflate streams are slow to decode however little they hold.
+const TIME_MAX: Duration = Duration::from_secs(30);
+/// Bytes of a part's header that are searched for further names.
+const HEADER_BYTES_MAX: u64 = 128 * 1024;
+const HEAD_STEP_BYTES: usize = 1024;
+const STEP_BYTES: usize = 16 * 1024;
