@@ -9,6 +9,7 @@
 mod access;
 mod addresses;
 mod certificates;
+mod classifier;
 mod dkim;
 mod dns;
 mod error;

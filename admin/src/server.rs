@@ -138,6 +138,11 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn trace(&self, search: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError>;
 
+    /// The spam classifier.
+    fn classifier(&self) -> Option<filter::training::Classifier> {
+        None
+    }
+
     /// The DKIM keys.
     fn keyring(&self) -> Option<Arc<mailauth::Keyring>> {
         None

@@ -6,6 +6,7 @@ mod hold;
 mod reporting;
 mod scanners;
 mod screening;
+mod training;
 
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -204,6 +205,7 @@ impl Node {
             hold: OnceLock::new(),
             scanners: scanners::open(&cluster),
             stops: ::filter::Stops::new(cluster.store.clone()),
+            classifier: training::open(&cluster, Arc::clone(&pool)),
             egress,
             queue_counters: Arc::default(),
             keyring,
@@ -212,7 +214,7 @@ impl Node {
             host_checks: Box::new(host_checks),
             certificate: Box::new(move || served.status()),
         });
-        hold::open(&backend, pool);
+        hold::open(&backend, Arc::clone(&pool));
         Ok(Self {
             cluster,
             backend,
@@ -245,6 +247,7 @@ impl Node {
         self.tasks.spawn(reports.run(cluster.workers.register("reports")));
         hold::start(&self.backend, &mut self.tasks);
         scanners::start(cluster, &self.backend.scanners, &mut self.tasks);
+        training::start(cluster, &self.backend.classifier, &mut self.tasks);
         let groups = cluster.groups.clone();
         let worker = queue::Worker {
             store: cluster.store.clone(),
@@ -263,9 +266,9 @@ impl Node {
             acme::start(cluster, Some(&tls), &self.certificate, &mut self.tasks).await?;
             let checks = crate::authentication::checks(cluster, Arc::clone(&self.backend.egress.counters))?;
             let parts = ::filter::Parts {
-                screening: ::filter::screening::Screening {},
-                classifier: ::filter::training::Classifier {},
-                scanners: scanners::Scanners {},
+                screening: self.screening.clone(),
+                classifier: self.backend.classifier.clone(),
+                scanners: self.backend.scanners.scanners(),
             };
             let filter = filter::start(
                 cluster,

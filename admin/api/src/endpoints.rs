@@ -210,6 +210,12 @@ endpoints! {
     /// Search the message trace of all nodes (`trace`).
     TRACE = Post "/v1/trace", (), trace::TraceSearch => trace::Trace;
 
+    /// Show what an account's spam model or the shared one has learned (`classifier show`).
+    CLASSIFIER = Post "/v1/classifier/show", (), classifier::ModelChoice => classifier::ModelStatus;
+    /// Train a spam model from an account's folders (`classifier train`).
+    TRAIN_CLASSIFIER = Post "/v1/classifier/train", (), classifier::Training => classifier::Trained;
+    /// Delete an account's spam model or the shared one (`classifier reset`).
+    RESET_CLASSIFIER = Post "/v1/classifier/reset", (), classifier::ModelChoice => ();
     /// Summarise the received DMARC and TLS reports (`report list`, `report show`).
     REPORTS = Post "/v1/reports/search", (), reports::ReportSearch => reports::ReceivedReports;
     /// Send this node's DMARC and TLS reports now (`report send`).

@@ -4,6 +4,7 @@
 pub mod access;
 mod addresses;
 pub mod certificates;
+pub mod classifier;
 pub mod daily_report;
 pub mod dkim;
 pub mod dns;

@@ -2,6 +2,7 @@
 
 mod accounts;
 mod certificates;
+mod classifier;
 mod dkim;
 mod dns;
 mod examples;
@@ -20,6 +21,7 @@ use std::time::Duration;
 
 pub use accounts::{Account, Ban, Password};
 pub use certificates::Cert;
+pub use classifier::Classifier;
 pub use dkim::Dkim;
 pub use dns::{DomainDns, Record};
 pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
@@ -184,6 +186,9 @@ pub enum Command {
     DailyReport(DailyReport),
     /// Show what happened to messages, on all nodes and sites.
     Trace(Trace),
+    /// Inspect, train and reset the spam classifier.
+    #[command(subcommand)]
+    Classifier(Classifier),
     /// Read and send DMARC and TLS reports.
     #[command(subcommand)]
     Report(Report),

@@ -5,6 +5,7 @@ mod accounts;
 mod addresses;
 mod by_group;
 mod certificates;
+mod classifier;
 mod dkim;
 mod dns;
 mod drills;
@@ -230,6 +231,7 @@ impl Session {
             Command::Filter(command) => self.filter(command).await,
             Command::Account(command) => self.account(command).await,
             Command::Cert(command) => self.cert(command).await,
+            Command::Classifier(command) => self.classifier(command).await,
             Command::Ban(command) => self.ban(command).await,
             Command::Alias(command) => self.alias(command).await,
             Command::List(command) => self.list(command).await,

@@ -11,8 +11,10 @@ const FLUSH_BYTES_MAX: u64 = 16 * MIB;
 pub struct CacheSizes {
     /// Views of closed mailboxes, and header fields: 6/16 of the budget.
     pub mailboxes: usize,
-    /// Messages and structures from other sites: 6/16.
+    /// Messages and structures from other sites: 5/16.
     pub remote: usize,
+    /// Accounts' models of the spam classifier: 1/16.
+    pub spam_models: usize,
     /// The index engine's cache: 3/32. sled is told half, since it counts a page by its size on disk.
     pub index: u64,
     /// The size at which the write-back table is flushed: 2/16 hold two tables of twice that size.
@@ -33,7 +35,8 @@ impl Config {
         };
         CacheSizes {
             mailboxes: bytes(6 * sixteenth),
-            remote: bytes(6 * sixteenth),
+            remote: bytes(5 * sixteenth),
+            spam_models: bytes(sixteenth),
             // sled panics on a cache of nothing.
             index: self
                 .index_cache_mib

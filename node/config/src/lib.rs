@@ -740,7 +740,10 @@ mod tests {
         for (more, mib) in [("", 256), ("cache_mib = 16", 16), ("cache_mib = '512MiB'", 512)] {
             let sizes = sizes(more);
             let doubled = sizes.index as usize + 2 * sizes.index_flush + sizes.log;
-            assert_eq!(sizes.mailboxes + sizes.remote + 2 * doubled, mib << 20);
+            assert_eq!(
+                sizes.mailboxes + sizes.remote + sizes.spam_models + 2 * doubled,
+                mib << 20
+            );
         }
         let index = 64 << 20;
         assert_eq!(sizes("index_cache_mib = 64"), CacheSizes { index, ..sizes("") });

@@ -34,6 +34,8 @@ pub struct Backend {
     pub zones: Arc<zone::Zones>,
     /// What this node's queue worker has done.
     pub queue_counters: Arc<queue::Counters>,
+    /// The spam classifier.
+    pub classifier: filter::training::Classifier,
     /// The DKIM keys.
     pub keyring: Arc<mailauth::Keyring>,
     /// DMARC and TLS reports.
@@ -170,6 +172,10 @@ impl admin::Node for Backend {
 
     fn scanners(&self) -> Option<scanners::Manager> {
         Some(self.scanners.clone())
+    }
+
+    fn classifier(&self) -> Option<filter::training::Classifier> {
+        Some(self.classifier.clone())
     }
 
     fn keyring(&self) -> Option<Arc<mailauth::Keyring>> {

@@ -11,6 +11,7 @@ mod cache;
 mod deliver;
 mod enqueue;
 mod error;
+mod filed;
 mod ingest;
 mod intake;
 mod keywords;
@@ -34,6 +35,7 @@ pub use account::{AccountMail, Selected};
 pub use cache::{Column, Value};
 pub use deliver::{DeliverTo, Delivered, EnvelopeFrom};
 pub use error::StoreError;
+pub use filed::{Filed, FiledAction};
 pub use ingest::{Ingest, Ingested};
 pub use intake::Intake;
 pub use log::HeaderKeys;
@@ -77,6 +79,7 @@ struct Inner {
     entropy: Arc<dyn Entropy>,
     op_ids: Arc<OpIds>,
     watchers: Arc<watch::Watchers>,
+    filed: filed::Subscriber,
     cache: Arc<cache::Cache>,
     counted_here: submission::LocalCounts,
     last_enqueued: enqueue::LastEnqueued,
@@ -154,6 +157,7 @@ impl MailStore {
             entropy,
             op_ids,
             watchers,
+            filed: filed::Subscriber::default(),
             cache: cache::Cache::new(cache_bytes),
             intake: Intake::default(),
             planner: RwLock::default(),

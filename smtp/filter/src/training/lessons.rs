@@ -1,0 +1,295 @@
+//! Chooses what to learn: what a user has filed, and as much of the user's good mail as there is spam.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{Flags, Uid};
+use mailstore::{AccountMail, Filed, FiledAction, StoreError};
+use serde::{Deserialize, Serialize};
+use spam::{ANALYSIS_BYTES_MAX, Class, Features};
+use state::rows::{MailboxRow, MessageRow, SpecialUse};
+use tokio::time::Instant;
+
+use super::Classifier;
+
+/// A message to learn.
+#[derive(Clone)]
+pub(super) struct Lesson {
+    pub(super) message: MessageRow,
+    pub(super) class: Class,
+    /// The class is inferred from the mailbox alone. Such a lesson never overrules the user, and is dropped if a
+    /// filter has tagged the message.
+    pub(super) is_inferred: bool,
+}
+
+/// A message that was read and analysed.
+#[derive(Clone)]
+pub(super) struct Example {
+    pub(super) id: u64,
+    pub(super) features: Arc<Features>,
+    pub(super) class: Class,
+}
+
+/// The messages that a model learned last, oldest first, and whether as spam. Clients often both tag and move a
+/// message, and a write may be repeated.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct History(Vec<(u64, bool)>);
+
+impl History {
+    fn is_spam(&self, id: u64) -> Option<bool> {
+        self.0
+            .iter()
+            .find(|(known, _)| *known == id)
+            .map(|(_, is_spam)| *is_spam)
+    }
+
+    pub(super) fn add(&mut self, id: u64, class: Class) {
+        self.0.retain(|(known, _)| *known != id);
+        self.0.push((id, class == Class::Spam));
+        self.0.drain(..self.0.len().saturating_sub(HISTORY_MAX));
+    }
+
+    fn missing_ham(&self) -> usize {
+        let spam = self.0.iter().filter(|(_, is_spam)| *is_spam).count();
+        spam.saturating_sub(self.0.len() - spam).min(LESSONS_MAX)
+    }
+}
+
+/// Identifies a message's content. Sorting by it shuffles.
+pub(super) fn id_of(message: &MessageRow) -> u64 {
+    u64::from_le_bytes(message.blob.0.first_chunk().copied().unwrap_or_default())
+}
+
+/// What a user's action teaches.
+pub(super) async fn from_action(filed: &Filed) -> Result<Vec<Lesson>, StoreError> {
+    let mail = &filed.mail;
+    let role_of = async |mailbox| Ok::<_, StoreError>(mail.mailbox(mailbox).await?.as_ref().and_then(role));
+    let was_junk = role_of(filed.from).await? == Some(SpecialUse::Junk);
+    let mut messages = Vec::new();
+    match &filed.action {
+        FiledAction::Transferred(to, uids) => {
+            let role = role_of(*to).await?;
+            if was_junk == (role == Some(SpecialUse::Junk)) || role == Some(SpecialUse::Trash) {
+                return Ok(Vec::new());
+            }
+            mail.sync().await?;
+            // The new UIDs of one op are consecutive, so a small move takes one read.
+            let step = if uids
+                .last()
+                .zip(uids.first())
+                .is_some_and(|(last, first)| last.0.abs_diff(first.0) < WINDOW)
+            {
+                uids.len()
+            } else {
+                1
+            };
+            for uids in uids.chunks(step) {
+                let (Some(first), Some(last)) = (uids.first(), uids.last()) else {
+                    continue;
+                };
+                let rows = mail
+                    .messages(*to, *first, last.0.abs_diff(first.0) as usize + 1)
+                    .await?;
+                messages.extend(rows.into_iter().filter(|row| uids.contains(&row.uid)));
+            }
+        }
+        // Clients also set these keywords by themselves, to agree with the mailbox.
+        FiledAction::MarkedJunk(_) if was_junk => {}
+        FiledAction::MarkedNotJunk(_) if !was_junk => {}
+        FiledAction::MarkedJunk(guids) | FiledAction::MarkedNotJunk(guids) => {
+            for guid in guids {
+                messages.extend(mail.message_by_guid(*guid).await?.map(|(_, row)| row));
+            }
+        }
+    }
+    let class = if was_junk { Class::Ham } else { Class::Spam };
+    let lesson = |message| Lesson {
+        message,
+        class,
+        is_inferred: false,
+    };
+    Ok(messages.into_iter().map(lesson).collect())
+}
+
+/// The mail in Junk. The user has not confirmed what is unread there.
+pub(super) async fn from_junk(mail: &AccountMail) -> Result<Vec<Lesson>, StoreError> {
+    let junk = latest(mail, |mailbox| role(mailbox) == Some(SpecialUse::Junk)).await?;
+    let lesson = |message: MessageRow| Lesson {
+        is_inferred: !message.flags.has(Flags::SEEN),
+        class: Class::Spam,
+        message,
+    };
+    Ok(junk.into_iter().map(lesson).collect())
+}
+
+impl Classifier {
+    /// Reads the lessons that `history` lacks, and ham to match the spam. Adds them to it and returns them shuffled.
+    pub(super) async fn gather(
+        &self,
+        mail: &AccountMail,
+        lessons: &[Lesson],
+        history: &mut History,
+    ) -> Result<Vec<Example>, StoreError> {
+        let mut examples = self.read_lessons(mail, lessons, LESSONS_MAX, history).await?;
+        let missing = history.missing_ham();
+        if missing > 0 {
+            let now = self.0.store.clock().now();
+            let is_kept = |message: &MessageRow| {
+                let is_old = message.internal_date.saturating_add(HAM_AGE_MILLIS) <= now;
+                message.flags.has(Flags::ANSWERED) || (message.flags.has(Flags::SEEN) && is_old)
+            };
+            let is_inbound =
+                |mailbox: &MailboxRow| mailbox.name.is_inbox() || role(mailbox) == Some(SpecialUse::Archive);
+            let received = as_ham(latest(mail, is_inbound).await?.into_iter().filter(is_kept));
+            let received = self
+                .read_lessons(mail, &received, missing - missing / 4, history)
+                .await?;
+            // Sent mail lacks the header fields of delivery. With too much of it, they would come to mean spam.
+            let sent = as_ham(latest(mail, |mailbox| role(mailbox) == Some(SpecialUse::Sent)).await?);
+            let limit = (received.len() / 3).min(missing / 4);
+            examples.extend(received);
+            examples.extend(self.read_lessons(mail, &sent, limit, history).await?);
+        }
+        examples.sort_by_key(|example| example.id);
+        Ok(examples)
+    }
+
+    async fn read_lessons(
+        &self,
+        mail: &AccountMail,
+        lessons: &[Lesson],
+        limit: usize,
+        history: &mut History,
+    ) -> Result<Vec<Example>, StoreError> {
+        let (mut examples, deadline) = (Vec::new(), Instant::now() + READ_TIME_MAX);
+        for lesson in lessons {
+            if examples.len() >= limit || Instant::now() >= deadline {
+                break;
+            }
+            let (id, class) = (id_of(&lesson.message), lesson.class);
+            let known = history.is_spam(id);
+            if known.is_some_and(|is_spam| lesson.is_inferred || is_spam == (class == Class::Spam)) {
+                continue;
+            }
+            let read = async {
+                mail.open(&lesson.message)
+                    .await?
+                    .read_all(0..ANALYSIS_BYTES_MAX as u64)
+                    .await
+            };
+            let bytes = match read.await {
+                Err(StoreError::BlobMissing(_)) => continue,
+                bytes => bytes?,
+            };
+            if lesson.is_inferred && is_tagged(&bytes) {
+                continue;
+            }
+            let received = lesson.message.internal_date;
+            let features = self
+                .compute(move || Arc::new(spam::analyze(&bytes, received).features))
+                .await?;
+            history.add(id, class);
+            examples.push(Example { id, features, class });
+        }
+        Ok(examples)
+    }
+}
+
+fn as_ham(messages: impl IntoIterator<Item = MessageRow>) -> Vec<Lesson> {
+    let is_unwanted = |flags: &Flags| {
+        let mut names = flags
+            .keywords
+            .iter()
+            .map(|keyword| keyword.as_str().trim_start_matches('$'));
+        flags.has(Flags::DELETED) || names.any(|name| name.eq_ignore_ascii_case("junk"))
+    };
+    let lesson = |message| Lesson {
+        message,
+        class: Class::Ham,
+        is_inferred: true,
+    };
+    let wanted = messages.into_iter().filter(|message| !is_unwanted(&message.flags));
+    wanted.map(lesson).collect()
+}
+
+/// About the latest [`WINDOW`] messages of some mailboxes, shuffled.
+async fn latest(mail: &AccountMail, is_wanted: impl Fn(&MailboxRow) -> bool) -> Result<Vec<MessageRow>, StoreError> {
+    let mut mailboxes = mail.mailboxes().await?;
+    mailboxes.retain(|mailbox| mailbox.message_count > 0 && is_wanted(mailbox));
+    mailboxes.truncate(MAILBOXES_MAX);
+    let mut shuffled = BTreeMap::new();
+    for mailbox in mailboxes {
+        // UIDs have gaps, so the range grows until it holds enough messages.
+        let (mut span, mut rows) = (WINDOW, Vec::new());
+        while rows.len() < mailbox.message_count.min(WINDOW / 2) as usize {
+            let first = mailbox.uid_next.0.saturating_sub(span);
+            rows = mail.messages(mailbox.guid, Uid(first), WINDOW as usize).await?;
+            if first == 0 {
+                break;
+            }
+            span = span.saturating_mul(4);
+        }
+        shuffled.extend(rows.into_iter().map(|row| (id_of(&row), row)));
+    }
+    Ok(shuffled.into_values().collect())
+}
+
+fn is_tagged(message: &[u8]) -> bool {
+    let is_tag =
+        |field: mime::Field<'_>| field.is("x-spam-flag") && field.value.trim_ascii().eq_ignore_ascii_case(b"yes");
+    mime::fields(message).any(is_tag)
+}
+
+/// A mailbox's special use (RFC 6154), or the one that its name suggests.
+fn role(mailbox: &MailboxRow) -> Option<SpecialUse> {
+    mailbox.special_use.or_else(|| {
+        let name = mailbox.name.as_str().to_lowercase();
+        let name = name
+            .strip_prefix("inbox/")
+            .or_else(|| name.strip_prefix("inbox."))
+            .unwrap_or(&name);
+        let known = NAMES
+            .iter()
+            .find(|(_, names)| names.split(',').any(|known| known == name));
+        known.map(|(role, _)| *role)
+    })
+}
+
+const NAMES: &[(SpecialUse, &str)] = &[
+    (
+        SpecialUse::Junk,
+        "junk,spam,junk e-mail,junk email,junk mail,junk-e-mail,bulk mail,spamverdacht",
+    ),
+    (
+        SpecialUse::Junk,
+        "courrier indésirable,correo no deseado,posta indesiderata,ongewenste e-mail",
+    ),
+    (
+        SpecialUse::Trash,
+        "trash,bin,deleted,deleted items,deleted messages,papierkorb,gelöschte elemente",
+    ),
+    (
+        SpecialUse::Trash,
+        "gelöschte objekte,corbeille,éléments supprimés,papelera,elementos eliminados",
+    ),
+    (
+        SpecialUse::Trash,
+        "cestino,posta eliminata,prullenbak,verwijderde items",
+    ),
+    (SpecialUse::Sent, "sent,sent items,sent messages,sent mail"),
+    (SpecialUse::Archive, "archive,archives"),
+];
+
+/// Messages that one account teaches a node in an hour or in one command, besides the ham that matches them.
+pub(super) const LESSONS_MAX: usize = 500;
+/// Messages that a model remembers having learned. Cost: 9 bytes each.
+const HISTORY_MAX: usize = 4000;
+/// Messages of a mailbox from which a sample is drawn.
+const WINDOW: u32 = 2000;
+/// Mailboxes of one kind from which it is drawn.
+const MAILBOXES_MAX: usize = 4;
+/// The age at which read mail counts as ham. Reason: the user has had time to report it.
+const HAM_AGE_MILLIS: u64 = 24 * 3600 * 1000;
+/// The time for reading one kind of lessons. Reason: a command reads three, and has to answer within a minute.
+const READ_TIME_MAX: Duration = Duration::from_secs(12);
