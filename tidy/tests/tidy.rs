@@ -33,7 +33,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("relay", 4),
     ("queue", 4),
     ("reports", 5),
-    ("spam", 1),
+    ("spam", 2),
     ("scanners", 4),
     ("filter", 5),
     ("web", 5),
@@ -70,7 +70,7 @@ const SIDEWAYS: &[(&str, &str)] = &[
 ];
 
 /// Crates that do no IO, read no clock and spawn nothing.
-const PURE: &[&str] = &["core_types", "state", "mime", "spam", "imap_proto", "smtp_proto"];
+const PURE: &[&str] = &["core_types", "state", "mime", "imap_proto", "smtp_proto", "spam"];
 
 /// What only some crates may import, and why: an alpha behind one face, an engine behind a trait.
 const BEHIND_A_FACE: &[(&str, &[&str])] = &[
@@ -99,6 +99,7 @@ const LONG_FUNCTIONS: &[&str] = &[
 const LIMITS_ELSEWHERE: &[&str] = &[
     "blobstore/src/format.rs FRAME_ENCODED_BYTES_MAX",
     "blobstore/src/format.rs TABLE_BYTES_MAX",
+    "smtp/spam/src/lib.rs ANALYSIS_BYTES_MAX",
 ];
 
 /// Rows of `docs/reference/bad-inputs.tsv` whose part is there, and that have no test of their name.
