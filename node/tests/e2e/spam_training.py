@@ -104,7 +104,8 @@ def the_administrator_trains_from_folders(site):
     eventually(site, 1, 3, OFFERS, "Junk")
     site.ask(2, "classifier", "train", site.user(3), "--shared")
     assert model(site, 3)["trusted"] is True
-    # A small shared model is not certain enough for the default threshold.
+    # The shared model alone stays below the default threshold.
+    assert filed_in(site, 3, 4, OFFERS) == "INBOX"
     site.ask(2, "filter", "set", "junk", "2.5", "--account", site.user(4))
     eventually(site, 3, 4, OFFERS, "Junk")
     assert filed_in(site, 3, 4, WORK) == "INBOX"

@@ -9,7 +9,7 @@ mod stored;
 use std::hint::select_unpredictable;
 
 use crate::sketch::Sketch;
-use crate::{Features, Rule};
+use crate::{Features, Rule, SPAM_SCORE};
 
 /// How many features a model keeps. With [`TOTAL_MAX`] it bounds the stored form to 512 KiB.
 const ENTRIES_MAX: usize = 80_000;
@@ -17,6 +17,8 @@ const ENTRIES_MAX: usize = 80_000;
 const EXAMPLES_MAX: usize = 256;
 /// The weight of a message that was judged quite wrongly. One that was judged rightly has 1.
 const WEIGHT_MAX: u8 = 16;
+/// The highest weight of one user's report in the shared model.
+const VOTE_WEIGHT_MAX: u8 = 4;
 /// Beyond this weight the counts of a class are halved, so that old mail fades.
 const TOTAL_MAX: u16 = 16_383;
 /// The weight of the assumption that a feature says nothing.
@@ -33,6 +35,8 @@ const SCORE_PER_EVIDENCE: f32 = 1.8;
 const SCORE_MIN: f32 = -3.0;
 /// The highest score.
 const SCORE_MAX: f32 = 7.5;
+/// The highest score that rests on the shared model. Any user can teach it, so alone it makes no message spam.
+const SHARED_SCORE_MAX: f32 = SPAM_SCORE - 1.5;
 
 /// A training label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,15 +99,25 @@ pub struct Model {
 impl Model {
     /// Learns one message. Learning it again with the other class corrects the first.
     pub fn learn(&mut self, features: &Features, class: Class) {
+        self.learn_within(features, class, WEIGHT_MAX, EXAMPLES_MAX);
+    }
+
+    /// Learns the report of one user among many. It weighs little, and corrects only one report of the same mailing.
+    pub fn learn_vote(&mut self, features: &Features, class: Class) {
+        self.learn_within(features, class, VOTE_WEIGHT_MAX, 1);
+    }
+
+    fn learn_within(&mut self, features: &Features, class: Class, weight_max: u8, corrections_max: usize) {
         let sketch = Sketch::of(features);
         let contradicted = |example: &mut Example| example.sketch == sketch && example.class != class;
-        for wrong in self.examples.extract_if(.., contradicted).collect::<Vec<_>>() {
+        let corrected = self.examples.extract_if(.., contradicted).take(corrections_max);
+        for wrong in corrected.collect::<Vec<_>>() {
             self.subtract(features, &wrong);
         }
         let evidence = self.evidence(features);
         let doubt = 0.3 * (MARGIN - if class == Class::Spam { evidence } else { -evidence });
         let error = 0.5 + 0.5 * doubt / (1.0 + doubt * doubt).sqrt();
-        let weight = 1 + (error * f32::from(WEIGHT_MAX - 1)).round() as u8;
+        let weight = 1 + (error * f32::from(weight_max - 1)).round() as u8;
         if *self.totals.of(class) + u16::from(weight) > TOTAL_MAX {
             self.halve(class);
         }
@@ -257,7 +271,8 @@ fn ln(value: f32) -> f32 {
 /// The classifier's contribution to the score; `None` if neither model has learned enough.
 ///
 /// A message like one that the account has learned gets that one's class, from the first correction on. Otherwise the
-/// account's model counts as far as it is trusted, and the shared one for the rest.
+/// account's model counts as far as it is trusted, and the shared one for the rest. The score exceeds the shared
+/// model's limit only as far as the account's own evidence does.
 #[must_use]
 pub fn classify(account: Option<&Model>, shared: Option<&Model>, features: &Features) -> Option<Rule> {
     match account.and_then(|model| model.recall(features)) {
@@ -265,12 +280,15 @@ pub fn classify(account: Option<&Model>, shared: Option<&Model>, features: &Feat
         Some(Class::Spam) => return Some(Rule::new("CLASSIFIER_LIKE_OWN_SPAM", SCORE_MAX)),
         None => {}
     }
-    let opinions = [shared, account]
+    let [shared, own] = [shared, account].map(|model| model?.opinion(features));
+    let own_score = own.map_or(0.0, |(_, evidence)| evidence * SCORE_PER_EVIDENCE);
+    let score_max = own_score.clamp(SHARED_SCORE_MAX, SCORE_MAX);
+    let evidence = shared
         .into_iter()
-        .filter_map(|model| model?.opinion(features));
-    let evidence = opinions.fold(None, |fallback, (trust, evidence)| {
-        Some(trust * evidence + (1.0 - trust) * fallback.unwrap_or(0.0))
-    })?;
+        .chain(own)
+        .fold(None, |fallback, (trust, evidence)| {
+            Some(trust * evidence + (1.0 - trust) * fallback.unwrap_or(0.0))
+        })?;
     let name = if evidence > 0.0 {
         "CLASSIFIER_SPAM"
     } else {
@@ -278,7 +296,7 @@ pub fn classify(account: Option<&Model>, shared: Option<&Model>, features: &Feat
     };
     Some(Rule::new(
         name,
-        (evidence * SCORE_PER_EVIDENCE).clamp(SCORE_MIN, SCORE_MAX),
+        (evidence * SCORE_PER_EVIDENCE).clamp(SCORE_MIN, score_max),
     ))
 }
 

@@ -174,21 +174,28 @@ impl Classifier {
         store.directory().confirm().await?;
         let pieces = Pieces::read(store.directory()).await?;
         let mut stored = pieces.decode()?;
-        let (mut examples, today) = (approved.to_vec(), store.clock().now().seconds() / (24 * 3600));
+        let (mut votes, today) = (Vec::<Example>::new(), store.clock().now().seconds() / (24 * 3600));
         stored.log.is_approved |= !approved.is_empty();
         stored.log.total = stored.log.total.saturating_add(approved.len() as u32);
         for (account, offered) in offers {
-            examples.extend(
+            votes.extend(
                 offered
                     .iter()
                     .take_while(|_| stored.log.admit(*account, today))
                     .cloned(),
             );
         }
-        if examples.is_empty() {
+        if votes.is_empty() && approved.is_empty() {
             return Ok(());
         }
-        let (_, bytes) = self.compute(move || stored.learn(&examples)).await??;
+        let approved = approved.to_vec();
+        let learn = move || {
+            for vote in votes {
+                stored.model.learn_vote(&vote.features, vote.class);
+            }
+            stored.learn(&approved)
+        };
+        let (_, bytes) = self.compute(learn).await??;
         pieces
             .replace(store.directory(), Some(store.entropy().bytes()), &bytes)
             .await

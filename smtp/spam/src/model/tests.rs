@@ -80,6 +80,51 @@ fn a_correction_undoes_the_mistake() {
 }
 
 #[test]
+fn one_vote_does_not_erase_ten() {
+    let mut model = Model::default();
+    for number in 1..=10 {
+        model.learn_vote(&features(number * 100..(number + 1) * 100), Class::Ham);
+        model.learn_vote(&features(0..100), Class::Spam);
+    }
+    model.learn_vote(&features(0..100), Class::Ham);
+    assert!(model.evidence(&features(0..100)) > MARGIN);
+}
+
+/// A model that has learned 30 messages of each class, in which a third of the features are common to the class.
+fn trained(ham: u32, spam: u32) -> Model {
+    let mut model = Model::default();
+    for number in 10..70 {
+        let (class, start) = [(Class::Ham, ham), (Class::Spam, spam)][number as usize % 2];
+        let noise = number * 200..(number + 1) * 200;
+        model.learn(&features((start..start + 100).chain(noise)), class);
+    }
+    model
+}
+
+#[test]
+fn the_shared_model_makes_spam_only_if_the_account_agrees() {
+    let (shared, indifferent) = (trained(0, 100), trained(0, 200));
+    let score = |own: Option<&Model>| classify(own, Some(&shared), &features(100..200)).unwrap().score;
+    assert_eq!(score(None), SHARED_SCORE_MAX);
+    assert_eq!(score(Some(&Model::default())), SHARED_SCORE_MAX);
+    assert_eq!(score(Some(&indifferent)), SHARED_SCORE_MAX);
+    assert_eq!(score(Some(&shared)), SCORE_MAX);
+}
+
+/// The benchmark uses one model as both, and its published figures were measured without the limit.
+#[test]
+fn the_limit_does_not_affect_a_model_that_serves_as_both() {
+    let model = trained(0, 100);
+    for count in 0..100 {
+        let message = features((100..100 + count).chain(20_000..20_300));
+        let (trust, evidence) = model.opinion(&message).unwrap();
+        let unlimited = (trust * evidence + (1.0 - trust) * (trust * evidence)) * SCORE_PER_EVIDENCE;
+        let rule = classify(Some(&model), Some(&model), &message).unwrap();
+        assert_eq!(rule.score, unlimited.clamp(SCORE_MIN, SCORE_MAX));
+    }
+}
+
+#[test]
 fn a_run_of_spam_does_not_displace_a_correction() {
     let mut model = Model::default();
     model.learn(&features(1000..1200), Class::Ham);
