@@ -178,30 +178,42 @@ pub(crate) async fn control(
             // To apply anything to it would close the replica.
             let read = read.await;
             if let Err(QueryError::State(error @ ReadError::Corrupt(_))) = &read {
-                return (
-                    entry,
-                    Err(StoreError::Internal(format!("the entry is corrupt: {error}"))),
-                );
+                let error = StoreError::Internal(format!("the entry is corrupt: {error}"));
+                return (entry, Err(AdminError::from(error)));
+            }
+            if let (QueueAction::Hold, Ok(Some(held))) = (action, &read)
+                && may_be_malware(held)
+            {
+                let text = "it may be malware, so it stays in `everpost hold list`; raise hold.expire_after to keep it";
+                return (entry, Err(AdminError::new(Kind::Usage, text)));
             }
             let result = store.propose(group, MailboxOp::QueueControl { entry, action }).await;
             if let (Ok(_), Ok(Some(before))) = (&result, &read) {
                 log_action(action, before);
             }
-            (entry, result)
+            match result {
+                Ok(_) => (entry, Ok(true)),
+                Err(StoreError::Refused(Refusal::NoSuchObject(_))) => (entry, Ok(false)),
+                Err(error) => (entry, Err(AdminError::from(error))),
+            }
         }
     });
     let mut told = stream::iter(told).buffered(TOLD_AT_ONCE);
     while let Some((entry, result)) = told.next().await {
         match result {
-            Ok(_) => answer.done += 1,
-            Err(StoreError::Refused(Refusal::NoSuchObject(_))) => answer.gone += 1,
-            Err(error) => answer
-                .failed
-                .push((entry.to_string(), AdminError::from(error).failure().error)),
+            Ok(true) => answer.done += 1,
+            Ok(false) => answer.gone += 1,
+            Err(error) => answer.failed.push((entry.to_string(), error.failure().error)),
         }
     }
     tracing::info!(action = ?request.action, done = answer.done, gone = answer.gone, failed = answer.failed.len(), "queue action applied");
     Ok(Json(answer))
+}
+
+/// `queue hold` would replace the filter's reason, after which `queue release --all` would deliver the message.
+fn may_be_malware(entry: &QueueEntry) -> bool {
+    let reason = queue::filter_reason(entry).and_then(|text| text.split_once(": "));
+    matches!(reason, Some(("virus" | "attachment" | "scanner", _)))
 }
 
 /// One line for each waiting recipient, for the message trace. A retry shows as its attempt.

@@ -7,6 +7,8 @@ import contextlib
 import imaplib
 import json
 import smtplib
+import socketserver
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 from testsite import DOMAIN, Run, Site, fetch_all, message, ok, wait_for
@@ -19,6 +21,32 @@ class HoldSite(Site):
 
     def environment(self):
         return self.variables or {}
+
+
+class Clamd(socketserver.StreamRequestHandler):
+    """Finds a virus in every message."""
+
+    def handle(self):
+        if self.rfile.read(6) == b"zPING\0":
+            self.wfile.write(b"PONG\0")
+            return
+        self.rfile.read(4)
+        while length := int.from_bytes(self.rfile.read(4), "big"):
+            self.rfile.read(length)
+        self.wfile.write(b"stream: Test.Virus FOUND\0")
+
+
+@contextlib.contextmanager
+def all_mail_is_infected(site):
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Clamd) as clamd:
+        threading.Thread(target=clamd.serve_forever, daemon=True).start()
+        site.ask(1, "scanner", "add", "clamd", f"127.0.0.1:{clamd.server_address[1]}", "--force")
+        try:
+            site.ask(1, "scanner", "list")
+            yield
+        finally:
+            site.ask(1, "scanner", "remove", "clamd", "--yes")
+            clamd.shutdown()
 
 
 def send(site, node, sender, user, ident, subject="an offer"):
@@ -81,6 +109,24 @@ def bulk_deletion_asks_first_and_bounces_nothing(site):
     assert "1 message deleted" in site.ask(2, "hold", "delete", "--all", "--yes")
     traced(site, "bulk0", "dropped")
     assert mailbox(site, 1, 3) == []
+
+
+def only_an_explicit_release_delivers_a_virus(site):
+    send(site, 1, "ann@mixed.test", 1, "wanted")
+    site.ask(1, "filter", "set", "on-virus", "hold")
+    with all_mail_is_infected(site):
+        send(site, 1, "ann@mixed.test", 1, "infected")
+    (virus,) = held(site, 1, "--reason", "virus")["messages"]
+    code, _, error = site.ask(1, "queue", "hold", virus["id"], check=False)
+    assert code == 2 and "malware" in error, (code, error)
+    outcome = json.loads(site.ask(2, "--json", "hold", "release", "--sender", "mixed.test", "--yes"))
+    assert (outcome["done"], outcome["skipped_viruses"]) == (1, 1), outcome
+    site.ask(2, "queue", "release", "--all")
+    assert "skipping 1 message" in site.ask(2, "hold", "release", "--all", "--yes", check=False)[2]
+    wait_for("the wanted message", lambda: copies(site, 1, 1, "wanted") == 1, 30, 0.3)
+    assert [entry["id"] for entry in held(site, 1)["messages"]] == [virus["id"]]
+    site.ask(2, "hold", "release", "--reason", "virus", "--yes")
+    wait_for("the virus", lambda: copies(site, 1, 1, "infected") == 1, 30, 0.3)
 
 
 def a_race_has_one_winner(site):
@@ -171,6 +217,7 @@ def main():
             for case in (
                 listed_shown_and_released_from_the_other_site,
                 bulk_deletion_asks_first_and_bounces_nothing,
+                only_an_explicit_release_delivers_a_virus,
                 a_race_has_one_winner,
                 a_help_desk_lists_without_reading,
                 expiry_spares_what_an_administrator_holds,

@@ -25,6 +25,8 @@ struct Outcome {
     total: u64,
     /// Those that this command released or deleted.
     done: u64,
+    /// The messages with a virus that a release by filter left held.
+    skipped_viruses: u64,
     /// The ids that selected nothing, or whose messages somebody else handled first.
     not_held: Vec<String>,
     /// Why messages may still be held.
@@ -95,7 +97,7 @@ impl Session {
     }
 
     async fn control_held(&self, action: HoldAction, selection: HoldSelection) -> Result<(), Failure> {
-        let (mut outcome, selected) = self.select_held(&selection).await?;
+        let (mut outcome, selected) = self.select_held(action, &selection).await?;
         let verb = match action {
             HoldAction::Release => "released",
             HoldAction::Delete => "deleted",
@@ -132,21 +134,31 @@ impl Session {
         outcome.into_result()
     }
 
-    async fn select_held(&self, selection: &HoldSelection) -> Result<(Outcome, Vec<Selected>), Failure> {
+    async fn select_held(
+        &self,
+        action: HoldAction,
+        selection: &HoldSelection,
+    ) -> Result<(Outcome, Vec<Selected>), Failure> {
         if selection.ids.is_empty() && !selection.all && selection.filter == HoldFilter::default() {
             let text = "select messages with ids, a filter such as --sender ADDRESS, or --all";
             return Err(Failure::new(Exit::Usage, text));
         }
-        let mut ids: BTreeSet<_> = selection.ids.iter().cloned().map(Some).collect();
-        ids.extend(selection.ids.is_empty().then_some(None));
+        // Senders are forged, so a release by sender or time must not deliver a virus along with the wanted mail.
+        let skips_viruses =
+            action == HoldAction::Release && selection.ids.is_empty() && selection.filter.reason.is_none();
         let (mut outcome, mut selected) = (Outcome::default(), Vec::new());
-        for id in ids {
+        for filter in filters(selection, skips_viruses) {
+            let id = filter.id.clone();
             let search = HoldSearch {
-                filter: filter_of(selection.filter.clone(), id.clone()),
+                filter,
                 limit: Some(PLAN_MESSAGES),
                 after: None,
             };
             let page = self.client.send(endpoints::SEARCH_HELD, &search).await?;
+            if skips_viruses && search.filter.reason.as_deref() == Some(VIRUS) {
+                outcome.skipped_viruses = page.total;
+                continue;
+            }
             // All entries of a message are in one group.
             if id.is_none() || page.total == 0 {
                 match unconfirmed(&page) {
@@ -156,6 +168,13 @@ impl Session {
             }
             outcome.total += page.total;
             selected.push((search.filter, page));
+        }
+        outcome.errors.dedup();
+        if outcome.skipped_viruses > 0 {
+            let skipped = count(outcome.skipped_viruses, "message");
+            output::note(&format!(
+                "skipping {skipped} with a virus; only an id or --reason virus releases one"
+            ));
         }
         Ok((outcome, selected))
     }
@@ -213,6 +232,21 @@ impl Outcome {
         let text = format!("not held, or not any more: {ids}; `everpost trace --queue-id {first}` shows what happened");
         Err(Failure::new(Exit::NoSuchObject, text))
     }
+}
+
+/// One filter for each id or each reason, or else a single one.
+fn filters(selection: &HoldSelection, by_reason: bool) -> Vec<api::HoldFilter> {
+    let with_id = |id| filter_of(selection.filter.clone(), id);
+    if by_reason {
+        let with_reason = |reason: &str| api::HoldFilter {
+            reason: Some(reason.to_owned()),
+            ..with_id(None)
+        };
+        return api::REASONS.map(with_reason).into();
+    }
+    let mut ids: BTreeSet<_> = selection.ids.iter().cloned().map(Some).collect();
+    ids.extend(selection.ids.is_empty().then_some(None));
+    ids.into_iter().map(with_id).collect()
 }
 
 fn filter_of(filter: HoldFilter, id: Option<String>) -> api::HoldFilter {
@@ -298,6 +332,7 @@ fn content_lines(content: &HeldContent) -> Vec<String> {
     lines.iter().map(|line| visible(line)).collect()
 }
 
+const VIRUS: &str = "virus";
 const HEADINGS: [&str; 6] = ["ID", "RECEIVED", "REASON", "FROM", "TO", "SUBJECT"];
 /// The messages that are shown before the question.
 const PLAN_MESSAGES: usize = 10;
