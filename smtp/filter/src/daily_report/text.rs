@@ -22,7 +22,7 @@ const MAIL: &[(Counter, &str)] = &[
 ];
 /// Shown unless they are zero on both days.
 const REFUSED: &[(Counter, &str)] = &[
-    (Counter::RefusedSpam, "Spam"),
+    (Counter::RefusedSpam, "Spam, or refused by an external scanner"),
     (Counter::RefusedVirus, "Virus"),
     (Counter::RefusedAttachment, "Forbidden attachment"),
     (Counter::RefusedBlocked, "Sender on a block list"),
