@@ -181,11 +181,15 @@ def mistakes_are_explained(site, clamd):
     assert json.loads(site.everpost("--json", "scanner", "list")) == []
 
 
-def too_large_for_clamd_is_held(site, clamd):
+def too_large_for_clamd_is_refused(site, clamd):
+    """More often than would stop an account that sends spam."""
     with scanner(site, "clamd", clamd.address):
-        ident = next(IDENTS)
-        assert send(site, "inbound", message(ident, 3_000_000)) == "250"
-        wait_traced(site, ident, '"hold"', "too large for the scanner")
+        for direction in ("inbound", *["outbound"] * 11):
+            ident = next(IDENTS)
+            reply = send(site, direction, message(ident, 1_200_000))
+            assert reply.startswith("550") and "too large" in reply, reply
+        wait_traced(site, ident, '"refuse"', "too large")
+        delivered(site, "outbound")
         assert not failing(site)
 
 
@@ -224,7 +228,7 @@ def main():
 
         if clamd := start(daemons.clamd):
             run.case("clamd finds viruses", finds_viruses, site, "clamd", clamd.address)
-            for case in (mistakes_are_explained, too_large_for_clamd_is_held, health_needs_no_mail):
+            for case in (mistakes_are_explained, too_large_for_clamd_is_refused, health_needs_no_mail):
                 run.case(case.__name__.replace("_", " "), case, site, clamd)
             outages("clamd", clamd)
         if clamd and (milter := start(daemons.clamav_milter, clamd)):

@@ -1,7 +1,7 @@
 //! The client of a before-queue content filter such as Amavis, by SMTP or LMTP.
 //!
-//! The filter sends the message to our [return path](return_path) before it replies to the end of data. A message that
-//! it accepts without returning it is reported as discarded.
+//! The filter sends the message to our [return path](return_path) before it replies to the end of data. To accept a
+//! message without returning it is a failure, unless the reply says that it was discarded.
 
 mod return_path;
 
@@ -70,7 +70,7 @@ impl<'a> Client<'a> {
             never = path.accept(&listener) => match never {},
         };
         self.quit().await;
-        judge(&replies, ticket.returned(), recipients.len())
+        judge(&replies, ticket.returned(), recipients.len(), address.port())
     }
 
     /// Returns the replies that settle the recipients.
@@ -203,7 +203,7 @@ impl<'a> Client<'a> {
     }
 }
 
-fn judge(replies: &[Reply], returned: Option<Returned>, recipient_count: usize) -> Result<Scanned, Failure> {
+fn judge(replies: &[Reply], returned: Option<Returned>, recipient_count: usize, port: u16) -> Result<Scanned, Failure> {
     // Amavis replies 451 if one of its own scanners or the return path fails.
     if let Some(reply) = replies
         .iter()
@@ -227,6 +227,11 @@ fn judge(replies: &[Reply], returned: Option<Returned>, recipient_count: usize) 
         (None, Some(reply)) if reply.code == 552 => return Err(Failure::TooLarge),
         (None, Some(reply)) => Verdict::Reject(printable(reply.text.as_bytes())),
         (None, None) => {
+            // A filter that queues mail, or forwards it elsewhere, replies 250 too.
+            let mut texts = replies.iter().map(|reply| &*reply.text);
+            if let Some(text) = texts.find(|text| !text.to_ascii_lowercase().contains("discard")) {
+                return Err(Failure::NotReturned(port, printable(text)));
+            }
             let text = replies.first().map(|reply| reply.text.as_ref()).unwrap_or_default();
             Verdict::Discard(printable(format!("the filter did not return the message: {text}")))
         }

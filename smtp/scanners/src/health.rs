@@ -179,6 +179,7 @@ fn describe(verdict: &Verdict) -> String {
         Verdict::Clean => "accepts the test message".to_owned(),
         Verdict::Score(score) => format!("scores the test message {score:.1}"),
         Verdict::Virus(text) | Verdict::Reject(text) => format!("rejects the test message ({text})"),
+        Verdict::TooLarge => "finds the test message too large".to_owned(),
         Verdict::Defer(text) | Verdict::Unscanned(text) => format!("defers the test message ({text})"),
         Verdict::Hold(text) => format!("holds the test message ({text})"),
         Verdict::Discard(text) => format!("discards the test message ({text})"),
@@ -196,6 +197,6 @@ fn advice(failure: &Failure) -> &'static str {
         }
         Failure::Listen(..) => "; choose another with --return",
         Failure::Reported(_) => "; see the scanner's log",
-        Failure::Io(_) | Failure::TooLarge | Failure::Store(_) => "",
+        Failure::Io(_) | Failure::NotReturned(..) | Failure::TooLarge | Failure::Store(_) => "",
     }
 }

@@ -62,6 +62,8 @@ pub enum Verdict {
     Virus(String),
     /// The scanner refuses the message.
     Reject(String),
+    /// The message exceeds the scanner's limit, and its policy does not accept unscanned mail.
+    TooLarge,
     /// The scanner asks for a later attempt, or it failed and its policy is to defer.
     Defer(String),
     /// The scanner asks to hold the message.

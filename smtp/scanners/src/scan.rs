@@ -129,7 +129,7 @@ impl Scanners {
         let verdict = match scanner.on_failure {
             OnFailure::Mark => Verdict::Unscanned(error),
             // No later attempt would succeed.
-            OnFailure::Defer if is_too_large => Verdict::Hold(error),
+            OnFailure::Defer if is_too_large => Verdict::TooLarge,
             OnFailure::Defer => Verdict::Defer(error),
         };
         verdict.into()

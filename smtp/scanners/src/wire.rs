@@ -54,6 +54,8 @@ pub(crate) enum Failure {
     Reported(String),
     #[error("cannot listen on port {0} for returned mail: {1}")]
     Listen(u16, io::Error),
+    #[error("the filter must send mail back to port {0} before it replies, but it only replied: {1}")]
+    NotReturned(u16, String),
     /// The scanner works, and another attempt would end in the same way.
     #[error("the message is too large for the scanner")]
     TooLarge,

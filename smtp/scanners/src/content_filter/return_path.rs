@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use listener::{BoxStream, Listener};
 use mailstore::{Ingest, Ingested, MailStore, StoreError};
 use smtp_proto::{Action, Config, Enhanced, Input, Machine, Reply, Role, Tls, Transaction};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::JoinSet;
+use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::header::{HEADER_BYTES_MAX, spam_verdict};
@@ -48,8 +48,15 @@ type SharedListener = tokio::sync::Mutex<Box<dyn Listener>>;
 pub(crate) struct ReturnPath {
     sockets: Arc<dyn Sockets>,
     listeners: Mutex<BTreeMap<SocketAddr, Weak<SharedListener>>>,
-    connections: Mutex<JoinSet<()>>,
+    connections: Mutex<Connections>,
     server: Arc<Server>,
+}
+
+#[derive(Default)]
+struct Connections {
+    tasks: JoinSet<()>,
+    /// The oldest first.
+    peers: Vec<(IpAddr, AbortHandle)>,
 }
 
 struct Server {
@@ -129,19 +136,40 @@ impl ReturnPath {
     pub(super) async fn accept(&self, listener: &SharedListener) -> Infallible {
         let mut listener = listener.lock().await;
         loop {
-            let Ok((stream, _)) = listener.accept().await else {
+            let Ok((stream, peer)) = listener.accept().await else {
                 sleep(RETRY_INTERVAL).await;
                 continue;
             };
+            let server = Arc::clone(&self.server);
             let mut connections = lock(&self.connections);
-            while connections.try_join_next().is_some() {}
-            if connections.len() < CONNECTIONS_MAX {
-                let server = Arc::clone(&self.server);
-                connections.spawn(async move {
-                    // The filter reports a broken connection in its reply to the scan.
-                    let _ = timeout(CONNECTION_LIFETIME, server.serve(stream)).await;
-                });
-            }
+            connections.make_room();
+            let task = connections.tasks.spawn(async move {
+                // The filter reports a broken connection in its reply to the scan.
+                let _ = timeout(CONNECTION_LIFETIME, server.serve(stream)).await;
+            });
+            connections.peers.push((peer.ip(), task));
+        }
+    }
+}
+
+impl Connections {
+    /// At the limit, closes the oldest connection of the address that has the most. So no other client can lock the
+    /// filter out.
+    fn make_room(&mut self) {
+        while self.tasks.try_join_next().is_some() {}
+        self.peers.retain(|(_, task)| !task.is_finished());
+        if self.peers.len() < CONNECTIONS_MAX {
+            return;
+        }
+        let count = |ip: IpAddr| self.peers.iter().filter(|(other, _)| *other == ip).count();
+        let oldest = self
+            .peers
+            .iter()
+            .enumerate()
+            .rev()
+            .max_by_key(|(_, (ip, _))| count(*ip));
+        if let Some(index) = oldest.map(|(index, _)| index) {
+            self.peers.remove(index).1.abort();
         }
     }
 }

@@ -3,6 +3,8 @@
 use super::*;
 
 const RETURN: &str = "127.0.0.1:10025";
+const NOT_RETURNED: &str =
+    "the filter must send mail back to port 10025 before it replies, but it only replied: queued";
 const BOTH: &[&str] = &["bob@b.example", "eve@b.example"];
 
 async fn say(peer: &mut Peer, text: &str) {
@@ -113,8 +115,11 @@ async fn the_return_path_takes_nothing_but_a_message_that_is_being_scanned() {
             "250 queued"
         }
     });
-    let swallowed = Verdict::Discard("the filter did not return the message: queued".to_owned());
-    assert_eq!(world.scan(CONTENT).await, (swallowed, None));
+    assert_eq!(
+        world.scan(CONTENT).await,
+        (Verdict::Defer(NOT_RETURNED.to_owned()), None)
+    );
+    assert_eq!(world.manager.scanners().checks().len(), 1);
     let (mut back, data) = kept.recv().await.unwrap();
     assert_eq!(send(&mut back, "", BOTH, &data).await, "451");
 }
@@ -131,10 +136,11 @@ async fn the_replies_of_a_filter_become_verdicts() {
             Verdict::Virus(text("Eicar")),
         ),
         (0, "554 5.7.0 BANNED: a.exe", Verdict::Reject(text("BANNED: a.exe"))),
+        (0, "552 5.3.4 too big", Verdict::TooLarge),
         (
             0,
-            "552 5.3.4 too big",
-            Verdict::Hold(text("the message is too large for the scanner")),
+            "250 2.7.0 Ok, discarded",
+            Verdict::Discard(text("the filter did not return the message: Ok, discarded")),
         ),
         (1, "250 ok", Verdict::Hold(text(some))),
         (
@@ -174,5 +180,24 @@ async fn a_filter_that_returns_nothing_fails_the_test() {
     let world = World::new().await;
     filter(&world, async |_, _, _| "250 queued");
     let error = world.manager.scanners().test(&policy::definition(Protocol::Smtp)).await;
-    assert!(error.unwrap_err().ends_with("back to port 10025 before it replies"));
+    assert_eq!(error.unwrap_err(), NOT_RETURNED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_connections_to_the_return_path_do_not_lock_the_filter_out() {
+    let world = World::with(Protocol::Smtp).await;
+    let sockets = Arc::clone(&world.sockets);
+    filter(&world, move |mut oldest, _, data| {
+        let sockets = Arc::clone(&sockets);
+        async move {
+            let mut idle = Vec::new();
+            for _ in 0..130 {
+                idle.push(connect(&sockets).await.unwrap());
+            }
+            assert_eq!(read_through(&mut oldest, "\n").await, "");
+            send(idle.last_mut().unwrap(), "", BOTH, &data).await;
+            "250 ok"
+        }
+    });
+    assert_eq!(world.verdict().await, Verdict::Clean);
 }

@@ -22,13 +22,12 @@ async fn clamd_gets_the_whole_message_in_chunks() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_message_over_the_limit_of_clamd_is_held_and_clamd_stays_healthy() {
+async fn a_message_over_the_limit_of_clamd_is_too_large_and_clamd_stays_healthy() {
     let world = World::with(Protocol::Clamd).await;
     world.serve("it", async |mut peer| {
         peer.write_all(b"INSTREAM size limit exceeded. ERROR\0").await.unwrap();
     });
-    let held = Verdict::Hold("the message is too large for the scanner".to_owned());
-    assert_eq!(world.scan(&large(200_000)).await.0, held);
+    assert_eq!(world.scan(&large(200_000)).await.0, Verdict::TooLarge);
     assert_eq!(world.manager.scanners().checks().len(), 0);
     // It cannot know that of a message that it has not read.
     world.serve("it", async |mut peer| peer.write_all(b"stream: OK\0").await.unwrap());

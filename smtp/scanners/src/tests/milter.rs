@@ -157,5 +157,5 @@ async fn the_replies_of_a_milter_become_verdicts() {
         assert_eq!(world.scan(CONTENT).await, (verdict, None));
     }
     let padded = format!("{}{CONTENT}", "X-Padding: 0123456789\r\n".repeat(12_000));
-    assert!(matches!(world.scan(&padded).await.0, Verdict::Hold(text) if text.contains("too large")));
+    assert_eq!(world.scan(&padded).await.0, Verdict::TooLarge);
 }
