@@ -75,6 +75,21 @@ def programs_are_refused(site):
     wait_for("the trace", lambda: "run.vbs" in site.ask(1, "--json", "trace", "--to", site.user(1)), 30, 0.5)
 
 
+def mime_tricks_hide_nothing(site):
+    program = b"Content-Type: application/octet-stream; name=a.exe\r\n\r\ntext\r\n"
+    nested = b"".join(b"Content-Type: multipart/mixed; boundary=%03d\r\n\r\n--%03d\r\n" % (n, n) for n in range(105))
+    for rule, text in (
+        ("archive:over-limit", nested + program),
+        ("name:*.exe", b"Content-Type: text/plain\r\n" + program),
+    ):
+        try:
+            site.deliver(1, [1], text)
+        except smtplib.SMTPDataError as error:
+            assert error.smtp_code == 550 and rule in error.smtp_error.decode(), error
+        else:
+            raise AssertionError(f"accepted in spite of {rule}")
+
+
 def rules_are_set_for_an_account(site):
     rules = ["archive:encrypted", "archive:unreadable", ".PDF"]
     site.ask(1, "filter", "set", "attachments", *rules, "--account", site.user(2))
@@ -111,6 +126,7 @@ def main():
             for case in (
                 documents_pass,
                 programs_are_refused,
+                mime_tricks_hide_nothing,
                 rules_are_set_for_an_account,
                 bombs_and_large_archives_take_little_memory,
             ):

@@ -14,12 +14,22 @@ mod tests;
 mod zip_directory;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use mailstore::{Ingested, MailStore, StoreError};
+use tokio::sync::Semaphore;
 
 use self::rules::Rule;
 pub use self::rules::{DEFAULT_RULES, parse_rule};
+
+/// Messages whose archives a node has open at once. Cost: about 25 MiB of memory and 200 MiB of disk each.
+const UNPACKING_MAX: usize = 4;
+
+/// Inspects the messages of one node. Clones share its limit.
+#[derive(Clone)]
+pub struct Inspector {
+    unpacking: Arc<Semaphore>,
+}
 
 /// The attachments of a message.
 #[derive(Default)]
@@ -63,15 +73,24 @@ enum Stop {
     Store(#[from] StoreError),
 }
 
-impl Attachments {
-    /// Lists them in bounded time and memory. Costs next to nothing for a message without attachments.
+impl Default for Inspector {
+    fn default() -> Self {
+        let unpacking = Arc::new(Semaphore::new(UNPACKING_MAX));
+        Self { unpacking }
+    }
+}
+
+impl Inspector {
+    /// Lists the attachments in bounded time and memory. Costs next to nothing for a message without attachments.
     ///
     /// # Errors
     /// [`StoreError`] if the disk fails or is full, or the time limit passes. The sender should try again.
-    pub async fn read(store: &MailStore, message: &Ingested) -> Result<Self, StoreError> {
-        inspect::inspect(store, message).await
+    pub async fn read(&self, store: &MailStore, message: &Ingested) -> Result<Attachments, StoreError> {
+        inspect::inspect(store, &self.unpacking, message).await
     }
+}
 
+impl Attachments {
     /// The first attachment that one of the rules blocks, described in one line of printable ASCII.
     #[must_use]
     pub fn blocked(&self, rules: &[String]) -> Option<String> {

@@ -10,15 +10,22 @@ use flate2::Decompress;
 use futures_util::future::BoxFuture;
 use mailstore::{Ingested, MailStore, StoreError};
 use mime::{Encoding, Kind, Part, Scanner, Structure, TransferDecoder};
-use tokio::time::Instant;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout_at};
 
 use super::stream::{Decoder, Source, Stream};
 use super::zip_directory::{DEFLATED, Entry, STORED, ZipDirectory};
 use super::{Attachments, File, Obstacle, Stop, magic, names};
 
-pub(super) async fn inspect(store: &MailStore, message: &Ingested) -> Result<Attachments, StoreError> {
+pub(super) async fn inspect(
+    store: &MailStore,
+    unpacking: &Semaphore,
+    message: &Ingested,
+) -> Result<Attachments, StoreError> {
     let mut walk = Walk {
         store,
+        unpacking,
+        permit: None,
         found: Attachments::default(),
         deadline: Instant::now() + TIME_MAX,
         entry_count: 0,
@@ -32,6 +39,9 @@ pub(super) async fn inspect(store: &MailStore, message: &Ingested) -> Result<Att
 
 struct Walk<'a> {
     store: &'a MailStore,
+    unpacking: &'a Semaphore,
+    /// Held from the first archive or encoded message on.
+    permit: Option<SemaphorePermit<'a>>,
     found: Attachments,
     deadline: Instant,
     entry_count: usize,
@@ -48,12 +58,15 @@ impl Walk<'_> {
             None => scan(&mut source).await?,
         };
         if is_incomplete(&structure) {
-            self.mark(parent, Obstacle::Unreadable);
+            self.mark(parent, Obstacle::OverLimit);
         }
         let mut leaves = Vec::new();
-        for part in structure.parts.iter().filter(|part| is_attachment(part)) {
+        for part in &structure.parts {
             let length = part.body_start.saturating_sub(part.header_start);
             let header = source.read(part.header_start, length.min(HEADER_BYTES_MAX)).await?;
+            if !is_attachment(part) && !is_ambiguous(&header) {
+                continue;
+            }
             let file = self.add(part_file(part, &header, parent))?;
             leaves.extend((part.kind == Kind::Leaf).then_some((file, part)));
         }
@@ -183,6 +196,12 @@ impl Walk<'_> {
     }
 
     async fn unpack(&mut self, head: Vec<u8>, mut stream: Stream<'_>, source: &mut Source) -> Result<Ingested, Stop> {
+        if self.permit.is_none() {
+            let Ok(Ok(permit)) = timeout_at(self.deadline, self.unpacking.acquire()).await else {
+                return Err(StoreError::Unavailable("too many archives are being inspected".to_owned()).into());
+            };
+            self.permit = Some(permit);
+        }
         let (mut ingest, mut next) = (self.store.ingest(), Some(head));
         while let Some(piece) = next {
             self.unpacked_bytes += piece.len() as u64;
@@ -247,6 +266,12 @@ fn is_attachment(part: &Part) -> bool {
         Kind::Leaf if !is_text || !is_inline => true,
         Kind::Leaf | Kind::Message => declared_names(part).next().is_some(),
     }
+}
+
+/// Whether a later field could make an attachment of what the first calls text.
+fn is_ambiguous(header: &[u8]) -> bool {
+    let is_repeated = |name: &str| mime::fields(header).filter(|field| field.is(name)).nth(1).is_some();
+    is_repeated("Content-Type") || is_repeated("Content-Disposition")
 }
 
 fn declared_names(part: &Part) -> impl Iterator<Item = String> {

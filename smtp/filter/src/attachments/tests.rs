@@ -63,14 +63,18 @@ fn attached(name: &str, body: &[u8]) -> Vec<u8> {
 
 async fn blocked(message: &[u8], rules: &[&str]) -> Option<String> {
     let test = TestStore::new(0).await;
-    let attachments = Attachments::read(&test.store, &test.ingest(message).await).await;
+    let attachments = Inspector::default()
+        .read(&test.store, &test.ingest(message).await)
+        .await;
     let rules: Vec<_> = rules.iter().map(|rule| parse_rule(rule).unwrap()).collect();
     attachments.unwrap().blocked(&rules)
 }
 
 async fn obstacles(archive: &[u8]) -> Vec<Obstacle> {
     let test = TestStore::new(0).await;
-    let attachments = Attachments::read(&test.store, &test.ingest(&attached("a.zip", archive)).await).await;
+    let attachments = Inspector::default()
+        .read(&test.store, &test.ingest(&attached("a.zip", archive)).await)
+        .await;
     attachments.unwrap().obstacles.into_keys().collect()
 }
 
@@ -127,6 +131,8 @@ async fn a_name_is_found_in_every_spelling() {
         "Content-Disposition: attachment; filename*=utf-8''a.bat%00.txt",
         "Content-Disposition: attachment; filename*=utf-8''a.txt; filename=a.bat",
         "Content-Disposition: attachment; filename=a.txt\r\nContent-Disposition: attachment; filename=a.bat",
+        "Content-Type: text/plain\r\nContent-Type: application/octet-stream; name=a.bat",
+        "Content-Disposition: inline\r\nContent-Disposition: attachment; filename=a.bat",
     ] {
         let found = blocked(&message(header, b"echo"), DEFAULT_RULES).await;
         assert_eq!(found.as_deref(), Some("\"a.bat\" matches name:*.bat"), "{header}");
@@ -228,7 +234,7 @@ async fn damaged_archives_and_other_formats_are_unreadable() {
         let mut damaged = archive.clone();
         damaged[at..at + 4].fill(0xff);
         let mail = test.ingest(&attached("a.zip", &damaged)).await;
-        assert!(Attachments::read(&test.store, &mail).await.is_ok(), "{at}");
+        assert!(Inspector::default().read(&test.store, &mail).await.is_ok(), "{at}");
     }
 }
 
@@ -245,10 +251,24 @@ async fn bombs_are_over_the_limit() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn parts_beyond_the_limits_of_the_scanner_are_unreadable() {
+async fn parts_beyond_the_limits_of_the_scanner_are_over_the_limit() {
     let deep = "Content-Type: message/rfc822\r\n\r\n".repeat(101);
-    let found = blocked(deep.as_bytes(), &["archive:unreadable"]).await;
-    assert_eq!(found.unwrap(), "the message matches archive:unreadable");
+    let found = blocked(deep.as_bytes(), DEFAULT_RULES).await;
+    assert_eq!(found.unwrap(), "the message matches archive:over-limit");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_messages_with_archives_wait_for_their_turn() {
+    let (test, inspector) = (TestStore::new(0).await, Inspector::default());
+    let plain = test.ingest(&attached("a.pdf", b"%PDF-1.7")).await;
+    let packed = test.ingest(&attached("a.zip", &zip(&[("b.zip", &zip(&[]))]))).await;
+    let _others = inspector.unpacking.try_acquire_many(3).unwrap();
+    let last = inspector.unpacking.try_acquire().unwrap();
+    assert!(inspector.read(&test.store, &plain).await.is_ok());
+    let waited = inspector.read(&test.store, &packed).await;
+    assert!(matches!(waited, Err(StoreError::Unavailable(_))));
+    drop(last);
+    assert!(inspector.read(&test.store, &packed).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
