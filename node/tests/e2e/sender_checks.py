@@ -10,7 +10,8 @@ from outside import NameServer, OutsideSite
 from signers import txt
 from testsite import DOMAIN, Run, find_message, message, wait_for
 
-DELAY = 2
+# The greylisting delay in seconds, and so the time in which the other nodes must learn of an attempt.
+DELAY = 1
 LISTS = "bl.test=127.0.0.[2..9]*10, bl.test=127.0.0.[10..11]*6"
 ZONE = [
     "2.0.0.127.bl A 127.0.0.2",
@@ -24,7 +25,7 @@ ZONE = [
 IDENTS = (f"sender-{number}" for number in itertools.count())
 
 
-def send(site, source, sender, user=1, node=1, link=None):
+def send(site, source, sender, user=1, node=1, link=None, to=None):
     """Sends from an address of loopback. Returns the last reply, and the message's id."""
     ident = next(IDENTS)
     text = message(ident, 0).replace(b"sender@outside.test", sender.encode(), 1)
@@ -34,7 +35,7 @@ def send(site, source, sender, user=1, node=1, link=None):
     with contextlib.closing(smtplib.SMTP(*site.address(node, "smtp"), **options)) as client:
         client.ehlo()
         assert client.mail(sender, ["BODY=8BITMIME"])[0] == 250
-        code, reply = client.rcpt(site.user(user))
+        code, reply = client.rcpt(to or site.user(user))
         if code == 250:
             code, reply = client.data(text)
     return f"{code} {reply.decode()}", ident
@@ -101,9 +102,35 @@ def a_users_entry_overrules_the_clusters(site):
     refused("550 5.7.1", site, "127.0.11.1", "ann@pest.test", node=2)
     refused("550 5.7.1", site, "127.0.10.7", "ann@other.test", node=3)
     delivered("INBOX", site, "127.0.10.7", "ann@pest.test", user=2)
-    refused("55", site, "127.0.11.1", "bob@pest.test", user=2)
+    refused("550 5.7.1", site, "127.0.11.1", "bob@pest.test", user=2)
     change(site, "sender", "remove", "pest.test", "127.0.10.0/24")
     delivered("INBOX", site, "127.0.10.7", "bob@pest.test")
+
+
+def members_and_forwarding_accounts_have_a_say(site):
+    team, sales, outside = f"team@{DOMAIN}", f"sales@{DOMAIN}", "ann@broken.test"
+    change(site, "list", "add", team, "--post", "anyone", "--owner", site.user(1), site.user(1), site.user(2))
+    change(site, "alias", "set", sales, site.user(1), outside)
+    change(site, "account", "forward", site.user(4), "--to", outside)
+    change(site, "sender", "block", "partner.test")
+    refused("550 5.7.1", site, "127.0.12.1", "x@partner.test", to=team)
+    refused("550 5.7.1", site, "127.0.12.1", "x@partner.test", user=4)
+    for user in (2, 4):
+        change(site, "sender", "allow", "x@partner.test", "--account", site.user(user))
+    delivered("INBOX", site, "127.0.12.1", "x@partner.test", user=2, to=team)
+    assert send(site, "127.0.12.1", "x@partner.test", user=4)[0].startswith("250")
+    change(site, "sender", "block", "rival.test", "--account", site.user(1))
+    refused("550 5.7.1", site, "127.0.12.1", "x@rival.test")
+    assert send(site, "127.0.12.1", "x@rival.test", to=sales)[0].startswith("250")
+    wait_for("both forwarded messages in the queue", lambda: len(site.queue(outside)) == 2, 30, 0.5)
+
+
+def a_block_that_does_not_refuse_skips_no_other_check(site):
+    change(site, "sender", "block", "dull.test", "--account", site.user(3))
+    change(site, "filter", "set", "on-blocked", "junk", "--account", site.user(3))
+    with setting(site, "filter.dns_lists", LISTS):
+        delivered("Junk", site, "127.0.20.3", "ann@dull.test", user=3)
+        refused("554 5.7.1", site, "127.0.20.1", "ann@dull.test", user=3)
 
 
 def dns_lists_refuse_or_add_to_the_score(site):
@@ -140,7 +167,7 @@ def a_greylisted_sender_that_retries_at_another_node_is_accepted(site):
         refused("451 4.7.1 Greylisted", site, "127.0.30.1", "ann@new.test", node=1)
         time.sleep(DELAY)
         delivered("INBOX", site, "127.0.30.2", "ann@new.test", node=2)
-        time.sleep(2)
+        time.sleep(DELAY)
         delivered("INBOX", site, "127.0.30.3", "bob@new.test", user=3, node=3)
         refused("451 4.7.1 Greylisted", site, "127.0.31.1", "ann@new.test", node=3)
 
@@ -167,7 +194,7 @@ def large_senders_and_exempt_accounts_are_not_greylisted(site):
 def main():
     run = Run(__doc__)
     run.parse()
-    with run.site(OutsideSite, users=3) as site:
+    with run.site(OutsideSite, users=4) as site:
         if site:
             with NameServer(site, ZONE):
                 site.everpost("setting", "clear", "checks.exempt_networks")
@@ -176,6 +203,8 @@ def main():
                     domain_check_recommends_what_is_not_set,
                     bad_input_is_refused,
                     a_users_entry_overrules_the_clusters,
+                    members_and_forwarding_accounts_have_a_say,
+                    a_block_that_does_not_refuse_skips_no_other_check,
                     dns_lists_refuse_or_add_to_the_score,
                     an_allow_entry_overrules_dns_lists_unless_the_sender_is_forged,
                     a_listed_link_goes_to_junk,

@@ -13,11 +13,12 @@ mod reputation;
 mod sharing;
 mod soft_state;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use admin_api::Check;
-use admin_api::senders::{Action, DNS_LISTS, GREYLIST, URI_LISTS};
+use admin_api::senders::{Action, DEFAULT_LARGE_SENDERS, DNS_LISTS, GREYLIST, LARGE_SENDERS, URI_LISTS};
 use admin_api::settings::ON;
 use core_types::Address;
 use directory::Account;
@@ -26,7 +27,9 @@ use mailauth::Results;
 use mailstore::{DeliverTo, MailStore};
 use smtp_proto::{Enhanced, Reply};
 use spam::Rule;
-use state::directory::is_reserved;
+use state::ReadError;
+use state::directory::{Reader, is_reserved};
+use state::records::Scope;
 use worker::Worker;
 
 use self::dns_list_syntax::ListKind;
@@ -36,6 +39,8 @@ use self::greylist::Greylist;
 use self::lists::{Names, Standing};
 pub use self::sharing::SERVICE;
 use self::soft_state::SoftState;
+use crate::policy::{self, Overrides, Switches, scopes_of};
+use crate::targets::forwarder;
 
 /// The sending side of an inbound transaction.
 #[derive(Clone, Debug)]
@@ -83,9 +88,11 @@ struct Settings {
     enforces: bool,
     dns_lists: String,
     uri_lists: String,
+    /// `None` is the built-in list.
+    large_senders: Option<String>,
 }
 
-/// A recipient address with one of its accounts, or without any.
+/// A recipient address with one of its accounts, or without any for the remote addresses behind it.
 type Target<'a> = (&'a Address, Option<&'a Account>);
 
 /// How far the transaction is.
@@ -110,7 +117,7 @@ impl Screening {
         }
     }
 
-    /// At RCPT, for a recipient that exists.
+    /// At RCPT, for a recipient that exists. Without `accounts`, for the remote addresses behind it.
     ///
     /// # Errors
     /// Every account behind the recipient refuses the sender.
@@ -166,6 +173,7 @@ impl Screening {
     pub async fn check_message(
         &self,
         client: &Client,
+        author: Option<&str>,
         to: &[DeliverTo],
         results: Option<&Results>,
         link_hosts: &[String],
@@ -178,15 +186,19 @@ impl Screening {
             let leads_elsewhere = one.accounts.is_empty() || !one.foreign.is_empty();
             all.extend(targets(&one.address, &one.accounts, leads_elsewhere));
         }
-        let Some((settings, standings)) = self.read(&Names::new(client, None, results), &all).await else {
+        // Subaddresses can name one list many times.
+        let mut seen = BTreeSet::new();
+        all.retain(|&(to, account)| match account {
+            Some(account) => seen.insert((account.id, &to.domain, is_reserved(to))),
+            None => true,
+        });
+        let Some((settings, standings)) = self.read(&Names::new(client, author, results), &all).await else {
             return Ok(Vec::new());
         };
         let mut refusals = Vec::new();
         for ((address, _), standing) in all.iter().zip(&standings) {
-            // A single recipient does not allow the author, or this would not have been called.
-            let may_allow = standing.may_allow_author && all.len() > 1;
             let result = match &standing.entry {
-                _ if may_allow || is_reserved(address) => Ok(()),
+                _ if is_reserved(address) => Ok(()),
                 Some(entry) if entry.action == Action::Allow => Ok(()),
                 Some(_) => continue,
                 None => {
@@ -201,7 +213,7 @@ impl Screening {
             refusals.push(refusal);
         }
         mildest(refusals)?;
-        let mut rules = reputation::rules(&self.state, client.address, results);
+        let mut rules = reputation::rules(&self.state, client.address, results, settings.large_senders());
         if standings.iter().any(Standing::uses_dns_lists) {
             let (of_client, of_links) = tokio::join!(
                 self.dns_lists.of_client(&settings.dns_lists, client.address),
@@ -256,7 +268,7 @@ impl Screening {
             reputation::check_rate(&self.state, client.address)?;
         }
         if standing.greylist.unwrap_or(settings.greylists) {
-            self.greylist.check(client, to, phase).await?;
+            self.greylist.check(client, to, settings.large_senders(), phase).await?;
         }
         Ok(())
     }
@@ -264,20 +276,50 @@ impl Screening {
     /// The settings and each target's standing, from the local replica of the directory.
     async fn read(&self, names: &Names, targets: &[Target<'_>]) -> Option<(Settings, Vec<Standing>)> {
         let read = self.store.directory().query(|reader| {
+            let switches = Switches::read(reader)?;
             let settings = Settings {
                 greylists: reader.setting(GREYLIST.name)?.as_deref() == Some(ON),
-                enforces: reader.setting(admin_api::filter::FILTER_ENFORCE.name)?.as_deref() == Some(ON),
+                enforces: switches.enforce,
                 dns_lists: reader.setting(DNS_LISTS.name)?.unwrap_or_default(),
                 uri_lists: reader.setting(URI_LISTS.name)?.unwrap_or_default(),
+                large_senders: reader.setting(LARGE_SENDERS.name)?,
             };
             let mut standings = Vec::new();
             for (to, account) in targets {
-                standings.push(lists::standing(reader, names, to, *account)?);
+                let forwarder = if account.is_none() {
+                    forwarder(reader, to)?
+                } else {
+                    None
+                };
+                let account = account.or(forwarder.as_ref());
+                let mut standing = lists::standing(reader, names, to, account)?;
+                // A blocked sender whose mail is not refused for that still has to pass the other checks.
+                let is_blocked = standing.entry.as_ref().is_some_and(|it| it.action == Action::Block);
+                if is_blocked && !refuses_blocked(reader, switches, to, account)? {
+                    standing.entry = None;
+                }
+                standings.push(standing);
             }
             Ok((settings, standings))
         });
         read.await.ok()
     }
+}
+
+impl Settings {
+    fn large_senders(&self) -> &str {
+        self.large_senders.as_deref().unwrap_or(DEFAULT_LARGE_SENDERS)
+    }
+}
+
+fn refuses_blocked(
+    reader: &Reader<'_>,
+    switches: Switches,
+    to: &Address,
+    account: Option<&Account>,
+) -> Result<bool, ReadError> {
+    let scopes = account.map_or_else(|| vec![Scope::Cluster, Scope::Domain(to.domain.clone())], scopes_of);
+    Ok(Overrides::read(reader, &scopes)?.policy(switches).on_blocked == policy::Action::Refuse)
 }
 
 fn targets<'a>(to: &'a Address, accounts: &'a [Account], leads_elsewhere: bool) -> Vec<Target<'a>> {

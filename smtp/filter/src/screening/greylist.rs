@@ -7,14 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::senders::{DEFAULT_LARGE_SENDERS, GREYLIST_DELAY, LARGE_SENDERS};
+use admin_api::senders::GREYLIST_DELAY;
 use core_types::{Address, UnixMillis};
 use directory::Directory;
 use dns::Dns;
-use mailauth::{Authors, DnsVerifier, Request, Results, Scan, Verdict, Verifier as _, is_within};
+use mailauth::{Authors, DnsVerifier, Request, Results, Scan, Verdict, Verifier as _};
 use smtp_proto::{Enhanced, Reply};
 
-use super::identity::{is_proven, network, proven_domains};
+use super::identity::{is_large, is_proven, network, proven_domains};
 use super::memo::Memo;
 use super::reputation::Reputation;
 use super::soft_state::{Kind, SoftState, id_of};
@@ -44,23 +44,25 @@ impl Greylist {
         self.state.note(Kind::Correspondent, address_id(address));
     }
 
-    pub(super) async fn check(&self, client: &Client, to: &Address, phase: Phase<'_>) -> Result<(), Refusal> {
+    pub(super) async fn check(
+        &self,
+        client: &Client,
+        to: &Address,
+        large: &str,
+        phase: Phase<'_>,
+    ) -> Result<(), Refusal> {
         let domain = client.sender.as_ref().map_or("", |sender| sender.domain.as_str());
         let network = network(client.address, 24);
         if self.has_passed(&network, domain) || Reputation::of_client(&self.state, client.address).is_good() {
             return Ok(());
         }
-        let settings = self.directory.query(|reader| {
-            let delay = GREYLIST_DELAY.duration(reader.setting(GREYLIST_DELAY.name)?.as_deref());
-            Ok((
-                delay.unwrap_or_default().min(DELAY_MAX),
-                reader.setting(LARGE_SENDERS.name)?,
-            ))
-        });
-        let Ok((delay, large)) = settings.await else {
+        let Ok(delay) = self.directory.query(|reader| reader.setting(GREYLIST_DELAY.name)).await else {
             return Ok(());
         };
-        let large = large.as_deref().unwrap_or(DEFAULT_LARGE_SENDERS);
+        let delay = GREYLIST_DELAY
+            .duration(delay.as_deref())
+            .unwrap_or_default()
+            .min(DELAY_MAX);
         // The message may prove a known sender by DKIM. The null sender also verifies addresses, and sends no message then.
         if matches!(phase, Phase::Rcpt)
             && (domain.is_empty() || self.is_correspondent(client) || self.is_known(domain, large))
@@ -71,14 +73,15 @@ impl Greylist {
             Phase::Data(Some(results)) => results.clone(),
             _ => self.verify_envelope(client).await,
         };
-        let passes_spf = results.spf.verdict == Verdict::Pass;
+        // For a bounce SPF checks the HELO name, which differs between the servers of a pool.
+        let passes_spf = results.spf.verdict == Verdict::Pass && !results.spf.is_helo;
         let source = if passes_spf { &results.spf.domain } else { &network };
         if self.is_skipped(client, &results, large) || self.has_passed(source, domain) {
             return Ok(());
         }
-        let attempt = id_of(&[source, domain, &to.folded().to_string()]);
+        let attempt = id_of(&[domain, &to.folded().to_string()]);
         // An attempt that cannot be remembered is accepted: its retry would not be recognised.
-        let Some(first) = self.state.note(Kind::Pending, attempt) else {
+        let Some(first) = self.state.note_attempt(id_of(&[source]), attempt) else {
             return Ok(());
         };
         // A clock that was set back must not prolong the wait without end.
@@ -143,11 +146,6 @@ impl Greylist {
         self.envelopes.insert(id, results.clone());
         results
     }
-}
-
-fn is_large(name: &str, large: &str) -> bool {
-    let mut domains = large.split([',', ' ']).filter(|domain| !domain.is_empty());
-    domains.any(|domain| is_within(name, domain))
 }
 
 fn address_id(address: &Address) -> u64 {

@@ -35,6 +35,12 @@ pub(super) fn is_plausible(results: &Results, domain: &str) -> bool {
     spf.domain == domain && !matches!(spf.verdict, Verdict::Fail | Verdict::SoftFail) && !fails_dmarc
 }
 
+/// Whether a name is within one of the domains of `filter.large_senders`.
+pub(super) fn is_large(name: &str, large: &str) -> bool {
+    let mut domains = large.split([',', ' ']).filter(|domain| !domain.is_empty());
+    domains.any(|domain| is_within(name, domain))
+}
+
 /// A name and then each of its parents.
 pub(super) fn ancestors(name: &str) -> impl Iterator<Item = &str> {
     std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1))

@@ -173,7 +173,7 @@ pub async fn list(directory: &Directory, scope: &Scope) -> Result<Senders, Recor
         after = page.records.last().map(|record| record.name.clone());
         for record in page.records {
             if let Some(StoredEntry { action }) = decode(&record) {
-                let sender = record.name;
+                let sender = written(&record.name);
                 senders.entries.push(SenderEntry { sender, action });
             }
         }
@@ -211,7 +211,7 @@ async fn try_change(directory: &Directory, scope: &Scope, change: &Change) -> Re
         let key = RecordKey::new(ENTRY_KIND, &sender.name);
         let old = directory.record(scope, &key).await.map_err(RecordError::from)?;
         let old = old.as_ref().and_then(decode::<StoredEntry>).map(|entry| entry.action);
-        let action = new.or(old).ok_or_else(|| ChangeError::Missing(sender.name.clone()))?;
+        let action = new.or(old).ok_or_else(|| ChangeError::Missing(written(&sender.name)))?;
         summary.count(sender, old, *new);
         writes.push(DirectoryChange {
             scope: scope.clone(),
@@ -219,7 +219,7 @@ async fn try_change(directory: &Directory, scope: &Scope, change: &Change) -> Re
             expected: Expected::Any,
             value: new.map(|action| serde_json::json!({ "action": action }).to_string().into_bytes()),
         });
-        let sender = sender.name.clone();
+        let sender = written(&sender.name);
         entries.push(SenderEntry { sender, action });
     }
     if summary.entry_count > ENTRIES_MAX {
@@ -299,8 +299,14 @@ fn find_entry(
     Ok(found.into_iter().max().map(|(_, action, name)| Entry {
         action,
         is_own: matches!(scope, Scope::Account(_)),
-        description: format!("{name} on the {action} list of {owner}"),
+        description: format!("{} on the {action} list of {owner}", written(&name)),
     }))
+}
+
+/// A stored name as [`Sender::parse`] reads it: a top-level domain gets its dot back.
+fn written(name: &str) -> String {
+    let dot = if name.contains(['.', '@', ':']) { "" } else { "." };
+    format!("{dot}{name}")
 }
 
 fn decode<T: DeserializeOwned>(record: &Record) -> Option<T> {

@@ -11,7 +11,7 @@ use smtp_proto::{Enhanced, Reply};
 use spam::Rule;
 
 use super::Refusal;
-use super::identity::{network, proven_domains};
+use super::identity::{is_large, network, proven_domains};
 use super::soft_state::{DAY_MILLIS, SoftState, Value, id_of};
 
 /// After this many milliseconds a message counts half in the history, and in the recent volume.
@@ -92,8 +92,9 @@ pub(super) fn record(state: &SoftState, client: IpAddr, results: Option<&Results
     }
 }
 
-/// A domain with a history is judged by it, since many domains can share an address.
-pub(super) fn rules(state: &SoftState, client: IpAddr, results: Option<&Results>) -> Vec<Rule> {
+/// A domain with a history is judged by it, since many domains can share an address. A large sender is not blamed
+/// for what a few of its users send.
+pub(super) fn rules(state: &SoftState, client: IpAddr, results: Option<&Results>, large: &str) -> Vec<Rule> {
     if is_private(client) {
         return Vec::new();
     }
@@ -101,10 +102,11 @@ pub(super) fn rules(state: &SoftState, client: IpAddr, results: Option<&Results>
     let of_domain = of_domain.filter(|reputation| reputation.spam_share().is_some());
     let reputation = of_domain.unwrap_or_else(|| Reputation::of_client(state, client));
     let is_burst = !reputation.is_established && reputation.recent >= BURST_MESSAGES;
+    let is_shared = domain(results).is_some_and(|domain| is_large(domain, large));
     let rules = [
         (reputation.is_good(), "REPUTATION_GOOD", -1.0),
-        (reputation.is_bad(), "REPUTATION_BAD", 2.0),
-        (is_burst, "REPUTATION_BURST", 1.0),
+        (reputation.is_bad() && !is_shared, "REPUTATION_BAD", 2.0),
+        (is_burst && !is_shared, "REPUTATION_BURST", 1.0),
     ];
     let matched = rules.into_iter().filter(|(matches, ..)| *matches);
     let rule = |(_, name, score): (bool, &'static str, f32)| Rule {

@@ -11,11 +11,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use core_types::Clock;
 use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
 
 use super::memo::lock;
 
 /// Entries of each kind. Cost: about 200 bytes each.
 pub(super) const ENTRIES_MAX: usize = 16_384;
+/// First attempts of one source, so that no single one fills their table.
+pub(super) const SOURCE_ATTEMPTS_MAX: usize = 512;
+/// The bits of a first attempt's id that stand for its source.
+const SOURCE_BITS: u64 = u64::MAX << 32;
 pub(super) const DAY_MILLIS: u64 = 24 * 3600 * 1000;
 
 /// What an entry stands for.
@@ -64,6 +69,7 @@ pub(super) struct SoftState {
     /// A random number that tells this process from all others.
     boot: u32,
     tables: Mutex<Tables>,
+    has_unsent: Notify,
 }
 
 #[derive(Default)]
@@ -73,6 +79,8 @@ struct Tables {
     by_sequence: BTreeMap<u64, Key>,
     by_time: BTreeMap<Kind, BTreeSet<(u64, Key)>>,
     sequence: u64,
+    /// The entries that this process changed and has not yet sent.
+    unsent: BTreeSet<Key>,
 }
 
 /// The id of an entry that these texts describe.
@@ -88,8 +96,12 @@ pub(super) fn id_of(parts: &[&str]) -> u64 {
 
 impl SoftState {
     pub(super) fn new(clock: Arc<dyn Clock>, boot: u32) -> Self {
-        let tables = Mutex::default();
-        Self { clock, boot, tables }
+        Self {
+            clock,
+            boot,
+            tables: Mutex::default(),
+            has_unsent: Notify::new(),
+        }
     }
 
     pub(super) fn now(&self) -> u64 {
@@ -108,8 +120,21 @@ impl SoftState {
             ..Value::default()
         };
         let mut tables = self.tables();
-        tables.merge(key, value);
+        self.write(&mut tables, key, value);
         tables.entries.get(&key).map(|(value, _)| value.time)
+    }
+
+    /// Notes a greylisted attempt. Returns the time of the first one, or `None` if there is no room for it.
+    pub(super) fn note_attempt(&self, source: u64, attempt: u64) -> Option<u64> {
+        let (kind, id) = (Kind::Pending, (source & SOURCE_BITS) | (attempt & !SOURCE_BITS));
+        let key = |id| Key { kind, id, writer: 0 };
+        let of_source = key(id & SOURCE_BITS)..=key(id | !SOURCE_BITS);
+        let has_room = self.tables().entries.range(of_source).count() < SOURCE_ATTEMPTS_MAX;
+        if has_room || self.contains(kind, id) {
+            self.note(kind, id)
+        } else {
+            None
+        }
     }
 
     /// Every process's counts of a sender.
@@ -123,7 +148,21 @@ impl SoftState {
     pub(super) fn update_history(&self, id: u64, update: impl FnOnce(Option<Value>) -> Value) {
         let (key, mut tables) = (history_key(id, self.boot), self.tables());
         let value = update(tables.entries.get(&key).map(|(value, _)| *value));
-        tables.merge(key, value);
+        self.write(&mut tables, key, value);
+    }
+
+    /// Waits until this process has changed entries, and takes at most `limit` of them.
+    pub(super) async fn take_unsent(&self, limit: usize) -> Vec<(Key, Value)> {
+        while self.tables().unsent.is_empty() {
+            self.has_unsent.notified().await;
+        }
+        let (mut tables, mut entries) = (self.tables(), Vec::new());
+        while entries.len() < limit
+            && let Some(key) = tables.unsent.pop_first()
+        {
+            entries.extend(tables.entries.get(&key).map(|(value, _)| (key, *value)));
+        }
+        entries
     }
 
     /// At most `limit` entries that changed after the cursor. For another process's cursor, all have changed.
@@ -146,6 +185,15 @@ impl SoftState {
             if !key.kind.has_expired(value.time, now) {
                 tables.merge(*key, *value);
             }
+        }
+    }
+
+    fn write(&self, tables: &mut Tables, key: Key, value: Value) {
+        let before = tables.sequence;
+        tables.merge(key, value);
+        if tables.sequence != before {
+            tables.unsent.insert(key);
+            self.has_unsent.notify_one();
         }
     }
 
@@ -198,6 +246,7 @@ impl Tables {
     fn remove(&mut self, key: Key) {
         if let Some((value, sequence)) = self.entries.remove(&key) {
             self.by_sequence.remove(&sequence);
+            self.unsent.remove(&key);
             self.by_time.entry(key.kind).or_default().remove(&(value.time, key));
         }
     }

@@ -14,7 +14,7 @@ use state::records::Scope;
 use transport::{CallError, Class, Rpc, Service, ServiceId};
 
 use super::lists::{Change, ChangeError, Sender};
-use super::soft_state::{Cursor, DAY_MILLIS, ENTRIES_MAX, Kind};
+use super::soft_state::{Cursor, DAY_MILLIS, ENTRIES_MAX, Kind, SOURCE_ATTEMPTS_MAX};
 use super::*;
 
 const MINUTE: u64 = 60_000;
@@ -61,8 +61,9 @@ impl World {
         result.map_or_else(|refusal| refusal.stage, |()| "ok")
     }
 
-    /// The stage that refuses the message, or its rules.
+    /// The stage that refuses the message, or its rules. Its author is `ann` at the domain that signed it.
     async fn data(&self, client: &Client, users: &[usize], results: &Results, links: &[&str]) -> String {
+        let author = results.dkim.first().map(|it| format!("ann@{}", it.domain));
         let to = |user: &usize| DeliverTo {
             address: self.test.accounts[*user].address.clone(),
             accounts: vec![self.test.accounts[*user].clone()],
@@ -72,7 +73,11 @@ impl World {
         };
         let to: Vec<_> = users.iter().map(to).collect();
         let links: Vec<_> = links.iter().map(ToString::to_string).collect();
-        match self.node.check_message(client, &to, Some(results), &links).await {
+        match self
+            .node
+            .check_message(client, author.as_deref(), &to, Some(results), &links)
+            .await
+        {
             Ok(rules) => rules.iter().map(|it| format!("{}={};", it.name, it.score)).collect(),
             Err(refusal) => refusal.stage.to_owned(),
         }
@@ -225,6 +230,17 @@ async fn the_nearest_scope_and_then_the_most_precise_entry_decides() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn entries_are_listed_in_a_form_that_removes_them() {
+    let world = World::new(&[], &[]).await;
+    for sender in [".xyz", "@a.example", "ann@a.example", "2001:db8::1"] {
+        world.edit(&Scope::Cluster, sender, BLOCK).await.unwrap();
+        let listing = lists::list(world.test.store.directory(), &Scope::Cluster).await;
+        let listed = listing.unwrap().entries.remove(0).sender;
+        world.edit(&Scope::Cluster, &listed, None).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_forged_sender_gains_nothing_from_an_allow_entry() {
     let world = World::new(&[], &[]).await;
     world.edit(&world.own(), "friend.example", ALLOW).await.unwrap();
@@ -266,7 +282,9 @@ async fn system_rules_wait_for_the_author_that_a_user_may_allow() {
         ["ok", "dns_list"]
     );
     let signed = results(&listed, Verdict::Pass, "friend.example");
-    assert_eq!(world.data(&listed, &[0], &signed, &[]).await, "dns_list");
+    let stranger = results(&listed, Verdict::Pass, "bulk.example");
+    assert_eq!(world.data(&listed, &[0], &stranger, &[]).await, "dns_list");
+    assert_eq!(world.data(&listed, &[1, 0], &stranger, &[]).await, "dns_list");
     assert_eq!(world.data(&listed, &[1, 0], &signed, &[]).await, "DNSBL_BL_EXAMPLE=10;");
     world.edit(&Scope::Cluster, "192.0.2.0/24", BLOCK).await.unwrap();
     assert_eq!(world.rcpt(&listed, 0).await, "ok");
@@ -512,7 +530,7 @@ async fn nodes_merge_their_state_and_a_restarted_one_catches_up() {
     let mut world = World::new(&[], &[("filter.greylist", "on")]).await;
     let new_node = || Screening::new(world.test.store.clone(), world.dns.clone());
     let (one, two, restarted) = (Peer(world.node.clone()), Peer(new_node()), Peer(new_node()));
-    let fetch = async |to: &Peer, from: &Peer, cursor| to.0.fetch(from, NodeId(2), cursor).await.1;
+    let fetch = async |to: &Peer, from: &Peer, cursor| to.0.fetch(from, NodeId(2), cursor).await;
     let (sender, spammer) = (client("192.0.2.1", "x@a.example"), client("192.0.3.1", ""));
     for id in 0..3000 {
         one.0.state.note(Kind::Correspondent, id);
@@ -524,7 +542,7 @@ async fn nodes_merge_their_state_and_a_restarted_one_catches_up() {
     for node in [&one, &one, &one, &two, &two] {
         node.0.record(&spammer, None, true);
     }
-    let rules = |node: &Peer| reputation::rules(&node.0.state, spammer.address, None).len();
+    let rules = |node: &Peer| reputation::rules(&node.0.state, spammer.address, None, "").len();
     assert_eq!(rules(&two), 0);
     fetch(&one, &two, Cursor::default()).await;
     let cursor = fetch(&two, &one, Cursor::default()).await;
@@ -573,4 +591,61 @@ async fn reputation_follows_history_and_volume_and_only_defers() {
     world.set("filter.greylist", "off").await;
     world.test.clock.advance(33 * DAY_MILLIS);
     assert_eq!(rules(&bad, "").await, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_sender_gets_no_bad_reputation() {
+    let world = World::new(&[], &[]).await;
+    for (sender, expected) in [("x@gmail.com", ""), ("x@small.example", "REPUTATION_BAD=2;")] {
+        let client = client("192.0.2.1", sender);
+        let results = results(&client, Verdict::Pass, "");
+        (0..5).for_each(|_| world.node.record(&client, Some(&results), true));
+        assert_eq!(world.data(&client, &[0], &results, &[]).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bounce_may_be_retried_by_another_server_of_the_pool() {
+    let world = World::new(&[], &[("filter.greylist", "on")]).await;
+    for (address, host, expected) in [
+        ("192.0.2.1", "mx1.a.example", "greylist"),
+        ("192.0.2.2", "mx2.a.example", ""),
+    ] {
+        let client = client(address, "");
+        let mut results = results(&client, Verdict::Pass, "");
+        (results.spf.domain, results.spf.is_helo) = (host.to_owned(), true);
+        assert_eq!(world.data(&client, &[0], &results, &[]).await, expected);
+        world.test.clock.advance(MINUTE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_source_cannot_fill_the_table_of_first_attempts() {
+    let world = World::new(&[], &[]).await;
+    let (state, source) = (&world.node.state, u64::MAX);
+    let noted = (0..1000).filter_map(|attempt| state.note_attempt(source, attempt));
+    assert_eq!(noted.count(), SOURCE_ATTEMPTS_MAX);
+    assert!(state.note_attempt(source, 0).is_some() && state.note_attempt(0, 0).is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_nodes_own_changes_are_pushed_and_each_once() {
+    let world = World::new(&[], &[]).await;
+    let other = Screening::new(world.test.store.clone(), world.dns.clone());
+    let unsent = async |node: &Screening| {
+        let taken = tokio::time::timeout(Duration::from_secs(60), node.state.take_unsent(2));
+        taken.await.ok()
+    };
+    assert_eq!(unsent(&world.node).await, None);
+    for id in 0..3 {
+        world.node.state.note(Kind::Pending, id);
+    }
+    for count in [2, 1] {
+        let entries = unsent(&world.node).await.unwrap();
+        assert_eq!(entries.len(), count);
+        other.state.merge(&entries);
+    }
+    world.node.state.note(Kind::Pending, 0);
+    assert_eq!((unsent(&world.node).await, unsent(&other).await), (None, None));
+    assert!(other.state.contains(Kind::Pending, 2));
 }
