@@ -30,7 +30,15 @@ pub(crate) async fn check_recipient(
     };
     let is_exempt = ClientRules::of(context, author.peer).await.is_exempt;
     let client = client(author.peer, hello, author.reverse_path, is_exempt);
-    filter.check_recipient(&client, &to.address, &to.accounts).await
+    let to = with_members(to);
+    match filter.check_recipient(&client, &to.address, &to.accounts).await {
+        // The remote addresses behind the recipient may still want the message. A temporary refusal goes first.
+        Err(local) if !to.accounts.is_empty() && !to.foreign.is_empty() => {
+            let remote = filter.check_recipient(&client, &to.address, &[]).await;
+            remote.map_err(|remote| std::cmp::min_by_key(local, remote, |it| it.reply.code))
+        }
+        result => result,
+    }
 }
 
 /// What the filter needs to know about a transaction at the end of DATA.

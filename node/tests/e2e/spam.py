@@ -19,6 +19,17 @@ def spam(ident):
     return message(ident, 500) + GTUBE
 
 
+def scam(ident):
+    """Spam by the content rules alone."""
+    return message(ident).split(b"Content-Type")[0] + (
+        b"Content-Type: text/html\r\n\r\n<html><body>Dear friend, you have won the lottery! Your account has been\r\n"
+        b"suspended. Act now to verify your account and claim your prize of one million dollars, 100% free.\r\n"
+        b'<a href="http://192.0.2.7/login">https://www.bank.example/login</a>\r\n'
+        b'<a href="http://www.bank.example@evil.test/">Click here</a> for cheap viagra, no prescription.\r\n'
+        b'<form action="http://192.0.2.7/"><input type="password"></form><script>go()</script></body></html>\r\n'
+    )
+
+
 def executable(ident):
     return (
         f"From: sender@outside.test\r\nSubject: setup\r\nX-E2E-Id: {ident}\r\nMIME-Version: 1.0\r\n"
@@ -136,11 +147,36 @@ def executables_are_refused(site, _):
     assert places(site, 1, "exe") == ["INBOX"]
 
 
+def a_list_is_judged_once(site, _):
+    site.everpost("alias", "set", f"all@{DOMAIN}", site.user(1), site.user(2))
+    site.wait_equal()
+    with contextlib.closing(site.smtp(1)) as client:
+        client.sendmail("sender@outside.test", [f"all+{number}@{DOMAIN}" for number in range(20)], spam("many"))
+    assert [places(site, user, "many") for user in (1, 2)] == [["Junk"], ["Junk"]]
+    event(site, "many", "filtered", action="junk")
+    assert site.everpost("trace", "--message-id", "many@outside.test").count("junk (spam)") == 1
+
+
+def spam_can_be_reported_as_an_attachment(site, _):
+    assert_refused("as spam", submit, site, 1, [FAR], scam("scam"))
+    head = message("report").split(b"Content-Type")[0] + b"Content-Type: multipart/mixed; boundary=b\r\n\r\n"
+    start = head + b"--b\r\n\r\nIs this real?\r\n--b\r\nContent-Type: message/rfc822\r\n\r\n"
+    report = start + scam("scam") + b"--b--\r\n"
+    site.deliver(1, [3], report)
+    assert places(site, 3, "report") == ["Junk"]
+    submit(site, 1, [site.user(2), FAR], report)
+    assert b"X-Spam" not in stored(site, 2, "report")
+    assert float(event(site, "report", "filtered", direction="outbound")["score"]) < 2
+    assert_refused("as spam", submit, site, 1, [FAR], start + spam("inner") + b"--b--\r\n")
+
+
 def forwarded_spam_is_tagged(site, sink):
     site.everpost("account", "forward", site.user(4), "--to", FAR)
     site.wait_equal()
     site.deliver(1, [4], spam("forwarded"))
     wait_for("the message", lambda: any(b"X-Spam-Flag: YES" in text for _, text in sink.transactions()), 60, 0.3)
+    with policy(site, "refuse", 100, "--account", site.user(4)), contextlib.closing(site.smtp(1)) as client:
+        assert_refused("as spam", client.sendmail, "sender@outside.test", [f"user4+x@{DOMAIN}"], spam("plus"))
 
 
 def a_spamming_account_is_stopped(site, _):
@@ -220,6 +256,8 @@ def main():
                 each_recipient_has_its_own_policy,
                 bad_values_are_refused,
                 executables_are_refused,
+                a_list_is_judged_once,
+                spam_can_be_reported_as_an_attachment,
                 forwarded_spam_is_tagged,
                 a_spamming_account_is_stopped,
                 a_newsletter_has_no_rate_limit,

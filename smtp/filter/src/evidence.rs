@@ -8,6 +8,7 @@ use scanners::Verdict;
 use spam::{ANALYSIS_BYTES_MAX, Analysis, Rule};
 use tokio::sync::oneshot;
 
+use crate::Source;
 use crate::policy::{Action, SCORE_MAX};
 use crate::screening::Listed;
 
@@ -19,6 +20,8 @@ pub(crate) struct Scanned {
     pub(crate) virus: Option<String>,
     /// The severest action that a scanner asks for.
     pub(crate) request: Option<(Action, String)>,
+    /// Whether the message is refused for its size, which says nothing about its sender.
+    pub(crate) is_too_large: bool,
     pub(crate) deferred: Option<String>,
     /// The scanners that failed without deferring.
     pub(crate) unscanned: Vec<String>,
@@ -35,6 +38,11 @@ impl Scanned {
                 Verdict::Score(score) => all.score = Some((score, name)),
                 Verdict::Virus(virus) => all.virus = all.virus.or(Some(virus)),
                 Verdict::Reject(text) => all.request = all.request.max(request(Action::Refuse, text)),
+                Verdict::TooLarge => {
+                    let text = "the message is too large to be scanned".to_owned();
+                    all.request = all.request.max(request(Action::Refuse, text));
+                    all.is_too_large = true;
+                }
                 Verdict::Discard(text) => all.request = all.request.max(request(Action::Discard, text)),
                 Verdict::Hold(text) => all.request = all.request.max(request(Action::Hold, text)),
                 Verdict::Defer(text) => all.deferred = Some(format!("{name}: {text}")),
@@ -100,22 +108,54 @@ impl Findings {
     }
 }
 
-/// Applies the content rules to the start of a message.
+/// Applies the content rules to the start of a message. Users report spam by attaching it, so attached messages do not
+/// count against outbound mail.
 pub(crate) async fn analyze(
     store: &MailStore,
     pool: &Arc<dyn BlockingPool>,
     message: &Ingested,
+    source: Source,
 ) -> Result<Analysis, StoreError> {
     let bytes = store.open_ingested(message);
     let start = bytes.read_all(0..ANALYSIS_BYTES_MAX as u64).await?;
     let received = message.received_at();
-    if start.len() <= IN_PLACE_BYTES_MAX {
-        return Ok(spam::analyze(&start, received));
+    let is_small = start.len() <= IN_PLACE_BYTES_MAX;
+    let work = move || {
+        let whole = spam::analyze(&start, received);
+        if source == Source::Outbound
+            && !whole.is_gtube
+            && let Some(own) = without_attached_messages(&start)
+        {
+            return spam::analyze(&own, received);
+        }
+        whole
+    };
+    if is_small {
+        return Ok(work());
     }
     let (sender, receiver) = oneshot::channel();
-    pool.execute(Box::new(move || drop(sender.send(spam::analyze(&start, received)))));
+    pool.execute(Box::new(move || drop(sender.send(work()))));
     let analysis = receiver.await;
     analysis.map_err(|_| StoreError::Internal("the analysis of the message was cancelled".to_owned()))
+}
+
+/// The message with each attached message emptied, or `None` if it has none.
+fn without_attached_messages(raw: &[u8]) -> Option<Vec<u8>> {
+    let mut scanner = mime::Scanner::new();
+    scanner.feed(raw);
+    let (mut own, mut from) = (Vec::new(), 0);
+    for part in scanner.finish().parts.iter().skip(1) {
+        let start = usize::try_from(part.body_start).ok()?;
+        if part.kind == mime::Kind::Message && start >= from {
+            own.extend_from_slice(raw.get(from..start)?);
+            from = usize::try_from(part.end).ok()?;
+        }
+    }
+    if from == 0 {
+        return None;
+    }
+    own.extend_from_slice(raw.get(from..)?);
+    Some(own)
 }
 
 const GTUBE: &str = "GTUBE";

@@ -97,11 +97,14 @@ impl Case<'_> {
         let score = self.findings.score(self.own).filter(|_| cause == Cause::Spam);
         let is_held = score.is_some_and(|score| self.by_score(score, Action::Hold) == Action::Hold);
         let kept = if is_held { Action::Hold } else { Action::Junk };
-        match action {
+        let action = match action {
             // RFC 5321 4.5.1, RFC 2142 2: complaints quote spam, and come from blocked senders.
             Action::Refuse | Action::Discard if is_harmless && is_reserved(self.target.recipient) => kept,
             Action::Refuse if !may_refuse && is_harmless && !is_remote => kept,
             Action::Refuse if !may_refuse => Action::Hold,
+            action => action,
+        };
+        match action {
             Action::Tag | Action::Junk if is_remote && cause == Cause::Virus => Action::Hold,
             // Strangers are not told what we think of our users' mail.
             Action::Tag | Action::Junk if is_remote && self.sender.is_some() => Action::Accept,

@@ -13,10 +13,9 @@ use mailauth::Results;
 use mailstore::{Decision, DeliverTo, DeliveryPlan, Ingested, MailStore, StoreError};
 use smtp_proto::{Enhanced, Reply};
 use spam::{Analysis, Rule, SPAM_SCORE};
-use state::directory::is_reserved;
 use state::records::Scope;
 
-use crate::attachments::Attachments;
+use crate::attachments::Inspector;
 use crate::evidence::{self, Findings, Particulars, Scanned};
 use crate::hold::Cause;
 use crate::judgement::{Case, Judgement};
@@ -32,6 +31,7 @@ pub struct Filter {
     pool: Arc<dyn BlockingPool>,
     stages: Arc<dyn Stages>,
     stops: Stops,
+    inspector: Inspector,
 }
 
 /// Where a message comes from.
@@ -90,6 +90,7 @@ impl Filter {
             pool,
             stages,
             stops,
+            inspector: Inspector::default(),
         }
     }
 
@@ -129,12 +130,13 @@ impl Filter {
     /// At the end of DATA.
     ///
     /// # Errors
-    /// The reply for all recipients. It is permanent only if each of them refuses the message, and never over LMTP.
+    /// The reply for all recipients. It is permanent only if each of them refuses the message or the sender's own policy
+    /// does, and never over LMTP.
     pub async fn check_message(&self, transaction: Transaction<'_>, message: Ingested) -> Result<Accepted, Rejected> {
         let directory = self.store.directory();
         let mut switches = directory.query(Switches::read).await?;
         let analysis = match switches.builtin {
-            true => evidence::analyze(&self.store, &self.pool, &message).await?,
+            true => evidence::analyze(&self.store, &self.pool, &message, transaction.source).await?,
             false => Analysis::default(),
         };
         let author = analysis.author.clone().unwrap_or_else(|| message.header_keys().from);
@@ -152,14 +154,16 @@ impl Filter {
             rules = self.screen(&transaction, sender, &analysis.link_hosts).await?;
         }
         let (message, scanned) = self.scan(&transaction, message).await?;
-        // The administrator added that scanner, so its verdict acts even where the defaults only tag.
+        // The administrator added that scanner, so its score acts even where the defaults only tag.
         if !switches.enforce && scanned.score.as_ref().is_some_and(|(score, _)| *score >= SPAM_SCORE) {
             switches.enforce = true;
             let (enforced, sender_policy) = read_targets(switches).await?;
             for (target, enforced) in targets.iter_mut().zip(enforced) {
-                target.policy = enforced.policy;
+                target.policy = target.policy.with_scores_of(&enforced.policy);
             }
-            outbound = sender_policy;
+            outbound = outbound
+                .zip(sender_policy)
+                .map(|(own, enforced)| own.with_scores_of(&enforced));
         }
         if switches.builtin {
             rules.extend(analysis.rules.iter().cloned());
@@ -187,7 +191,7 @@ impl Filter {
                 reply: Reply::with_text(451, Enhanced(4, 7, 1), text),
             });
         }
-        self.remember(&transaction, sender, outbound.as_deref(), &findings, &judged);
+        self.remember(&transaction, &message, sender, outbound.as_deref(), &findings, &judged);
         if let Some(reply) = refusal {
             log::filtered(&transaction, &message, &findings, &judged);
             return Err(Rejected { stage: None, reply });
@@ -295,7 +299,14 @@ impl Filter {
         if targets.iter().all(|target| target.policy.attachments.is_empty()) {
             return Ok(());
         }
-        let attachments = Attachments::read(&self.store, message).await?;
+        let only_tags = |policy: &Policy| policy.attachments.is_empty() || policy.on_attachment == Action::Tag;
+        let attachments = match self.inspector.read(&self.store, message).await {
+            Err(error) if targets.iter().all(|target| only_tags(&target.policy)) => {
+                tracing::warn!(%error, "the attachments were not checked");
+                return Ok(());
+            }
+            result => result?,
+        };
         for (target, own) in targets.iter().zip(particulars) {
             own.attachment = attachments.blocked(&target.policy.attachments);
         }
@@ -306,21 +317,28 @@ impl Filter {
     fn remember(
         &self,
         transaction: &Transaction<'_>,
+        message: &Ingested,
         sender: Sender<'_>,
         outbound: Option<&Policy>,
         findings: &Findings,
         judged: &[Judged<'_>],
     ) {
-        let is_unwanted = |it: &Judgement| it.is_spam || (it.cause == Some(Cause::Scanner) && it.action > Action::Hold);
+        let is_rejected = |it: &Judgement| it.cause == Some(Cause::Scanner) && it.action > Action::Hold;
+        let is_unwanted = |it: &Judgement| it.is_spam || (is_rejected(it) && !findings.scanned.is_too_large);
         let is_spam = findings.scanned.virus.is_some() || judged.iter().all(|(_, it)| is_unwanted(it));
-        if transaction.source == Source::Inbound {
+        // An administrator's tests must not harm the reputation of the provider that they come from.
+        if transaction.source == Source::Inbound && !findings.is_gtube {
             self.stages.record(sender, is_spam);
         }
         let Some(policy) = outbound else { return };
-        // A complaint quotes spam.
-        let is_complaint = judged.iter().all(|(target, _)| is_reserved(target.recipient));
-        if let (Some(user), Some(stop_after), false) = (transaction.user, policy.stop_after, is_complaint) {
-            self.stops.count(user, is_spam, stop_after);
+        // Mail between colleagues may quote spam, and has no rate limit, so a thief could dilute the spam with it.
+        let is_refused = judged.iter().all(|(_, it)| it.action == Action::Refuse);
+        let counts = (is_refused && is_spam) || judged.iter().any(|(target, _)| target.is_remote);
+        if let (Some(user), Some(stop_after), true) = (transaction.user, policy.stop_after, counts) {
+            let id = message.header_keys().message_id;
+            let first = judged.first().filter(|_| is_refused && !id.is_empty());
+            let refused = first.map(|(target, _)| format!("{id} {}", target.recipient));
+            self.stops.count(user, is_spam, refused, stop_after);
         }
         if !is_spam && transaction.client.sender.is_some() {
             let sent = judged
@@ -356,8 +374,7 @@ impl Filter {
             self.avoid_the_queue(judged).await;
         }
         let (mut decisions, mut remote) = (BTreeMap::new(), BTreeMap::new());
-        // Whoever is behind several recipients gets the message once, by the mildest judgement, which comes last.
-        judged.sort_by_key(|(_, it)| std::cmp::Reverse(it.action));
+        use_the_mildest(judged);
         for (target, it) in judged.iter() {
             let mut plan = it.plan();
             plan.header_edits.retain(|_| has_own_tags);
@@ -403,12 +420,29 @@ fn judge_all<'a>(cases: &[Case<'a>], source: Source) -> (Vec<Judged<'a>>, Option
         let reply = judged.first().map(|(_, it)| it.refusal());
         return (judged, reply);
     }
+    // The sender's own policy is about the whole message. Holding a part of it would tell the user nothing.
+    let forbids =
+        |(target, it): &&Judged<'a>| source == Source::Outbound && target.is_remote && it.action == Action::Refuse;
+    if let Some((_, refusal)) = judged.iter().find(forbids) {
+        let all = cases.iter().map(|case| (case.target, refusal.clone()));
+        return (all.collect(), Some(refusal.refusal()));
+    }
     for ((_, it), case) in judged.iter_mut().zip(cases) {
         if it.action == Action::Refuse {
             *it = case.judge(false);
         }
     }
     (judged, None)
+}
+
+/// Whoever is behind several recipients gets the message once, by the mildest of their judgements.
+fn use_the_mildest(judged: &mut [Judged<'_>]) {
+    judged.sort_by_key(|&(target, ref it)| (target.is_remote, target.address, it.action));
+    for same in judged.chunk_by_mut(|(a, _), (b, _)| (a.is_remote, a.address) == (b.is_remote, b.address)) {
+        if let Some(((_, mildest), others)) = same.split_first_mut() {
+            others.iter_mut().for_each(|(_, it)| it.clone_from(mildest));
+        }
+    }
 }
 
 async fn bounded<T>(stage: &str, timeout: Duration, work: impl Future<Output = T>) -> Option<T> {

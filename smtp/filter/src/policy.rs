@@ -184,6 +184,17 @@ pub(crate) struct Policy {
     pub(crate) stop_after: Option<u32>,
 }
 
+impl Policy {
+    /// This policy with the other's thresholds.
+    pub(crate) fn with_scores_of(&self, other: &Self) -> Arc<Self> {
+        Arc::new(Self {
+            thresholds: other.thresholds,
+            outbound: other.outbound,
+            ..self.clone()
+        })
+    }
+}
+
 /// Checks a key and its values as an administrator typed them, and returns their stored forms. No values stay none.
 ///
 /// # Errors

@@ -78,7 +78,7 @@ impl Stages for Parts {
         links: &[String],
     ) -> Result<Vec<Rule>, Refusal> {
         self.screening
-            .check_message(sender.client, to, sender.results, links)
+            .check_message(sender.client, sender.author, to, sender.results, links)
             .await
     }
 

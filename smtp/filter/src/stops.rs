@@ -39,6 +39,8 @@ struct Window {
     start: Instant,
     spam_count: u32,
     total_count: u32,
+    /// Identifies the last message, if it was refused.
+    refused: Option<String>,
 }
 
 /// A stop that is not yet both saved and reported.
@@ -126,8 +128,9 @@ impl Stops {
         Ok(record.is_some())
     }
 
-    /// Counts a message of an account, and stops the account if too many were spam.
-    pub(crate) fn count(&self, account: &Account, is_spam: bool, stop_after: u32) {
+    /// Counts a message of an account, and stops the account if too many were spam. `refused` identifies a refused
+    /// message, which counts once however often a mail client retries it.
+    pub(crate) fn count(&self, account: &Account, is_spam: bool, refused: Option<String>, stop_after: u32) {
         let (mut state, start) = (self.lock(), Instant::now());
         if is_spam {
             state.windows.retain(|_, window| window.start.elapsed() < WINDOW);
@@ -135,11 +138,16 @@ impl Stops {
                 start,
                 spam_count: 0,
                 total_count: 0,
+                refused: None,
             });
         }
         let Some(window) = state.windows.get_mut(&account.id) else {
             return;
         };
+        if refused.is_some() && refused == window.refused {
+            return;
+        }
+        window.refused = refused;
         window.total_count = window.total_count.saturating_add(1);
         window.spam_count = window.spam_count.saturating_add(u32::from(is_spam));
         let (spam, total) = (window.spam_count, window.total_count);

@@ -1,12 +1,12 @@
 //! The mailboxes and remote addresses behind a transaction's recipients, and whose policy applies to each.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use core_types::Address;
+use core_types::{Address, LocalPart};
 use directory::Account;
 use state::ReadError;
-use state::directory::Reader;
+use state::directory::{Reader, is_reserved};
 use state::records::Scope;
 
 use crate::policy::{Overrides, Policy, Switches, scopes_of};
@@ -44,8 +44,11 @@ pub(crate) fn read<'a>(
         Source::Inbound | Source::Lmtp => None,
     };
     let mut targets = Vec::new();
+    // Many recipients can lead to one list. They differ to the filter only in their domain and in being reserved.
+    let (mut local, mut remote) = (BTreeSet::new(), BTreeSet::new());
     for to in transaction.recipients {
-        for account in &to.accounts {
+        let route = (&to.address.domain, is_reserved(&to.address));
+        for account in to.accounts.iter().filter(|account| local.insert((account.id, route))) {
             targets.push(Target {
                 recipient: &to.address,
                 address: &account.address,
@@ -57,16 +60,14 @@ pub(crate) fn read<'a>(
         if to.foreign.is_empty() {
             continue;
         }
-        let forwarder = reader.account_by_address(&to.address)?.map(|row| Account {
-            id: row.account,
-            address: row.address,
-            group: row.group,
-        });
+        let forwarder = forwarder(reader, &to.address)?;
         let policy = match &sender {
             Some(policy) => Arc::clone(policy),
             None => policy_of(forwarder.as_ref(), Some(&to.address))?,
         };
-        targets.extend(to.foreign.iter().map(|address| Target {
+        let id = forwarder.as_ref().map(|account| account.id);
+        let fresh = to.foreign.iter().filter(|address| remote.insert((*address, id, route)));
+        targets.extend(fresh.map(|address| Target {
             recipient: &to.address,
             address,
             is_remote: true,
@@ -75,4 +76,21 @@ pub(crate) fn read<'a>(
         }));
     }
     Ok((targets, sender))
+}
+
+/// The account that a recipient names, with or without a subaddress. Its rules apply to the mail that it forwards.
+pub(crate) fn forwarder(reader: &Reader<'_>, to: &Address) -> Result<Option<Account>, ReadError> {
+    let plain = match to.local_part.as_str().split_once('+') {
+        Some((user, _)) if !reader.is_taken(to)? => LocalPart::parse(user).ok(),
+        _ => None,
+    };
+    let address = Address {
+        local_part: plain.unwrap_or_else(|| to.local_part.clone()),
+        domain: to.domain.clone(),
+    };
+    Ok(reader.account_by_address(&address)?.map(|row| Account {
+        id: row.account,
+        address: row.address,
+        group: row.group,
+    }))
 }

@@ -383,7 +383,67 @@ async fn a_small_share_of_spam_stops_nobody() {
     for number in 0..=10 {
         let is_spam = number % 10 == 0;
         rig.find(if is_spam { 20.0 } else { 0.0 }, None, None);
-        rig.send(Role::Submission, &[USER2], if is_spam { "550" } else { "250" })
+        rig.send(
+            Role::Submission,
+            &["x@far.example"],
+            if is_spam { "550" } else { "250" },
+        )
+        .await;
+    }
+    rig.assert_mail_from("250").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_delivered_to_colleagues_neither_causes_nor_prevents_a_stop() {
+    let rig = Rig::new().await;
+    rig.set(0, "stop-after", "2").await;
+    rig.set(0, "outbound", "30").await;
+    rig.find(20.0, None, None);
+    rig.send(Role::Submission, &["x@far.example"], "250").await;
+    rig.send(Role::Submission, &[USER2], "250").await;
+    rig.find(0.0, None, None);
+    for _ in 0..10 {
+        rig.send(Role::Submission, &[USER2], "250").await;
+    }
+    rig.find(20.0, None, None);
+    rig.send(Role::Submission, &["abuse@far.example"], "250").await;
+    rig.assert_mail_from("550 5.7.1 This account was stopped").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_of_a_refused_message_count_once() {
+    let rig = Rig::new().await;
+    rig.set(0, "stop-after", "2").await;
+    rig.find(20.0, None, None);
+    let text = format!("Message-ID: <1@example.test>\r\n{TEXT}");
+    for to in ["x@far.example", "x@far.example", "x@far.example", "y@far.example"] {
+        let mut client = rig.setup(Role::Submission).logged_in().await;
+        let reply = client.message(USER1, &[to], &text).await;
+        assert!(reply.starts_with("550 5.7.1 The message"), "{reply}");
+    }
+    rig.assert_mail_from("550 5.7.1 This account was stopped").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_complaint_leaves_untagged_but_carries_no_spam_to_others() {
+    let rig = Rig::new().await;
+    rig.find(20.0, None, None);
+    rig.send(Role::Submission, &["abuse@far.example", "x@far.example"], "550 5.7.1")
+        .await;
+    rig.send(Role::Submission, &["abuse@far.example"], "250").await;
+    let [(_, entry)] = outbound(&rig.test).await.try_into().unwrap();
+    let bytes = rig.test.store.open_blob(entry.blob).await.unwrap();
+    let text = String::from_utf8(bytes.read_all(0..u64::MAX).await.unwrap()).unwrap();
+    assert!(entry.held.is_none() && !text.contains("X-Spam-Score"), "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_enforcement_a_scanners_score_stops_nobody() {
+    let rig = Rig::new().await;
+    rig.setting("filter.enforce", "off").await;
+    rig.find(0.0, Some(Verdict::Score(9.0)), None);
+    for _ in 0..10 {
+        rig.send(Role::Submission, &["x@far.example"], "550 5.7.1 The message")
             .await;
     }
     rig.assert_mail_from("250").await;
