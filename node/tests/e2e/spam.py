@@ -81,6 +81,10 @@ def submit(site, user, recipients, text, node=1):
         assert not refused, refused
 
 
+def held(site):
+    return json.loads(site.everpost("--json", "hold", "list"))["messages"]
+
+
 def codes(site, node):
     return [check["code"] for check in site.status(node)["checks"]]
 
@@ -127,9 +131,9 @@ def each_recipient_has_its_own_policy(site, _):
         site.deliver(2, [1, 2, 3], spam("mixed"))
     assert [places(site, user, "mixed") for user in (1, 2, 3)] == [["Junk"], [], []]
     event(site, "mixed", "discarded", account=site.user(3))
-    (held,) = site.queue(site.user(2))
-    assert held["state"] == "held", held
-    site.everpost("queue", "release", held["id"])
+    (entry,) = held(site)
+    assert (entry["reason"], entry["recipients"]) == ("spam", [site.user(2)]), entry
+    site.everpost("hold", "release", entry["id"])
     wait_for("the released message", lambda: places(site, 2, "mixed") == ["INBOX"], 30, 0.3)
 
 
@@ -154,7 +158,8 @@ def a_list_is_judged_once(site, _):
         client.sendmail("sender@outside.test", [f"all+{number}@{DOMAIN}" for number in range(20)], spam("many"))
     assert [places(site, user, "many") for user in (1, 2)] == [["Junk"], ["Junk"]]
     event(site, "many", "filtered", action="junk")
-    assert site.everpost("trace", "--message-id", "many@outside.test").count("junk (spam)") == 1
+    text = site.everpost("trace", "--message-id", "many@outside.test")
+    assert text.count("junk (spam)") == 1, text
 
 
 def spam_can_be_reported_as_an_attachment(site, _):
@@ -221,7 +226,7 @@ def survivor_mode(site, _):
                 site.restart(node)
         wait_for("the stop on node 2", lambda: "ACCOUNT_STOPPED" in codes(site, 2), 90, 0.5)
         wait_for("the merge", lambda: places(site, 1, "alone-spam", 2) == ["Junk"], 90, 0.5)
-        wait_for("the held message", lambda: [it["state"] for it in site.queue(site.user(2))] == ["held"], 90, 0.5)
+        wait_for("the held message", lambda: [it["recipients"] for it in held(site)] == [[site.user(2)]], 90, 0.5)
 
 
 def a_cut_off_site(site):
