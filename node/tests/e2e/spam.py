@@ -159,7 +159,7 @@ def a_list_is_judged_once(site, _):
     assert [places(site, user, "many") for user in (1, 2)] == [["Junk"], ["Junk"]]
     event(site, "many", "filtered", action="junk")
     text = site.everpost("trace", "--message-id", "many@outside.test")
-    assert text.count("junk (spam)") == 1, text
+    assert text.count(f"junk for {site.user(1)}, {site.user(2)} (spam)") == text.count("(spam)") == 1, text
 
 
 def spam_can_be_reported_as_an_attachment(site, _):
