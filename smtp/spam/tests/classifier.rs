@@ -25,6 +25,9 @@ fn trained(spam: &str, ham: &str, count: usize) -> Model {
     model
 }
 
+/// The most that the shared model adds by itself.
+const SHARED_SCORE_MAX: f32 = 3.5;
+
 fn score(account: Option<&Model>, shared: Option<&Model>, features: &Features) -> f32 {
     classify(account, shared, features).map_or(f32::NAN, |rule| rule.score)
 }
@@ -75,7 +78,7 @@ fn it_is_cautious_until_it_knows_both_classes() {
         one_class.learn(&mail(&format!("s{number}"), OFFER), Class::Spam);
     }
     assert_eq!(classify(Some(&one_class), Some(&one_class), &offer), None);
-    let [few, many] = [10, 100].map(|count| score(None, Some(&trained(OFFER, MINUTES, count)), &offer));
+    let [few, many] = [10, 100].map(|count| score(Some(&trained(OFFER, MINUTES, count)), None, &offer));
     assert!(0.0 < few && few < SPAM_SCORE && SPAM_SCORE < many, "{few} {many}");
 }
 
@@ -85,12 +88,16 @@ fn one_correction_overrules_the_shared_model_for_similar_mail_only() {
     for (body, class) in [(OFFER, Class::Ham), (MINUTES, Class::Spam)] {
         let mut account = Model::default();
         account.learn(&mail("news", &format!("{body} in our issue for may")), class);
-        let is_spam = |features| score(Some(&account), Some(&shared), &features) >= SPAM_SCORE;
-        assert_eq!(
-            is_spam(mail("news", &format!("june is here {body}"))),
-            class == Class::Spam
+        let similar = score(
+            Some(&account),
+            Some(&shared),
+            &mail("news", &format!("june is here {body}")),
         );
-        assert_eq!(is_spam(mail("other", body)), class == Class::Ham);
+        let other = score(Some(&account), Some(&shared), &mail("other", body));
+        match class {
+            Class::Spam => assert!(similar >= SPAM_SCORE && other < 0.0, "{similar} {other}"),
+            Class::Ham => assert!(similar < 0.0 && other == SHARED_SCORE_MAX, "{similar} {other}"),
+        }
     }
 }
 
@@ -98,7 +105,8 @@ fn one_correction_overrules_the_shared_model_for_similar_mail_only() {
 fn a_forged_sender_does_not_profit_from_a_correction() {
     let mut account = Model::default();
     account.learn(&mail("ann", MINUTES), Class::Ham);
-    assert!(score(Some(&account), Some(&trained(OFFER, MINUTES, 100)), &mail("ann", OFFER)) >= SPAM_SCORE);
+    let forged = score(Some(&account), Some(&trained(OFFER, MINUTES, 100)), &mail("ann", OFFER));
+    assert_eq!(forged, SHARED_SCORE_MAX);
 }
 
 #[test]
