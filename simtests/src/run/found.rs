@@ -138,6 +138,11 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
         let body = format!("{{\"name\":\"{name}\",\"value\":\"{value}\"}}");
         patient(nodes[0], "PUT", "/v1/settings", &body).await?;
     }
+    // Clients train the classifier when they copy mail to Junk. The filter scores, but the oracle expects INBOX.
+    for key in ["tag", "junk", "outbound", "stop-after"] {
+        let body = format!("{{\"key\":\"{key}\",\"values\":[\"never\"]}}");
+        patient(nodes[0], "PUT", "/v1/filter", &body).await?;
+    }
     patient(nodes[0], "POST", "/v1/domains", "{\"domain\":\"example.test\"}").await?;
     for (number, account) in (0..).zip((1..=world.users).map(address).chain([SENDER.to_owned()])) {
         let home = site(number % world.site.places());
