@@ -302,8 +302,7 @@ class Bench:
         for folder in folders:
             if (server.label, folder) not in self.filled_folders:
                 self.filled_folders.add((server.label, folder))
-                # Everpost commits concurrent APPENDs together, while the peers make them wait for the mailbox's lock.
-                connections = (32 if isinstance(server, Everpost) else 8) if folder.is_big else 1
+                connections = 4 if folder.is_big else 1
                 note(f"{folder.name}: filling {server.label} with {folder.count:,} messages")
                 self.fill(server, folder.user, folder.name, folder.count, *folder.options, "--connections", connections)
 
