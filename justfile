@@ -14,7 +14,7 @@ full *parts:
 
 # Apply the fixes of rustfmt and clippy.
 fix:
-    cargo clippy --workspace --all-targets --features node/failpoints,simtests/simulation --locked \
+    cargo clippy --workspace --all-targets --features everpost/failpoints,simtests/simulation --locked \
         --fix --allow-dirty --allow-staged
     cargo fmt --all
 
@@ -24,7 +24,7 @@ t crate *options:
 
 # One end-to-end program, on the incremental debug build: `just e2e kill_nine --rounds 20`.
 e2e name *options:
-    cargo build --workspace --locked --features node/failpoints --bin everpost --bin everpost-bench
+    cargo build --workspace --locked --features everpost/failpoints --bin everpost --bin everpost-bench
     python3 node/tests/e2e/{{name}}.py --binary target/debug/everpost {{options}}
 
 # What a release must pass: both scripts at larger sizes and a seed campaign. About fifteen hours on two cores.

@@ -5,7 +5,7 @@
 # TIMEOUT_FACTOR multiplies every timeout, for slow machines and for larger test sizes.
 
 set -uo pipefail
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=0 CARGO_TARGET_DIR=$PWD/target CI=1 PYTHONDONTWRITEBYTECODE=1
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_TARGET_DIR=$PWD/target CI=1 PYTHONDONTWRITEBYTECODE=1
 export OUT=target/ci/${0##*/}
 # Programs run from copies, because a later build may relink the originals.
 export DEBUG=$OUT/debug/everpost OPTIMISED=$OUT/optimised/everpost SIM=$OUT/optimised/sim
@@ -164,7 +164,7 @@ packages() {
 
 # The README's test command. With failpoints, a node kills itself at the points that an end-to-end program names.
 cargo_test() {
-    cargo test --workspace --locked --features node/failpoints --quiet "$@"
+    cargo test --workspace --locked --features everpost/failpoints --quiet "$@"
 }
 
 # Programs with heavy loads look for the load generator beside the binary.

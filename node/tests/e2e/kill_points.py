@@ -197,7 +197,7 @@ def main():
     run.parser.add_argument("--seed", type=int, default=random.randrange(10**6))
     args = run.parse()
     if b"FAILPOINTS_SCALE" not in args.binary.read_bytes():
-        sys.exit(f"{args.binary} does not end itself: cargo build --release --features node/failpoints --bin everpost makes one that does")
+        sys.exit(f"{args.binary} does not end itself: cargo build --release --features everpost/failpoints --bin everpost makes one that does")
     print(f"        seed {args.seed}")
     rng = random.Random(args.seed)
     os.environ["FAILPOINTS_SCALE"] = "small"

@@ -1,0 +1,1 @@
+//! Import from IMAP, Maildir and mbox, and export.

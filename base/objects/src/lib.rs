@@ -1,0 +1,1 @@
+//! Named objects in a folder or an S3 bucket.

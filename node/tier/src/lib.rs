@@ -1,0 +1,1 @@
+//! The cold tier: moves idle messages to a folder or S3.
