@@ -1,6 +1,6 @@
 //! What was acknowledged outlives power losses at any disk call, without the help of any page cache.
 //!
-//! More seeds: `POWER_LOSS_SEEDS=50 cargo test -p node --test power_loss`; one alone: `POWER_LOSS_SEED=17`.
+//! More seeds: `POWER_LOSS_SEEDS=50 cargo test -p everpost --test power_loss`; one alone: `POWER_LOSS_SEED=17`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs)]
 
 #[path = "support/disk.rs"]

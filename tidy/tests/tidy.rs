@@ -25,6 +25,8 @@ const LAYERS: &[(&str, u32)] = &[
     ("worker", 1),
     ("admin_api", 1),
     ("sasl", 1),
+    ("objects", 1),
+    ("encryption", 1),
     ("extract", 2),
     ("sieve", 2),
     ("consensus", 2),
@@ -51,13 +53,15 @@ const LAYERS: &[(&str, u32)] = &[
     ("ctl", 5),
     ("config", 5),
     ("trace", 5),
-    ("backup", 6),
+    ("migrate", 6),
+    ("backup", 7),
+    ("tier", 6),
     ("cluster", 6),
     ("vip", 6),
     ("egress", 7),
     ("zone", 7),
     ("management", 8),
-    ("node", 9),
+    ("everpost", 9),
     ("bench", 10),
     ("oracle", 10),
     ("model", 10),
@@ -94,7 +98,7 @@ const BEHIND_A_FACE: &[(&str, &[&str])] = &[
     ("sled", &["raft"]),
     ("redb", &["raft"]),
     ("tantivy", &["search"]),
-    ("quinn", &["transport", "node", "simtests"]),
+    ("quinn", &["transport", "everpost", "simtests"]),
     ("hickory-resolver", &["dns"]),
 ];
 
@@ -134,7 +138,9 @@ const SYSTEM_ALLOWED: &[&str] = &[
     "node/config/",
     "node/vip/",
     "base/dns/",
+    "base/objects/",
     "admin/backup/",
+    "admin/migrate/",
     // The extractor's child process, which no simulation starts.
     "store/extract/src/child.rs",
     // A test program that reads scripts and messages.
@@ -158,6 +164,8 @@ const CLOCKS_ALLOWED: &[&str] = &[
     "base/platform/src/system.rs",
     // The command line, which tells how old is what a group would be recovered from.
     "admin/ctl/",
+    "admin/backup/",
+    "admin/migrate/",
     "bench/",
     // What answers in the operating system's place, and how long a run really takes.
     "simtests/src/os.rs",

@@ -26,6 +26,7 @@ pub mod settings;
 pub mod shares;
 pub mod sieve;
 pub mod trace;
+pub mod transfer;
 pub mod values;
 mod versions;
 mod ways;

@@ -1,0 +1,138 @@
+//! Reading and loading whole accounts: what backup, restore, import and export exchange with a node.
+//!
+//! Identifiers are lower-case hexadecimal. Times are milliseconds since 1970. Mailbox names are UTF-8 with `/` between
+//! levels.
+
+use serde::{Deserialize, Serialize};
+
+/// An account's mailboxes, read from one state.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountContents {
+    /// The account's id.
+    pub id: String,
+    /// Its mailboxes, superiors first.
+    pub mailboxes: Vec<MailboxInfo>,
+    /// The names that it is subscribed to.
+    pub subscriptions: Vec<String>,
+    /// Changes whenever one of its records does.
+    pub records_stamp: String,
+}
+
+/// A mailbox without its messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailboxInfo {
+    /// Its GUID.
+    pub guid: String,
+    /// Its name.
+    pub name: String,
+    /// Its RFC 6154 attribute, such as `\Sent`.
+    pub special_use: Option<String>,
+    /// UIDVALIDITY.
+    pub uid_validity: u32,
+    /// UIDNEXT.
+    pub uid_next: u32,
+    /// HIGHESTMODSEQ.
+    pub highest_modseq: u64,
+    /// The number of its messages.
+    pub messages: u32,
+    /// Changes whenever its messages or their flags do.
+    pub stamp: String,
+}
+
+/// A stored message without its bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessageInfo {
+    /// Its UID.
+    pub uid: u32,
+    /// Its GUID.
+    pub guid: String,
+    /// Its EMAILID (RFC 8474).
+    pub email_id: String,
+    /// The BLAKE3 hash of its bytes.
+    pub blob: String,
+    /// The number of its bytes.
+    pub size: u64,
+    /// INTERNALDATE.
+    pub internal_date: u64,
+    /// SAVEDATE (RFC 8514).
+    pub save_date: u64,
+    /// Its MODSEQ.
+    pub modseq: u64,
+    /// System flags such as `\Seen`, and keywords.
+    pub flags: Vec<String>,
+    /// Its unique id in POP3.
+    pub uidl: String,
+}
+
+/// Some messages of a mailbox, by ascending UID.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MessagePage {
+    /// The messages.
+    pub messages: Vec<MessageInfo>,
+    /// Whether more follow.
+    pub more: bool,
+}
+
+/// A mailbox that is about to be loaded. It is created if it is missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadMailbox {
+    /// Its name.
+    pub name: String,
+    /// Its RFC 6154 attribute.
+    pub special_use: Option<String>,
+    /// The GUID that it had. Only a restore of the whole system gives one.
+    pub guid: Option<String>,
+    /// The numbers to keep. `None` assigns new UIDs.
+    pub numbers: Option<MailboxNumbers>,
+}
+
+/// The numbers of a mailbox at its source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailboxNumbers {
+    /// UIDVALIDITY.
+    pub uid_validity: u32,
+    /// UIDNEXT.
+    pub uid_next: u32,
+    /// HIGHESTMODSEQ, or 0 if it is unknown.
+    pub highest_modseq: u64,
+}
+
+/// A mailbox that is ready for messages.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadTarget {
+    /// The mailbox as it is now.
+    pub mailbox: MailboxInfo,
+    /// Whether messages keep their UIDs: the mailbox was empty, or an interrupted load of the same source goes on.
+    pub keeps_uids: bool,
+}
+
+/// A message to load.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadMessage {
+    /// The UID to keep. It is ignored if it cannot be kept.
+    pub uid: Option<u32>,
+    /// Its GUID. An account takes each GUID once, so a repeated load adds nothing.
+    pub guid: String,
+    /// The EMAILID to keep.
+    pub email_id: Option<String>,
+    /// INTERNALDATE.
+    pub internal_date: u64,
+    /// The SAVEDATE to keep.
+    pub save_date: Option<u64>,
+    /// System flags and keywords.
+    pub flags: Vec<String>,
+    /// The POP3 unique id to keep.
+    pub uidl: Option<String>,
+}
+
+/// What became of one [`LoadMessage`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Loaded {
+    /// It was stored under this UID.
+    Added(u32),
+    /// The account has its GUID, or remembers it.
+    Present,
+    /// It was refused for this reason.
+    Refused(String),
+}
