@@ -1,1 +1,249 @@
 //! Named objects in a folder or an S3 bucket.
+//!
+//! A name is a relative path with `/` between its parts. A put is atomic and durable: readers see the old object or the
+//! whole new one. Not here: what the objects mean, checksums and encryption.
+
+mod folder;
+mod s3;
+
+use std::fmt;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+/// A failure, as a sentence that names the object and the cause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Error(pub String);
+
+/// An entry of a listing.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Object {
+    /// Its full name.
+    pub name: String,
+    /// Its size in bytes.
+    pub size: u64,
+}
+
+/// A folder, or a prefix in an S3 bucket. It displays as its location.
+#[derive(Clone)]
+pub struct Store {
+    location: Arc<str>,
+    backend: Backend,
+}
+
+#[derive(Clone)]
+enum Backend {
+    Folder(PathBuf),
+    S3(Arc<s3::Bucket>),
+}
+
+impl Store {
+    /// Opens a folder or `s3://BUCKET/PREFIX[?endpoint=URL&region=NAME]`, without touching it. The first put creates a
+    /// missing folder. S3 credentials come from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, and from nowhere else.
+    ///
+    /// # Errors
+    /// The target is malformed, or credentials are missing.
+    pub fn open(target: &str) -> Result<Self, Error> {
+        let (location, backend) = match s3::Location::parse(target)? {
+            Some(location) => {
+                let bucket = s3::Bucket::open(&location, |name| std::env::var(name).ok())?;
+                (location.to_string(), Backend::S3(Arc::new(bucket)))
+            }
+            None => (target.to_owned(), Backend::Folder(target.into())),
+        };
+        Ok(Self {
+            location: location.into(),
+            backend,
+        })
+    }
+
+    /// Checks the syntax of a target. It needs no credentials.
+    ///
+    /// # Errors
+    /// The target is malformed.
+    pub fn check(target: &str) -> Result<(), Error> {
+        s3::Location::parse(target).map(drop)
+    }
+
+    /// The folder, unless this is a bucket.
+    #[must_use]
+    pub fn folder(&self) -> Option<&Path> {
+        match &self.backend {
+            Backend::Folder(root) => Some(root),
+            Backend::S3(_) => None,
+        }
+    }
+
+    /// Where an object is, for messages.
+    #[must_use]
+    pub fn path(&self, name: &str) -> String {
+        format!("{}/{name}", self.location.trim_end_matches('/'))
+    }
+
+    /// Writes an object, replacing any of that name.
+    ///
+    /// # Errors
+    /// It could not be made durable.
+    pub async fn put(&self, name: &str, bytes: Bytes) -> Result<(), Error> {
+        self.put_many(vec![(name.to_owned(), bytes)]).await
+    }
+
+    /// Writes several objects, faster than one by one. After an error, each is whole or unchanged.
+    ///
+    /// # Errors
+    /// One could not be made durable.
+    pub async fn put_many(&self, objects: Vec<(String, Bytes)>) -> Result<(), Error> {
+        for (name, _) in &objects {
+            self.check_name(name)?;
+        }
+        match &self.backend {
+            Backend::Folder(root) => blocking(root, move |root| folder::put(root, &objects)).await,
+            Backend::S3(bucket) => {
+                let mut puts = Vec::new();
+                for (name, bytes) in objects {
+                    puts.push(async move {
+                        let result = bucket.put(&name, bytes).await;
+                        result.map_err(|error| self.failed("write", &name, &error))
+                    });
+                }
+                stream::iter(puts).buffer_unordered(S3_REQUESTS).try_collect().await
+            }
+        }
+    }
+
+    /// Reads an object. `None` if there is none.
+    ///
+    /// # Errors
+    /// It could not be read.
+    pub async fn get(&self, name: &str) -> Result<Option<Bytes>, Error> {
+        self.check_name(name)?;
+        match &self.backend {
+            Backend::Folder(root) => blocking(&root.join(name), folder::get).await,
+            Backend::S3(bucket) => {
+                let result = bucket.get(name).await;
+                result.map_err(|error| self.failed("read", name, &error))
+            }
+        }
+    }
+
+    /// Lists all objects below a folder such as `a/b`, sorted by name. The empty prefix lists everything.
+    ///
+    /// # Errors
+    /// The listing failed, even in part.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, Error> {
+        let prefix = prefix.trim_end_matches('/');
+        if !prefix.is_empty() {
+            self.check_name(prefix)?;
+        }
+        let mut objects = match &self.backend {
+            Backend::Folder(root) => {
+                let prefix = prefix.to_owned();
+                blocking(root, move |root| folder::list(root, &prefix)).await?
+            }
+            Backend::S3(bucket) => {
+                let result = bucket.list(prefix).await;
+                result.map_err(|error| self.failed("list", prefix, &error))?
+            }
+        };
+        objects.sort();
+        Ok(objects)
+    }
+
+    /// Deletes an object. A missing one is no error.
+    ///
+    /// # Errors
+    /// It could not be deleted.
+    pub async fn delete(&self, name: &str) -> Result<(), Error> {
+        self.check_name(name)?;
+        match &self.backend {
+            Backend::Folder(root) => blocking(&root.join(name), folder::delete).await,
+            Backend::S3(bucket) => {
+                let result = bucket.delete(name).await;
+                result.map_err(|error| self.failed("delete", name, &error))
+            }
+        }
+    }
+
+    /// Removes what interrupted puts left behind. A put that is running may fail.
+    ///
+    /// # Errors
+    /// A file could not be deleted.
+    pub async fn remove_temporary_files(&self) -> Result<(), Error> {
+        match &self.backend {
+            Backend::Folder(root) => blocking(root, folder::remove_temporary_files).await,
+            Backend::S3(_) => Ok(()),
+        }
+    }
+
+    fn check_name(&self, name: &str) -> Result<(), Error> {
+        match name.split('/').any(|part| part.is_empty() || part.starts_with('.')) {
+            true => Err(Error(format!("{self}: {name:?} is not a valid object name"))),
+            false => Ok(()),
+        }
+    }
+
+    fn failed(&self, verb: &str, name: &str, cause: &str) -> Error {
+        Error(format!("cannot {verb} {}: {cause}", self.path(name)))
+    }
+}
+
+impl fmt::Display for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.location)
+    }
+}
+
+impl fmt::Debug for Store {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Store({self})")
+    }
+}
+
+async fn blocking<T: Send + 'static>(
+    path: &Path,
+    job: impl FnOnce(&Path) -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    let owned = path.to_owned();
+    let result = tokio::task::spawn_blocking(move || job(&owned)).await;
+    result.map_err(|error| folder::failed("access", path)(io::Error::other(error)))?
+}
+
+/// Concurrent requests of one `put_many`.
+const S3_REQUESTS: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_folder_keeps_objects_private_and_inside() {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("new/store");
+        let store = Store::open(root.to_str().unwrap()).unwrap();
+        assert_eq!(store.list("").await.unwrap(), []);
+        let many = (10..50).map(|n| (format!("a/{n}/x"), Bytes::from(vec![0; n])));
+        store.put_many(many.collect()).await.unwrap();
+        store.put("ab", Bytes::from("old")).await.unwrap();
+        store.put("ab", Bytes::from("new")).await.unwrap();
+        assert_eq!(store.get("ab").await.unwrap().unwrap(), "new");
+        let listed = store.list("a/").await.unwrap();
+        assert_eq!(
+            (listed.len(), listed[0].name.as_str(), listed[0].size),
+            (40, "a/10/x", 10)
+        );
+        let mode = |name: &str| root.join(name).metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!((mode(""), mode("a/10"), mode("ab")), (0o700, 0o700, 0o600));
+        store.delete("ab").await.unwrap();
+        store.delete("ab").await.unwrap();
+        assert_eq!(store.get("ab").await.unwrap(), None);
+        for name in ["../x", "/x", "a//b", ""] {
+            assert!(store.put(name, Bytes::new()).await.is_err(), "{name}");
+        }
+    }
+}

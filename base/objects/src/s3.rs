@@ -1,0 +1,225 @@
+//! Objects in an S3 bucket.
+//!
+//! Only static credentials are used, so no request ever goes to an instance metadata service.
+
+use std::fmt;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::path::Path;
+use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
+// The dependency only selects the TLS back end of `object_store`.
+use reqwest as _;
+
+use crate::{Error, Object};
+
+/// A parsed `s3://` URL.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Location {
+    bucket: String,
+    prefix: String,
+    endpoint: Option<String>,
+    region: Option<String>,
+}
+
+impl Location {
+    /// `None` for a folder.
+    pub(crate) fn parse(target: &str) -> Result<Option<Self>, Error> {
+        let invalid = |cause: &str| {
+            Error(format!(
+                "invalid target: {cause}; write a folder, or s3://BUCKET/PREFIX?endpoint=URL&region=NAME"
+            ))
+        };
+        let rest = match target.split_once("://") {
+            Some((scheme, rest)) if scheme.eq_ignore_ascii_case("s3") => rest,
+            Some((scheme, _)) => return Err(invalid(&format!("{scheme:?} is not supported"))),
+            None if target.is_empty() => return Err(invalid("it is empty")),
+            None if target.starts_with("s3:") => return Err(invalid("s3: must be followed by //")),
+            None => return Ok(None),
+        };
+        let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        if bucket.is_empty() || !bucket.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c)) {
+            return Err(invalid("the bucket's name has only letters, digits, dots and hyphens"));
+        }
+        let prefix = Path::parse(prefix).map_err(|error| invalid(&error.to_string()))?;
+        let mut location = Self {
+            bucket: bucket.to_owned(),
+            prefix: prefix.to_string(),
+            ..Self::default()
+        };
+        for option in query.split('&').filter(|option| !option.is_empty()) {
+            match option.split_once('=').unwrap_or((option, "")) {
+                ("endpoint", url) => location.endpoint = Some(url.to_owned()),
+                ("region", name) => location.region = Some(name.to_owned()),
+                (key, _) => return Err(invalid(&format!("unknown option {key:?}"))),
+            }
+        }
+        Ok(Some(location))
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(format!("s3://{}/{}", self.bucket, self.prefix).trim_end_matches('/'))
+    }
+}
+
+/// A client for one prefix. Its errors are causes, without the object's name.
+pub(crate) struct Bucket {
+    client: AmazonS3,
+    prefix: String,
+}
+
+impl Bucket {
+    pub(crate) fn open(location: &Location, environment: impl Fn(&str) -> Option<String>) -> Result<Self, Error> {
+        let failed = |cause: &str| Error(format!("cannot open {location}: {cause}"));
+        let variable = |name: &str| Some(environment(name)?.trim().to_owned()).filter(|value| !value.is_empty());
+        let (Some(id), Some(secret)) = (variable("AWS_ACCESS_KEY_ID"), variable("AWS_SECRET_ACCESS_KEY")) else {
+            return Err(failed(
+                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY in the environment",
+            ));
+        };
+        let region = location.region.clone().or_else(|| variable("AWS_REGION"));
+        let region = region.or_else(|| variable("AWS_DEFAULT_REGION"));
+        let region = region.unwrap_or_else(|| "us-east-1".to_owned());
+        let token = variable("AWS_SESSION_TOKEN");
+        // `object_store` panics on a header or URL that is malformed.
+        let is_header = |text: &str| text.chars().all(|c| c.is_ascii_graphic());
+        if !is_header(&id) || !token.as_deref().is_none_or(is_header) {
+            return Err(failed(
+                "AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN contains invalid characters",
+            ));
+        }
+        if region.is_empty() || !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
+            return Err(failed(&format!("{region:?} is not a region")));
+        }
+        let mut builder = AmazonS3Builder::new()
+            .with_bucket_name(&location.bucket)
+            .with_region(region)
+            .with_access_key_id(id)
+            .with_secret_access_key(secret)
+            .with_disable_bulk_delete(true)
+            .with_retry(RetryConfig {
+                max_retries: RETRIES,
+                retry_timeout: RETRY_TIME,
+                ..RetryConfig::default()
+            });
+        if let Some(token) = token {
+            builder = builder.with_token(token);
+        }
+        let mut options = ClientOptions::new().with_timeout(REQUEST_TIMEOUT);
+        let endpoint = location.endpoint.clone().or_else(|| variable("AWS_ENDPOINT_URL_S3"));
+        if let Some(endpoint) = endpoint.or_else(|| variable("AWS_ENDPOINT_URL").or_else(|| variable("AWS_ENDPOINT"))) {
+            let url = match endpoint.contains("://") {
+                true => reqwest::Url::parse(&endpoint),
+                false => reqwest::Url::parse(&format!("https://{endpoint}")),
+            };
+            let url = url.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+            let url = url.ok_or_else(|| failed(&format!("the endpoint {endpoint:?} is not an HTTP or HTTPS URL")))?;
+            let is_plain = url.scheme() == "http";
+            options = options.with_allow_http(is_plain).with_no_system_certificates(is_plain);
+            builder = builder.with_endpoint(url.as_str());
+        }
+        // It fails only if a provider is installed already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let client = builder.with_client_options(options).build();
+        Ok(Self {
+            client: client.map_err(|error| failed(&cause(&error)))?,
+            prefix: location.prefix.clone(),
+        })
+    }
+
+    pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<(), String> {
+        let result = self.client.put(&self.key(name)?, bytes.into()).await;
+        result.map(drop).map_err(|error| cause(&error))
+    }
+
+    pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>, String> {
+        match self.client.get(&self.key(name)?).await {
+            Ok(object) => object.bytes().await.map(Some).map_err(|error| cause(&error)),
+            Err(error) if is_missing(&error) => Ok(None),
+            Err(error) => Err(cause(&error)),
+        }
+    }
+
+    pub(crate) async fn list(&self, prefix: &str) -> Result<Vec<Object>, String> {
+        let mut listing = self.client.list(Some(&self.key(prefix)?));
+        let mut objects = Vec::new();
+        while let Some(entry) = listing.try_next().await.map_err(|error| cause(&error))? {
+            if let Some(name) = entry.location.to_string().strip_prefix(&self.prefix) {
+                objects.push(Object {
+                    name: name.trim_start_matches('/').to_owned(),
+                    size: entry.size,
+                });
+            }
+        }
+        Ok(objects)
+    }
+
+    pub(crate) async fn delete(&self, name: &str) -> Result<(), String> {
+        match self.client.delete(&self.key(name)?).await {
+            Err(error) if !is_missing(&error) => Err(cause(&error)),
+            _ => Ok(()),
+        }
+    }
+
+    fn key(&self, name: &str) -> Result<Path, String> {
+        Path::parse(format!("{}/{name}", self.prefix).trim_matches('/')).map_err(|error| error.to_string())
+    }
+}
+
+/// Whether the object is missing, as opposed to its bucket.
+fn is_missing(error: &object_store::Error) -> bool {
+    matches!(error, object_store::Error::NotFound { .. }) && !cause(error).contains("NoSuchBucket")
+}
+
+/// An error with its sources, on one line.
+fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    let mut text = String::new();
+    for error in std::iter::successors(Some(error), |error| error.source()) {
+        let part: String = error.to_string().chars().take(CAUSE_CHARS_MAX).collect();
+        if text.is_empty() {
+            text = part;
+        } else if !text.contains(&part) && text.len() < CAUSE_CHARS_MAX {
+            text = format!("{text}: {part}");
+        }
+    }
+    text.replace(char::is_control, " ")
+}
+
+const RETRIES: usize = 6;
+const RETRY_TIME: Duration = Duration::from_secs(60);
+/// Enough for a large message on a slow link.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
+/// A server's error page is cut off here.
+const CAUSE_CHARS_MAX: usize = 600;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_a_folder_or_a_bucket_with_credentials() {
+        assert_eq!(Location::parse("/srv/a?b"), Ok(None));
+        let location = Location::parse("S3://mail/a/b/?endpoint=http://127.0.0.1:1&region=x");
+        let location = location.unwrap().unwrap();
+        assert_eq!(location.to_string(), "s3://mail/a/b");
+        assert_eq!(location.endpoint.as_deref(), Some("http://127.0.0.1:1"));
+        let error = Bucket::open(&location, |_| None).err().unwrap();
+        assert!(error.0.contains("AWS_ACCESS_KEY_ID"), "{error}");
+        for target in [
+            "",
+            "s3:/b",
+            "s3://",
+            "sftp://h/p",
+            "s3://b/../c",
+            "s3://id:secret@b",
+            "s3://b?key=secret",
+        ] {
+            assert!(!Location::parse(target).unwrap_err().0.contains("secret"), "{target}");
+        }
+    }
+}
