@@ -136,3 +136,105 @@ pub enum Loaded {
     /// It was refused for this reason.
     Refused(String),
 }
+
+/// Asks for the messages of a mailbox above a UID.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListMessages {
+    /// The mailbox's GUID.
+    pub mailbox: String,
+    /// The last UID of the previous page, or 0.
+    pub after_uid: u32,
+}
+
+/// Asks for the bytes of messages. The response has one part for each, which is absent if it cannot be read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadMessages {
+    /// The hash and size of each.
+    pub blobs: Vec<(String, u64)>,
+}
+
+/// The first part of a request that loads messages. The bytes of each message follow as further parts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadBatch {
+    /// Where they go.
+    pub target: LoadTarget,
+    /// The messages, by ascending UID.
+    pub messages: Vec<LoadMessage>,
+}
+
+/// Ends the load of a mailbox.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishLoad {
+    /// The mailbox.
+    pub target: LoadTarget,
+    /// The numbers that the source has reached.
+    pub numbers: Option<MailboxNumbers>,
+}
+
+/// Names to subscribe to.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Subscriptions {
+    /// The names. They need not exist.
+    pub names: Vec<String>,
+}
+
+/// Stands for a body that is not JSON. Those of this module are a sequence of parts, each after its length as a
+/// big-endian 32-bit number. The highest length marks an absent part.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Binary;
+
+impl Binary {
+    const ABSENT: u32 = u32::MAX;
+
+    /// Appends a part to a body. A part of 4 GiB or more counts as absent.
+    pub fn push(body: &mut Vec<u8>, part: Option<&[u8]>) {
+        let length = part.and_then(|part| u32::try_from(part.len()).ok());
+        let length = length.unwrap_or(Self::ABSENT);
+        body.extend_from_slice(&length.to_be_bytes());
+        if length != Self::ABSENT {
+            body.extend_from_slice(part.unwrap_or_default());
+        }
+    }
+
+    /// The parts of a body. `None` if it is truncated or has more than `count_max` parts.
+    #[must_use]
+    pub fn split(mut body: &[u8], count_max: usize) -> Option<Vec<Option<&[u8]>>> {
+        let mut parts = Vec::new();
+        while !body.is_empty() && parts.len() < count_max {
+            let (length, rest) = body.split_first_chunk::<4>()?;
+            let (part, rest) = match u32::from_be_bytes(*length) {
+                Self::ABSENT => (None, rest),
+                length => {
+                    let (part, rest) = rest.split_at_checked(length as usize)?;
+                    (Some(part), rest)
+                }
+            };
+            parts.push(part);
+            body = rest;
+        }
+        body.is_empty().then_some(parts)
+    }
+}
+
+/// Messages in one request that reads or loads them.
+pub const BATCH_MESSAGES: usize = 256;
+/// The total size of the messages in such a request, unless it has only one.
+pub const BATCH_BYTES: usize = 8 * 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_come_back_and_a_truncated_body_is_refused() {
+        let parts = [Some(&b"one"[..]), None, Some(&b""[..]), Some(&b"last"[..])];
+        let mut body = Vec::new();
+        for part in parts {
+            Binary::push(&mut body, part);
+        }
+        assert_eq!(Binary::split(&body, 4).unwrap(), parts);
+        assert_eq!(Binary::split(&body, 3), None);
+        assert_eq!(Binary::split(&body[..body.len() - 1], 4), None);
+        assert_eq!(Binary::split(&body[..2], 4), None);
+    }
+}

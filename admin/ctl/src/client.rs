@@ -89,9 +89,27 @@ impl Client {
         if body == b"null" {
             body.clear();
         }
+        decode(&self.request(endpoint, "application/json", body.into()).await?)
+    }
+
+    /// Calls an endpoint whose request or response is not JSON. Both bodies pass as they are; [`decode`] reads a JSON
+    /// response.
+    ///
+    /// # Errors
+    /// What the node answered, or [`Exit::Unreachable`].
+    pub async fn send_bytes<Q, R>(&self, endpoint: Endpoint<(), Q, R>, body: Bytes) -> Result<Bytes, Failure> {
+        self.request(endpoint, "application/octet-stream", body).await
+    }
+
+    async fn request<Q, R>(
+        &self,
+        endpoint: Endpoint<(), Q, R>,
+        content_type: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Failure> {
         tokio::time::timeout(
             REQUEST_TIMEOUT,
-            self.exchange(endpoint.method.as_str(), &endpoint.path, body),
+            self.exchange(endpoint.method.as_str(), &endpoint.path, content_type, body),
         )
         .await
         .unwrap_or_else(|_| {
@@ -102,7 +120,7 @@ impl Client {
         })
     }
 
-    async fn exchange<T: DeserializeOwned>(&self, method: &str, path: &str, body: Vec<u8>) -> Result<T, Failure> {
+    async fn exchange(&self, method: &str, path: &str, content_type: &str, body: Bytes) -> Result<Bytes, Failure> {
         let lost = |error: String| Failure::new(Exit::Unreachable, format!("{}: {error}", self.socket.display()));
         let stream = UnixStream::connect(&self.socket)
             .await
@@ -114,8 +132,8 @@ impl Client {
             .method(method)
             .uri(path)
             .header("host", "localhost")
-            .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(body)))
+            .header("content-type", content_type)
+            .body(Full::new(body))
             .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
         let answer = async {
             // Taken in, so that the connection ends with the answer.
@@ -133,17 +151,24 @@ impl Client {
         };
         let (answered, _) = tokio::join!(answer, connection);
         let (status, bytes) = answered?;
-        let malformed =
-            |error: serde_json::Error| Failure::new(Exit::Failed, format!("invalid response from the node: {error}"));
         if status.is_success() {
-            return serde_json::from_slice(&bytes).map_err(malformed);
+            return Ok(bytes);
         }
-        let failure: ApiFailure = serde_json::from_slice(&bytes).map_err(malformed)?;
+        let failure: ApiFailure = decode(&bytes)?;
         Err(Failure::new(
             Exit::of_code(failure.error.exit_code),
             failure.error.message,
         ))
     }
+}
+
+/// Reads the JSON body of a response.
+///
+/// # Errors
+/// [`Exit::Failed`] if it is not a `T`.
+pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
+    serde_json::from_slice(body)
+        .map_err(|error| Failure::new(Exit::Failed, format!("invalid response from the node: {error}")))
 }
 
 /// Octets of an answer: a list of many thousand accounts.
