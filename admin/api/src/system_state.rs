@@ -1,0 +1,228 @@
+//! Everything in a cluster but mailboxes and their messages: what a backup stores and a restore writes back.
+//!
+//! These types are part of the backup format. A new field needs a default, and no field is renamed or retyped.
+//! Identifiers are lower-case hexadecimal.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The directory and the queue, without what is bound to nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SystemState {
+    /// The cluster's id.
+    pub cluster: String,
+    /// The cluster's settings, which include the routes.
+    pub settings: BTreeMap<String, String>,
+    /// The cluster's records.
+    pub records: Vec<StoredRecord>,
+    /// The domains, by name.
+    pub domains: Vec<DomainState>,
+    /// The accounts, by id.
+    pub accounts: Vec<AccountState>,
+    /// The aliases.
+    pub aliases: Vec<AliasState>,
+    /// The distribution lists.
+    pub lists: Vec<ListState>,
+    /// The queue, with held mail.
+    pub queue: Vec<QueuedMessage>,
+}
+
+impl SystemState {
+    /// The accounts.
+    #[must_use]
+    pub fn accounts(&self) -> &[AccountState] {
+        &self.accounts
+    }
+
+    /// Keeps only one domain with its accounts, aliases and lists. Returns whether it exists.
+    pub fn restrict_to_domain(&mut self, domain: &str) -> bool {
+        let is_inside = |address: &str| same_name(domain_of(address), domain);
+        self.drop_cluster_state();
+        self.domains.retain(|state| same_name(&state.name, domain));
+        self.accounts.retain(|account| is_inside(&account.address));
+        self.aliases.retain(|alias| is_inside(&alias.address));
+        self.lists.retain(|list| is_inside(&list.address));
+        !self.domains.is_empty()
+    }
+
+    /// Keeps only one account, and the name of its domain. Returns whether it exists.
+    pub fn restrict_to_account(&mut self, address: &str) -> bool {
+        self.restrict_to_domain(domain_of(address));
+        self.accounts.retain(|account| same_name(&account.address, address));
+        self.aliases.clear();
+        self.lists.clear();
+        for domain in &mut self.domains {
+            domain.catch_all = None;
+            domain.records.clear();
+        }
+        !self.accounts.is_empty()
+    }
+
+    fn drop_cluster_state(&mut self) {
+        self.settings.clear();
+        self.records.clear();
+        self.queue.clear();
+    }
+}
+
+/// The part of an address after its last `@`.
+#[must_use]
+pub fn domain_of(address: &str) -> &str {
+    address.rsplit_once('@').map_or("", |(_, domain)| domain)
+}
+
+/// Whether two addresses or domains differ at most in case.
+#[must_use]
+pub fn same_name(one: &str, other: &str) -> bool {
+    one.to_lowercase() == other.to_lowercase()
+}
+
+/// A domain.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DomainState {
+    /// Its name.
+    pub name: String,
+    /// Its catch-all address.
+    pub catch_all: Option<String>,
+    /// The home site of its new accounts.
+    pub site: Option<String>,
+    /// Its records: keys, DNS records, policies.
+    pub records: Vec<StoredRecord>,
+}
+
+/// An account without its mail.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AccountState {
+    /// Its id.
+    pub id: String,
+    /// Its address.
+    pub address: String,
+    /// Its password hash. `None` if it cannot log in.
+    pub password_hash: Option<String>,
+    /// Its quota.
+    pub quota_bytes: Option<u64>,
+    /// Its home site.
+    pub site: Option<String>,
+    /// Where its mail is forwarded to.
+    pub forward_to: Vec<String>,
+    /// Whether it keeps a copy of forwarded mail.
+    pub keep_copy: bool,
+    /// Its records in the directory: access, shares, policies.
+    pub records: Vec<StoredRecord>,
+}
+
+/// An alias.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AliasState {
+    /// Its address.
+    pub address: String,
+    /// Where its mail goes.
+    pub targets: Vec<String>,
+}
+
+/// A distribution list.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ListState {
+    /// Its address.
+    pub address: String,
+    /// Its envelope sender.
+    pub owner: String,
+    /// Who may post: `anyone`, `members` or `domains`.
+    pub posting: String,
+    /// Its members.
+    pub members: Vec<String>,
+}
+
+/// A queue entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QueuedMessage {
+    /// The entry's id.
+    pub id: String,
+    /// The BLAKE3 hash of the message.
+    pub blob: String,
+    /// The size of the message in bytes.
+    pub size: u64,
+    /// The envelope sender, for people who read the backup.
+    pub from: String,
+    /// The recipients that wait, for people who read the backup.
+    pub to: Vec<String>,
+    /// The entry as nodes store it, in hexadecimal.
+    pub entry: String,
+}
+
+/// A record with its whole value.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredRecord {
+    /// Its kind.
+    pub kind: String,
+    /// Its name within the kind.
+    pub name: String,
+    /// Its value.
+    pub value: RecordValue,
+}
+
+/// The bytes of a record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RecordValue {
+    /// Bytes that are valid UTF-8.
+    Text(String),
+    /// Any other bytes, in hexadecimal.
+    Hex(String),
+}
+
+impl RecordValue {
+    /// The value of these bytes.
+    #[must_use]
+    pub fn new(bytes: Vec<u8>) -> Self {
+        String::from_utf8(bytes).map_or_else(|error| Self::Hex(to_hex(error.as_bytes())), Self::Text)
+    }
+
+    /// Its bytes. `None` if the hexadecimal text is malformed.
+    #[must_use]
+    pub fn bytes(&self) -> Option<Vec<u8>> {
+        match self {
+            Self::Text(text) => Some(text.as_bytes().to_vec()),
+            Self::Hex(text) => from_hex(text),
+        }
+    }
+
+    /// The length of its text.
+    #[must_use]
+    pub fn text_len(&self) -> usize {
+        let (Self::Text(text) | Self::Hex(text)) = self;
+        text.len()
+    }
+}
+
+/// Bytes as lower-case hexadecimal text.
+#[must_use]
+pub fn to_hex(bytes: &[u8]) -> String {
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    digits
+        .filter_map(|digit| char::from_digit(u32::from(digit), 16))
+        .collect()
+}
+
+/// The bytes of hexadecimal text.
+#[must_use]
+pub fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let byte = |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
+    text.as_bytes().chunks(2).map(byte).collect()
+}
+
+/// The records in an account's mailbox group: Sieve scripts, METADATA, its spam model.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AccountRecords {
+    /// The records, by kind and name.
+    pub records: Vec<StoredRecord>,
+}
