@@ -238,6 +238,21 @@ endpoints! {
     /// Discard that index and build it again in the background (`search rebuild`).
     REBUILD_SEARCH = Post "/v1/search/rebuild", (), () => ();
 
+    /// List an account's mailboxes and subscriptions (`backup create`, `export`).
+    ACCOUNT_CONTENTS = Get "/v1/accounts/{address}/mail", str, () => transfer::AccountContents;
+    /// List a page of a mailbox's messages (`backup create`, `export`).
+    LIST_MESSAGES = Post "/v1/accounts/{address}/mail/list", str, transfer::ListMessages => transfer::MessagePage;
+    /// Read the bytes of messages, each after its 32-bit length (`backup create`, `export`).
+    READ_MESSAGES = Post "/v1/accounts/{address}/mail/read", str, transfer::ReadMessages => transfer::Binary;
+    /// Create a mailbox if it is missing, and prepare it for a load (`backup restore`, `import`).
+    BEGIN_LOAD = Post "/v1/accounts/{address}/mail/begin", str, transfer::LoadMailbox => transfer::LoadTarget;
+    /// Load messages: a JSON `LoadBatch`, then their bytes, each after its 32-bit length (`backup restore`, `import`).
+    LOAD_MESSAGES = Post "/v1/accounts/{address}/mail/load", str, transfer::Binary => Vec<transfer::Loaded>;
+    /// End the load of a mailbox (`backup restore`, `import`).
+    FINISH_LOAD = Post "/v1/accounts/{address}/mail/finish", str, transfer::FinishLoad => ();
+    /// Subscribe an account to mailbox names (`backup restore`, `import`).
+    SUBSCRIBE = Post "/v1/accounts/{address}/mail/subscribe", str, transfer::Subscriptions => ();
+
     /// Show what an account's spam model or the shared one has learned (`classifier show`).
     CLASSIFIER = Post "/v1/classifier/show", (), classifier::ModelChoice => classifier::ModelStatus;
     /// Train a spam model from an account's folders (`classifier train`).

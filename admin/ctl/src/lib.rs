@@ -9,6 +9,7 @@ pub mod cli;
 pub mod client;
 pub mod exit;
 pub mod output;
+pub mod transfer;
 
 mod commands;
 mod password;
