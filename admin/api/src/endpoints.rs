@@ -81,6 +81,8 @@ endpoints! {
     ACCOUNTS = Get "/v1/accounts", (), () => Vec<Account>;
     /// Add an account (`account add`).
     ADD_ACCOUNT = Post "/v1/accounts", (), NewAccount => ();
+    /// Add an account of another server, unless it exists (`account import`).
+    IMPORT_ACCOUNT = Post "/v1/account-import", (), account_import::ImportedAccount => account_import::AccountImported;
     /// Remove an account and its mail (`account remove`).
     REMOVE_ACCOUNT = Delete "/v1/accounts/{address}", str, () => ();
     /// Remove an account even if its group is unreachable (`account remove --force`).

@@ -11,6 +11,7 @@ pub mod exit;
 pub mod output;
 pub mod transfer;
 
+mod account_file;
 mod commands;
 mod password;
 

@@ -3,7 +3,8 @@
 use mailstore::testing::DOMAIN;
 
 use super::*;
-use crate::handlers::{add_account, add_domain, list_accounts, remove_account, set_alias};
+use crate::handlers::{add_domain, list_accounts, remove_account, set_alias};
+use crate::new_account::add as add_account;
 use crate::testing::site;
 
 fn at(local_part: &str) -> String {

@@ -231,7 +231,10 @@ impl Directory {
             Credential::Password(phc) => Some(phc.as_str()),
             Credential::None => None,
         });
-        let verified = self.inner.passwords.verify(phc, password).await;
+        let verified = match row.filter(|_| phc.is_some_and(crate::imported::is_marker)) {
+            Some(row) => self.verify_imported(row, password).await,
+            None => self.inner.passwords.verify(phc, password).await,
+        };
         if let (true, Some(row)) = (verified, row) {
             self.inner.logins.remember(row, password);
         }

@@ -58,16 +58,24 @@ pub enum PasswordError {
     Failed(String),
 }
 
+/// Checks the length of a new password.
+///
+/// # Errors
+/// [`PasswordError`].
+pub fn check_password(password: &[u8]) -> Result<(), PasswordError> {
+    match password.len() {
+        0 => Err(PasswordError::Empty),
+        length if length > PASSWORD_BYTES_MAX => Err(PasswordError::TooLong),
+        _ => Ok(()),
+    }
+}
+
 /// Hashes a password into a PHC string. Blocks for as long as the cost asks.
 ///
 /// # Errors
 /// [`PasswordError`].
 pub fn hash_password(cost: PasswordCost, password: &[u8], salt: &[u8; 16]) -> Result<String, PasswordError> {
-    match password.len() {
-        0 => return Err(PasswordError::Empty),
-        length if length > PASSWORD_BYTES_MAX => return Err(PasswordError::TooLong),
-        _ => {}
-    }
+    check_password(password)?;
     let hash: PasswordHash = cost
         .argon2()
         .hash_password_with_salt(password, salt)

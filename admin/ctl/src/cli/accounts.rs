@@ -24,6 +24,8 @@ pub enum Account {
         #[arg(long)]
         site: Option<String>,
     },
+    /// Add the accounts of a CSV file or a Dovecot passwd-file, with their passwords or hashes.
+    Import(crate::commands::account_import::AccountImport),
     /// List the accounts.
     List,
     /// Show an account, with its restrictions and the aliases, lists and forwardings that lead to it.

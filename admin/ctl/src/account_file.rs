@@ -1,0 +1,295 @@
+//! Reads accounts from CSV as spreadsheets save it, or from a Dovecot passwd-file.
+
+use admin_api::account_import::ImportedAccount;
+use admin_api::values::{clean_address, decode_text, parse_size, trim};
+
+use crate::output::visible;
+
+/// A line number, with its account or with what is wrong there.
+pub(crate) type Line = (u64, Result<ImportedAccount, String>);
+
+/// The columns of a table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Column {
+    Address,
+    User,
+    Domain,
+    Password,
+    Hash,
+    /// With the unit that the heading names.
+    Quota(&'static str),
+    Site,
+    Other,
+}
+
+/// Parses a file. `domain` completes names without one; `encoding` is a label such as `windows-1252`.
+pub(crate) fn parse(bytes: &[u8], domain: Option<&str>, encoding: Option<&str>) -> Result<Vec<Line>, String> {
+    let text = match encoding {
+        None => decode_text(bytes).map_err(|why| format!("{why}, or name its encoding, as in --encoding windows-1252")),
+        Some(label) => {
+            let encoding = encoding_rs::Encoding::for_label(label.as_bytes());
+            let (text, _, is_invalid) = encoding.ok_or("--encoding names no known encoding")?.decode(bytes);
+            if is_invalid {
+                return Err(format!("it is not {} text", visible(label)));
+            }
+            decode_text(text.as_bytes())
+        }
+    }?;
+    // An export that was opened and saved may have any of these, so the one that finds most columns wins.
+    let tables = [b',', b';', b'\t', b'|'].map(|delimiter| rows(&text, delimiter));
+    let headed = tables.iter().filter_map(|rows| Some((rows, heading(rows)?)));
+    let known = |columns: &[Column]| columns.iter().filter(|column| **column != Column::Other).count();
+    let best = headed.rev().max_by_key(|(_, (_, columns))| known(columns));
+    let lines = match best {
+        Some((rows, (at, columns))) => table(rows.get(at + 1..).unwrap_or_default(), &columns, domain),
+        None if is_passwd(&text) => passwd(&text, domain),
+        None => return Err("it has no row of headings: begin it with \"address,password,quota\"".to_owned()),
+    };
+    if lines.is_empty() {
+        return Err("it lists no account".to_owned());
+    }
+    Ok(lines)
+}
+
+/// The rows that are not empty, each with its line number.
+fn rows(text: &str, delimiter: u8) -> Vec<(u64, csv::StringRecord)> {
+    let mut builder = csv::ReaderBuilder::new();
+    builder.delimiter(delimiter).has_headers(false).flexible(true);
+    let records = builder.from_reader(text.as_bytes()).into_records().flatten();
+    let filled = records.filter(|record| record.iter().any(|cell| !trim(cell).is_empty()));
+    // A record's position lies before the empty lines that precede it.
+    let line = |at: &csv::Position| {
+        let rest = text.bytes().skip(at.byte() as usize);
+        at.line() + rest.take_while(|byte| *byte == b'\n').count() as u64
+    };
+    filled
+        .map(|record| (record.position().map_or(0, line), record))
+        .collect()
+}
+
+/// The position and columns of the row of headings, which may follow some title rows.
+fn heading(rows: &[(u64, csv::StringRecord)]) -> Option<(usize, Vec<Column>)> {
+    let has_address = |record: &csv::StringRecord| record.iter().any(|cell| cell.contains('@'));
+    let candidates = rows
+        .iter()
+        .take(20)
+        .enumerate()
+        .filter(|(_, (_, record))| !has_address(record));
+    let columns = candidates.map(|(at, (_, record))| (at, record.iter().map(column).collect::<Vec<_>>()));
+    let mut named = columns.filter(|(_, all)| all.iter().any(|one| matches!(one, Column::Address | Column::User)));
+    let first = named.next()?;
+    // A title may be a word like "Accounts".
+    Some(if first.1.len() == 1 {
+        named.find(|(_, all)| all.len() > 1).unwrap_or(first)
+    } else {
+        first
+    })
+}
+
+fn column(heading: &str) -> Column {
+    let word: String = heading
+        .to_lowercase()
+        .chars()
+        .filter(char::is_ascii_alphanumeric)
+        .collect();
+    match word.as_str() {
+        "address" | "email" | "emailaddress" | "mail" | "mailaddress" | "emailadresse" => Column::Address,
+        "user" | "username" | "account" | "login" | "mailbox" | "localpart" | "benutzer" => Column::User,
+        "domain" => Column::Domain,
+        "password" | "passwd" | "pass" | "passwort" | "kennwort" => Column::Password,
+        "hash" | "passwordhash" => Column::Hash,
+        "quota" | "quotabytes" => Column::Quota(""),
+        "quotakb" => Column::Quota("KB"),
+        "quotamb" => Column::Quota("MB"),
+        "quotagb" => Column::Quota("GB"),
+        "quotamib" => Column::Quota("MiB"),
+        "quotagib" => Column::Quota("GiB"),
+        "site" => Column::Site,
+        _ => Column::Other,
+    }
+}
+
+fn table(rows: &[(u64, csv::StringRecord)], columns: &[Column], domain: Option<&str>) -> Vec<Line> {
+    let is_comment = |record: &csv::StringRecord| record.get(0).is_some_and(|cell| cell.starts_with("# "));
+    let is_heading = |record: &csv::StringRecord| record.iter().map(column).eq(columns.iter().copied());
+    let rows = rows
+        .iter()
+        .filter(|(_, record)| !is_comment(record) && !is_heading(record));
+    rows.map(|(line, record)| (*line, row(record, columns, domain)))
+        .collect()
+}
+
+fn row(record: &csv::StringRecord, columns: &[Column], domain: Option<&str>) -> Result<ImportedAccount, String> {
+    if record.iter().skip(columns.len()).any(|cell| !trim(cell).is_empty()) {
+        return Err("it has more cells than headings: put a cell that contains the delimiter in quotes".to_owned());
+    }
+    if record
+        .iter()
+        .zip(columns)
+        .any(|(cell, column)| *column != Column::Other && trim(cell).contains('\n'))
+    {
+        return Err("a cell spans several lines: a closing quote may be missing".to_owned());
+    }
+    let cell = |wanted: Column| {
+        let cell = record.get(columns.iter().position(|column| *column == wanted)?);
+        cell.map(trim).filter(|cell| !cell.is_empty())
+    };
+    let name = cell(Column::Address)
+        .or_else(|| cell(Column::User))
+        .ok_or("it has no address")?;
+    let mut account = named(name, cell(Column::Domain).or(domain))?;
+    match (cell(Column::Hash), cell(Column::Password)) {
+        (Some(_), Some(_)) => return Err("it has both a password and a hash".to_owned()),
+        (Some(hash), None) => set_hash(&mut account, hash),
+        (None, Some(hash)) if looks_hashed(hash) => set_hash(&mut account, hash),
+        (None, password) => account.password = password.map(str::to_owned),
+    }
+    for column in columns {
+        if let (Column::Quota(unit), Some(text)) = (column, cell(*column)) {
+            account.quota_bytes = quota(text, unit)?;
+        }
+    }
+    account.site = cell(Column::Site).map(str::to_owned);
+    Ok(account)
+}
+
+/// Any hash counts, supported or not: taken for a password, it would let in whoever has seen the file.
+fn looks_hashed(text: &str) -> bool {
+    let is_scheme = |name: &str| name.len() > 2 && name.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c));
+    let prefix = text.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+    prefix.is_some_and(|(name, rest)| is_scheme(name) && !rest.is_empty())
+        || (text.starts_with('$') && text.matches('$').count() > 1 && text.len() > 25)
+}
+
+fn set_hash(account: &mut ImportedAccount, text: &str) {
+    let prefixed = text.strip_prefix('{').and_then(|rest| rest.split_once('}'));
+    let (scheme, value) = prefixed.unwrap_or(("", text));
+    match scheme.to_ascii_uppercase().as_str() {
+        "PLAIN" | "CLEAR" | "CLEARTEXT" => account.password = Some(value.to_owned()),
+        // Locked, as in shadow(5).
+        _ if value.is_empty() || value == "x" || value.starts_with(['!', '*']) => {}
+        _ => account.password_hash = Some(text.to_owned()),
+    }
+}
+
+fn named(name: &str, domain: Option<&str>) -> Result<ImportedAccount, String> {
+    let name = clean_address(name);
+    let address = match domain {
+        _ if name.contains('@') => name,
+        Some(domain) => format!("{name}@{}", clean_address(domain)),
+        None => return Err(format!("\"{}\" has no domain: add --domain", visible(&name))),
+    };
+    Ok(ImportedAccount {
+        address,
+        ..ImportedAccount::default()
+    })
+}
+
+/// A bare number has `unit`. Zero means no limit, as in Dovecot.
+fn quota(text: &str, unit: &str) -> Result<Option<u64>, String> {
+    if ["unlimited", "none", "-"].contains(&text.to_lowercase().as_str()) {
+        return Ok(None);
+    }
+    let is_bare = !text.chars().any(char::is_alphabetic);
+    let bytes = parse_size(&format!("{text}{}", if is_bare { unit } else { "" }));
+    match bytes.map_err(|why| format!("quota \"{}\": {why}", visible(text)))? {
+        0 => Ok(None),
+        // Other servers count in KB or MB, and as bytes this would fill the account at once.
+        ..1_000_000 if is_bare && unit.is_empty() => Err(format!("quota {text} needs a unit, such as {text}MB")),
+        bytes => Ok(Some(bytes)),
+    }
+}
+
+fn passwd_lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
+    let lines = (1..).zip(text.lines().map(trim));
+    lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'))
+}
+
+fn is_passwd(text: &str) -> bool {
+    let first = passwd_lines(text).next().and_then(|(_, line)| line.split_once(':'));
+    first.is_some_and(|(user, _)| !user.contains([',', ';', '\t', ' ']))
+}
+
+/// `user:password:uid:gid:gecos:home:shell:extra fields`
+fn passwd(text: &str, domain: Option<&str>) -> Vec<Line> {
+    let parse = |line: &str| {
+        let mut fields = line.splitn(8, ':');
+        let mut account = named(fields.next().unwrap_or_default(), domain)?;
+        set_hash(&mut account, fields.next().ok_or("expected user:password")?);
+        for field in fields.nth(5).unwrap_or_default().split_whitespace() {
+            match field.split_once('=').unwrap_or((field, "")) {
+                ("nologin", _) => (account.password, account.password_hash) = (None, None),
+                ("userdb_quota_storage_size", size) => account.quota_bytes = quota(size, "")?,
+                ("userdb_quota_rule", rule) => {
+                    for limit in rule.strip_prefix("*:").unwrap_or_default().split(':') {
+                        match limit.split_once('=') {
+                            Some(("storage", size)) => account.quota_bytes = quota(size, "K")?,
+                            Some(("bytes", size)) => account.quota_bytes = quota(size, "")?,
+                            _ => {}
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(account)
+    };
+    passwd_lines(text).map(|(number, line)| (number, parse(line))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(text: &str) -> Vec<String> {
+        let show = |(line, account): Line| match account {
+            Ok(a) => format!(
+                "{line} {} {:?} {:?} {:?}",
+                a.address, a.password, a.password_hash, a.quota_bytes
+            ),
+            Err(why) => format!("{line} {why}"),
+        };
+        parse(text.as_bytes(), Some("b.test"), None)
+            .unwrap()
+            .into_iter()
+            .map(show)
+            .collect()
+    }
+
+    #[test]
+    fn a_spreadsheet_with_title_and_semicolons_is_read() {
+        let text = "\u{feff}Staff, 2nd floor;;;\r\n\r\nName;E-Mail;Password;Quota (MB)\r\n\r\n\
+                    \"Ann\r\nA.\"; ann@a.test ;\"p;w\";500\r\n;;;\r\nBob;bob;$1$salt$qJH7.N4xYta3aEG/dfqo/0;0\r\n";
+        let expected = [
+            r#"5 ann@a.test Some("p;w") None Some(500000000)"#,
+            r#"8 bob@b.test None Some("$1$salt$qJH7.N4xYta3aEG/dfqo/0") None"#,
+        ];
+        assert_eq!(read(text), expected);
+    }
+
+    #[test]
+    fn a_passwd_file_gives_hashes_quotas_and_locked_accounts() {
+        let text = "# users\nann@a.test:{SSHA}abc:1:1:A, B:/h::userdb_quota_rule=*:storage=2G x=y\n\
+                    bob:{PLAIN}p w\neve:!$6$x$y\njoe:{PLAIN}x::::::nologin\n";
+        let expected = [
+            r#"2 ann@a.test None Some("{SSHA}abc") Some(2147483648)"#,
+            r#"3 bob@b.test Some("p w") None None"#,
+            "4 eve@b.test None None None",
+            "5 joe@b.test None None None",
+        ];
+        assert_eq!(read(text), expected);
+    }
+
+    #[test]
+    fn ambiguous_input_names_line_and_cause() {
+        let lines = read("address,password,quota\na,p,500\nb,p,w,1G\nc,\"p\nd,p\n");
+        assert!(lines[0].starts_with("2 quota 500 needs a unit"), "{lines:?}");
+        assert!(lines[1].starts_with("3 it has more cells"), "{lines:?}");
+        assert!(lines[2].starts_with("4 a cell spans"), "{lines:?}");
+        let latin = b"address,password\na@a.test,p\xe4ss\n";
+        assert!(parse(latin, None, None).unwrap_err().contains("--encoding"));
+        let account = parse(latin, None, Some("windows-1252")).unwrap().remove(0).1.unwrap();
+        assert_eq!(account.password.unwrap(), "päss");
+        assert!(parse(b"a@a.test,p\n", None, None).unwrap_err().contains("headings"));
+    }
+}
