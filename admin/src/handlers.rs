@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::limits::ACCOUNT_LOCAL_PART_BYTES_MAX;
-use core_types::{AccountId, Address, Domain, GroupId};
+use core_types::{Address, Domain, GroupId};
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use state::rows::{Credential, DirectoryAccountRow};
@@ -119,76 +118,6 @@ pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<
 
 /// Three steps, each of which can be repeated: the entry, the mailboxes, the entry's activation. A command that failed
 /// half-way is finished by the same command.
-pub(crate) async fn add_account(State(context): State<Context>, Body(request): Body<api::NewAccount>) -> Answer<()> {
-    let address = parse_address(&request.address)?;
-    if address.local_part.as_str().len() > ACCOUNT_LOCAL_PART_BYTES_MAX {
-        let text = format!("{address}: the local part must not exceed {ACCOUNT_LOCAL_PART_BYTES_MAX} bytes");
-        return Err(AdminError::new(Kind::Usage, text));
-    }
-    let directory = context.store.directory();
-    let phc = directory
-        .hash_password(clean_password(&request.password).as_bytes())
-        .await?;
-    directory.confirm().await?;
-    let row = match directory.account(&address).await? {
-        Some(row) if row.active => {
-            return Err(AdminError::new(
-                Kind::Exists,
-                format!(
-                    "account {address} already exists: change its password with `everpost account passwd {address}`"
-                ),
-            ));
-        }
-        // An earlier command stopped half-way: this one takes its entry over, with the password given now.
-        Some(row) => {
-            let credential = Credential::Password(phc.clone());
-            settle(
-                directory
-                    .propose(DirectoryOp::SetCredential {
-                        account: row.account,
-                        credential,
-                    })
-                    .await?,
-            )?;
-            row
-        }
-        None => {
-            let site = match directory.query(|reader| reader.domain_home(&address.domain)).await? {
-                Some(home) if request.site.is_none() => home,
-                _ => sites::find(&context, request.site.as_deref()).await?,
-            };
-            let group = sites::emptiest_group(&context, site).await?;
-            if !context.store.is_shown(group).await {
-                // An entry without mailboxes would only be in the way.
-                return Err(AdminError::new(
-                    Kind::Unreachable,
-                    format!(
-                        "the site for {address} is currently unreachable: see `everpost status`, or choose another \
-                         with --site"
-                    ),
-                ));
-            }
-            let account = AccountId(context.store.entropy().bytes());
-            let op = DirectoryOp::AddAccount {
-                account,
-                address: address.clone(),
-                group: Some(group),
-                credential: Credential::Password(phc.clone()),
-                quota_bytes: request.quota_bytes,
-            };
-            let Json(()) = change(&context, op).await?;
-            find_account(&context, &address).await?
-        }
-    };
-    scram::store(&context, &row, phc, &request.password).await?;
-    context
-        .store
-        .create_account_mail(&login_of(&row), row.quota_bytes)
-        .await?;
-    // Usable on every node from here on: a node that does not know it yet confirms its "no" at the majority first.
-    change(&context, DirectoryOp::ActivateAccount { account: row.account }).await
-}
-
 pub(crate) async fn set_password(
     State(context): State<Context>,
     Path(address): Path<String>,
@@ -205,6 +134,7 @@ pub(crate) async fn set_password(
         credential: Credential::Password(phc.clone()),
     };
     let Json(()) = change(&context, op).await?;
+    directory.forget_imported_hash(&row).await?;
     scram::store(&context, &row, phc, &request.password).await.map(Json)
 }
 

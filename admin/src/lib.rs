@@ -17,6 +17,7 @@ mod filter;
 mod handlers;
 mod hold;
 mod mirrors;
+mod new_account;
 mod nodes;
 mod queues;
 mod refusals;

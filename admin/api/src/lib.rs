@@ -2,6 +2,7 @@
 //! of [`endpoints`], [`settings`] and [health codes](HealthCode).
 
 pub mod access;
+pub mod account_import;
 mod addresses;
 pub mod certificates;
 pub mod classifier;

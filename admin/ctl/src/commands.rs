@@ -1,6 +1,7 @@
 //! Commands that call a node's admin API.
 
 mod access;
+pub(crate) mod account_import;
 mod accounts;
 mod addresses;
 mod by_group;
@@ -349,6 +350,7 @@ impl Session {
                 accounts::warn_of_small_quota(&request.address, quota_bytes);
                 Ok(())
             }
+            Account::Import(options) => account_import::run(&self.client, self.json, options).await,
             Account::Show { address } => self.show_account(&address).await,
             Account::Disable { address } => self.set_disabled(&address, true).await,
             Account::Enable { address } => self.set_disabled(&address, false).await,

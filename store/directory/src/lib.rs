@@ -6,7 +6,9 @@
 //! Not here: mailboxes, protocols, the group's state machine (crate `state`).
 
 mod access;
+mod foreign_hash;
 mod host_names;
+mod imported;
 mod json;
 mod known;
 mod login;
@@ -21,13 +23,14 @@ mod sessions;
 mod throttle;
 
 pub use access::{Access, CHECK_FROM_SETTING, SendAs};
+pub use foreign_hash::{ForeignHash, HashError};
 pub use host_names::{HOSTNAME_SETTING, HostNames, is_reserved_name};
 pub use json::{JsonError, RecordType, Typed};
 pub use known::{KnownLogin, KnownLogins, LoginCursor};
 pub use login::{Account, DEFAULT_DOMAIN_SETTING, Login, LoginError};
 pub use networks::{ALLOWED_NETWORKS_SETTING, ClientNetwork, Networks, TRUSTED_NETWORKS_SETTING};
 pub use op_ids::{OpIds, OpTicket};
-pub use password::{PasswordCost, PasswordError, hash_password};
+pub use password::{PasswordCost, PasswordError, check_password, hash_password};
 pub use recipients::{List, LookupError, Recipient};
 pub use records::RecordError;
 pub use scram::SCRAM_SETTING;

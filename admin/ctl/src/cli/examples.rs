@@ -26,6 +26,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "filter set newsletter on --account news@example.org",
     "filter resume ann@example.org",
     "account add ann@example.org --password-file ann.txt --quota 5GB",
+    "account import /etc/dovecot/users --domain example.org --dry-run",
     "account show ann@example.org",
     "account passwd ann@example.org",
     "account disable ann@example.org",
