@@ -1,0 +1,24 @@
+//! The processes of the nodes, for `cluster restart`.
+
+use serde::{Deserialize, Serialize};
+
+/// For [`crate::endpoints::NODE_PROCESS`]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Process {
+    /// Identifies this start of the node.
+    pub boot: String,
+    /// The version that runs.
+    pub version: String,
+    /// The version of the binary on disk, if it can start the node.
+    pub installed: Option<String>,
+    /// Why it cannot.
+    pub problem: Option<String>,
+}
+
+/// For [`crate::endpoints::RESTART_NODE`]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Restart {
+    /// [`Process::boot`]. A node that has restarted since does nothing, so the request can be repeated.
+    pub boot: String,
+}

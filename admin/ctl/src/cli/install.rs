@@ -1,0 +1,127 @@
+//! The grammar of `setup`, `preflight`, `generate` and `cluster restart`.
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use admin_api::values::parse_duration;
+use clap::{Args, CommandFactory as _, Subcommand};
+
+use super::{Cli, Consent, Password};
+use crate::Failure;
+
+/// The commands that install a node on this machine.
+#[derive(Debug, Subcommand)]
+pub enum Install {
+    /// Configure and start a node on this machine: the first one with a domain and its administrator, or one that
+    /// joins.
+    ///
+    /// It checks host name, ports, DNS and clock first, and prints the command that joins the next node. It writes the
+    /// file given with `--config` (default: /etc/everpost/everpost.toml) unless that exists, and can be repeated.
+    Setup(Box<Setup>),
+    /// Check that this binary can start the node given with `--config`: its configuration and the format of its data.
+    Preflight,
+    /// Write the manual pages, shell completions and a systemd unit.
+    Generate {
+        /// The output directory, such as /usr/local.
+        prefix: PathBuf,
+    },
+}
+
+/// `everpost setup`
+#[derive(Debug, Args)]
+pub struct Setup {
+    /// The mail domain of a new cluster.
+    #[arg(long, required_unless_present = "join")]
+    pub domain: Option<String>,
+    /// Join a cluster, with the token that `setup` or `node add` printed; `-` reads it from standard input.
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["domain", "admin", "password_file", "name", "site", "mailbox_groups"])]
+    pub join: Option<String>,
+    /// The administrator's account, which also receives mail for postmaster (default: admin@DOMAIN).
+    #[arg(long, value_name = "ADDRESS")]
+    pub admin: Option<String>,
+    /// A file whose first line is the administrator's password (default: a random one, which is printed).
+    #[arg(long)]
+    pub password_file: Option<PathBuf>,
+    /// The first node's name. The next ones count on from it: mx1 is followed by mx2.
+    #[arg(long, default_value = "node-1")]
+    pub name: String,
+    /// The site's name.
+    #[arg(long, default_value = "site-1")]
+    pub site: String,
+    /// Number of mailbox groups at the site. It cannot be changed later.
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
+    pub mailbox_groups: u32,
+    /// The contents of the configuration file.
+    #[command(flatten)]
+    pub file: SetupFile,
+    /// Run the checks and show the configuration without changing anything.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// The options of `everpost setup` that go into the configuration file.
+#[derive(Debug, Default, PartialEq, Eq, Args)]
+pub struct SetupFile {
+    /// This machine's name in DNS (default: its fully qualified host name).
+    #[arg(long)]
+    pub hostname: Option<String>,
+    /// The data directory (default: /var/lib/everpost).
+    #[arg(long)]
+    pub data_dir: Option<PathBuf>,
+    /// Listen on this address only (default: all).
+    #[arg(long, value_name = "IP")]
+    pub listen: Option<IpAddr>,
+    /// The address at which other nodes reach this one (default: that of `--listen`, or the machine's first).
+    #[arg(long, value_name = "IP")]
+    pub advertise: Option<IpAddr>,
+    /// Add this number to every port, for a test without root.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(..=56_000))]
+    pub port_offset: Option<u16>,
+    /// Services to leave out, with commas between: smtp, submission, submissions, imaps, pop3s, managesieve, https,
+    /// http or metrics.
+    #[arg(long, value_name = "SERVICES", value_delimiter = ',')]
+    pub without: Vec<String>,
+    /// The DNS resolver's address, with an optional port (default: the system's).
+    #[arg(long, value_name = "ADDRESS")]
+    pub resolver: Option<String>,
+}
+
+impl Setup {
+    /// The password in `--password-file`, if that is given.
+    ///
+    /// # Errors
+    /// The file cannot be read or holds no password.
+    pub fn read_password(&self) -> Result<Option<String>, Failure> {
+        let read = |path| {
+            crate::password::read(Password {
+                password: None,
+                password_file: Some(path),
+            })
+        };
+        self.password_file.clone().map(read).transpose()
+    }
+}
+
+/// `everpost cluster restart`
+#[derive(Debug, Args)]
+pub struct Restart {
+    /// Restart only this node, by name or number. May be repeated.
+    #[arg(long)]
+    pub node: Vec<String>,
+    /// How long to wait for a node to return, and for the replicas to agree.
+    #[arg(long, value_name = "TIME", default_value = "30m", value_parser = parse_duration)]
+    pub timeout: Duration,
+    /// Proceed even if a group has fewer than three voters, so that mail is interrupted.
+    #[arg(long)]
+    pub force: bool,
+    /// Confirmation options.
+    #[command(flatten)]
+    pub consent: Consent,
+}
+
+/// The whole grammar with its examples, for manual pages and completions.
+#[must_use]
+pub fn grammar() -> clap::Command {
+    super::examples::add(Cli::command(), "")
+}

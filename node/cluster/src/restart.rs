@@ -1,0 +1,181 @@
+//! The service through which a node is asked about its process, and told to restart.
+//!
+//! Not here: the order of a rolling restart (`ctl`), and replacing the process (`node`).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin::{AdminError, Kind};
+use admin_api::restart as api;
+use async_trait::async_trait;
+use core_types::NodeId;
+use mailstore::StoreError;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
+
+use crate::Cluster;
+
+/// The binary on disk, which a restart executes.
+#[async_trait]
+pub trait Installed: Send + Sync {
+    /// Returns its version.
+    ///
+    /// # Errors
+    /// Why it cannot start this node.
+    async fn preflight(&self) -> Result<String, String>;
+}
+
+/// Receives requests to restart this node.
+pub struct Restarter {
+    boot: String,
+    installed: Arc<dyn Installed>,
+    requested: Notify,
+}
+
+impl Restarter {
+    /// Registers the service. Call it once the node serves clients: an answer tells that the start is complete.
+    pub fn register(cluster: &Cluster, installed: Arc<dyn Installed>) -> Arc<Self> {
+        let restarter = Arc::new(Self {
+            boot: format!("{:032x}", u128::from_le_bytes(cluster.entropy.bytes())),
+            installed,
+            requested: Notify::new(),
+        });
+        cluster.transport.register(SERVICE, Arc::<Self>::clone(&restarter));
+        restarter
+    }
+
+    /// Returns when the node is to restart.
+    pub async fn requested(&self) {
+        self.requested.notified().await;
+    }
+
+    async fn answer(&self, request: Request) -> Response {
+        let installed = self.installed.preflight().await;
+        if installed.is_ok() && matches!(request, Request::Restart { boot } if boot == self.boot) {
+            self.requested.notify_one();
+        }
+        Response {
+            boot: self.boot.clone(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            installed,
+        }
+    }
+}
+
+/// Describes the process of a member, and restarts it if `restart` is its boot id. `own` is this node's service.
+///
+/// # Errors
+/// The cluster's feature level is too low, or the node is unknown, starting or unreachable.
+pub async fn process(
+    cluster: &Cluster,
+    own: Option<&Restarter>,
+    node: NodeId,
+    restart: Option<String>,
+) -> Result<api::Process, AdminError> {
+    let level = cluster.store.groups().level().await.map_err(StoreError::from)?;
+    if level < LEVEL {
+        return Err(AdminError::new(Kind::NotAllowed, NEEDS_LEVEL));
+    }
+    let row = cluster.store.directory().query(|reader| reader.node(node)).await?;
+    if row.is_none() {
+        return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
+    }
+    let request = restart.map_or(Request::Inspect, |boot| Request::Restart { boot });
+    let response = match own {
+        _ if node != cluster.identity.node() => {
+            RestartProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await
+        }
+        Some(own) => Ok(own.answer(request).await),
+        None => Err(RequestError::Starting(String::new())),
+    };
+    let unreachable = |error| AdminError::new(Kind::Unreachable, format!("node {node} does not answer: {error}"));
+    let response = response.map_err(unreachable)?;
+    Ok(api::Process {
+        boot: response.boot,
+        version: response.version,
+        installed: response.installed.clone().ok(),
+        problem: response.installed.err(),
+    })
+}
+
+struct RestartProtocol;
+
+impl Protocol for RestartProtocol {
+    type Request = Request;
+    type Response = Response;
+    const SERVICE: ServiceId = SERVICE;
+    const VERSION: u8 = VERSION;
+    const REQUEST_BYTES_MAX: u64 = 1024;
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+enum Request {
+    Inspect,
+    Restart { boot: String },
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Response {
+    boot: String,
+    version: String,
+    installed: Result<String, String>,
+}
+
+impl Handler<RestartProtocol> for Restarter {
+    async fn handle(&self, _: NodeId, request: Request) -> Result<Response, Refused> {
+        Ok(self.answer(request).await)
+    }
+}
+
+transport::impl_service!(Restarter, RestartProtocol);
+
+const SERVICE: ServiceId = ServiceId(42);
+const VERSION: u8 = 1;
+/// The feature level at which every member has this service.
+const LEVEL: u32 = 5;
+const NEEDS_LEVEL: &str = "nodes before version 0.7 cannot be restarted on request: install the new version and run \
+     `systemctl restart everpost` on one node at a time, waiting until `everpost check` passes; then run \
+     `everpost cluster upgrade`";
+/// Longer than a preflight may take, and shorter than the command line waits.
+const TIMEOUT: Duration = Duration::from_secs(40);
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[async_trait]
+    impl Installed for Result<String, String> {
+        async fn preflight(&self) -> Result<String, String> {
+            self.clone()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_node_restarts_only_for_its_own_boot_id_and_into_a_usable_binary() {
+        let restart = |boot: &str| Request::Restart { boot: boot.to_owned() };
+        for (is_usable, request, expected) in [
+            (true, restart("current"), true),
+            (true, restart("earlier"), false),
+            (true, Request::Inspect, false),
+            (false, restart("current"), false),
+        ] {
+            let installed: Result<String, String> = if is_usable { Ok("1".into()) } else { Err("bad".into()) };
+            let restarter = Restarter {
+                boot: "current".to_owned(),
+                installed: Arc::new(installed.clone()),
+                requested: Notify::new(),
+            };
+            assert_eq!(restarter.answer(request).await.installed, installed);
+            assert_eq!(restarter.requested().now_or_never().is_some(), expected);
+        }
+    }
+
+    #[test]
+    fn the_formats_are_stable() {
+        fixtures::v5!().check::<Request>("restart-request", VERSION);
+        fixtures::v5!().check::<Response>("restart-response", VERSION);
+    }
+}

@@ -1,0 +1,80 @@
+//! `everpost preflight` and `everpost generate`, and the entry to `everpost setup`.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use clap_complete::Shell;
+use cluster::files::{FORMAT, IDENTITY};
+use ctl::cli::Install;
+use ctl::{Exit, Failure, output};
+use platform::{FORMAT_VERSION, LockError};
+
+use crate::{commands, setup};
+
+pub(super) async fn run(command: Install, config: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    match (command, config) {
+        (Install::Setup(options), config) => setup::run(&options, config, json).await,
+        (Install::Preflight, Some(config)) => preflight(&config, json),
+        (Install::Preflight, None) => Err(Failure::new(
+            Exit::Usage,
+            "this command needs the node's configuration file: add --config FILE",
+        )),
+        (Install::Generate { prefix }, _) => {
+            let failed = |error| Failure::new(Exit::Failed, format!("cannot write to {}: {error}", prefix.display()));
+            generate(&prefix).map_err(failed)?;
+            if json {
+                return output::json(&serde_json::json!({ "done": true }));
+            }
+            output::line(&format!(
+                "manual pages, completions and the unit are in {}",
+                prefix.display()
+            ));
+            Ok(())
+        }
+    }
+}
+
+/// Running nodes of earlier versions call this before they restart, and read the line `everpost VERSION ...`.
+fn preflight(path: &Path, json: bool) -> Result<(), Failure> {
+    let data_dir = commands::load_config(path)?.data_dir;
+    if let Err(error) = fs::metadata(data_dir.join(IDENTITY)) {
+        let text = format!("data_dir: {} holds no node: {IDENTITY}: {error}", data_dir.display());
+        return Err(Failure::new(Exit::Configuration, text));
+    }
+    let format = fs::read_to_string(data_dir.join(FORMAT)).unwrap_or_default();
+    if let Ok(format) = format.trim().parse::<u32>()
+        && format > FORMAT_VERSION
+    {
+        let error = LockError::NewerFormat(data_dir, format);
+        return Err(Failure::new(Exit::Configuration, error.to_string()));
+    }
+    super::check::run(path, json)?;
+    if !json {
+        output::line(concat!("everpost ", env!("CARGO_PKG_VERSION"), " can start this node"));
+    }
+    Ok(())
+}
+
+fn generate(prefix: &Path) -> io::Result<()> {
+    let directory = |name: &str| {
+        let path = prefix.join(name);
+        fs::create_dir_all(&path).map(|()| path)
+    };
+    clap_mangen::generate_to(ctl::cli::grammar(), directory("share/man/man1")?)?;
+    for (shell, folder, name) in [
+        (Shell::Bash, "share/bash-completion/completions", "everpost"),
+        (Shell::Zsh, "share/zsh/site-functions", "_everpost"),
+        (Shell::Fish, "share/fish/vendor_completions.d", "everpost.fish"),
+    ] {
+        let mut script = Vec::new();
+        clap_complete::generate(shell, &mut ctl::cli::grammar(), "everpost", &mut script);
+        fs::write(directory(folder)?.join(name), script)?;
+    }
+    let unit = UNIT.replace(
+        "/usr/bin/everpost",
+        &format!("\"{}\"", std::env::current_exe()?.display()),
+    );
+    fs::write(directory("lib/systemd/system")?.join("everpost.service"), unit)
+}
+
+const UNIT: &str = include_str!("../../../packaging/everpost.service");

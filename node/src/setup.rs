@@ -1,0 +1,339 @@
+//! `everpost setup`: takes this machine from nothing to a running node.
+//!
+//! Nothing is changed before the input and the checks have passed. Each later step is skipped if it is done already,
+//! so a run that failed half way can be repeated.
+
+mod checks;
+mod file;
+mod service;
+
+use std::io::{BufRead as _, Read as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use admin_api::values::{clean_address, trim};
+use admin_api::{self as api, Endpoint, Health, HealthCode, Status, endpoints};
+use cluster::files::IDENTITY;
+use cluster::membership::join::JOIN_MESSAGE_BYTES;
+use config::Config;
+use core_types::{Address, Domain};
+use ctl::cli::Setup;
+use ctl::client::Client;
+use ctl::{Exit, Failure, output};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::Instant;
+
+use self::checks::Check;
+use self::file::ConfigFile;
+use self::service::Service;
+use crate::{commands, quickstart};
+
+/// What the node is to be.
+enum Goal {
+    First(Administrator),
+    Join { token: String, cluster: u128 },
+}
+
+struct Administrator {
+    domain: Domain,
+    address: String,
+    password: Option<String>,
+}
+
+/// The output of `--json`.
+#[derive(Default, Serialize)]
+struct Report {
+    checks: Vec<Check>,
+    config: PathBuf,
+    data_dir: PathBuf,
+    node: Option<u64>,
+    /// Of a node that this run started without systemd.
+    pid: Option<u32>,
+    admin: Option<String>,
+    /// Only a password that this run generated.
+    password: Option<String>,
+    join_command: Option<String>,
+}
+
+pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> Result<(), Failure> {
+    let goal = Goal::of(options)?;
+    let domain = match &goal {
+        Goal::First(administrator) => Some(&administrator.domain),
+        Goal::Join { .. } => None,
+    };
+    let file = ConfigFile::plan(path, &options.file, domain)?;
+    let config = &file.config;
+    let client = Client::of_node(&config.data_dir);
+    let is_running = client.call(endpoints::STATUS).await.is_ok();
+    let service = Service::choose(&file.path, &config.data_dir);
+    let mut checks = checks::all(config, domain, is_running).await;
+    checks.push(service.check());
+    let line = |check: &Check| format!("{}: {}", check.name, check.message);
+    for check in checks.iter().filter(|check| check.severity != Health::Error) {
+        let severity = if check.severity == Health::Ok { "ok" } else { "warning" };
+        output::note(&format!("{severity:8} {}", line(check)));
+    }
+    let errors = checks.iter().filter(|check| check.severity == Health::Error);
+    let errors: String = errors.map(|check| format!("\n  {}", line(check))).collect();
+    if !errors.is_empty() {
+        return Err(Failure::new(
+            Exit::Configuration,
+            format!("nothing was changed:{errors}"),
+        ));
+    }
+    let mut report = Report {
+        checks,
+        config: file.path.clone(),
+        data_dir: config.data_dir.clone(),
+        ..Report::default()
+    };
+    if options.dry_run {
+        output::note(&file.plan_text());
+        return if json { output::json(&report) } else { Ok(()) };
+    }
+    file.write()?;
+    if !is_running {
+        if !config.data_dir.join(IDENTITY).exists() {
+            goal.create_node(config, options).await?;
+        }
+        report.pid = service.start(&client).await?;
+    }
+    let status = wait_for_leaders(&client).await?;
+    match goal {
+        Goal::First(administrator) => administrator.create(&client, &mut report).await?,
+        Goal::Join { cluster, .. } if status.cluster != format!("{cluster:032x}") => {
+            let data_dir = config.data_dir.display();
+            let text = format!("{data_dir} holds a node of another cluster: stop it, and join with an empty directory");
+            return Err(Failure::new(Exit::Exists, text));
+        }
+        Goal::Join { .. } => {}
+    }
+    let next = api::NewNode {
+        name: next_name(&status),
+        site: None,
+    };
+    let token = retry(&client, || endpoints::ADD_NODE, &next).await?;
+    report.node = Some(status.node);
+    report.join_command = Some(format!("everpost setup --join {}", token.token));
+    let is_skew = |check: &&api::Check| check.code == HealthCode::ClockSkew.entry().code;
+    for check in status.checks.iter().filter(is_skew) {
+        output::note(&format!("warning  clock: {} {}", check.message, check.advice));
+        report
+            .checks
+            .push(Check::new("clock", Health::Warning, check.message.clone()));
+    }
+    if json {
+        return output::json(&report);
+    }
+    print(&report, &status, &next.name, token.valid_seconds);
+    Ok(())
+}
+
+impl Goal {
+    fn of(options: &Setup) -> Result<Self, Failure> {
+        let usage = |text: String| Failure::new(Exit::Usage, text);
+        if let Some(token) = &options.join {
+            let mut token = token.clone();
+            if token == "-" {
+                token.clear();
+                let read = std::io::stdin().lock().take(JOIN_MESSAGE_BYTES).read_line(&mut token);
+                read.map_err(|error| usage(format!("cannot read the token from standard input: {error}")))?;
+            }
+            let parsed = transport::JoinToken::parse(trim(&token)).map_err(|error| usage(error.to_string()))?;
+            return Ok(Self::Join {
+                token,
+                cluster: parsed.cluster(),
+            });
+        }
+        let text = clean_address(options.domain.as_deref().unwrap_or_default());
+        let domain = Domain::parse(&text).ok().filter(|domain| !domain.is_literal());
+        let domain = domain.ok_or_else(|| usage(format!("--domain {text:?}: expected a name such as example.org")))?;
+        let mut text = clean_address(options.admin.as_deref().unwrap_or("admin"));
+        if !text.contains('@') {
+            text = format!("{text}@{domain}");
+        }
+        let address = Address::parse(&text).ok().filter(|address| address.domain == domain);
+        let address = address.ok_or_else(|| usage(format!("--admin {text:?}: expected an address in {domain}")))?;
+        for (option, name) in [("--name", &options.name), ("--site", &options.site)] {
+            let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+            if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.chars().all(is_plain) {
+                let expected = format!("expected 1 to {NAME_BYTES_MAX} letters, digits, dots, `-` or `_`");
+                return Err(usage(format!("{option} {name:?}: {expected}")));
+            }
+        }
+        Ok(Self::First(Administrator {
+            domain,
+            address: address.to_string(),
+            password: options.read_password()?,
+        }))
+    }
+
+    async fn create_node(&self, config: &Config, options: &Setup) -> Result<(), Failure> {
+        match self {
+            Self::First(_) => commands::cluster_init(config, &options.name, &options.site, options.mailbox_groups),
+            Self::Join { token, .. } => commands::node_join(config, token).await.map(drop),
+        }
+    }
+}
+
+impl Administrator {
+    /// Adds what is missing of the domain, the account and the postmaster. An existing account keeps its password.
+    async fn create(self, client: &Client, report: &mut Report) -> Result<(), Failure> {
+        let allow_existing = |result: Result<(), Failure>| match result {
+            Err(failure) if failure.exit == Exit::Exists => Ok(()),
+            result => result,
+        };
+        let domain = api::NewDomain {
+            domain: self.domain.to_string(),
+        };
+        allow_existing(retry(client, || endpoints::ADD_DOMAIN, &domain).await)?;
+        let accounts = retry(client, || endpoints::ACCOUNTS, &()).await?;
+        let is_ours = |account: &api::Account| account.address.eq_ignore_ascii_case(&self.address);
+        if accounts
+            .iter()
+            .any(|account| is_ours(account) && account.state == "active")
+        {
+            let address = &self.address;
+            output::note(&format!(
+                "{address} exists and keeps its password; `everpost account passwd` changes it"
+            ));
+        } else {
+            report.password = self.password.is_none().then(quickstart::random_password);
+            let account = api::NewAccount {
+                address: self.address.clone(),
+                password: self.password.or_else(|| report.password.clone()).unwrap_or_default(),
+                quota_bytes: None,
+                site: None,
+            };
+            allow_existing(retry(client, || endpoints::ADD_ACCOUNT, &account).await)?;
+        }
+        let settings = retry(client, || endpoints::SETTINGS, &()).await?;
+        if settings.iter().all(|setting| setting.name != "postmaster") {
+            let postmaster = api::Setting {
+                name: "postmaster".to_owned(),
+                value: Some(self.address.clone()),
+            };
+            retry(client, || endpoints::SET_SETTING, &postmaster).await?;
+        }
+        report.admin = Some(self.address);
+        Ok(())
+    }
+}
+
+/// Sends a request, and repeats it while the node is starting or its groups elect leaders.
+async fn retry<Q: Serialize, R: DeserializeOwned>(
+    client: &Client,
+    endpoint: impl Fn() -> Endpoint<(), Q, R>,
+    request: &Q,
+) -> Result<R, Failure> {
+    let begun = Instant::now();
+    loop {
+        match client.send(endpoint(), request).await {
+            Err(failure) if matches!(failure.exit, Exit::Unreachable | Exit::TryAgain) && begun.elapsed() < TIMEOUT => {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Waits until the node knows itself as a member, and every group at its site serves.
+async fn wait_for_leaders(client: &Client) -> Result<Status, Failure> {
+    let begun = Instant::now();
+    loop {
+        let status = retry(client, || endpoints::STATUS, &()).await?;
+        let is_member = status.nodes.iter().any(|node| node.node == status.node);
+        if is_member && status.groups.len() > 1 && status.groups.iter().all(api::GroupStatus::is_served) {
+            return Ok(status);
+        }
+        if begun.elapsed() >= TIMEOUT {
+            let text = "the node runs, but its groups have no leader: allow UDP between the nodes' cluster ports, see \
+                 `everpost status`, and repeat this command";
+            return Err(Failure::new(Exit::TryAgain, text));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn next_name(status: &Status) -> String {
+    let own = status.nodes.iter().find(|node| node.node == status.node);
+    let taken: Vec<&str> = status.nodes.iter().map(|node| node.name.as_str()).collect();
+    name_after(own.map_or("", |node| node.name.as_str()), &taken)
+}
+
+/// Counts on from the number at the end of a name, to one that is free.
+fn name_after(name: &str, taken: &[&str]) -> String {
+    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let digits = name.strip_prefix(stem).unwrap_or_default();
+    let (stem, number, width) = match digits.parse::<u32>() {
+        Ok(number) => (stem, u64::from(number), digits.len()),
+        Err(_) => ("node-", taken.len() as u64, 1),
+    };
+    let mut names = (number + 1..).map(|number| format!("{stem}{number:0width$}"));
+    names.find(|name| !taken.contains(&name.as_str())).unwrap_or_default()
+}
+
+fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
+    let count = status.nodes.len();
+    output::line(&format!(
+        "\nNode {} is running. Nodes in the cluster: {count}.",
+        status.node
+    ));
+    if let Some(admin) = &report.admin {
+        output::line(&format!("Administrator: {admin}"));
+    }
+    if let Some(password) = &report.password {
+        output::line(&format!("Password:      {password}"));
+    }
+    let data_dir = report.data_dir.display();
+    output::line(&format!(
+        "\nOther commands find the node after:\n\n    export EVERPOST_DIR={data_dir}\n"
+    ));
+    let lead = match count {
+        0..3 => "Mail survives the loss of a node once there are three. On the next machine",
+        _ => {
+            output::line("`everpost domain dns DOMAIN` prints the DNS records to publish.");
+            "To add another machine"
+        }
+    };
+    output::line(&format!(
+        "{lead} ({next}), run within {} minutes:\n",
+        valid_seconds / 60
+    ));
+    output::line(&format!("    {}", report.join_command.as_deref().unwrap_or_default()));
+}
+
+/// The output of a system program, if it exists and succeeds.
+fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = std::process::Command::new(program).args(arguments).output().ok()?;
+    let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    output.status.success().then_some(text)
+}
+
+fn cannot_write(path: &Path, error: &std::io::Error) -> Failure {
+    let path = path.display();
+    let text = format!("cannot write {path}: {error}; run as root, or choose other paths with --config and --data-dir");
+    Failure::new(Exit::Configuration, text)
+}
+
+const CONFIG: &str = "/etc/everpost/everpost.toml";
+const DATA_DIR: &str = "/var/lib/everpost";
+const NAME_BYTES_MAX: usize = 60;
+/// How long each step may take.
+const TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_node_continues_the_numbering() {
+        assert_eq!(name_after("node-1", &["node-1"]), "node-2");
+        assert_eq!(name_after("mx1", &["mx1", "mx2"]), "mx3");
+        assert_eq!(name_after("mail09", &["mail09"]), "mail10");
+        assert_eq!(name_after("mail01", &["mail01"]), "mail02");
+        assert_eq!(name_after("alpha", &["alpha", "node-3"]), "node-4");
+    }
+}

@@ -1,0 +1,193 @@
+//! The configuration file that `setup` writes, or finds.
+
+use std::fs;
+use std::io::Write as _;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use admin_api::values::trim;
+use cluster::environment::Network as _;
+use config::Config;
+use core_types::Domain;
+use ctl::cli::SetupFile;
+use ctl::{Exit, Failure};
+
+use super::{CONFIG, DATA_DIR, cannot_write, output_of};
+use crate::commands;
+use crate::system::SystemNetwork;
+
+pub(super) struct ConfigFile {
+    pub(super) path: PathBuf,
+    pub(super) config: Config,
+    /// `None` if the file exists.
+    text: Option<String>,
+}
+
+impl ConfigFile {
+    /// An existing file is never changed, and options that contradict it are an error.
+    pub(super) fn plan(path: Option<PathBuf>, options: &SetupFile, domain: Option<&Domain>) -> Result<Self, Failure> {
+        let path = absolute(path.as_deref(), CONFIG)?;
+        if !path.exists() {
+            let text = render(options, domain)?;
+            let config = Config::parse(&text, &path, commands::environment());
+            let config = config.map_err(|error| Failure::new(Exit::Configuration, error.to_string()))?;
+            return Ok(Self {
+                path,
+                config,
+                text: Some(text),
+            });
+        }
+        if *options != SetupFile::default() && fs::read_to_string(&path).ok() != Some(render(options, domain)?) {
+            let text = format!(
+                "{} exists with other values: edit it and leave out the options that go into it, or delete it",
+                path.display()
+            );
+            return Err(Failure::new(Exit::Exists, text));
+        }
+        let config = commands::load_config(&path)?;
+        Ok(Self {
+            path,
+            config,
+            text: None,
+        })
+    }
+
+    pub(super) fn plan_text(&self) -> String {
+        match &self.text {
+            Some(text) => format!("\n{} would be written:\n\n{text}", self.path.display()),
+            None => format!("\n{} would be used as it is.", self.path.display()),
+        }
+    }
+
+    /// The file holds no secret, and the node's user must be able to read it under any umask.
+    pub(super) fn write(&self) -> Result<(), Failure> {
+        let Some(text) = &self.text else { return Ok(()) };
+        let write = || {
+            if let Some(parent) = self.path.parent().filter(|parent| !parent.exists()) {
+                fs::create_dir_all(parent)?;
+                fs::set_permissions(parent, fs::Permissions::from_mode(0o755))?;
+            }
+            let temporary = self.path.with_extension(format!("new-{}", std::process::id()));
+            let mut file = fs::File::create_new(&temporary)?;
+            file.set_permissions(fs::Permissions::from_mode(0o644))?;
+            file.write_all(text.as_bytes())?;
+            file.sync_all()?;
+            fs::rename(&temporary, &self.path)
+        };
+        write().map_err(|error| cannot_write(&self.path, &error))
+    }
+}
+
+fn absolute(path: Option<&Path>, default: &str) -> Result<PathBuf, Failure> {
+    let path = path.unwrap_or_else(|| Path::new(default));
+    std::path::absolute(path).map_err(|error| Failure::new(Exit::Usage, format!("{path:?}: {error}")))
+}
+
+fn render(options: &SetupFile, domain: Option<&Domain>) -> Result<String, Failure> {
+    let usage = |text: String| Failure::new(Exit::Usage, text);
+    let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
+    let is_known = |name: &&String| SERVICES.iter().any(|(service, _)| *service == trim(name));
+    if let Some(name) = options.without.iter().find(|name| !is_known(name)) {
+        let known = SERVICES.map(|(service, _)| service).join(", ");
+        return Err(usage(format!("--without {name:?}: expected one of {known}")));
+    }
+    let hostname = options.hostname.clone().or_else(|| own_hostname(domain));
+    let hostname =
+        hostname.ok_or_else(|| usage("this machine's host name has no domain: add --hostname".to_owned()))?;
+    let hostname = Domain::parse(trim(&hostname)).map_err(|_| {
+        usage(format!(
+            "--hostname {hostname:?}: expected a name such as mx1.example.org"
+        ))
+    })?;
+    let listen = options.listen.filter(|address| !address.is_unspecified());
+    let advertised = options.advertise.or(listen).or_else(first_address);
+    let advertised =
+        advertised.ok_or_else(|| usage("this machine has no network address: add --advertise".to_owned()))?;
+    let offset = options.port_offset.unwrap_or(0);
+    let socket = |host: IpAddr, port: u16| quoted(&SocketAddr::new(host, port + offset).to_string());
+    let everywhere = match advertised {
+        IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
+        IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
+    };
+    let mut text = format!(
+        "data_dir = {}\nhostname = {}\n\n[listen]\ncluster = {}\ncluster_advertised = {}\n",
+        quoted(&absolute(options.data_dir.as_deref(), DATA_DIR)?.to_string_lossy()),
+        quoted(hostname.as_str()),
+        socket(listen.unwrap_or(everywhere), CLUSTER_PORT),
+        socket(advertised, CLUSTER_PORT),
+    );
+    for (service, port) in SERVICES {
+        if options.without.iter().all(|name| trim(name) != service) {
+            // Metrics have no login; a port alone means loopback for them.
+            let host = listen.filter(|host| service != "metrics" || host.is_loopback());
+            let value = host.map_or_else(|| (port + offset).to_string(), |host| socket(host, port));
+            text += &format!("{service} = {value}\n");
+        }
+    }
+    if let Some(resolver) = &options.resolver {
+        text += &format!("\n[relay]\ndns = [{}]\n", quoted(trim(resolver)));
+    }
+    Ok(text)
+}
+
+/// The machine's fully qualified name, or else its short name in the mail domain.
+fn own_hostname(domain: Option<&Domain>) -> Option<String> {
+    let short = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let short = short.trim();
+    let is_full = |name: &String| name.contains('.') && !name.ends_with(".localdomain");
+    let full = Some(short.to_owned()).filter(is_full);
+    full.or_else(|| output_of("hostname", &["--fqdn"]).filter(is_full))
+        .or_else(|| Some(format!("{}.{}", short.split('.').next()?, domain?)))
+}
+
+/// The first address that is not loopback, by preference IPv4.
+fn first_address() -> Option<IpAddr> {
+    let addresses = SystemNetwork.local_addresses().into_iter();
+    addresses
+        .filter(|address| !address.is_loopback())
+        .min_by_key(IpAddr::is_ipv6)
+}
+
+const CLUSTER_PORT: u16 = 7433;
+const SERVICES: [(&str, u16); 9] = [
+    ("smtp", 25),
+    ("submission", 587),
+    ("submissions", 465),
+    ("imaps", 993),
+    ("pop3s", 995),
+    ("managesieve", 4190),
+    ("https", 443),
+    ("http", 80),
+    ("metrics", 9080),
+];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn setup_writes_a_valid_file_that_keeps_metrics_private() {
+        let mut options = SetupFile {
+            hostname: Some(" MX1.example.org. ".to_owned()),
+            data_dir: Some("/srv/\"mail\"".into()),
+            advertise: "2001:db8::1".parse().ok(),
+            without: vec!["http".to_owned()],
+            ..SetupFile::default()
+        };
+        let parse = |options: &SetupFile| {
+            Config::parse(&render(options, None).unwrap(), Path::new("c"), std::iter::empty()).unwrap()
+        };
+        let config = parse(&options);
+        assert_eq!(config.review(), []);
+        assert_eq!(config.hostname, "mx1.example.org");
+        assert_eq!(config.data_dir, Path::new("/srv/\"mail\""));
+        assert_eq!(config.listen.cluster, "[::]:7433".parse().ok());
+        assert_eq!(config.listen.smtp, "0.0.0.0:25".parse().ok());
+        assert!(config.listen.http.is_empty() && !config.listen.https.is_empty());
+        options.listen = "192.0.2.1".parse().ok();
+        let config = parse(&options);
+        assert_eq!(config.listen.smtp, "192.0.2.1:25".parse().ok());
+        assert_eq!(config.listen.metrics, "127.0.0.1:9080".parse().ok());
+    }
+}
