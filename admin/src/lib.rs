@@ -23,6 +23,7 @@ mod queues;
 mod refusals;
 mod relocations;
 mod reports;
+mod restart;
 mod router;
 mod routes;
 mod scanners;

@@ -117,7 +117,7 @@ pub(crate) async fn check(State(context): State<Context>) -> Answer<api::Agreeme
     context.node.agreement().await.map(Json)
 }
 
-fn number(text: &str, kind: &str) -> Result<u64, AdminError> {
+pub(crate) fn number(text: &str, kind: &str) -> Result<u64, AdminError> {
     text.parse()
         .map_err(|_| AdminError::new(Kind::Usage, format!("{text:?} is not a valid {kind} number")))
 }

@@ -120,6 +120,14 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn versions(&self) -> Result<api::Versions, AdminError>;
 
+    /// Describes the process of a member, and restarts it if `restart` is its boot id.
+    ///
+    /// # Errors
+    /// [`AdminError`].
+    async fn process(&self, _node: NodeId, _restart: Option<String>) -> Result<api::restart::Process, AdminError> {
+        Err(AdminError::new(crate::Kind::Failed, "this node cannot be restarted"))
+    }
+
     /// The bans of every member.
     ///
     /// # Errors

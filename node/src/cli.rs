@@ -1,6 +1,7 @@
 //! Parses the command line and carries it out.
 
 mod check;
+mod install;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -68,9 +69,10 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
                     format!("{}: {key}: {message}", path.display()),
                 ));
             }
-            commands::run(config).await
+            commands::run(config, &path).await
         }
         Local::ConfigCheck { config, json } => check::run(&config, json),
+        Local::Install { command, config, json } => install::run(command, config, json).await,
         Local::ClusterInit {
             config,
             name,

@@ -250,12 +250,14 @@ fn failed(error: impl std::fmt::Display) -> Failure {
     Failure::new(Exit::Failed, error.to_string())
 }
 
-/// Runs a node until it is told to stop.
+/// Runs a node until it is told to stop. `path` is the file that `config` was read from.
 ///
 /// # Errors
 /// [`Exit::Configuration`] when it cannot start for a reason that the administrator can mend; [`Exit::NotAllowed`] when it
 /// was removed from its cluster; [`Exit::Failed`] when it had to stop.
-pub async fn run(config: Config) -> Result<(), Failure> {
+pub async fn run(config: Config, path: &Path) -> Result<(), Failure> {
+    let program = crate::start::restart::Program::find(path);
+    tokio::spawn(crate::notify::feed_watchdog());
     raise_open_files();
     let signal =
         |kind| tokio::signal::unix::signal(kind).map_err(|error| Failure::new(Exit::Failed, error.to_string()));
@@ -298,6 +300,7 @@ pub async fn run(config: Config) -> Result<(), Failure> {
         Failure::new(exit, error.to_string())
     })?;
     notify("READY=1\nSTATUS=Serving");
+    let restarter = node.offer_restart(Arc::clone(&program));
     let mut removed = None;
     let failure = loop {
         tokio::select! {
@@ -307,6 +310,13 @@ pub async fn run(config: Config) -> Result<(), Failure> {
             reason = node.removed() => {
                 removed = Some(reason);
                 break None;
+            }
+            () = restarter.requested() => {
+                tracing::info!("restarting on request");
+                notify("RELOADING=1\nSTATUS=Restarting");
+                node.stop().await;
+                // A signal to stop that came meanwhile wins.
+                return futures_util::FutureExt::now_or_never(stop).ok_or_else(|| program.exec());
             }
             // Whoever renewed the certificate says so in this way.
             _ = hangup.recv() => node.certificate.reload(),

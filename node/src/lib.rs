@@ -13,6 +13,7 @@ mod failpoints;
 mod listen;
 mod notify;
 pub mod quickstart;
+mod setup;
 mod start;
 pub mod system;
 mod tls;

@@ -394,7 +394,7 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
 }
 
 /// A password that is easy to copy: no letter that looks like another.
-fn random_password() -> String {
+pub(crate) fn random_password() -> String {
     let entropy: &dyn Entropy = &SystemEntropy;
     let letters = b"abcdefghjkmnpqrstuvwxyz23456789";
     let bytes: [u8; 16] = entropy.bytes();

@@ -4,6 +4,7 @@ mod acme;
 mod filter;
 mod hold;
 mod reporting;
+pub(crate) mod restart;
 mod scanners;
 mod screening;
 mod search;
@@ -209,6 +210,7 @@ impl Node {
             zones: zone::Zones::new(&cluster, published)?,
             reports: reporting::open(&cluster, &egress, Arc::clone(&pool)),
             hold: OnceLock::new(),
+            restarter: OnceLock::new(),
             scanners: scanners::open(&cluster),
             stops: ::filter::Stops::new(cluster.store.clone()),
             classifier: training::open(&cluster, Arc::clone(&pool)),

@@ -194,6 +194,10 @@ endpoints! {
     DRAIN_NODE = Post "/v1/nodes/{node}/drain", u64, Drain => ();
     /// Remove a node (`node remove`).
     REMOVE_NODE = Post "/v1/nodes/{node}/remove", u64, RemoveNode => ();
+    /// Show the running and the installed version of a node (`cluster restart --dry-run`).
+    NODE_PROCESS = Get "/v1/nodes/{node}/process", u64, () => restart::Process;
+    /// Restart a node, whatever the state of the others (`cluster restart`).
+    RESTART_NODE = Post "/v1/nodes/{node}/restart", u64, restart::Restart => restart::Process;
 
     /// List the groups (`group list`).
     GROUPS = Get "/v1/groups", (), () => Vec<Group>;

@@ -19,6 +19,7 @@ mod mirrors;
 mod queue;
 mod relocations;
 pub mod reports;
+pub mod restart;
 mod routes;
 pub mod scanners;
 pub mod search;

@@ -7,6 +7,7 @@ mod dkim;
 mod dns;
 mod examples;
 mod hold;
+mod install;
 mod local;
 mod queue;
 mod reports;
@@ -28,6 +29,7 @@ pub use classifier::Classifier;
 pub use dkim::Dkim;
 pub use dns::{DomainDns, Record};
 pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
+pub use install::{Install, Restart, Setup, SetupFile, grammar};
 pub use local::Local;
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use reports::Report;
@@ -97,6 +99,7 @@ impl Cli {
             self.command,
             Command::Run
                 | Command::Config(_)
+                | Command::Install(_)
                 | Command::Cluster(Cluster::Init { .. })
                 | Command::Node(Node::Join { .. })
         );
@@ -113,6 +116,9 @@ const EXIT_CODES: &str = "Exit codes: 0 success, 1 failure, 2 usage error, 67 no
 pub enum Command {
     /// Start a complete site on this machine, ready for mail clients.
     Quickstart(Quickstart),
+    /// The commands that install a node.
+    #[command(flatten)]
+    Install(Install),
     /// Run one node until it receives SIGTERM or SIGINT. SIGHUP reloads the TLS certificate.
     Run,
     /// Check a node's configuration file.
@@ -291,6 +297,8 @@ pub enum Cluster {
         #[command(flatten)]
         consent: Consent,
     },
+    /// Restart the nodes one by one without an outage. Each then runs the binary that is installed on its machine.
+    Restart(Restart),
     /// Recover the directory and then all groups from this node, after most other nodes are permanently lost.
     Recover {
         /// Confirmation options.

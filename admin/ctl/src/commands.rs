@@ -20,6 +20,7 @@ mod queue;
 mod recovery;
 mod relocations;
 mod reports;
+mod restart;
 mod routes;
 mod scanners;
 mod scram;
@@ -73,6 +74,10 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             }
         },
         Command::Run => Local::Run { config: config? },
+        Command::Install(command) => {
+            let config = config.ok();
+            Local::Install { command, config, json }
+        }
         Command::Config(Config::Check) => Local::ConfigCheck { config: config?, json },
         Command::Cluster(Cluster::Init {
             name,
@@ -227,6 +232,7 @@ impl Session {
             }
             Command::Cluster(Cluster::Recover { consent }) => self.recover(None, consent).await,
             Command::Cluster(Cluster::Upgrade { consent }) => self.upgrade(consent).await,
+            Command::Cluster(Cluster::Restart(options)) => self.rolling_restart(options).await,
             Command::Worker(Worker::List) => self.workers().await,
             Command::Trace(options) => self.trace(options).await,
             Command::Group(command) => self.group(command).await,

@@ -66,7 +66,7 @@ pub enum FileError {
 /// The node's key and certificate, as `transport::NodeIdentity` encodes them.
 pub const IDENTITY: &str = "identity";
 /// The format version of the data directory, as a decimal number. Opening the directory checks it.
-pub(crate) const FORMAT: &str = "format";
+pub const FORMAT: &str = "format";
 /// [`Seed`]
 pub const SEED: &str = "seed";
 /// [`Places`]

@@ -18,6 +18,7 @@ mod open;
 mod placement;
 pub mod repair;
 pub mod report;
+pub mod restart;
 pub mod sites;
 pub mod survey;
 mod survival;

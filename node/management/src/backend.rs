@@ -50,6 +50,8 @@ pub struct Backend {
     pub scanners: scanners::Manager,
     /// The accounts that are stopped for sending spam.
     pub stops: filter::Stops,
+    /// Receives requests to restart, once the node serves.
+    pub restarter: OnceLock<Arc<cluster::restart::Restarter>>,
     /// This node's message trace.
     pub trace: Arc<trace::Store>,
     /// The service and the connection counts of each listener for clients, once they are bound.
@@ -164,6 +166,10 @@ impl admin::Node for Backend {
         network: Option<cluster::logins::ClientNetwork>,
     ) -> Result<api::access::Bans, AdminError> {
         cluster::logins::clear_bans(&self.cluster, network).await
+    }
+
+    async fn process(&self, node: NodeId, restart: Option<String>) -> Result<api::restart::Process, AdminError> {
+        cluster::restart::process(&self.cluster, self.restarter.get().map(Arc::as_ref), node, restart).await
     }
 
     async fn versions(&self) -> Result<api::Versions, AdminError> {

@@ -6,6 +6,9 @@ use clap::Command;
 pub(super) const EXAMPLES: &[&str] = &[
     "quickstart --detach",
     "quickstart stop",
+    "setup --domain example.org --hostname mx1.example.org",
+    "setup --join TOKEN",
+    "cluster restart --dry-run",
     "config check --config /etc/everpost/everpost.toml",
     "cluster init --config /etc/everpost/everpost.toml --name mx1",
     "run --config /etc/everpost/everpost.toml",

@@ -16,6 +16,15 @@ pub enum Local {
         /// Print JSON.
         json: bool,
     },
+    /// `setup`, `preflight` and `generate`
+    Install {
+        /// Which of them.
+        command: super::Install,
+        /// The node's configuration file.
+        config: Option<PathBuf>,
+        /// Print JSON.
+        json: bool,
+    },
     /// `run`
     Run {
         /// The node's configuration file.
