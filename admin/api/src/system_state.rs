@@ -168,11 +168,11 @@ pub struct StoredRecord {
     pub value: RecordValue,
 }
 
-/// The bytes of a record.
+/// The bytes of a record or a queued message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordValue {
-    /// Bytes that are valid UTF-8.
+    /// Printable UTF-8.
     Text(String),
     /// Any other bytes, in hexadecimal.
     Hex(String),
@@ -182,6 +182,10 @@ impl RecordValue {
     /// The value of these bytes.
     #[must_use]
     pub fn new(bytes: Vec<u8>) -> Self {
+        // JSON would write each of these as six characters.
+        if bytes.iter().any(|byte| *byte < b' ' && !b"\t\r\n".contains(byte)) {
+            return Self::Hex(to_hex(&bytes));
+        }
         String::from_utf8(bytes).map_or_else(|error| Self::Hex(to_hex(error.as_bytes())), Self::Text)
     }
 
@@ -225,4 +229,92 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
 pub struct AccountRecords {
     /// The records, by kind and name.
     pub records: Vec<StoredRecord>,
+}
+
+/// Asks for a page of the directory or the queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SystemCursor {
+    /// [`SystemPage::next`] of the previous page.
+    pub after: Option<String>,
+}
+
+/// A part of the state. The first page of the directory has everything but the later accounts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SystemPage {
+    /// The part.
+    pub state: SystemState,
+    /// The cursor of the next page, if there is one.
+    pub next: Option<String>,
+}
+
+/// One change that a restore makes. Each can be repeated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RestoreStep {
+    /// Sets a cluster setting: its name and value.
+    Setting(String, String),
+    /// Adds a domain if it is missing. Its records and catch-all are separate steps.
+    Domain {
+        /// Its name.
+        name: String,
+        /// Its home site. It is ignored if the cluster has no such site.
+        site: Option<String>,
+    },
+    /// Sets a catch-all: the domain and the address.
+    CatchAll(String, String),
+    /// Adds an inactive account, which defers mail and refuses logins. The response is its id.
+    Account {
+        /// The account. Its records are separate steps.
+        state: AccountState,
+        /// The GUID of its INBOX. With one, the account keeps its id, and replaces an empty one of the same address.
+        inbox: Option<String>,
+    },
+    /// Creates or replaces records.
+    Records(RecordOwner, Vec<StoredRecord>),
+    /// Activates an account. Empty mailboxes and subscriptions that are not listed are removed.
+    Activate {
+        /// Its address.
+        address: String,
+        /// The names of its mailboxes.
+        mailboxes: Vec<String>,
+        /// The names that it is subscribed to.
+        subscriptions: Vec<String>,
+    },
+    /// Sets an alias.
+    Alias(AliasState),
+    /// Adds a list, unless it exists.
+    List(ListState),
+    /// Puts a message into the queue, on hold.
+    Queue(QueuedMessage, RecordValue),
+}
+
+/// Whose records are written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RecordOwner {
+    /// The cluster's.
+    Cluster,
+    /// A domain's.
+    Domain(String),
+    /// Those of the account with this address, in the directory.
+    Account(String),
+    /// Those of the account with this address, in its mailbox group.
+    Mail(String),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_bytes_survive_as_a_value() {
+        for bytes in [&b""[..], "keep; # \u{e4}\r\n".as_bytes(), b"\0\x01", b"\xff\xfe"] {
+            assert_eq!(RecordValue::new(bytes.to_vec()).bytes().unwrap(), bytes);
+        }
+        assert_eq!(
+            RecordValue::new(b"\0\xaf".to_vec()),
+            RecordValue::Hex("00af".to_owned())
+        );
+        assert_eq!((from_hex("abc"), from_hex("zz")), (None, None));
+    }
 }

@@ -1,0 +1,38 @@
+//! The options of `everpost backup restore`.
+
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+
+/// `everpost backup restore`
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("part").args(["domain", "account"])))]
+pub struct Restore {
+    /// The backup: a folder, or `s3://BUCKET/PREFIX`.
+    #[arg(long, value_name = "TARGET")]
+    pub from: String,
+    /// The key of an encrypted backup.
+    #[arg(long, env = "EVERPOST_BACKUP_KEY_FILE", value_name = "FILE")]
+    pub key_file: Option<PathBuf>,
+    /// Restore only what is missing of this domain and its accounts, under new UIDs.
+    #[arg(long)]
+    pub domain: Option<String>,
+    /// Restore only what is missing of this account, under new UIDs.
+    #[arg(long, value_name = "ADDRESS")]
+    pub account: Option<String>,
+    /// Restore only this mailbox and those below it, such as `Projects/2031`.
+    #[arg(long, value_name = "NAME", requires = "part")]
+    pub mailbox: Option<String>,
+    /// Put the messages below this mailbox instead of where they were.
+    #[arg(long, value_name = "FOLDER", requires = "part")]
+    pub into: Option<String>,
+    /// Use the last backup up to this time instead of the newest: `2d`, `2031-05-17` or `2031-05-17 08:30` (UTC).
+    #[arg(long, value_name = "TIME")]
+    pub at: Option<String>,
+    /// Show the plan and verify the backup, but change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub yes: bool,
+}

@@ -1,0 +1,220 @@
+//! Reads everything but mailboxes and their messages, for a backup. `restore` writes it back.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use admin_api::system_state::{
+    AccountRecords, AccountState, AliasState, DomainState, ListState, QueuedMessage, RecordValue, StoredRecord,
+    SystemCursor, SystemPage, SystemState, to_hex,
+};
+use axum::Json;
+use axum::extract::{Path, State};
+use core_types::{AccountId, Address, BlobId, GroupId, QueueId, SiteId};
+use futures_util::future::join_all;
+use mailstore::StoreError;
+use state::ReadError;
+use state::directory::Reader;
+use state::records::{DirectoryChange, Scope};
+use state::rows::{Credential, DirectoryAccountRow, Posting, QueueEntry};
+
+use crate::handlers::{Answer, find_account, login_of, stored_address};
+use crate::router::Body;
+use crate::server::Context;
+use crate::{AdminError, Kind};
+
+/// The names of [`Posting`] in a backup.
+pub(crate) const POSTINGS: [(Posting, &str); 3] = [
+    (Posting::Anyone, "anyone"),
+    (Posting::Members, "members"),
+    (Posting::Domains, "domains"),
+];
+
+pub(crate) async fn directory(State(context): State<Context>, Body(cursor): Body<SystemCursor>) -> Answer<SystemPage> {
+    let after = match &cursor.after {
+        Some(text) => Some(AccountId::parse_hex(text).ok_or_else(|| bad_cursor(text))?),
+        None => None,
+    };
+    let store = &context.store;
+    store.directory().confirm().await?;
+    let read = store.directory().query(|reader| {
+        let mut state = match after {
+            None => without_accounts(reader)?,
+            Some(_) => SystemState::default(),
+        };
+        let mut rows = reader.accounts(after, ACCOUNTS_PER_PAGE)?;
+        let last = rows.last().filter(|_| rows.len() == ACCOUNTS_PER_PAGE);
+        let next = last.map(|row| row.account.to_string());
+        rows.retain(|row| row.active);
+        for row in &rows {
+            state.accounts.push(account(reader, row)?);
+        }
+        Ok((SystemPage { state, next }, rows))
+    });
+    let (mut page, rows) = read.await?;
+    // The directory has only the first quota. That stands in where the mailbox group is unreachable.
+    let groups: BTreeSet<GroupId> = rows.iter().map(|row| row.group).collect();
+    let synced = groups.into_iter().map(|group| async move {
+        let synced = store.sync_group(group, GROUP_TIMEOUT).await;
+        synced.ok().map(|()| group)
+    });
+    let synced: BTreeSet<GroupId> = join_all(synced).await.into_iter().flatten().collect();
+    for (state, row) in page.state.accounts.iter_mut().zip(&rows) {
+        if synced.contains(&row.group) {
+            match store.account(&login_of(row)).quota().await {
+                Ok(quota) => state.quota_bytes = quota.limit_bytes,
+                // It is being removed.
+                Err(StoreError::Refused(state::Refusal::NoSuchAccount)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+    Ok(Json(page))
+}
+
+fn without_accounts(reader: &Reader<'_>) -> Result<SystemState, ReadError> {
+    let cluster = reader.cluster()?.map(|row| format!("{:032x}", row.cluster));
+    let mut state = SystemState {
+        cluster: cluster.unwrap_or_default(),
+        settings: reader.settings()?.into_iter().collect(),
+        records: records(reader, &Scope::Cluster)?,
+        ..SystemState::default()
+    };
+    for row in reader.domains()? {
+        state.domains.push(DomainState {
+            name: row.domain.to_string(),
+            catch_all: reader.catch_all(&row.domain)?.as_ref().map(ToString::to_string),
+            site: site_name(reader, reader.domain_home(&row.domain)?)?,
+            records: records(reader, &Scope::Domain(row.domain))?,
+        });
+    }
+    for row in reader.aliases()? {
+        state.aliases.push(AliasState {
+            address: row.address.to_string(),
+            targets: texts(&row.targets),
+        });
+    }
+    for row in reader.lists()? {
+        let posting = POSTINGS.iter().find(|(posting, _)| *posting == row.posting);
+        state.lists.push(ListState {
+            address: row.address.to_string(),
+            owner: row.owner.to_string(),
+            posting: posting.map_or("", |(_, name)| name).to_owned(),
+            members: texts(&row.members),
+        });
+    }
+    Ok(state)
+}
+
+fn account(reader: &Reader<'_>, row: &DirectoryAccountRow) -> Result<AccountState, ReadError> {
+    let forwarding = reader.forwarding(row.account)?;
+    Ok(AccountState {
+        id: row.account.to_string(),
+        address: row.address.to_string(),
+        password_hash: match &row.credential {
+            Credential::Password(hash) => Some(hash.clone()),
+            Credential::None => None,
+        },
+        quota_bytes: row.quota_bytes,
+        site: site_name(reader, reader.group(row.group)?.and_then(|group| group.site))?,
+        keep_copy: forwarding.as_ref().is_some_and(|it| it.keep_copy),
+        forward_to: forwarding.map(|it| texts(&it.targets)).unwrap_or_default(),
+        records: records(reader, &Scope::Account(row.account))?,
+    })
+}
+
+fn site_name(reader: &Reader<'_>, site: Option<SiteId>) -> Result<Option<String>, ReadError> {
+    let found = reader.sites()?.into_iter().find(|row| Some(row.site) == site);
+    Ok(found.map(|row| row.name))
+}
+
+fn records(reader: &Reader<'_>, scope: &Scope) -> Result<Vec<StoredRecord>, ReadError> {
+    let stored = |change: DirectoryChange| StoredRecord {
+        kind: change.key.kind,
+        name: change.key.name,
+        value: RecordValue::new(change.value.unwrap_or_default()),
+    };
+    Ok(reader.export_records(scope)?.into_iter().map(stored).collect())
+}
+
+fn texts(addresses: &[Address]) -> Vec<String> {
+    addresses.iter().map(ToString::to_string).collect()
+}
+
+pub(crate) async fn account_records(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+) -> Answer<AccountRecords> {
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
+    let mail = context.store.account(&login_of(&row));
+    mail.sync().await?;
+    let mut records = Vec::new();
+    for (key, record) in mail.all_records().await? {
+        records.push(StoredRecord {
+            kind: key.kind,
+            name: key.name,
+            value: RecordValue::new(mail.read_value(&record.value).await?),
+        });
+    }
+    Ok(Json(AccountRecords { records }))
+}
+
+/// A page holds entries of one group. The cursor is `GROUP-ID`, with the last entry that was read, or `GROUP-`.
+pub(crate) async fn queue(State(context): State<Context>, Body(cursor): Body<SystemCursor>) -> Answer<SystemPage> {
+    let text = cursor.after.as_deref().unwrap_or("0-");
+    let (first, after) = text.split_once('-').ok_or_else(|| bad_cursor(text))?;
+    let first = GroupId(first.parse().map_err(|_| bad_cursor(text))?);
+    let after = QueueId::parse_hex(after);
+    let groups = context.store.groups();
+    let mut page = SystemPage::default();
+    let Some(group) = groups.groups_at_home().into_iter().filter(|it| *it >= first).min() else {
+        return Ok(Json(page));
+    };
+    context.store.sync_group(group, GROUP_TIMEOUT).await?;
+    let after = after.filter(|_| group == first);
+    let read = groups.query(group, |view| {
+        state::mailbox::Reader::new(view).queue(after, ENTRIES_PER_PAGE)
+    });
+    let entries = read.await.map_err(StoreError::from)?;
+    page.next = Some(match entries.last() {
+        Some(last) if entries.len() == ENTRIES_PER_PAGE => format!("{}-{}", group.0, last.id),
+        _ => format!("{}-", group.0.saturating_add(1)),
+    });
+    page.state.queue = entries.iter().map(queued).collect::<Result<_, _>>()?;
+    Ok(Json(page))
+}
+
+fn queued(entry: &QueueEntry) -> Result<QueuedMessage, AdminError> {
+    let failed = |error| AdminError::new(Kind::Failed, format!("queue entry {}: {error}", entry.id));
+    let waiting = entry.recipients.iter().filter(|recipient| recipient.is_waiting());
+    Ok(QueuedMessage {
+        id: entry.id.to_string(),
+        blob: entry.blob.to_string(),
+        size: entry.size,
+        from: entry.reverse_path.as_ref().map(ToString::to_string).unwrap_or_default(),
+        to: waiting.map(|recipient| recipient.address.to_string()).collect(),
+        entry: to_hex(&entry.to_row().map_err(failed)?),
+    })
+}
+
+pub(crate) async fn queued_message(
+    State(context): State<Context>,
+    Path(blob): Path<String>,
+) -> Answer<Option<RecordValue>> {
+    let malformed = || AdminError::new(Kind::Usage, format!("{blob:?} is not the hash of a message"));
+    let blob = BlobId::parse_hex(&blob).ok_or_else(malformed)?;
+    let bytes = match context.store.open_blob(blob).await {
+        Err(StoreError::BlobMissing(_)) => return Ok(Json(None)),
+        opened => opened?,
+    };
+    Ok(Json(Some(RecordValue::new(bytes.read_all(0..bytes.size()).await?))))
+}
+
+fn bad_cursor(text: &str) -> AdminError {
+    AdminError::new(Kind::Usage, format!("{text:?} is not a valid page cursor"))
+}
+
+/// The quota of each may take a round trip to another site.
+const ACCOUNTS_PER_PAGE: usize = 100;
+const ENTRIES_PER_PAGE: usize = 200;
+/// How long a group may take to confirm that the local replica is current.
+const GROUP_TIMEOUT: Duration = Duration::from_secs(14);
