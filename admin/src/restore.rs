@@ -9,7 +9,7 @@ use admin_api::system_state::{
     AccountState, ListState, QueuedMessage, RecordOwner, RecordValue, RestoreStep, StoredRecord, from_hex,
 };
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{DefaultBodyLimit, Path, State};
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId};
 use mailstore::StoreError;
@@ -25,7 +25,7 @@ use crate::system_state::POSTINGS;
 use crate::{AdminError, Kind, sites};
 
 /// The size of a request: the largest message in hexadecimal, and its queue entry.
-pub(crate) const REQUEST_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub(crate) const BODY_LIMIT: DefaultBodyLimit = DefaultBodyLimit::max(128 * 1024 * 1024);
 
 pub(crate) async fn step(State(context): State<Context>, Body(step): Body<RestoreStep>) -> Answer<Option<String>> {
     let context = &context;
