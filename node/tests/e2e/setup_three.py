@@ -1,0 +1,134 @@
+"""`everpost setup`: from three empty machines to the first delivered mail in four commands, and what it refuses."""
+
+import imaplib
+import json
+import os
+import re
+import shlex
+import signal
+import socket
+import subprocess
+
+from cluster import Cluster, run_steps
+from outside import NameServer
+from testsite import DOMAIN, Run, alive, command_line, need, ok, run_program, wait_for
+
+ADMIN = f"admin@{DOMAIN}"
+
+
+class Machines(Cluster):
+    """Each machine is a loopback address and a directory."""
+
+    def host(self, number):
+        return f"127.0.28.{number}"
+
+    def setup(self, number, *arguments, expect=0, stdin=""):
+        """Runs `everpost setup`, with the options that keep the machines apart."""
+        command = [self.binary, *arguments, "--config", self.config(number), "--data-dir", self.dir / f"node-{number}"]
+        command += ["--hostname", f"mx{number}.{DOMAIN}", "--listen", self.host(number), "--port-offset", self.base]
+        command += ["--resolver", f"127.0.0.1:{self.dns_port}"]
+        done = subprocess.run([str(part) for part in command], input=stdin, capture_output=True, text=True, timeout=400)
+        for pid in re.findall(r"\(pid (\d+)\)", done.stderr):
+            self.pids.add(int(pid))
+            self.info["nodes"][number - 1 : number] = [{"dir": str(self.dir / f"node-{number}"), "pid": int(pid)}]
+        assert done.returncode == expect, f"exit {done.returncode}\n{done.stdout}{done.stderr}"
+        return done
+
+    def stop(self):
+        self.end_all()
+        self.servers.close()
+
+
+def join_line(done):
+    return shlex.split(done.stdout.splitlines()[-1])[1:]
+
+
+def bad_input_changes_nothing(site):
+    first = ["setup", "--domain", DOMAIN]
+    before = set(site.dir.iterdir())
+    for arguments, code, cause in [
+        (["setup", "--domain", "two words"], 2, "--domain"),
+        ([*first, "--admin", "ann@other.test"], 2, "--admin"),
+        ([*first, "--name", "my node"], 2, "--name"),
+        ([*first, "--without", "gopher"], 2, "gopher"),
+        ([*first, "--password-file", site.dir / "missing"], 2, "missing"),
+        (["setup", "--join", "everpost-join-1.cut"], 2, "token"),
+        ([*first, "--dry-run"], 0, f'hostname = "mx1.{DOMAIN}"'),
+    ]:
+        assert cause in site.setup(1, *arguments, expect=code).stderr, cause
+    with socket.create_server((site.host(1), site.base + 25)):
+        assert f"{site.base + 25} (smtp)" in site.setup(1, *first, expect=78).stderr
+        site.setup(1, *first, "--without", "smtp", "--dry-run")
+    assert set(site.dir.iterdir()) == before
+    (site.dir / "node-1" / "photos").mkdir(parents=True)
+    assert "photos" in site.setup(1, *first, expect=78).stderr
+    (site.dir / "node-1" / "photos").rmdir()
+
+
+def four_commands_deliver_the_first_mail(site):
+    first = site.setup(1, "setup", "--domain", DOMAIN, "--name", "mx1")
+    assert f"mx1.{DOMAIN} is 192.0.2.1, and its PTR record matches" in first.stderr, first.stderr
+    assert f"mx1.{DOMAIN} is an MX of {DOMAIN}" in first.stderr and " clock: " in first.stderr, first.stderr
+    site.password = re.search(r"Password: +(\S+)", first.stdout)[1]
+    second = site.setup(2, *join_line(first))
+    assert "192.0.2.2 has no PTR record" in second.stderr, second.stderr
+    site.used_line = join_line(second)
+    third = site.setup(3, *site.used_line)
+    assert f"mx3.{DOMAIN} has no address yet" in third.stderr, third.stderr
+    server = ["--server", f"{site.host(3)}:{site.base + 587}", "--tls", "--timeout", 120, "--helo", "client.test"]
+    login = ["--auth", "PLAIN", "--auth-user", ADMIN, "--auth-password", site.password]
+    run_program(need("swaks"), *server, *login, "--from", ADMIN, "--to", f"postmaster@{DOMAIN}", "--body", "the first")
+    assert_delivered(site, 2)
+    site.wait_clean(timeout=180)
+    assert [node["name"] for node in site.status(1)["nodes"]] == ["mx1", "mx2", "mx3"]
+
+
+def assert_delivered(site, number):
+    with imaplib.IMAP4_SSL(site.host(number), site.base + 993, timeout=120) as client:
+        client.login(ADMIN, site.password)
+        wait_for("the message", lambda: ok(client.select()) == [b"1"], 60, 0.5)
+        assert b"the first" in ok(client.fetch("1", "(BODY.PEEK[])"))[0][1]
+
+
+def setup_can_be_repeated(site):
+    again = json.loads(site.setup(1, "--json", "setup", "--domain", DOMAIN).stdout)
+    assert (again["node"], again["admin"], again["password"], again["pid"]) == (1, ADMIN, None, None), again
+    pid = site.node(3)["pid"]
+    assert str(site.dir) in command_line(pid)
+    os.kill(pid, signal.SIGKILL)
+    wait_for("the end of node 3", lambda: not alive(pid), 30)
+    site.setup(3, "setup", "--join", "-", stdin=site.used_line[-1] + "\r\n")
+    assert len(site.status(3)["nodes"]) == 3
+    assert_delivered(site, 3)
+    assert "other values" in site.setup(1, "setup", "--domain", DOMAIN, "--without", "http", expect=73).stderr
+
+
+def a_token_joins_one_node_to_one_cluster(site):
+    site.setup(4, *site.used_line, expect=77)
+    (site.dir / "password").write_text("\ufeffcorrect horse\r\n")
+    options = ["--mailbox-groups", 1, "--admin", "ann", "--password-file", site.dir / "password"]
+    assert "Password" not in site.setup(4, "setup", "--domain", "other.test", *options).stdout
+    with imaplib.IMAP4_SSL(site.host(4), site.base + 993, timeout=120) as client:
+        client.login("ann@other.test", "correct horse")
+    assert "another cluster" in site.setup(4, *site.used_line, expect=73).stderr
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    with run.site(Machines) as site:
+        if site:
+            zone = ["example MX 10 mx1.example", "mx1.example A 192.0.2.1", "mx2.example A 192.0.2.2"]
+            site.servers.enter_context(NameServer(site, zone, {"192.0.2.1": f"mx1.{DOMAIN}"}))
+            cases = (
+                bad_input_changes_nothing,
+                four_commands_deliver_the_first_mail,
+                setup_can_be_repeated,
+                a_token_joins_one_node_to_one_cluster,
+            )
+            run_steps(run, [(case.__name__.replace("_", " "), case, site) for case in cases])
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
