@@ -10,8 +10,6 @@ use futures_util::TryStreamExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::path::Path;
 use object_store::{ClientOptions, ObjectStore, ObjectStoreExt, RetryConfig};
-// The dependency only selects the TLS back end of `object_store`.
-use reqwest as _;
 
 use crate::{Error, Object};
 

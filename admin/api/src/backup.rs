@@ -1,0 +1,242 @@
+//! Backups: the settings of their schedule, and what the cluster remembers of them.
+//!
+//! Times are milliseconds since 1970.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::settings::{Definition, Scope, Unset, ValueType};
+use crate::values::format_time;
+use crate::{Check, HealthCode};
+
+const DAY: u64 = 24 * 3600;
+const PATTERNS: ValueType = ValueType::Text("patterns separated by commas, in which `*` matches any text");
+
+const fn setting(name: &'static str, value: ValueType, default: Unset, help: &'static str) -> Definition {
+    Definition {
+        name,
+        scope: Scope::Cluster,
+        value,
+        default,
+        secret: false,
+        help,
+        guide: "operations/backup-and-restore.md#scheduled-backups",
+    }
+}
+
+/// Where scheduled backups go.
+pub const TARGET: Definition = setting(
+    "backup.target",
+    ValueType::Text("an absolute path, or `s3://BUCKET/PREFIX`"),
+    Unset::Means("none, and no backups are scheduled"),
+    "The folder or bucket of scheduled backups.",
+);
+
+/// How often they are made.
+pub const INTERVAL: Definition = setting(
+    "backup.interval",
+    ValueType::Seconds { min: 10 },
+    Unset::Number(DAY),
+    "The time between backups. A backup that is twice as old is overdue.",
+);
+
+/// When they are made.
+pub const TIME: Definition = setting(
+    "backup.time",
+    ValueType::Text("a time of day in UTC, such as 02:30"),
+    Unset::Means("02:00"),
+    "The time of day from which the intervals of scheduled backups count.",
+);
+
+/// How long they are kept.
+pub const KEEP: Definition = setting(
+    "backup.keep",
+    ValueType::Seconds { min: 10 },
+    Unset::Number(30 * DAY),
+    "The age at which the schedule prunes a backup. The newest one always stays.",
+);
+
+/// How often they are verified.
+pub const VERIFY_INTERVAL: Definition = setting(
+    "backup.verify_interval",
+    ValueType::Seconds { min: 10 },
+    Unset::Number(7 * DAY),
+    "The time between verifications, which read all backups in the target.",
+);
+
+/// Their key.
+pub const KEY_FILE: Definition = setting(
+    "backup.key_file",
+    ValueType::Text("an absolute path"),
+    Unset::Means("none, and backups are not encrypted"),
+    "The file with the key of scheduled backups, on the node that makes them.",
+);
+
+/// The node that makes them.
+pub const NODE: Definition = setting(
+    "backup.node",
+    ValueType::Text("a node's name or id"),
+    Unset::Means("the active node with the lowest id; for S3, the lowest that is reachable"),
+    "The node that makes scheduled backups.",
+);
+
+/// The folders that they leave out.
+pub const EXCLUDE_FOLDERS: Definition = setting(
+    "backup.exclude_folders",
+    PATTERNS,
+    Unset::Means("none"),
+    "The folders whose messages scheduled backups leave out.",
+);
+
+/// The accounts that they leave out.
+pub const EXCLUDE_ACCOUNTS: Definition = setting(
+    "backup.exclude_accounts",
+    PATTERNS,
+    Unset::Means("none"),
+    "The accounts whose mail scheduled backups leave out.",
+);
+
+/// The age of the messages that they leave out.
+pub const EXCLUDE_OLDER_THAN: Definition = setting(
+    "backup.exclude_older_than",
+    ValueType::Seconds { min: DAY },
+    Unset::Means("never"),
+    "The age from which scheduled backups leave a message out.",
+);
+
+/// Whether a setting of type [`ValueType::Text`] takes this value.
+#[must_use]
+pub fn is_valid(setting: &Definition, text: &str) -> bool {
+    let is_plain = !text.is_empty() && !text.contains(char::is_control);
+    is_plain
+        && match setting.name {
+            "backup.target" => text.starts_with('/') || text.strip_prefix("s3://").is_some_and(|rest| !rest.is_empty()),
+            "backup.key_file" => text.starts_with('/'),
+            "backup.time" => time_of_day(text).is_some(),
+            _ => true,
+        }
+}
+
+/// The time since midnight of `2:30` or `02:30`.
+#[must_use]
+pub fn time_of_day(text: &str) -> Option<Duration> {
+    let (hour, minute) = text.trim_end_matches("UTC").trim_end().split_once(':')?;
+    let (hour, minute): (u64, u64) = (hour.parse().ok()?, minute.parse().ok()?);
+    (hour < 24 && minute < 60).then(|| Duration::from_secs(hour * 3600 + minute * 60))
+}
+
+/// The name under which a target is remembered: without the options of S3, and without a final slash.
+#[must_use]
+pub fn target_name(target: &str) -> &str {
+    let options = target.split_once('?').filter(|_| target.starts_with("s3://"));
+    options.map_or(target, |(name, _)| name).trim_end_matches('/')
+}
+
+/// What the cluster remembers of the backups in one target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupStatus {
+    /// The target's [name](target_name).
+    pub target: String,
+    /// When the first complete backup of the whole system began.
+    pub first: Option<u64>,
+    /// When the last one began.
+    pub last: Option<u64>,
+    /// Why the last attempt failed, if it did.
+    pub failure: Option<String>,
+    /// When the last verification ended.
+    pub verified: Option<u64>,
+    /// The first problem that it found.
+    pub corruption: Option<String>,
+}
+
+/// For [`crate::endpoints::RECORD_BACKUP`]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupReport {
+    /// The folder or bucket.
+    pub target: String,
+    /// What happened.
+    pub event: BackupEvent,
+}
+
+/// The outcome of a backup command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BackupEvent {
+    /// A complete backup of the whole system began at this time.
+    Created(u64),
+    /// A backup of a domain or an account was written.
+    CreatedPart,
+    /// A backup of the whole system, or a step of the schedule, failed for this reason.
+    Failed(String),
+    /// All backups were verified, with this first problem.
+    Verified(Option<String>),
+}
+
+impl BackupStatus {
+    /// The line of `everpost status`.
+    #[must_use]
+    pub fn summary(status: Option<&Self>) -> String {
+        let Some((status, last)) = status.and_then(|status| Some((status, status.last?))) else {
+            return "none yet; see `everpost backup create`".to_owned();
+        };
+        let verification = match (status.verified, &status.corruption) {
+            (None, _) => "not verified yet".to_owned(),
+            (Some(time), None) => format!("verified {}", format_time(time)),
+            (Some(time), Some(_)) => format!("found corrupt {}", format_time(time)),
+        };
+        format!("{} in {}; {verification}", format_time(last), status.target)
+    }
+
+    /// Its health, given the intervals of backups and verifications. `None` is never.
+    #[must_use]
+    pub fn checks(&self, interval: Option<Duration>, verify_interval: Option<Duration>, now: u64) -> Vec<Check> {
+        let is_overdue = |time: u64, interval: Option<Duration>| {
+            let age = Duration::from_millis(now.saturating_sub(time));
+            interval.is_some_and(|interval| age > interval.saturating_mul(2))
+        };
+        let (target, mut checks) = (&self.target, Vec::new());
+        if let Some(failure) = self.failure.as_ref().filter(|_| interval.is_some()) {
+            checks.push(HealthCode::BackupFailed.check(format!("The last backup to {target} failed: {failure}.")));
+        }
+        if is_overdue(self.last.unwrap_or(0), interval) {
+            checks.push(HealthCode::BackupOverdue.check(match self.last {
+                Some(last) => format!("The last complete backup to {target} is from {}.", format_time(last)),
+                None => format!("No complete backup to {target} has been made yet."),
+            }));
+        }
+        if let Some(problem) = &self.corruption {
+            checks.push(HealthCode::BackupCorrupt.check(format!("The verification of {target} failed: {problem}.")));
+        } else if let Some(time) = self.verified.or(self.first)
+            && interval.is_some()
+            && is_overdue(time, verify_interval)
+        {
+            let text = format!("The backups in {target} were not verified since {}.", format_time(time));
+            checks.push(HealthCode::BackupUnverified.check(text));
+        }
+        checks
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_and_its_verification_are_overdue_after_two_intervals() {
+        let status = BackupStatus {
+            first: Some(1000),
+            last: Some(5000),
+            ..BackupStatus::default()
+        };
+        let codes = |interval: Option<u64>, now| {
+            let checks = status.checks(interval.map(Duration::from_secs), Some(Duration::from_secs(4)), now);
+            checks.into_iter().map(|check| check.code).collect::<Vec<_>>()
+        };
+        assert!(codes(Some(1), 7000).is_empty());
+        assert_eq!(codes(Some(1), 7001), ["BACKUP_OVERDUE"]);
+        assert_eq!(codes(Some(9), 9001), ["BACKUP_UNVERIFIED"]);
+        assert!(codes(None, 99_000).is_empty());
+    }
+}

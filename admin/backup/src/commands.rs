@@ -1,0 +1,274 @@
+//! The commands `everpost backup VERB`.
+
+use std::io::{IsTerminal, Write};
+use std::path::{Path, PathBuf};
+
+use admin_api::backup::{BackupEvent, TARGET};
+use admin_api::endpoints;
+use admin_api::values::{clean_address, format_time, trim};
+use core_types::{Address, Domain};
+use ctl::cli::{Backup, BackupCreate, BackupPrune, BackupSource};
+use ctl::client::Client;
+use ctl::output::{self, octets};
+use ctl::{Exit, Failure};
+
+use crate::catalog::Snapshot;
+use crate::create::{self, Created, Options};
+use crate::prune::{self, Pruned, Retention};
+use crate::repository::{Repository, now};
+use crate::schedule::{Settings, ago, event_of, report};
+use crate::verify;
+
+/// Carries out a command. `dir` is the data directory of the node to ask.
+pub async fn run(dir: &Path, command: Backup, json: bool) -> Result<(), Failure> {
+    match command {
+        Backup::Create(options) => run_create(dir, options, json).await,
+        Backup::List(source) => run_list(&open(dir, source).await?.0, json).await,
+        Backup::Verify { source, id } => run_verify(dir, source, id, json).await,
+        Backup::Prune(options) => run_prune(dir, options, json).await,
+    }
+}
+
+/// The target as the cluster remembers it, and the settings if it comes from them.
+async fn resolve(dir: &Path, target: Option<String>, flag: &str) -> Result<(String, Settings), Failure> {
+    if let Some(target) = target {
+        objects::Store::check(&target).map_err(|error| Failure::new(Exit::Usage, error.0))?;
+        let target = match (target.split_once("://"), std::path::absolute(&target)) {
+            (Some((_, rest)), _) => format!("s3://{rest}"),
+            (None, Ok(path)) => path.to_string_lossy().into_owned(),
+            (None, Err(error)) => return Err(Failure::new(Exit::Usage, format!("{target}: {error}"))),
+        };
+        return Ok((target, Settings::default()));
+    }
+    let settings = Settings::read(&Client::find(dir).await?).await?;
+    let Some(target) = settings.text(&TARGET).map(String::from) else {
+        let text = format!("give the target with {flag}, or set `{}`", TARGET.name);
+        return Err(Failure::new(Exit::Usage, text));
+    };
+    Ok((target, settings))
+}
+
+async fn open(dir: &Path, source: BackupSource) -> Result<(Repository, String), Failure> {
+    let (target, settings) = resolve(dir, source.from, "--from").await?;
+    let key_file = source.key_file.or_else(|| settings.key_file());
+    Ok((Repository::open(&target, key_file.as_deref()).await?, target))
+}
+
+async fn run_create(dir: &Path, args: BackupCreate, json: bool) -> Result<(), Failure> {
+    let (target, settings) = resolve(dir, args.to, "--to").await?;
+    let key_file: Option<PathBuf> = args.key_file.or_else(|| settings.key_file());
+    let scope = match (args.domain, args.account) {
+        (Some(text), _) => Some(Domain::parse(clean_address(&text).trim_start_matches('@')).map(|it| it.to_string())),
+        (_, Some(text)) => Some(Address::parse(&clean_address(&text)).map(|it| it.folded().to_string())),
+        (None, None) => None,
+    };
+    let invalid = |error| Failure::new(Exit::Usage, format!("invalid --domain or --account: {error}"));
+    let mut options = Options {
+        scope: scope.transpose().map_err(invalid)?,
+        exclusions: settings.exclusions(),
+        full: args.full,
+        shows_progress: !json,
+    };
+    let exclusions = &mut options.exclusions;
+    exclusions
+        .folders
+        .extend(args.exclude_folder.iter().map(|text| trim(text).to_owned()));
+    exclusions
+        .accounts
+        .extend(args.exclude_account.iter().map(|text| clean_address(text)));
+    exclusions.before = args.exclude_older_than.map_or(exclusions.before, ago);
+
+    let client = Client::find(dir).await?;
+    let system = create::read_scope(&client, options.scope.as_deref()).await?;
+    let result = match Repository::open_or_create(&target, key_file.as_deref()).await {
+        Ok(repository) => create::create(&client, &repository, system, &options).await,
+        Err(failure) => Err(failure),
+    };
+    match &result {
+        Ok(created) => record(&client, &target, event_of(created)).await,
+        Err(failure) if options.scope.is_none() => {
+            record(&client, &target, BackupEvent::Failed(failure.message.clone())).await;
+        }
+        Err(_) => {}
+    }
+    let created = result?;
+    if key_file.is_none() {
+        output::note(
+            "warning: the backup is not encrypted, and it holds all mail, password hashes and private keys; \
+             --key-file encrypts it",
+        );
+    }
+    print_created(&created, json)?;
+    conclude(&created.snapshot.problems, "the backup is incomplete", json)
+}
+
+fn print_created(created: &Created, json: bool) -> Result<(), Failure> {
+    for address in &created.busy_accounts {
+        output::note(&format!(
+            "warning: {address} kept changing: a message that was moved just then may be missing until the next backup"
+        ));
+    }
+    if json {
+        return output::json(created);
+    }
+    let snapshot = &created.snapshot;
+    output::line(&format!(
+        "backup {}: accounts: {}, messages: {} ({}), new messages: {}, written: {}",
+        snapshot.id,
+        snapshot.accounts,
+        snapshot.messages,
+        octets(snapshot.bytes),
+        created.new_messages,
+        octets(created.new_bytes)
+    ));
+    Ok(())
+}
+
+async fn run_list(repository: &Repository, json: bool) -> Result<(), Failure> {
+    let (snapshots, problems) = readable(repository).await?;
+    let row = |snapshot: &Snapshot| {
+        vec![
+            snapshot.id.clone(),
+            format_time(snapshot.time),
+            snapshot.cluster.chars().take(8).collect(),
+            snapshot.scope.as_deref().unwrap_or("everything").to_owned(),
+            snapshot.accounts.to_string(),
+            snapshot.messages.to_string(),
+            octets(snapshot.bytes),
+            if snapshot.problems.is_empty() { "yes" } else { "no" }.to_owned(),
+        ]
+    };
+    if json {
+        output::json(&snapshots)?;
+    } else {
+        let headings = [
+            "ID", "TIME", "CLUSTER", "SCOPE", "ACCOUNTS", "MESSAGES", "SIZE", "COMPLETE",
+        ];
+        output::table(&headings, &snapshots.iter().map(row).collect::<Vec<_>>(), "no backups");
+    }
+    conclude(&problems, "some backups cannot be read", json)
+}
+
+/// The snapshots that can be read, and what is wrong with the others.
+async fn readable(repository: &Repository) -> Result<(Vec<Snapshot>, Vec<String>), Failure> {
+    let (mut snapshots, mut problems) = (Vec::new(), Vec::new());
+    for id in repository.snapshot_ids().await? {
+        match repository.snapshot(&id).await {
+            Ok(snapshot) => snapshots.push(snapshot),
+            Err(failure) => problems.push(failure.message),
+        }
+    }
+    Ok((snapshots, problems))
+}
+
+async fn run_verify(dir: &Path, source: BackupSource, id: Option<String>, json: bool) -> Result<(), Failure> {
+    let (repository, target) = open(dir, source).await?;
+    let verified = verify::verify(&repository, id.as_deref()).await?;
+    // It works without a node too.
+    if id.is_none()
+        && let Ok(client) = Client::find(dir).await
+        && let Ok(status) = client.call(endpoints::STATUS).await
+        && (verified.clusters.contains(&status.cluster) || !verified.problems.is_empty())
+    {
+        record(
+            &client,
+            &target,
+            BackupEvent::Verified(verified.problems.first().cloned()),
+        )
+        .await;
+    }
+    if json {
+        output::json(&verified)?;
+    } else if verified.problems.is_empty() {
+        let (backups, messages) = (verified.backups, verified.messages);
+        output::line(&format!(
+            "no problems found; backups: {backups}, different messages: {messages}"
+        ));
+    }
+    let advice = "the verification failed; `everpost backup create --full` replaces what the cluster still has";
+    conclude(&verified.problems, advice, json)
+}
+
+async fn run_prune(dir: &Path, args: BackupPrune, json: bool) -> Result<(), Failure> {
+    let (repository, _) = open(dir, args.source).await?;
+    let mut ids = args.remove;
+    let all = repository.snapshot_ids().await?;
+    if let Some(id) = ids.iter().find(|id| !all.contains(id)) {
+        let text = format!(
+            "{} has no backup {id:?}: see `everpost backup list`",
+            repository.location()
+        );
+        return Err(Failure::new(Exit::NoSuchObject, text));
+    }
+    if args.keep.is_some() || args.keep_last.is_some() {
+        let retention = Retention {
+            within: args.keep.unwrap_or_default(),
+            last: args.keep_last.unwrap_or_default(),
+        };
+        let mut others = readable(&repository).await?.0;
+        others.retain(|snapshot| !ids.contains(&snapshot.id));
+        ids.extend(retention.expired(&others, now()));
+    }
+    if args.consent.dry_run || !args.consent.yes {
+        let plan = prune::prune(&repository, &ids, true).await?;
+        if args.consent.dry_run || (plan.files == 0 && plan.removed.is_empty()) {
+            return print_pruned(&plan, json);
+        }
+        output::note(&describe(&plan));
+        confirm()?;
+    }
+    print_pruned(&prune::prune(&repository, &ids, false).await?, json)
+}
+
+fn print_pruned(pruned: &Pruned, json: bool) -> Result<(), Failure> {
+    if json {
+        return output::json(pruned);
+    }
+    output::line(&describe(pruned));
+    Ok(())
+}
+
+fn describe(pruned: &Pruned) -> String {
+    let verb = if pruned.dry_run { "to remove" } else { "removed" };
+    let backups = pruned
+        .removed
+        .iter()
+        .map(|id| format!("{verb}: backup {}\n", id.escape_debug()));
+    let (files, size, kept) = (pruned.files, octets(pruned.bytes), pruned.kept.len());
+    format!(
+        "{}unused files {verb}: {files} ({size}); backups kept: {kept}",
+        backups.collect::<String>()
+    )
+}
+
+fn confirm() -> Result<(), Failure> {
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "cannot ask for confirmation without a terminal: use --yes",
+        ));
+    }
+    let _ = write!(std::io::stderr(), "Type yes to go on: ");
+    let mut line = String::new();
+    match std::io::stdin().read_line(&mut line) {
+        Ok(_) if line.trim().eq_ignore_ascii_case("yes") => Ok(()),
+        _ => Err(Failure::new(Exit::Failed, "nothing was removed")),
+    }
+}
+
+async fn record(client: &Client, target: &str, event: BackupEvent) {
+    if let Err(failure) = report(client, target, event).await {
+        output::note(&format!("warning: the cluster could not record the result: {failure}"));
+    }
+}
+
+/// Prints the problems, and fails if there are any. A JSON result is not followed by a JSON error.
+fn conclude(problems: &[String], summary: &str, json: bool) -> Result<(), Failure> {
+    for problem in problems {
+        output::note(&problem.replace(char::is_control, " "));
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(Exit::Failed, if json { "" } else { summary })),
+    }
+}

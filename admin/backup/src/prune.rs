@@ -1,0 +1,144 @@
+//! Removes old snapshots, and then the objects that no other snapshot refers to.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use ctl::{Exit, Failure};
+use futures_util::future::try_join_all;
+use serde::Serialize;
+
+use crate::catalog::Snapshot;
+use crate::repository::{Kind, Lock, Purpose, Repository, fingerprint, from_store};
+use crate::verify::Walk;
+
+/// Which snapshots stay. The rules apply to each cluster and scope separately, and one rule that keeps is enough.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Retention {
+    pub(crate) within: Duration,
+    pub(crate) last: usize,
+}
+
+impl Retention {
+    /// The ids of the snapshots to remove, given oldest first. The newest stays, and so does the newest complete one.
+    pub(crate) fn expired(self, snapshots: &[Snapshot], now: u64) -> Vec<String> {
+        let mut newer: BTreeMap<_, (usize, bool)> = BTreeMap::new();
+        let mut expired = Vec::new();
+        for snapshot in snapshots.iter().rev() {
+            let (count, has_complete) = newer.entry((&snapshot.cluster, &snapshot.scope)).or_default();
+            let is_complete = snapshot.problems.is_empty();
+            let is_kept = *count < self.last.max(1)
+                || (is_complete && !*has_complete)
+                || Duration::from_millis(now.saturating_sub(snapshot.time)) < self.within;
+            *count += 1;
+            *has_complete |= is_complete;
+            if !is_kept {
+                expired.push(snapshot.id.clone());
+            }
+        }
+        expired.reverse();
+        expired
+    }
+}
+
+/// The result of `backup prune`.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Pruned {
+    pub(crate) dry_run: bool,
+    pub(crate) removed: Vec<String>,
+    pub(crate) kept: Vec<String>,
+    pub(crate) files: u64,
+    pub(crate) bytes: u64,
+}
+
+/// Removes these snapshots and all unused objects. Nothing is removed unless the others' catalogs can be read.
+pub(crate) async fn prune(repository: &Repository, ids: &[String], dry_run: bool) -> Result<Pruned, Failure> {
+    if dry_run {
+        return sweep(repository, ids, None).await;
+    }
+    let lock = Lock::acquire(repository, Purpose::Prune).await?;
+    let result = sweep(repository, ids, Some(&lock)).await;
+    lock.release().await;
+    result
+}
+
+/// Without a lock it only counts.
+async fn sweep(repository: &Repository, ids: &[String], lock: Option<&Lock>) -> Result<Pruned, Failure> {
+    let store = &repository.store;
+    let mut pruned = Pruned {
+        dry_run: lock.is_none(),
+        ..Pruned::default()
+    };
+    let mut walk = Walk::new(repository, false);
+    for id in repository.snapshot_ids().await? {
+        if ids.contains(&id) {
+            pruned.removed.push(id);
+            continue;
+        }
+        let snapshot = repository.snapshot(&id).await;
+        if let Some(snapshot) = walk.note(snapshot) {
+            walk.snapshot(&snapshot).await;
+        }
+        if let Some(problem) = walk.problems.first() {
+            let text = format!(
+                "nothing was pruned, because backup {id} cannot be read: {problem}; to give it up, add --remove {id}"
+            );
+            return Err(Failure::new(Exit::Failed, text));
+        }
+        pruned.kept.push(id);
+    }
+    if let Some(lock) = lock {
+        for id in &pruned.removed {
+            lock.check()?;
+            store.delete(&repository.snapshot_name(id)).await.map_err(from_store)?;
+        }
+        store.remove_temporary_files().await.map_err(from_store)?;
+    }
+    for kind in [Kind::Catalog, Kind::Message] {
+        for shard in 0..=u8::MAX {
+            let folder = format!("{}/{shard:02x}", kind.folder());
+            let mut unused = store.list(&folder).await.map_err(from_store)?;
+            unused.retain(|object| !walk.seen.contains(&fingerprint(&object.name)));
+            pruned.files += unused.len() as u64;
+            pruned.bytes += unused.iter().map(|object| object.size).sum::<u64>();
+            let Some(lock) = lock else { continue };
+            for batch in unused.chunks(CONCURRENT_DELETES) {
+                lock.check()?;
+                let deletes: Vec<_> = batch.iter().map(|object| store.delete(&object.name)).collect();
+                try_join_all(deletes).await.map_err(from_store)?;
+            }
+        }
+    }
+    Ok(pruned)
+}
+
+const CONCURRENT_DELETES: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_and_the_newest_complete_backup_of_each_scope_stay() {
+        let snapshot = |time: u64, scope: Option<&str>, problems: usize| Snapshot {
+            id: time.to_string(),
+            time,
+            scope: scope.map(String::from),
+            problems: vec![String::new(); problems],
+            ..Snapshot::default()
+        };
+        let all = [
+            snapshot(1, Some("a.example"), 0),
+            snapshot(2, None, 0),
+            snapshot(3, None, 0),
+            snapshot(4, None, 1),
+            snapshot(5, None, 1),
+        ];
+        let expired = |millis, last| {
+            let within = Duration::from_millis(millis);
+            Retention { within, last }.expired(&all, 10)
+        };
+        assert_eq!(expired(0, 0), ["2", "4"]);
+        assert_eq!(expired(7, 0), ["2"]);
+        assert!(expired(0, 4).is_empty());
+    }
+}

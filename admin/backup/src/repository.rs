@@ -1,0 +1,373 @@
+//! The objects in a backup target: their names and encodings. Everything that is read is checked against its hash.
+//!
+//! A snapshot is written after all that it refers to, so an interrupted backup leaves only objects that the next one
+//! uses. Not here: what goes into a backup, and what is deleted.
+
+mod key;
+mod lock;
+mod writer;
+
+use std::io::Read;
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+use admin_api::system_state::{AccountRecords, SystemState};
+use admin_api::transfer::MessageInfo;
+use admin_api::values::format_time;
+use bytes::Bytes;
+use core_types::limits::BLOB_BYTES_MAX;
+use ctl::{Exit, Failure};
+use objects::Store;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use self::key::Key;
+pub(crate) use self::lock::{Lock, Purpose};
+pub(crate) use self::writer::Writer;
+pub use crate::catalog::{Account, Index, Mailbox, Snapshot};
+
+/// An open backup target. Each method fails with a sentence that names the file and the cause.
+#[derive(Clone)]
+pub struct Repository {
+    pub(crate) store: Store,
+    key: Option<Key>,
+}
+
+/// The kinds of objects that are named by their hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Catalog,
+    Message,
+}
+
+/// The one file that is never encrypted.
+#[derive(Serialize, Deserialize)]
+struct Header {
+    format: u32,
+    /// Tells a wrong key from corruption. `None` without encryption.
+    key_check: Option<String>,
+}
+
+impl Repository {
+    /// Opens a target that holds backups.
+    pub async fn open(target: &str, key_file: Option<&Path>) -> Result<Self, Failure> {
+        let repository = Self::new(target, key_file)?;
+        if !repository.check_header().await? {
+            let path = repository.store.path(HEADER);
+            let text = format!("there is no backup in {}: {path} is missing", repository.store);
+            return Err(Failure::new(Exit::NoSuchObject, text));
+        }
+        Ok(repository)
+    }
+
+    /// Opens a target, or starts one that is empty or missing.
+    pub(crate) async fn open_or_create(target: &str, key_file: Option<&Path>) -> Result<Self, Failure> {
+        let repository = Self::new(target, key_file)?;
+        let store = &repository.store;
+        if repository.check_header().await? {
+            return Ok(repository);
+        }
+        let is_empty = match store.folder() {
+            Some(folder) => std::fs::read_dir(folder).into_iter().flatten().flatten().all(|entry| {
+                let name = entry.file_name();
+                name == ".tmp" || name == "lost+found"
+            }),
+            None => store.list("").await.map_err(from_store)?.is_empty(),
+        };
+        if is_empty {
+            let header = Header {
+                format: FORMAT,
+                key_check: repository.key_check(),
+            };
+            store.put(HEADER, to_json(&header)?).await.map_err(from_store)?;
+        } else if !repository.check_header().await? {
+            let text = format!("{store} is not empty and has no {HEADER}: choose an empty or new folder or prefix");
+            return Err(Failure::new(Exit::Exists, text));
+        }
+        Ok(repository)
+    }
+
+    /// Where it is, for messages.
+    #[must_use]
+    pub fn location(&self) -> String {
+        self.store.to_string()
+    }
+
+    /// The ids of all snapshots, oldest first.
+    pub async fn snapshot_ids(&self) -> Result<Vec<String>, Failure> {
+        let objects = self.store.list("snapshots").await.map_err(from_store)?;
+        let suffix = self.suffix(Kind::Catalog);
+        let ids = objects.iter().filter_map(|object| {
+            let id = object.name.strip_prefix("snapshots/")?.strip_suffix(suffix)?;
+            Some(id.to_owned())
+        });
+        Ok(ids.collect())
+    }
+
+    /// One snapshot.
+    pub async fn snapshot(&self, id: &str) -> Result<Snapshot, Failure> {
+        let name = self.snapshot_name(id);
+        let bytes = self.decode(Kind::Catalog, &name, self.fetch(&name).await?)?;
+        let snapshot: Snapshot = self.parse(&name, &bytes)?;
+        if self.snapshot_id(snapshot.time, &bytes) != id {
+            return Err(self.corrupt(&name, "its contents do not match its name"));
+        }
+        Ok(Snapshot {
+            id: id.to_owned(),
+            ..snapshot
+        })
+    }
+
+    /// All snapshots, oldest first.
+    pub async fn snapshots(&self) -> Result<Vec<Snapshot>, Failure> {
+        let mut snapshots = Vec::new();
+        for id in self.snapshot_ids().await? {
+            snapshots.push(self.snapshot(&id).await?);
+        }
+        Ok(snapshots)
+    }
+
+    /// The newest snapshot that is accepted and began no later than the second `at`. A corrupt one on the way is an
+    /// error, so that an older one is never taken unnoticed.
+    pub async fn find(&self, at: Option<u64>, accept: impl Fn(&Snapshot) -> bool) -> Result<Snapshot, Failure> {
+        let end = at.map(|at| compact_time(at / 1000 * 1000 + 1000));
+        let mut ids = self.snapshot_ids().await?;
+        ids.retain(|id| end.as_ref().is_none_or(|end| id < end));
+        while let Some(id) = ids.pop() {
+            let snapshot = self.snapshot(&id).await?;
+            if accept(&snapshot) {
+                return Ok(snapshot);
+            }
+        }
+        let time = at.map(|at| format!(" from {} or before", format_time(at)));
+        let (store, time) = (&self.store, time.unwrap_or_default());
+        let text = format!("{store} has no suitable backup{time}: see `everpost backup list`");
+        Err(Failure::new(Exit::NoSuchObject, text))
+    }
+
+    /// A snapshot's directory and queue.
+    pub async fn system(&self, snapshot: &Snapshot) -> Result<SystemState, Failure> {
+        self.catalog(&snapshot.system).await
+    }
+
+    /// A snapshot's accounts.
+    pub async fn index(&self, snapshot: &Snapshot) -> Result<Index, Failure> {
+        self.catalog(&snapshot.index).await
+    }
+
+    /// An account, by the hash in the index.
+    pub async fn account(&self, hash: &str) -> Result<Account, Failure> {
+        self.catalog(hash).await
+    }
+
+    /// An account's records.
+    pub async fn records(&self, account: &Account) -> Result<AccountRecords, Failure> {
+        self.catalog(&account.records).await
+    }
+
+    /// A page of a mailbox.
+    pub async fn page(&self, hash: &str) -> Result<Vec<MessageInfo>, Failure> {
+        self.catalog(hash).await
+    }
+
+    /// The bytes of a message in a mailbox or in the queue.
+    pub async fn message(&self, blob: &str) -> Result<Bytes, Failure> {
+        self.read(Kind::Message, blob).await
+    }
+
+    /// Writes a snapshot, and returns its id.
+    pub(crate) async fn publish(&self, snapshot: &Snapshot) -> Result<String, Failure> {
+        let bytes = to_json(snapshot)?;
+        let id = self.snapshot_id(snapshot.time, &bytes);
+        let name = self.snapshot_name(&id);
+        let encoded = self.encode(Kind::Catalog, &name, bytes)?;
+        self.store.put(&name, encoded).await.map_err(from_store)?;
+        Ok(id)
+    }
+
+    pub(crate) fn snapshot_name(&self, id: &str) -> String {
+        format!("snapshots/{id}{}", self.suffix(Kind::Catalog))
+    }
+
+    /// The name of the object with this hash.
+    pub(crate) fn name(&self, kind: Kind, hash: &str) -> String {
+        let (folder, stem) = (kind.folder(), self.keyed(hash));
+        format!(
+            "{folder}/{}/{stem}{}",
+            stem.get(..2).unwrap_or_default(),
+            self.suffix(kind)
+        )
+    }
+
+    fn new(target: &str, key_file: Option<&Path>) -> Result<Self, Failure> {
+        Ok(Self {
+            store: Store::open(target).map_err(|error| Failure::new(Exit::Configuration, error.0))?,
+            key: key_file.map(Key::read).transpose()?,
+        })
+    }
+
+    /// Whether the header exists. One that does not fit the program or the key is an error.
+    async fn check_header(&self) -> Result<bool, Failure> {
+        let Some(bytes) = self.store.get(HEADER).await.map_err(from_store)? else {
+            return Ok(false);
+        };
+        let path = self.store.path(HEADER);
+        let value: serde_json::Value = self.parse(HEADER, &bytes)?;
+        let format = value.get("format").and_then(serde_json::Value::as_u64);
+        if let Some(format) = format.filter(|format| *format != u64::from(FORMAT)) {
+            return Err(failed(format!(
+                "{path}: the backup has format {format}, and this version reads format {FORMAT}: use a newer Everpost"
+            )));
+        }
+        let header: Header = self.parse(HEADER, &bytes)?;
+        let problem = match (header.key_check, self.key_check()) {
+            (stored, given) if stored == given => return Ok(true),
+            (None, _) => "the backup is not encrypted: omit the key file, or use a new target for encrypted backups",
+            (_, None) => "the backup is encrypted: give its key with --key-file",
+            _ => "wrong key: the backup is encrypted with another one",
+        };
+        Err(Failure::new(Exit::Configuration, format!("{path}: {problem}")))
+    }
+
+    fn key_check(&self) -> Option<String> {
+        self.key.as_ref().map(|key| key.name(HEADER))
+    }
+
+    fn keyed(&self, hash: &str) -> String {
+        self.key.as_ref().map_or_else(|| hash.to_owned(), |key| key.name(hash))
+    }
+
+    fn suffix(&self, kind: Kind) -> &'static str {
+        match (&self.key, kind) {
+            (Some(_), _) => ".enc",
+            (None, Kind::Catalog) => ".json",
+            (None, Kind::Message) => ".eml.zst",
+        }
+    }
+
+    fn snapshot_id(&self, time: u64, bytes: &[u8]) -> String {
+        format!("{}-{:.12}", compact_time(time), self.keyed(&hash_of(bytes)))
+    }
+
+    async fn catalog<T: DeserializeOwned>(&self, hash: &str) -> Result<T, Failure> {
+        let bytes = self.read(Kind::Catalog, hash).await?;
+        self.parse(&self.name(Kind::Catalog, hash), &bytes)
+    }
+
+    pub(crate) async fn read(&self, kind: Kind, hash: &str) -> Result<Bytes, Failure> {
+        let name = self.name(kind, hash);
+        let encoded = self.fetch(&name).await?;
+        let (repository, hash) = (self.clone(), hash.to_owned());
+        blocking(move || {
+            let bytes = repository.decode(kind, &name, encoded)?;
+            match hash_of(&bytes) == hash {
+                true => Ok(bytes),
+                false => Err(repository.corrupt(&name, "its contents do not match its hash")),
+            }
+        })
+        .await
+    }
+
+    async fn fetch(&self, name: &str) -> Result<Bytes, Failure> {
+        let bytes = self.store.get(name).await.map_err(from_store)?;
+        bytes.ok_or_else(|| failed(format!("{} is missing", self.store.path(name))))
+    }
+
+    fn encode(&self, kind: Kind, name: &str, bytes: Bytes) -> Result<Bytes, Failure> {
+        if self.key.is_none() && kind == Kind::Catalog {
+            return Ok(bytes);
+        }
+        let compressed = zstd::bulk::compress(&bytes, zstd::DEFAULT_COMPRESSION_LEVEL).ok();
+        let encoded = match &self.key {
+            Some(key) => compressed.and_then(|bytes| key.encrypt(name, bytes)),
+            None => compressed,
+        };
+        let encoded = encoded.ok_or_else(|| failed(format!("cannot compress or encrypt {}", self.store.path(name))))?;
+        Ok(encoded.into())
+    }
+
+    fn decode(&self, kind: Kind, name: &str, encoded: Bytes) -> Result<Bytes, Failure> {
+        let compressed = match &self.key {
+            None if kind == Kind::Catalog => return Ok(encoded),
+            None => encoded,
+            Some(key) => match key.decrypt(name, &encoded) {
+                Some(bytes) => bytes.into(),
+                None => return Err(self.corrupt(name, "it was truncated or altered")),
+            },
+        };
+        // An encrypted catalog is authenticated already.
+        let limit = if kind == Kind::Message {
+            BLOB_BYTES_MAX + 1
+        } else {
+            u64::MAX
+        };
+        let mut bytes = Vec::new();
+        zstd::stream::read::Decoder::with_buffer(&*compressed)
+            .and_then(|decoder| decoder.take(limit).read_to_end(&mut bytes))
+            .map_err(|error| self.corrupt(name, &error.to_string()))?;
+        Ok(bytes.into())
+    }
+
+    fn parse<T: DeserializeOwned>(&self, name: &str, bytes: &[u8]) -> Result<T, Failure> {
+        serde_json::from_slice(bytes).map_err(|error| self.corrupt(name, &error.to_string()))
+    }
+
+    fn corrupt(&self, name: &str, cause: &str) -> Failure {
+        failed(format!("{} is corrupt: {cause}", self.store.path(name)))
+    }
+}
+
+impl Kind {
+    pub(crate) const fn folder(self) -> &'static str {
+        match self {
+            Self::Catalog => "catalog",
+            Self::Message => "messages",
+        }
+    }
+}
+
+/// Stands for an object's name in a large set.
+pub(crate) fn fingerprint(name: &str) -> u128 {
+    let hash = blake3::hash(name.as_bytes());
+    u128::from_le_bytes(hash.as_bytes().first_chunk::<16>().copied().unwrap_or_default())
+}
+
+/// Milliseconds since 1970.
+pub(crate) fn now() -> u64 {
+    u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or_default()
+}
+
+pub(crate) fn from_store(error: objects::Error) -> Failure {
+    failed(error.0)
+}
+
+fn failed(text: String) -> Failure {
+    Failure::new(Exit::Failed, text)
+}
+
+fn hash_of(bytes: &[u8]) -> String {
+    blake3::hash(bytes).to_hex().to_string()
+}
+
+fn to_json(value: &impl Serialize) -> Result<Bytes, Failure> {
+    let json = serde_json::to_vec(value);
+    json.map(Bytes::from).map_err(|error| failed(error.to_string()))
+}
+
+/// `20310517T083000.000Z`, which sorts by time.
+fn compact_time(time: u64) -> String {
+    let seconds = format_time(time).replace(" UTC", "").replace(['-', ':'], "");
+    format!("{}.{:03}Z", seconds.replace(' ', "T"), time % 1000)
+}
+
+async fn blocking<T: Send + 'static>(job: impl FnOnce() -> Result<T, Failure> + Send + 'static) -> Result<T, Failure> {
+    let result = tokio::task::spawn_blocking(job).await;
+    result.map_err(|error| failed(error.to_string()))?
+}
+
+const HEADER: &str = "everpost-backup.json";
+/// The version of the layout and of the catalog.
+const FORMAT: u32 = 1;
+
+#[cfg(test)]
+mod tests;

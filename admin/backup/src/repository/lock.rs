@@ -1,0 +1,155 @@
+//! Keeps a prune from deleting what a running backup relies on. Backups may run at the same time.
+//!
+//! Each side writes a file in `locks/` and then lists that folder, so at least one sees the other. A lock expires when
+//! its process is gone or has stopped renewing it, and its holder stops well before that.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use admin_api::values::format_time;
+use ctl::{Exit, Failure};
+use objects::Store;
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
+use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
+
+use super::{Repository, failed, from_store, key, now, to_json};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Purpose {
+    Create,
+    Prune,
+}
+
+/// A lock that is being renewed. If it is dropped without [`Lock::release`], it expires.
+pub(crate) struct Lock {
+    store: Store,
+    name: String,
+    renewed: Arc<AtomicU64>,
+    renewal: JoinSet<()>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Holder {
+    pub(super) purpose: Purpose,
+    pub(super) time: u64,
+    /// Identifies the running kernel and the namespace in which `pid` is valid.
+    pub(super) system: Option<String>,
+    pub(super) pid: u32,
+}
+
+impl Lock {
+    pub(crate) async fn acquire(repository: &Repository, purpose: Purpose) -> Result<Self, Failure> {
+        let id = key::random::<8>().ok_or_else(|| failed("cannot get random numbers".to_owned()))?;
+        let holder = Holder {
+            purpose,
+            time: now(),
+            system: this_system(),
+            pid: std::process::id(),
+        };
+        let mut lock = Self {
+            store: repository.store.clone(),
+            name: format!("locks/{:016x}.json", u64::from_le_bytes(id)),
+            renewed: Arc::new(AtomicU64::new(holder.time)),
+            renewal: JoinSet::new(),
+        };
+        lock.store
+            .put(&lock.name, to_json(&holder)?)
+            .await
+            .map_err(from_store)?;
+        if let Err(failure) = lock.check_others(purpose).await {
+            lock.release().await;
+            return Err(failure);
+        }
+        let renewal = renew(lock.store.clone(), lock.name.clone(), holder, Arc::clone(&lock.renewed));
+        lock.renewal.spawn(renewal);
+        Ok(lock)
+    }
+
+    /// Fails if others may soon take the lock for expired.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        if is_current(self.renewed.load(Ordering::Relaxed)) {
+            return Ok(());
+        }
+        let path = self.store.path(&self.name);
+        let text = format!("the lock {path} could not be renewed in time: run the command again");
+        Err(Failure::new(Exit::TryAgain, text))
+    }
+
+    pub(crate) async fn release(mut self) {
+        self.renewal.shutdown().await;
+        // A lock that stays expires.
+        let _ = self.store.delete(&self.name).await;
+    }
+
+    async fn check_others(&self, purpose: Purpose) -> Result<(), Failure> {
+        for object in self.store.list("locks").await.map_err(from_store)? {
+            if object.name == self.name {
+                continue;
+            }
+            let Some(bytes) = self.store.get(&object.name).await.map_err(from_store)? else {
+                continue;
+            };
+            let path = self.store.path(&object.name);
+            let other: Holder = serde_json::from_slice(&bytes).map_err(|error| {
+                failed(format!(
+                    "{path} is corrupt: {error}; delete it if no backup or prune is running"
+                ))
+            })?;
+            if other.has_expired() {
+                self.store.delete(&object.name).await.map_err(from_store)?;
+            } else if purpose == Purpose::Prune || other.purpose == Purpose::Prune {
+                let what = if other.purpose == Purpose::Prune {
+                    "prune"
+                } else {
+                    "backup"
+                };
+                let until = format_time(other.time.saturating_add(EXPIRY_MILLIS));
+                let text = format!("a {what} is running and holds {path}: try again when it ends, or after {until}");
+                return Err(Failure::new(Exit::TryAgain, text));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Holder {
+    fn has_expired(&self) -> bool {
+        let pid = i32::try_from(self.pid).ok().and_then(Pid::from_raw);
+        let is_local = self.system.is_some() && self.system == this_system();
+        now().saturating_sub(self.time) > EXPIRY_MILLIS
+            || (is_local && pid.is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH)))
+    }
+}
+
+async fn renew(store: Store, name: String, mut holder: Holder, renewed: Arc<AtomicU64>) {
+    loop {
+        tokio::time::sleep(RENEWAL).await;
+        holder.time = now();
+        let Ok(bytes) = to_json(&holder) else { return };
+        let is_written = store.put(&name, bytes).await.is_ok();
+        if !is_current(renewed.load(Ordering::Relaxed)) {
+            return;
+        }
+        if is_written {
+            renewed.store(holder.time, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Half of the lifetime is the margin for slow requests and for clocks that differ.
+fn is_current(renewed: u64) -> bool {
+    now().saturating_sub(renewed) < EXPIRY_MILLIS / 2
+}
+
+pub(super) fn this_system() -> Option<String> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let namespace = std::fs::read_link("/proc/self/ns/pid").ok()?;
+    Some(format!("{} {}", boot.trim(), namespace.display()))
+}
+
+const RENEWAL: Duration = Duration::from_secs(60);
+const EXPIRY_MILLIS: u64 = 30 * 60 * 1000;

@@ -1,0 +1,171 @@
+//! The format, corruption, keys, locks and pruning, on folders.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::lock::{Holder, this_system};
+use super::*;
+use crate::prune::prune;
+use crate::verify::verify;
+
+const KEY: &str = "0123456789abcdef0123456789abcdef";
+
+fn key_file(dir: &Path, name: &str, text: &str) -> PathBuf {
+    fs::write(dir.join(name), text).unwrap();
+    dir.join(name)
+}
+
+async fn create(dir: &Path, key: Option<&Path>) -> Result<Repository, Failure> {
+    Repository::open_or_create(dir.join("target").to_str().unwrap(), key).await
+}
+
+/// Writes a snapshot with one mailbox that has these messages.
+async fn add(repository: &Repository, time: u64, texts: &[&'static str]) -> String {
+    let mut writer = Writer::new(repository, false);
+    let mut page = Vec::new();
+    for (uid, text) in (1..).zip(texts) {
+        let blob = hash_of(text.as_bytes());
+        writer.add_message(&blob, Bytes::from(*text)).await.unwrap();
+        page.push(MessageInfo {
+            uid,
+            blob,
+            ..MessageInfo::default()
+        });
+    }
+    let account = Account {
+        mailboxes: vec![Mailbox {
+            pages: vec![writer.add_catalog(&page).await.unwrap()],
+            ..Mailbox::default()
+        }],
+        records: writer.add_catalog(&AccountRecords::default()).await.unwrap(),
+        ..Account::default()
+    };
+    let index = Index {
+        accounts: [(
+            "ann@example.org".to_owned(),
+            writer.add_catalog(&account).await.unwrap(),
+        )]
+        .into(),
+        blobs: Vec::new(),
+    };
+    let snapshot = Snapshot {
+        time,
+        system: writer.add_catalog(&SystemState::default()).await.unwrap(),
+        index: writer.add_catalog(&index).await.unwrap(),
+        ..Snapshot::default()
+    };
+    writer.flush().await.unwrap();
+    repository.publish(&snapshot).await.unwrap()
+}
+
+#[tokio::test]
+async fn every_truncated_altered_or_missing_file_is_named() {
+    for is_encrypted in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let key = is_encrypted.then(|| key_file(dir.path(), "key", KEY));
+        let repository = create(dir.path(), key.as_deref()).await.unwrap();
+        add(&repository, 1000, &["Subject: one\r\n\r\n", "Subject: two\r\n\r\n"]).await;
+        let files = repository.store.list("").await.unwrap();
+        assert_eq!(files.len(), 9);
+        for file in files.iter().filter(|file| file.name != HEADER) {
+            let path = repository.store.path(&file.name);
+            let good = fs::read(&path).unwrap();
+            assert!(!is_encrypted || !String::from_utf8_lossy(&good).contains("example.org"));
+            let mut altered = good.clone();
+            altered[good.len() / 2] ^= 1;
+            for bad in [
+                Some(&altered[..]),
+                Some(&good[..good.len() - 1]),
+                Some(&good[..0]),
+                None,
+            ] {
+                match bad {
+                    Some(bytes) => fs::write(&path, bytes).unwrap(),
+                    None if file.name.starts_with("snapshots") => continue,
+                    None => fs::remove_file(&path).unwrap(),
+                }
+                let problems = verify(&repository, None).await.unwrap().problems;
+                assert!(
+                    problems.len() == 1 && problems[0].contains(&path),
+                    "{path}: {problems:?}"
+                );
+            }
+            fs::write(&path, good).unwrap();
+        }
+        let verified = verify(&repository, None).await.unwrap();
+        assert_eq!((verified.messages, verified.problems.len()), (2, 0));
+    }
+}
+
+#[tokio::test]
+async fn a_target_opens_only_with_its_key_and_format() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    create(dir, Some(&key_file(dir, "key", KEY))).await.unwrap();
+    let edited = key_file(dir, "edited", &format!("\u{feff}{KEY}\r\n"));
+    assert!(create(dir, Some(&edited)).await.is_ok());
+    let error = async |key: Option<PathBuf>| create(dir, key.as_deref()).await.err().unwrap().message;
+    assert!(error(None).await.contains("--key-file"));
+    assert!(
+        error(Some(key_file(dir, "other", &"x".repeat(32))))
+            .await
+            .contains("wrong key")
+    );
+    assert!(
+        error(Some(key_file(dir, "short", "secret")))
+            .await
+            .contains("random characters")
+    );
+    let header = dir.join("target").join(HEADER);
+    fs::write(&header, r#"{"format":1,"key_check":null}"#).unwrap();
+    assert!(error(Some(edited)).await.contains("not encrypted"));
+    fs::write(&header, r#"{"format":2,"key_check":[]}"#).unwrap();
+    assert!(error(None).await.contains("newer Everpost"));
+    fs::rename(&header, header.with_file_name("notes.txt")).unwrap();
+    assert!(error(None).await.contains("not empty"));
+}
+
+#[tokio::test]
+async fn a_prune_keeps_what_is_shared_and_waits_for_a_running_backup() {
+    let dir = tempfile::tempdir().unwrap();
+    let repository = create(dir.path(), None).await.unwrap();
+    let old = [add(&repository, 1999, &["gone", "shared"]).await];
+    let new = add(&repository, 2000, &["shared"]).await;
+    assert_eq!(repository.find(Some(1000), |_| true).await.unwrap().id, old[0]);
+    assert_eq!(repository.find(None, |_| true).await.unwrap().id, new);
+
+    let running = Lock::acquire(&repository, Purpose::Create).await.unwrap();
+    assert_eq!(prune(&repository, &old, false).await.unwrap_err().exit, Exit::TryAgain);
+    Lock::acquire(&repository, Purpose::Create)
+        .await
+        .unwrap()
+        .release()
+        .await;
+    running.release().await;
+    // One holder has stopped renewing, and the other's process is gone.
+    for (time, system) in [(0, None), (now(), this_system())] {
+        let holder = Holder {
+            purpose: Purpose::Create,
+            time,
+            system,
+            pid: 1 << 30,
+        };
+        let name = format!("locks/{time}.json");
+        repository.store.put(&name, to_json(&holder).unwrap()).await.unwrap();
+    }
+
+    assert_eq!(prune(&repository, &old, true).await.unwrap().files, 4);
+    assert_eq!(verify(&repository, None).await.unwrap().messages, 2);
+    assert_eq!(prune(&repository, &old, false).await.unwrap().files, 4);
+    assert!(repository.message(&hash_of(b"gone")).await.is_err());
+    assert!(verify(&repository, None).await.unwrap().problems.is_empty());
+
+    let index = repository.snapshot(&new).await.unwrap().index;
+    repository
+        .store
+        .delete(&repository.name(Kind::Catalog, &index))
+        .await
+        .unwrap();
+    assert!(prune(&repository, &[], false).await.is_err());
+    assert!(repository.message(&hash_of(b"shared")).await.is_ok());
+}

@@ -1,0 +1,231 @@
+//! Scheduled backups. Every node reads the `backup.*` settings, and one of them runs what is due.
+//!
+//! Nodes that disagree about who that is only do the work twice: backups may run at the same time.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use admin_api::backup::{self as api, BackupEvent, BackupReport, target_name};
+use admin_api::settings::Definition;
+use admin_api::{Status, endpoints};
+use ctl::client::Client;
+use ctl::{Exit, Failure};
+use tokio::time::Instant;
+
+use crate::catalog::Exclusions;
+use crate::create::{self, Created, Options};
+use crate::prune::{self, Retention};
+use crate::repository::{Repository, now};
+use crate::verify;
+
+/// The `backup.*` settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Settings(BTreeMap<String, String>);
+
+impl Settings {
+    pub(crate) async fn read(client: &Client) -> Result<Self, Failure> {
+        let mut all = client.call(endpoints::SETTINGS).await?;
+        all.retain(|setting| setting.name.starts_with("backup."));
+        let pairs = all
+            .into_iter()
+            .filter_map(|setting| Some((setting.name, setting.value?)));
+        Ok(Self(pairs.collect()))
+    }
+
+    pub(crate) fn text(&self, setting: &Definition) -> Option<&str> {
+        self.0.get(setting.name).map(String::as_str)
+    }
+
+    pub(crate) fn key_file(&self) -> Option<PathBuf> {
+        self.text(&api::KEY_FILE).map(PathBuf::from)
+    }
+
+    pub(crate) fn exclusions(&self) -> Exclusions {
+        let patterns = |setting: &Definition| {
+            let all = self.text(setting).unwrap_or_default().split(',').map(str::trim);
+            all.filter(|pattern| !pattern.is_empty()).map(String::from).collect()
+        };
+        Exclusions {
+            folders: patterns(&api::EXCLUDE_FOLDERS),
+            accounts: patterns(&api::EXCLUDE_ACCOUNTS),
+            before: self.duration(&api::EXCLUDE_OLDER_THAN).map_or(0, ago),
+        }
+    }
+
+    fn duration(&self, setting: &Definition) -> Option<Duration> {
+        setting.duration(self.text(setting))
+    }
+
+    /// Whether a scheduled time lies after `last` and no later than `now`.
+    fn is_due(&self, last: Option<u64>, interval: Duration, now: u64) -> bool {
+        let start = self.text(&api::TIME).and_then(api::time_of_day).unwrap_or(DEFAULT_TIME);
+        let slot = |time: u64| (time / 1000).saturating_sub(start.as_secs()) / interval.as_secs().max(1);
+        last.is_none_or(|last| slot(last) < slot(now))
+    }
+
+    fn is_run_by(&self, status: &Status, target: &str) -> bool {
+        // Another node may have another folder under the same path, so only S3 fails over.
+        let runner = status.nodes.iter().filter(|node| match self.text(&api::NODE) {
+            Some(name) => node.name.eq_ignore_ascii_case(name) || name.parse::<u64>() == Ok(node.node),
+            None => node.duty == "active" && (target.starts_with('/') || node.state != "unreachable"),
+        });
+        runner.map(|node| node.node).min() == Some(status.node)
+    }
+}
+
+/// A node's part in the schedule.
+#[derive(Debug)]
+pub struct Schedule {
+    client: Client,
+    /// The end of the last run, and its settings. New settings are tried at once.
+    last_run: Option<(Instant, Settings)>,
+}
+
+/// A backup that is due on this node.
+#[derive(Debug)]
+pub struct Job {
+    settings: Settings,
+    target: String,
+    verifies: bool,
+}
+
+impl Schedule {
+    /// The schedule of the node with this data directory.
+    #[must_use]
+    pub fn new(data_dir: &Path) -> Self {
+        Self {
+            client: Client::of_node(data_dir),
+            last_run: None,
+        }
+    }
+
+    /// What is due. Nothing is while the node cannot read the directory.
+    pub async fn due(&self) -> Option<Job> {
+        let settings = Settings::read(&self.client).await.ok()?;
+        let target = settings.text(&api::TARGET)?.to_owned();
+        let interval = settings.duration(&api::INTERVAL)?;
+        if let Some((time, old)) = &self.last_run
+            && *old == settings
+            && time.elapsed() < RETRY.min(interval / 2)
+        {
+            return None;
+        }
+        let known = self.client.call(endpoints::BACKUPS).await.ok()?;
+        let known = known.into_iter().find(|known| known.target == target_name(&target));
+        let known = known.unwrap_or_default();
+        if known.failure.is_none() && !settings.is_due(known.last, interval, now()) {
+            return None;
+        }
+        let status = self.client.call(endpoints::STATUS).await.ok()?;
+        let verify_interval = settings.duration(&api::VERIFY_INTERVAL);
+        let verifies = verify_interval.is_some_and(|interval| settings.is_due(known.verified, interval, now()));
+        settings.is_run_by(&status, &target).then_some(Job {
+            settings,
+            target,
+            verifies,
+        })
+    }
+
+    /// Makes the backup, verifies the target if that is due, and prunes it. Returns a line for the log.
+    pub async fn run(&mut self, job: Job) -> Result<String, Failure> {
+        let result = self.steps(&job).await;
+        if let Err(failure) = &result {
+            // The caller logs the failure in any case.
+            let _ = report(&self.client, &job.target, BackupEvent::Failed(failure.message.clone())).await;
+        }
+        self.last_run = Some((Instant::now(), job.settings));
+        result
+    }
+
+    async fn steps(&self, job: &Job) -> Result<String, Failure> {
+        let Job { settings, target, .. } = job;
+        // The folder is missing if its file system is not mounted.
+        if target.starts_with('/')
+            && let Err(error) = tokio::fs::metadata(target).await
+        {
+            let text = format!("cannot use {target}: {error}; mount or create it, and let the node's user write to it");
+            return Err(Failure::new(Exit::Configuration, text));
+        }
+        let key_file = settings.key_file();
+        let repository = Repository::open_or_create(target, key_file.as_deref()).await?;
+        let options = Options {
+            exclusions: settings.exclusions(),
+            ..Options::default()
+        };
+        let system = create::read_scope(&self.client, None).await?;
+        let created = create::create(&self.client, &repository, system, &options).await?;
+        let snapshot = &created.snapshot;
+        if let Some(problem) = snapshot.problems.first() {
+            return Err(Failure::new(Exit::Failed, format!("it is incomplete: {problem}")));
+        }
+        report(&self.client, target, event_of(&created)).await?;
+        let mut is_sound = true;
+        if job.verifies {
+            let problem = verify::verify(&repository, None).await?.problems.into_iter().next();
+            is_sound = problem.is_none();
+            report(&self.client, target, BackupEvent::Verified(problem)).await?;
+        }
+        if let Some(within) = settings.duration(&api::KEEP).filter(|_| is_sound) {
+            let mut own = repository.snapshots().await?;
+            own.retain(|other| other.cluster == snapshot.cluster && other.scope.is_none());
+            let expired = Retention { within, last: 1 }.expired(&own, now());
+            if !expired.is_empty() {
+                prune::prune(&repository, &expired, false).await?;
+            }
+        }
+        Ok(format!(
+            "backup {} in {}: {} messages, {} new, {} busy accounts{}",
+            snapshot.id,
+            repository.location(),
+            snapshot.messages,
+            created.new_messages,
+            created.busy_accounts.len(),
+            if key_file.is_some() {
+                ""
+            } else {
+                "; it holds keys and is not encrypted"
+            }
+        ))
+    }
+}
+
+pub(crate) fn event_of(created: &Created) -> BackupEvent {
+    match (&created.snapshot.scope, created.snapshot.problems.first()) {
+        (Some(_), _) => BackupEvent::CreatedPart,
+        (None, Some(problem)) => BackupEvent::Failed(format!("it is incomplete: {problem}")),
+        (None, None) => BackupEvent::Created(created.snapshot.time),
+    }
+}
+
+/// Tells the cluster, for its health checks.
+pub(crate) async fn report(client: &Client, target: &str, event: BackupEvent) -> Result<(), Failure> {
+    let target = target.to_owned();
+    client
+        .send(endpoints::RECORD_BACKUP, &BackupReport { target, event })
+        .await
+}
+
+/// The time that lies this far back.
+pub(crate) fn ago(age: Duration) -> u64 {
+    now().saturating_sub(age.as_secs().saturating_mul(1000))
+}
+
+const DEFAULT_TIME: Duration = Duration::from_secs(2 * 3600);
+/// The pause after a failure.
+const RETRY: Duration = Duration::from_secs(30 * 60);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_daily_backup_is_due_once_its_time_has_passed() {
+        let settings = Settings([(api::TIME.name.to_owned(), "3:30".to_owned())].into());
+        let at = |day: u64, minute: u64| (day * 1440 + minute) * 60_000;
+        let is_due = |last, now| settings.is_due(last, Duration::from_secs(86_400), now);
+        assert!(is_due(None, at(9, 0)));
+        assert!(!is_due(Some(at(9, 210)), at(10, 209)));
+        assert!(is_due(Some(at(10, 209)), at(10, 210)));
+    }
+}

@@ -1,0 +1,173 @@
+//! Visits everything that snapshots refer to: to verify it, or to learn what a prune must keep.
+
+use std::collections::BTreeSet;
+
+use admin_api::transfer::MessageInfo;
+use ctl::transfer::BATCH_BYTES;
+use ctl::{Exit, Failure};
+use futures_util::future::join_all;
+use serde::Serialize;
+
+use crate::catalog::Snapshot;
+use crate::repository::{Kind, Repository, fingerprint};
+
+/// A visit of snapshots. What they share is read once. It goes on after a problem, up to a limit.
+pub struct Walk {
+    repository: Repository,
+    reads_messages: bool,
+    /// The fingerprints of the objects that were met.
+    pub(crate) seen: BTreeSet<u128>,
+    /// The number of different messages.
+    pub messages: u64,
+    /// What is missing or corrupt, each with its file.
+    pub problems: Vec<String>,
+}
+
+impl Walk {
+    /// Starts a visit that reads the catalog and, if asked, every message.
+    #[must_use]
+    pub fn new(repository: &Repository, reads_messages: bool) -> Self {
+        Self {
+            repository: repository.clone(),
+            reads_messages,
+            seen: BTreeSet::new(),
+            messages: 0,
+            problems: Vec::new(),
+        }
+    }
+
+    /// Visits a whole snapshot.
+    pub async fn snapshot(&mut self, snapshot: &Snapshot) {
+        if self.is_new(Kind::Catalog, &snapshot.system) {
+            let system = self.repository.system(snapshot).await;
+            self.note(system);
+        }
+        if !self.is_new(Kind::Catalog, &snapshot.index) {
+            return;
+        }
+        let index = self.repository.index(snapshot).await;
+        let index = self.note(index).unwrap_or_default();
+        for hash in index.accounts.values() {
+            self.account(hash).await;
+        }
+        for blob in index.blobs {
+            let message = MessageInfo {
+                blob,
+                ..MessageInfo::default()
+            };
+            self.visit_messages(vec![message]).await;
+        }
+    }
+
+    /// Visits one account, by its hash in the index.
+    pub async fn account(&mut self, hash: &str) {
+        if !self.is_new(Kind::Catalog, hash) {
+            return;
+        }
+        let account = self.repository.account(hash).await;
+        let Some(account) = self.note(account) else { return };
+        if self.is_new(Kind::Catalog, &account.records) {
+            let records = self.repository.records(&account).await;
+            self.note(records);
+        }
+        for mailbox in &account.mailboxes {
+            for hash in &mailbox.pages {
+                if self.is_new(Kind::Catalog, hash) {
+                    let page = self.repository.page(hash).await;
+                    let page = self.note(page).unwrap_or_default();
+                    self.visit_messages(page).await;
+                }
+            }
+        }
+    }
+
+    async fn visit_messages(&mut self, mut messages: Vec<MessageInfo>) {
+        messages.retain(|message| self.is_new(Kind::Message, &message.blob));
+        self.messages += messages.len() as u64;
+        if !self.reads_messages {
+            return;
+        }
+        let repository = self.repository.clone();
+        for batch in batches(&messages, CONCURRENT_READS) {
+            if self.problems.len() >= PROBLEMS_MAX {
+                return;
+            }
+            let reads: Vec<_> = batch.iter().map(|message| repository.message(&message.blob)).collect();
+            for result in join_all(reads).await {
+                self.note(result);
+            }
+        }
+    }
+
+    fn is_new(&mut self, kind: Kind, hash: &str) -> bool {
+        self.problems.len() < PROBLEMS_MAX && self.seen.insert(fingerprint(&self.repository.name(kind, hash)))
+    }
+
+    pub(crate) fn note<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
+        result.map_err(|failure| self.problems.push(failure.message)).ok()
+    }
+}
+
+/// The result of `backup verify`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Verified {
+    pub(crate) backups: usize,
+    pub(crate) messages: u64,
+    pub(crate) problems: Vec<String>,
+    /// The clusters that the backups are of.
+    #[serde(skip)]
+    pub(crate) clusters: BTreeSet<String>,
+}
+
+/// Reads all snapshots, or one, with all their messages.
+pub(crate) async fn verify(repository: &Repository, only: Option<&str>) -> Result<Verified, Failure> {
+    let mut ids = repository.snapshot_ids().await?;
+    ids.retain(|id| only.is_none_or(|only| id == only));
+    if ids.is_empty() {
+        let (location, id) = (repository.location(), only.unwrap_or("that was finished"));
+        let text = format!("{location} has no backup {id}: see `everpost backup list`");
+        return Err(Failure::new(Exit::NoSuchObject, text));
+    }
+    let (mut walk, mut clusters) = (Walk::new(repository, true), BTreeSet::new());
+    for id in ids.iter().rev() {
+        let snapshot = repository.snapshot(id).await;
+        if let Some(snapshot) = walk.note(snapshot) {
+            walk.snapshot(&snapshot).await;
+            clusters.insert(snapshot.cluster);
+        }
+    }
+    if !walk.problems.is_empty() {
+        // No lock is taken, so that a read-only target can be verified.
+        let remaining = repository.snapshot_ids().await?;
+        if ids.iter().any(|id| !remaining.contains(id)) {
+            let text = format!("{} was pruned meanwhile: verify it again", repository.location());
+            return Err(Failure::new(Exit::TryAgain, text));
+        }
+    }
+    Ok(Verified {
+        backups: ids.len(),
+        messages: walk.messages,
+        problems: walk.problems,
+        clusters,
+    })
+}
+
+/// Splits messages into runs of at most `count` messages and [`BATCH_BYTES`], or of one message.
+pub(crate) fn batches(mut messages: &[MessageInfo], count: usize) -> Vec<&[MessageInfo]> {
+    let mut batches = Vec::new();
+    while !messages.is_empty() {
+        let mut bytes = 0u64;
+        let fitting = messages.iter().take(count).take_while(|message| {
+            bytes = bytes.saturating_add(message.size);
+            bytes <= BATCH_BYTES as u64
+        });
+        let (batch, rest) = messages.split_at(fitting.count().max(1));
+        batches.push(batch);
+        messages = rest;
+    }
+    batches
+}
+
+const CONCURRENT_READS: usize = 16;
+/// A visit ends after this many problems, so that a target that is gone does not take days.
+const PROBLEMS_MAX: usize = 100;
