@@ -8,6 +8,7 @@
 
 mod access;
 mod addresses;
+mod backups;
 mod certificates;
 mod classifier;
 mod dkim;
@@ -40,6 +41,7 @@ mod testing;
 mod trace;
 mod upgrade;
 
+pub use backups::backup_health;
 pub use dns::DomainDns;
 pub use error::{AdminError, Kind};
 pub use hold::serve_hold_list;

@@ -118,6 +118,8 @@ fn node_routes(routes: Routes) -> Routes {
         .serve(endpoints::MOVE_VOTER, nodes::move_voter)
         .serve(endpoints::PIN_GROUP, nodes::pin)
         .serve(endpoints::RECOVER_GROUP, nodes::recover)
+        .serve(endpoints::BACKUPS, crate::backups::list)
+        .serve(endpoints::RECORD_BACKUP, crate::backups::record)
 }
 
 fn dns_routes(routes: Routes) -> Routes {

@@ -70,7 +70,7 @@ fn stored_form(name: &str, text: String) -> String {
         Some(ValueType::Seconds { .. }) => {
             parse_duration(&text).map_or_else(|_| trim(&text).to_lowercase(), |time| time.as_secs().to_string())
         }
-        Some(ValueType::Count(_)) => trim(&text).to_owned(),
+        Some(ValueType::Count(_) | ValueType::Text(_)) => trim(&text).to_owned(),
         Some(ValueType::OneOf(_)) => trim(&text).to_lowercase(),
         Some(ValueType::HttpsUrl) => trim(&text).to_owned(),
         Some(ValueType::HostNames) => acme::parse_names(&text).map_or(text, |names| names.join(", ")),
@@ -138,6 +138,7 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
         }
         (Some(text), ValueType::Count(_)) => must_be(matches!(text.parse::<u32>(), Ok(1..))),
         (Some(text), ValueType::OneOf(words)) => must_be(words.contains(&text)),
+        (Some(text), ValueType::Text(_)) => must_be(api::backup::is_valid(setting, text)),
         (Some(text), ValueType::HttpsUrl) => must_be(crate::certificates::is_https_url(text)),
         (Some(text), ValueType::HostNames) => must_be(acme::parse_names(text).is_some()),
         (Some(text), ValueType::Address) => Address::parse(text).err().map(|error| format!("{name}: {error}")),

@@ -72,6 +72,7 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
             commands::run(config, &path).await
         }
         Local::ConfigCheck { config, json } => check::run(&config, json),
+        Local::Backup { dir, command, json } => backup::commands::run(&dir, command, json).await,
         Local::Install { command, config, json } => install::run(command, config, json).await,
         Local::ClusterInit {
             config,

@@ -1,6 +1,7 @@
 //! Starts a node's components in order, and stops them in reverse.
 
 mod acme;
+mod backups;
 mod filter;
 mod hold;
 mod reporting;
@@ -80,6 +81,7 @@ impl Node {
                 .spawn(async move { while early.join_next().await.is_some() {} });
         }
         hold::bind_list_socket(&backend, &mut node.listeners).await?;
+        backups::start(&cluster, &mut node.tasks);
         if let Some(address) = cluster.config.listen.floating {
             node.tasks
                 .spawn(vip::run(address, Arc::clone(&node.floating), cluster.shutdown.clone()));

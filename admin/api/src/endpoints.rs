@@ -31,6 +31,10 @@ endpoints! {
     UPGRADE = Post "/v1/upgrade", (), () => Versions;
     /// List this node's background workers (`worker list`).
     WORKERS = Get "/v1/workers", (), () => Vec<Worker>;
+    /// List the targets that backups were recently written to.
+    BACKUPS = Get "/v1/backups", (), () => Vec<backup::BackupStatus>;
+    /// Record the result of a backup or a verification (`backup create`, `backup verify`).
+    RECORD_BACKUP = Post "/v1/backups", (), backup::BackupReport => ();
 
     /// List the domains (`domain list`).
     DOMAINS = Get "/v1/domains", (), () => Vec<Domain>;

@@ -73,6 +73,25 @@ health_codes! {
     AcmeFailing = "ACME_FAILING", Warning,
         "Fix the cause, then run `everpost cert renew NAME`. If the name is not needed, add it to `acme.skip_names`.";
 
+    /// The last verification found a missing or corrupt file in the backup target. See
+    /// [Verifying](../operations/backup-and-restore.md#verifying).
+    BackupCorrupt = "BACKUP_CORRUPT", Warning,
+        "Check the target's storage. Then run `everpost backup create --full` and `everpost backup verify`.";
+
+    /// The last backup failed or is incomplete, or the schedule could not verify or prune its target.
+    BackupFailed = "BACKUP_FAILED", Warning,
+        "Fix the cause. A scheduled backup is retried within 30 minutes; `everpost backup create` makes one now.";
+
+    /// The last complete backup is older than twice `backup.interval`, or the schedule has made none yet. A cluster
+    /// that has neither made nor scheduled a backup does not report this.
+    BackupOverdue = "BACKUP_OVERDUE", Warning,
+        "Run `everpost backup create`, or check the node that makes scheduled backups. To do without backups, set \
+         `backup.interval` to `never`.";
+
+    /// The backups have not been verified for twice `backup.verify_interval`.
+    BackupUnverified = "BACKUP_UNVERIFIED", Warning,
+        "Run `everpost backup verify` on a node.";
+
     /// Corrupt message files were found since startup, quarantined and fetched again. See
     /// [Disk damaged](../operations/runbook-disk-damaged.md).
     BlobsDamaged = "BLOBS_DAMAGED", Warning,

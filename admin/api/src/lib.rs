@@ -4,6 +4,7 @@
 pub mod access;
 pub mod account_import;
 mod addresses;
+pub mod backup;
 pub mod certificates;
 pub mod classifier;
 pub mod daily_report;
@@ -81,6 +82,9 @@ pub struct Status {
     /// The certificate that mail clients get. The key is absent on a node that serves none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub certificate: Option<CertificateStatus>,
+    /// The scheduled or most recent backup. The key is absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<backup::BackupStatus>,
     /// What is not as it should be.
     pub checks: Vec<Check>,
 }

@@ -10,6 +10,16 @@ pub use self::transport::{ENFORCE_TLS_POLICIES, REPORTS_ADDRESS, SEND_REPORTS, T
 
 /// Every setting.
 pub const ALL: &[Definition] = &[
+    crate::backup::EXCLUDE_ACCOUNTS,
+    crate::backup::EXCLUDE_FOLDERS,
+    crate::backup::EXCLUDE_OLDER_THAN,
+    crate::backup::INTERVAL,
+    crate::backup::KEEP,
+    crate::backup::KEY_FILE,
+    crate::backup::NODE,
+    crate::backup::TARGET,
+    crate::backup::TIME,
+    crate::backup::VERIFY_INTERVAL,
     EXEMPT_NETWORKS,
     crate::daily_report::SEND,
     crate::daily_report::TO,
@@ -306,6 +316,8 @@ pub enum ValueType {
     Count(&'static str),
     /// One of these words.
     OneOf(&'static [&'static str]),
+    /// Text of the form that is described here.
+    Text(&'static str),
     /// An absolute `https` URL.
     HttpsUrl,
     /// A list of host names.
@@ -412,6 +424,7 @@ impl fmt::Display for ValueType {
             Self::HttpsUrl => f.write_str("a URL that starts with `https://`"),
             Self::HostNames => f.write_str("full host names without wildcards, separated by commas"),
             Self::Address => f.write_str("a mail address"),
+            Self::Text(form) => f.write_str(form),
             Self::Route => f.write_str("a route, as for `everpost route set`"),
             Self::LocalDomain => f.write_str("a local domain"),
             Self::HostName => f.write_str("a full host name such as mail.example.org"),

@@ -1,3 +1,10 @@
-//! Getting mail out of a data directory.
+//! Backups of a running cluster and their restore, and getting mail out of a data directory.
 
+pub mod catalog;
+pub mod commands;
+mod create;
+mod prune;
 pub mod recover;
+pub mod repository;
+pub mod schedule;
+pub mod verify;

@@ -1,6 +1,7 @@
 //! The grammar of the command line: `everpost NOUN VERB`.
 
 mod accounts;
+mod backup;
 mod certificates;
 mod classifier;
 mod dkim;
@@ -24,6 +25,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use accounts::{Account, Ban, Password};
+pub use backup::{Backup, BackupCreate, BackupPrune, BackupSource};
 pub use certificates::Cert;
 pub use classifier::Classifier;
 pub use dkim::Dkim;
@@ -219,6 +221,9 @@ pub enum Command {
     /// Show this node's background workers.
     #[command(subcommand)]
     Worker(Worker),
+    /// Make, verify, prune and restore backups.
+    #[command(subcommand)]
+    Backup(Backup),
     /// Recover mail from a node's disk after the cluster is lost.
     #[command(subcommand)]
     Recover(Recover),

@@ -74,6 +74,7 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             }
         },
         Command::Run => Local::Run { config: config? },
+        Command::Backup(command) => Local::Backup { dir, command, json },
         Command::Install(command) => {
             let config = config.ok();
             Local::Install { command, config, json }

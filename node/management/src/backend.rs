@@ -140,6 +140,8 @@ impl admin::Node for Backend {
         checks.extend(self.scanners.scanners().checks());
         checks.extend(self.stops.checks().await);
         checks.extend((self.host_checks)(now));
+        let (backup, backup_checks) = admin::backup_health(cluster.store.directory(), now.0).await;
+        checks.extend(backup_checks);
         Ok(Status {
             health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),
             node: cluster.identity.node().0,
@@ -153,6 +155,7 @@ impl admin::Node for Backend {
             queue_status: queue_status(&queue, self.queue_counters.counts(), now),
             spool: cluster.store.spool().status().messages,
             certificate: (self.certificate)(),
+            backup,
             checks,
         })
     }

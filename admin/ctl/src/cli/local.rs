@@ -7,6 +7,15 @@ use super::Quickstart;
 /// Commands that the binary carries out itself.
 #[derive(Debug)]
 pub enum Local {
+    /// `backup`
+    Backup {
+        /// The data directory of the node to ask.
+        dir: PathBuf,
+        /// What to do.
+        command: super::Backup,
+        /// Print JSON.
+        json: bool,
+    },
     /// `quickstart`
     Quickstart {
         /// The quickstart's directory.

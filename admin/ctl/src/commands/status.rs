@@ -72,6 +72,7 @@ impl Report<'_> {
             ("Storage:", self.storage()),
             ("Queue:", queue::in_short(status)),
             ("Certificate:", self.certificate()),
+            ("Backup:", api::backup::BackupStatus::summary(status.backup.as_ref())),
         ]);
         lines.extend(rows.map(|(label, text)| format!("{label:<13}{text}")));
         lines

@@ -49,6 +49,7 @@ fn status() -> Status {
         },
         spool: 0,
         certificate: None,
+        backup: None,
         checks: Vec::new(),
     }
 }
