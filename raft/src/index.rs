@@ -1,5 +1,6 @@
 //! The engines behind [`core_types::KvEngine`]. The one in memory belongs to the crate `state`.
 
+mod cipher;
 mod directory;
 mod layout;
 mod redb_engine;
@@ -11,6 +12,7 @@ mod verify;
 mod watch;
 mod write_back;
 
+pub use cipher::{ValueCipher, Values};
 pub use directory::{Quarantined, quarantine};
 pub use redb_engine::RedbEngine;
 pub use sled_engine::SledEngine;

@@ -20,6 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use core_types::{Batch, KvEngine, KvError, KvRead};
 use redb::{Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, TableDefinition};
 
+use super::cipher::Values;
 use super::directory::{self, Quarantined, REDB_FILE, SLED_FILES, from_io, restrict};
 use super::layout::{Packed, Visit};
 use super::verify::verify;
@@ -34,6 +35,7 @@ type Connect = Box<dyn Fn(bool) -> Result<Database, DatabaseError> + Send + Sync
 pub struct RedbEngine {
     directory: PathBuf,
     connect: Connect,
+    values: Values,
     /// The state after the last commit. A reader keeps the one that it began with.
     entries: RwLock<Arc<Entries>>,
     writer: Mutex<Writer>,
@@ -54,6 +56,18 @@ impl RedbEngine {
     /// # Errors
     /// [`KvError`] when the directory can be neither opened nor moved.
     pub fn open_or_quarantine(directory: &Path, cache_bytes: u64) -> Result<(Self, Option<Quarantined>), KvError> {
+        Self::open_with(directory, cache_bytes, &Values::default())
+    }
+
+    /// As [`Self::open_or_quarantine`], for an index whose values may be encrypted.
+    ///
+    /// # Errors
+    /// [`KvError`] when the directory can be neither opened nor moved.
+    pub fn open_with(
+        directory: &Path,
+        cache_bytes: u64,
+        values: &Values,
+    ) -> Result<(Self, Option<Quarantined>), KvError> {
         directory::open_or_quarantine(directory, || {
             let path = directory.join(REDB_FILE);
             let connect = move |check| {
@@ -62,11 +76,11 @@ impl RedbEngine {
                     .set_check_integrity_on_open(check)
                     .create(&path)
             };
-            Self::open(directory, Box::new(connect))
+            Self::open(directory, Box::new(connect), values.clone())
         })
     }
 
-    fn open(directory: &Path, connect: Connect) -> Result<Self, KvError> {
+    fn open(directory: &Path, connect: Connect, values: Values) -> Result<Self, KvError> {
         directory::prepare(directory, &SLED_FILES)?;
         let (path, mark) = (directory.join(REDB_FILE), directory.join(MARK));
         let is_trusted = file_id(&path).is_ok_and(|id| fs::read(&mark).is_ok_and(|mark| mark == id.as_bytes()));
@@ -83,7 +97,7 @@ impl RedbEngine {
             }
             let entries = Entries::of(&database)?;
             if must_verify {
-                verify(&Packed(&*entries))?;
+                values.read(&*entries, |entries| verify(&Packed(entries)))?;
             }
             Ok((database, entries))
         })?;
@@ -95,6 +109,7 @@ impl RedbEngine {
         Ok(Self {
             directory: directory.to_owned(),
             connect,
+            values,
             entries: RwLock::new(entries),
             writer: Mutex::new(Writer {
                 database: Some(database),
@@ -110,7 +125,8 @@ impl RedbEngine {
 
     fn read<T>(&self, read: impl FnOnce(Packed<'_>) -> Result<T, KvError>) -> Result<T, KvError> {
         let entries = Arc::clone(&self.entries.read().unwrap_or_else(PoisonError::into_inner));
-        read(Packed(&*entries)).inspect_err(|error| self.note_error(error))
+        let result = self.values.read(&*entries, |entries| read(Packed(entries)));
+        result.inspect_err(|error| self.note_error(error))
     }
 
     /// Shows the last commit to new readers.
@@ -131,7 +147,7 @@ impl RedbEngine {
             Some(database) => database,
             None => slot.insert(self.reconnect()?),
         };
-        let packed = self.read(|rows| rows.pack(batch))?;
+        let packed = self.values.seal(self.read(|rows| rows.pack(batch))?);
         match commit(database, &packed).map_err(from_redb) {
             Ok(()) => self.publish(database),
             Err(KvError::Full) => {

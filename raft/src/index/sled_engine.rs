@@ -35,6 +35,7 @@ use core_types::limits::{
 use core_types::{Batch, KvEngine, KvError, KvRead};
 use tokio::time::Instant;
 
+use super::cipher::Values;
 use super::directory::{self, Quarantined, REDB_FILE, from_io, restrict};
 use super::layout::{Packed, Storage, Visit};
 use super::sled_files::{self, Layout, Left, Redo};
@@ -48,6 +49,7 @@ pub struct SledEngine {
     data: fs::File,
     directory: PathBuf,
     layout: Layout,
+    values: Values,
     is_closed: AtomicBool,
     /// Held for a whole batch or checkpoint.
     redo: Mutex<Redo>,
@@ -75,11 +77,11 @@ impl SledEngine {
     /// [`KvError::Damaged`] when what is stored does not verify: the caller sets the directory aside and begins anew, see
     /// [`Self::open_or_quarantine`].
     pub fn open(directory: &Path, cache_bytes: u64) -> Result<Self, KvError> {
-        Self::open_told(directory, cache_bytes).map(|(engine, _)| engine)
+        Self::open_told(directory, cache_bytes, Values::default()).map(|(engine, _)| engine)
     }
 
     /// Opens, and tells whether the index was closed in order.
-    fn open_told(directory: &Path, cache_bytes: u64) -> Result<(Self, bool), KvError> {
+    fn open_told(directory: &Path, cache_bytes: u64, values: Values) -> Result<(Self, bool), KvError> {
         directory::prepare(directory, &[REDB_FILE])?;
         let left = Left::read(directory).map_err(from_io)?;
         // sled answers some damage with a panic; it has not touched anything of ours then.
@@ -105,6 +107,7 @@ impl SledEngine {
             data,
             directory: directory.to_owned(),
             layout: Layout::Plain,
+            values,
             is_closed: AtomicBool::new(false),
             redo: Mutex::new(Redo::open(directory).map_err(from_io)?),
             unfinished: OnceLock::new(),
@@ -126,7 +129,12 @@ impl SledEngine {
     /// An index without entries becomes a packed one.
     fn find_layout(&self) -> Result<Layout, KvError> {
         match self.guarded(|| self.db.get(LAYOUT_KEY))? {
-            None if self.guarded(|| self.db.first())?.is_some() => Ok(Layout::Plain),
+            None if self.guarded(|| self.db.first())?.is_some() => match self.values.is_encrypted() {
+                true => Err(KvError::Damaged(
+                    "an index of the plain layout is not encrypted".to_owned(),
+                )),
+                false => Ok(Layout::Plain),
+            },
             None => {
                 let mut batch = Batch::default();
                 batch.put(LAYOUT_KEY, PACKED);
@@ -159,10 +167,15 @@ impl SledEngine {
             .unwrap_or_else(|_| Err(KvError::Damaged("sled panicked while it read the index".to_owned())))
     }
 
-    fn open_verified(directory: &Path, cache_bytes: u64, boot_id: Option<&str>) -> Result<Self, KvError> {
+    fn open_verified(
+        directory: &Path,
+        cache_bytes: u64,
+        boot_id: Option<&str>,
+        values: &Values,
+    ) -> Result<Self, KvError> {
         let was_killed = boot_id.map_or(Ok(false), |id| sled_files::was_killed_in(directory, id));
         let was_killed = was_killed.map_err(from_io)?;
-        let (engine, was_closed) = Self::open_told(directory, cache_bytes)?;
+        let (engine, was_closed) = Self::open_told(directory, cache_bytes, values.clone())?;
         engine.checked(|engine| {
             if !was_closed && !was_killed {
                 if engine.db.was_recovered() {
@@ -193,7 +206,22 @@ impl SledEngine {
         cache_bytes: u64,
         boot_id: Option<&str>,
     ) -> Result<(Self, Option<Quarantined>), KvError> {
-        directory::open_or_quarantine(directory, || Self::open_verified(directory, cache_bytes, boot_id))
+        Self::open_with(directory, cache_bytes, boot_id, &Values::default())
+    }
+
+    /// As [`Self::open_in_boot`], for an index whose values may be encrypted.
+    ///
+    /// # Errors
+    /// [`KvError`] when the directory can be neither opened nor moved.
+    pub fn open_with(
+        directory: &Path,
+        cache_bytes: u64,
+        boot_id: Option<&str>,
+        values: &Values,
+    ) -> Result<(Self, Option<Quarantined>), KvError> {
+        directory::open_or_quarantine(directory, || {
+            Self::open_verified(directory, cache_bytes, boot_id, values)
+        })
     }
 
     /// Has a thread watch over this engine until it is dropped. `end` is called, with the reason, when a write has not ended for
@@ -314,7 +342,10 @@ impl SledEngine {
     fn with_rows<T>(&self, read: impl FnOnce(&dyn KvRead) -> Result<T, KvError>) -> Result<T, KvError> {
         match self.layout {
             Layout::Plain => read(&Entries(self)),
-            Layout::Packed => read(&Packed(&Entries(self))).inspect_err(|error| self.note_error(error)),
+            Layout::Packed => {
+                let result = self.values.read(&Entries(self), |entries| read(&Packed(entries)));
+                result.inspect_err(|error| self.note_error(error))
+            }
         }
     }
 }
@@ -366,8 +397,10 @@ impl KvEngine for SledEngine {
         if self.is_closed.load(Ordering::Acquire) {
             return Err(KvError::Io("the index is closed".to_owned()));
         }
-        let packed = (self.layout == Layout::Packed).then(|| Packed(&Entries(self)).pack(batch));
+        let pack = || self.values.read(&Entries(self), |entries| Packed(entries).pack(batch));
+        let packed = (self.layout == Layout::Packed).then(pack);
         let packed = packed.transpose().inspect_err(|error| self.note_error(error))?;
+        let packed = packed.map(|packed| self.values.seal(packed));
         let batch = packed.as_ref().unwrap_or(batch);
         if batch.len() <= ATOMIC_ROWS_MAX && batch.iter().map(row_bytes).sum::<usize>() <= INDEX_BACKLOG_BYTES_MAX {
             redo.begin_atomic().map_err(from_io)?;

@@ -180,7 +180,7 @@ impl Disk {
             let mut builder = Database::builder();
             builder.set_cache_size(CACHE as usize).create_with_backend(disk.clone())
         };
-        RedbEngine::open(directory, Box::new(connect)).unwrap()
+        RedbEngine::open(directory, Box::new(connect), Values::default()).unwrap()
     }
 }
 

@@ -224,7 +224,7 @@ fn damage_that_is_met_while_the_index_is_used_is_remembered_and_verified_at_the_
         .unwrap()
         .set_modified(written)
         .unwrap();
-    let engine = match SledEngine::open_told(&path, 1 << 18) {
+    let engine = match SledEngine::open_told(&path, 1 << 18, Values::default()) {
         Ok((engine, was_closed)) => {
             assert!(was_closed);
             engine
