@@ -1,0 +1,160 @@
+//! The grammar of `everpost import` and `everpost export`.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::Password;
+use crate::Failure;
+
+/// `everpost import FORMAT`
+#[derive(Debug, Subcommand)]
+pub enum Import {
+    /// Copy mail from another IMAP server, which is not changed.
+    Imap {
+        /// The accounts.
+        #[command(flatten)]
+        options: ImportOptions,
+        /// The server.
+        #[command(flatten)]
+        server: ImportServer,
+        /// Dovecot's pop3_uidl_format (default: %08Xu%08Xv if the server is Dovecot).
+        #[arg(long, value_name = "FORMAT", conflicts_with = "pop3_server")]
+        uidl_format: Option<String>,
+    },
+    /// Copy mail from a Maildir, with the UIDs and keywords that Dovecot or Courier keep in it.
+    Maildir {
+        /// The accounts.
+        #[command(flatten)]
+        options: ImportOptions,
+        /// The Maildir.
+        #[arg(required_unless_present = "list")]
+        path: Option<PathBuf>,
+        /// Dovecot's pop3_uidl_format (default: %08Xu%08Xv).
+        #[arg(long, value_name = "FORMAT")]
+        uidl_format: Option<String>,
+    },
+    /// Copy mail from an mbox file or a directory of them.
+    Mbox {
+        /// The accounts.
+        #[command(flatten)]
+        options: ImportOptions,
+        /// The file or directory.
+        #[arg(required_unless_present = "list")]
+        path: Option<PathBuf>,
+        /// The mailbox for a single file (default: INBOX), or the parent of a directory's mailboxes.
+        #[arg(long)]
+        mailbox: Option<String>,
+        /// How the file protects lines that begin with "From " (default: detected).
+        #[arg(long)]
+        dialect: Option<MboxDialect>,
+    },
+}
+
+/// What all imports have in common.
+#[derive(Debug, Args)]
+pub struct ImportOptions {
+    /// The account that gets the mail. It must exist.
+    #[arg(required_unless_present = "list")]
+    pub account: Option<String>,
+    /// A CSV file of accounts, with the columns `account` and `path`, or `account`, `user` and `password`.
+    #[arg(long, value_name = "FILE", conflicts_with = "account")]
+    pub list: Option<PathBuf>,
+    /// Leave out this mailbox and those below it. Can be repeated.
+    #[arg(long, value_name = "MAILBOX")]
+    pub exclude: Vec<String>,
+    /// Show what would be imported, and change nothing.
+    #[arg(long)]
+    pub dry_run: bool,
+}
+
+/// The server that `import imap` reads.
+#[derive(Debug, Args)]
+pub struct ImportServer {
+    /// The IMAP server.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub server: String,
+    /// How to encrypt the connection (default: starttls on ports 143 and 110, else implicit).
+    #[arg(long)]
+    pub tls: Option<ImportTls>,
+    /// A PEM file with further authorities to trust, or with the server's own certificate.
+    #[arg(long, value_name = "FILE")]
+    pub ca_file: Option<PathBuf>,
+    /// The login name on that server (default: the account's address).
+    #[arg(long, conflicts_with = "list")]
+    pub user: Option<String>,
+    /// Log in as this administrator, with its password, on behalf of each user.
+    #[arg(long, value_name = "USER")]
+    pub master_user: Option<String>,
+    /// A file whose first line is the password (default: standard input).
+    #[arg(long, value_name = "FILE")]
+    pub password_file: Option<PathBuf>,
+    /// Ask this POP3 server for the UIDLs of the INBOX.
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub pop3_server: Option<String>,
+}
+
+impl ImportServer {
+    /// Reads the password from its file or from standard input.
+    ///
+    /// # Errors
+    /// [`crate::Exit::Usage`] if there is none.
+    pub fn read_password(&self) -> Result<String, Failure> {
+        crate::password::read(Password {
+            password: None,
+            password_file: self.password_file.clone(),
+        })
+    }
+}
+
+/// How a connection to the old server is encrypted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ImportTls {
+    /// TLS from the first byte.
+    Implicit,
+    /// STARTTLS, which must succeed.
+    Starttls,
+    /// No encryption: passwords and mail cross the network in the clear.
+    None,
+}
+
+/// How an mbox file protects lines that begin with `From `.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum MboxDialect {
+    /// `From ` becomes `>From `.
+    Mboxo,
+    /// `From ` and `>From ` each get one more `>`.
+    Mboxrd,
+    /// Lines are unchanged, and Content-Length gives the end of the message. Dovecot uses it.
+    Mboxcl2,
+}
+
+/// `everpost export FORMAT`
+#[derive(Debug, Subcommand)]
+pub enum Export {
+    /// Write a Maildir for each account, with keywords and UIDs in Dovecot's form.
+    Maildir(ExportOptions),
+    /// Write an mbox file for each mailbox, with flags, keywords and UIDs in Dovecot's form.
+    Mbox {
+        /// The accounts and the target.
+        #[command(flatten)]
+        options: ExportOptions,
+        /// Use mboxrd for programs that ignore Content-Length. Only mboxcl2 has UIDs.
+        #[arg(long, default_value = "mboxcl2")]
+        dialect: MboxDialect,
+    },
+}
+
+/// What all exports have in common.
+#[derive(Debug, Args)]
+pub struct ExportOptions {
+    /// The account to export.
+    #[arg(long, required_unless_present = "domain", conflicts_with = "domain")]
+    pub account: Option<String>,
+    /// Export all accounts of this domain.
+    #[arg(long)]
+    pub domain: Option<String>,
+    /// The directory that gets a new directory for each account.
+    #[arg(long, value_name = "DIRECTORY")]
+    pub to: PathBuf,
+}

@@ -1,0 +1,217 @@
+//! A connection to the old server: its address, TLS, and reads that are bounded in size and time.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ctl::cli::ImportTls;
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+pub(crate) struct Server {
+    host: String,
+    port: u16,
+    pub(crate) tls: ImportTls,
+    connector: TlsConnector,
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+
+pub(crate) struct Connection(BufReader<Box<dyn Stream>>);
+
+impl Server {
+    /// Parses `HOST[:PORT]`. `ports` are the protocol's ports without and with implicit TLS.
+    pub(crate) fn new(
+        text: &str,
+        tls: Option<ImportTls>,
+        ports: [u16; 2],
+        connector: TlsConnector,
+    ) -> Result<Self, String> {
+        let ([plain, implicit], text) = (ports, text.trim());
+        let invalid =
+            || format!("invalid server {text:?}: expected HOST or HOST:PORT, such as mail.example.org:{implicit}");
+        let (host, port) = match text.rsplit_once(':') {
+            Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
+                (host, port.parse::<u16>().map_err(|_| invalid())?)
+            }
+            _ if matches!(tls, None | Some(ImportTls::Implicit)) => (text, implicit),
+            _ => (text, plain),
+        };
+        let host = host.trim_matches(['[', ']']);
+        ServerName::try_from(host).map_err(|_| invalid())?;
+        let default = if port == plain {
+            ImportTls::Starttls
+        } else {
+            ImportTls::Implicit
+        };
+        Ok(Self {
+            host: host.to_owned(),
+            port,
+            tls: tls.unwrap_or(default),
+            connector,
+        })
+    }
+
+    /// Names the server in an error.
+    pub(crate) fn failed(&self, error: io::Error) -> String {
+        format!("{} port {}: {error}", self.host, self.port)
+    }
+
+    pub(crate) async fn connect(&self) -> io::Result<Connection> {
+        let stream = within(CONNECT_TIMEOUT, TcpStream::connect((self.host.as_str(), self.port))).await?;
+        stream.set_nodelay(true)?;
+        let connection = Connection::new(Box::new(stream));
+        match self.tls {
+            ImportTls::Implicit => self.encrypt(connection).await,
+            _ => Ok(connection),
+        }
+    }
+
+    /// Starts TLS. Whatever was received before it is dropped (RFC 9051 6.2.1).
+    pub(crate) async fn encrypt(&self, connection: Connection) -> io::Result<Connection> {
+        let name = ServerName::try_from(self.host.clone()).map_err(io::Error::other)?;
+        let stream = within(CONNECT_TIMEOUT, self.connector.connect(name, connection.0.into_inner())).await;
+        let advice = "check the port and --tls, or trust the server's certificate with --ca-file";
+        let stream = stream.map_err(|error| io::Error::other(format!("TLS failed: {error}; {advice}")))?;
+        Ok(Connection::new(Box::new(stream)))
+    }
+}
+
+impl Connection {
+    fn new(stream: Box<dyn Stream>) -> Self {
+        Self(BufReader::with_capacity(CHUNK_BYTES as usize, stream))
+    }
+
+    /// Sends a line and its end.
+    pub(crate) async fn send(&mut self, line: &[u8]) -> io::Result<()> {
+        let line = [line, b"\r\n".as_slice()].concat();
+        within(IO_TIMEOUT, self.0.write_all(&line)).await?;
+        within(IO_TIMEOUT, self.0.flush()).await
+    }
+
+    /// The server's first line.
+    pub(crate) async fn greeting(&mut self) -> io::Result<Vec<u8>> {
+        let line = within(CONNECT_TIMEOUT, self.line()).await;
+        line.map_err(|error| io::Error::other(format!("no greeting: {error}; check the port and --tls")))
+    }
+
+    /// The next line, without its end.
+    pub(crate) async fn line(&mut self) -> io::Result<Vec<u8>> {
+        let mut line = Vec::new();
+        within(
+            IO_TIMEOUT,
+            (&mut self.0).take(LINE_BYTES_MAX).read_until(b'\n', &mut line),
+        )
+        .await?;
+        if line.pop_if(|byte| *byte == b'\n').is_none() {
+            let is_long = line.len() as u64 == LINE_BYTES_MAX;
+            return Err(io::Error::other(if is_long {
+                "the server sent too long a line"
+            } else {
+                CLOSED
+            }));
+        }
+        line.pop_if(|byte| *byte == b'\r');
+        Ok(line)
+    }
+
+    /// The next `count` bytes. The caller bounds it.
+    pub(crate) async fn bytes(&mut self, count: usize) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; count];
+        for chunk in bytes.chunks_mut(CHUNK_BYTES as usize) {
+            within(IO_TIMEOUT, self.0.read_exact(chunk))
+                .await
+                .map_err(|error| match error.kind() {
+                    io::ErrorKind::UnexpectedEof => io::Error::other(CLOSED),
+                    _ => error,
+                })?;
+        }
+        Ok(bytes)
+    }
+}
+
+async fn within<T>(time: Duration, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let result = tokio::time::timeout(time, work).await;
+    result.map_err(|_| io::Error::other(format!("no response within {} s", time.as_secs())))?
+}
+
+/// Trusts the public authorities, those in `ca_file`, and a server whose own certificate is in that file.
+pub(crate) fn connector(ca_file: Option<&Path>) -> Result<TlsConnector, String> {
+    let mut roots: RootCertStore = webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
+    let mut pinned = Vec::new();
+    if let Some(path) = ca_file {
+        let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+        pinned = read.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+        if pinned.is_empty() {
+            return Err(format!("{} holds no certificate in PEM format", path.display()));
+        }
+        roots.add_parsable_certificates(pinned.iter().cloned());
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let public = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider)).build();
+    let public = public.map_err(|error| error.to_string())?;
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let builder = builder.map_err(|error| error.to_string())?.dangerous();
+    let builder = builder.with_custom_certificate_verifier(Arc::new(Verifier { public, pinned }));
+    Ok(Arc::new(builder.with_no_client_auth()).into())
+}
+
+#[derive(Debug)]
+struct Verifier {
+    public: Arc<WebPkiServerVerifier>,
+    pinned: Vec<CertificateDer<'static>>,
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if self.pinned.iter().any(|pinned| **pinned == **certificate) {
+            return Ok(ServerCertVerified::assertion());
+        }
+        self.public.verify_server_cert(certificate, chain, name, ocsp, now)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.public.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.public.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.public.supported_verify_schemes()
+    }
+}
+
+const CLOSED: &str = "the server closed the connection";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// A server may have to index a large mailbox before it answers.
+const IO_TIMEOUT: Duration = Duration::from_secs(600);
+const LINE_BYTES_MAX: u64 = 1024 * 1024;
+const CHUNK_BYTES: u64 = 64 * 1024;

@@ -1,0 +1,151 @@
+//! Writes accounts of a running cluster as Maildirs or mbox files.
+//!
+//! An account is written under a temporary name, and gets its own when all of it is durable.
+
+mod writer;
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use admin_api::endpoints;
+use admin_api::transfer::MailboxInfo;
+use admin_api::values::clean_address;
+use ctl::cli::{Export, ExportOptions, MboxDialect};
+use ctl::client::Client;
+use ctl::transfer::Transfer;
+use ctl::{Exit, Failure};
+
+pub(crate) use self::writer::{Format, Writer};
+use self::writer::{create_directory, write_subscriptions};
+use crate::report::{AccountReport, MailboxReport, Report};
+use crate::source::batches;
+
+pub(crate) async fn run(dir: &Path, command: Export) -> Result<Report, Failure> {
+    let (options, format) = match command {
+        Export::Maildir(options) => (options, Format::Maildir),
+        Export::Mbox { options, dialect } => (options, Format::Mbox(dialect)),
+    };
+    let client = Client::find(dir).await?;
+    let addresses = addresses(&client, &options).await?;
+    let transfer = Transfer::new(client);
+    let mut report = Report::default();
+    for address in addresses {
+        let mut account = AccountReport::new(&address);
+        if let Err(failure) = export_account(&transfer, &options.to, format, &mut account).await {
+            account.fail(failure);
+        }
+        report.accounts.push(account);
+    }
+    Ok(report)
+}
+
+async fn addresses(client: &Client, options: &ExportOptions) -> Result<Vec<String>, Failure> {
+    if let Some(account) = &options.account {
+        return Ok(vec![clean_address(account)]);
+    }
+    let domain = clean_address(options.domain.as_deref().unwrap_or_default());
+    let parse = |text: &str| core_types::Domain::parse(text).ok();
+    let wanted = parse(domain.trim_start_matches('@'));
+    let mut addresses: Vec<String> = client
+        .call(endpoints::ACCOUNTS)
+        .await?
+        .into_iter()
+        .map(|account| account.address)
+        .collect();
+    addresses.retain(|address| wanted.is_some() && address.rsplit('@').next().and_then(parse) == wanted);
+    if addresses.is_empty() {
+        return Err(Failure::new(
+            Exit::NoSuchObject,
+            format!("there is no account in the domain {domain:?}"),
+        ));
+    }
+    Ok(addresses)
+}
+
+async fn export_account(
+    transfer: &Transfer,
+    to: &Path,
+    format: Format,
+    report: &mut AccountReport,
+) -> Result<(), Failure> {
+    let contents = transfer.contents(&report.address).await?;
+    // A local part may hold a slash.
+    let name = report.address.replace('%', "%25").replace('/', "%2F");
+    let (target, partial) = (to.join(&name), to.join(format!(".{name}.partial")));
+    if target.symlink_metadata().is_ok() {
+        let text = format!("{} exists: remove it, or choose another directory", target.display());
+        return Err(Failure::new(Exit::Exists, text));
+    }
+    let failed = |error: io::Error| cannot_write(&partial, &error);
+    match fs::remove_dir_all(&partial) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error)),
+        _ => create_directory(&partial).map_err(failed)?,
+    }
+    for mailbox in &contents.mailboxes {
+        export_mailbox(transfer, &partial, format, mailbox, report).await?;
+    }
+    write_subscriptions(&partial, format, &contents.subscriptions).map_err(failed)?;
+    let commit = || -> io::Result<()> {
+        rustix::fs::syncfs(File::open(&partial)?)?;
+        fs::rename(&partial, &target)?;
+        File::open(to)?.sync_all()
+    };
+    commit().map_err(failed)
+}
+
+async fn export_mailbox(
+    transfer: &Transfer,
+    root: &Path,
+    format: Format,
+    mailbox: &MailboxInfo,
+    report: &mut AccountReport,
+) -> Result<(), Failure> {
+    let failed = |error: io::Error| cannot_write(root, &error);
+    let address = report.address.clone();
+    let mut writer = Writer::create(root, format, mailbox, report).map_err(failed)?;
+    let mut count = MailboxReport {
+        name: mailbox.name.clone(),
+        messages: mailbox.messages as usize,
+        keeps_uids: matches!(format, Format::Maildir | Format::Mbox(MboxDialect::Mboxcl2)),
+        ..MailboxReport::default()
+    };
+    let (mut after, mut has_more) = (0, true);
+    while has_more {
+        let mut page = match transfer.messages(&address, &mailbox.guid, after).await {
+            Err(failure) if failure.exit == Exit::NoSuchObject => {
+                report.skip(
+                    format!("mailbox {}", mailbox.name),
+                    "it was deleted during the export".to_owned(),
+                );
+                break;
+            }
+            page => page?,
+        };
+        // Mail that arrives during the export is left out, so that it ends.
+        after = page.messages.last().map_or(u32::MAX, |message| message.uid);
+        has_more = page.more && after < mailbox.uid_next;
+        page.messages.retain(|message| message.uid < mailbox.uid_next);
+        let sizes: Vec<u64> = page.messages.iter().map(|message| message.size).collect();
+        for range in batches(&sizes) {
+            let batch = page.messages.get(range).unwrap_or_default();
+            for (message, bytes) in batch.iter().zip(transfer.read(&address, batch).await?) {
+                let Some(bytes) = bytes else {
+                    let item = format!("{}, UID {}", mailbox.name, message.uid);
+                    report.skip(item, "no node can read it: run `everpost check`".to_owned());
+                    continue;
+                };
+                writer.add(message, &bytes, report).map_err(failed)?;
+                count.copied += 1;
+                count.copied_bytes += message.size;
+            }
+            report.progress(&count);
+        }
+    }
+    report.mailboxes.push(count);
+    writer.finish().map_err(failed)
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    Failure::new(Exit::Failed, format!("cannot write to {}: {error}", path.display()))
+}

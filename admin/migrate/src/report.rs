@@ -1,0 +1,151 @@
+//! The progress and the final report of an import or export.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+use admin_api::values::is_invisible;
+use ctl::{Exit, Failure, output};
+use serde::Serialize;
+
+/// Its fields are the keys of `--json`.
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct Report {
+    pub(crate) dry_run: bool,
+    pub(crate) accounts: Vec<AccountReport>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct AccountReport {
+    pub(crate) address: String,
+    pub(crate) mailboxes: Vec<MailboxReport>,
+    /// Messages and mailboxes that were not copied.
+    pub(crate) skipped: Vec<Skipped>,
+    /// What was copied with a change or a loss.
+    pub(crate) warnings: BTreeSet<String>,
+    /// Why the account was given up.
+    error: Option<String>,
+    #[serde(skip)]
+    exit: Option<Exit>,
+    #[serde(skip)]
+    last_progress: Option<Instant>,
+}
+
+#[derive(Debug, Default, Serialize)]
+pub(crate) struct MailboxReport {
+    pub(crate) name: String,
+    /// The messages at the source.
+    pub(crate) messages: usize,
+    pub(crate) copied: usize,
+    /// Those that the account had before.
+    pub(crate) present: usize,
+    pub(crate) copied_bytes: u64,
+    pub(crate) keeps_uids: bool,
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Skipped {
+    pub(crate) item: String,
+    pub(crate) reason: String,
+}
+
+impl AccountReport {
+    pub(crate) fn new(address: &str) -> Self {
+        Self {
+            address: address.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn skip(&mut self, item: String, reason: String) {
+        self.skipped.push(Skipped { item, reason });
+    }
+
+    pub(crate) fn warn(&mut self, text: String) {
+        self.warnings.insert(text);
+    }
+
+    pub(crate) fn fail(&mut self, failure: Failure) {
+        self.error = Some(failure.message);
+        self.exit = Some(failure.exit);
+    }
+
+    /// Prints how far a mailbox is, unless a line was printed a moment ago.
+    pub(crate) fn progress(&mut self, mailbox: &MailboxReport) {
+        if self
+            .last_progress
+            .is_none_or(|last| last.elapsed() >= PROGRESS_INTERVAL)
+        {
+            self.last_progress = Some(Instant::now());
+            let (done, all) = (mailbox.copied + mailbox.present, mailbox.messages);
+            note(&format!("{}: {}: {done} of {all} messages", self.address, mailbox.name));
+        }
+    }
+}
+
+impl Report {
+    /// Prints the report. Fails if anything was not copied.
+    pub(crate) fn print(&self, json: bool) -> Result<(), Failure> {
+        if json {
+            output::json(self)?;
+        } else {
+            self.print_table();
+        }
+        let mut exit = None;
+        for account in &self.accounts {
+            let address = &account.address;
+            for warning in &account.warnings {
+                note(&format!("warning: {address}: {warning}"));
+            }
+            for Skipped { item, reason } in &account.skipped {
+                note(&format!("skipped: {address}: {item}: {reason}"));
+                exit = exit.or(Some(Exit::Failed));
+            }
+            if let Some(error) = &account.error {
+                note(&format!("everpost: {address}: {error}"));
+                exit = account.exit;
+            }
+        }
+        exit.map_or(Ok(()), |exit| Err(Failure::new(exit, "")))
+    }
+
+    fn print_table(&self) {
+        let (mut rows, mut copied, mut skipped, mut failed) = (Vec::new(), 0, 0, 0);
+        for account in &self.accounts {
+            skipped += account.skipped.len();
+            failed += usize::from(account.error.is_some());
+            for mailbox in &account.mailboxes {
+                copied += mailbox.copied;
+                rows.push(vec![
+                    account.address.clone(),
+                    mailbox.name.clone(),
+                    mailbox.messages.to_string(),
+                    mailbox.present.to_string(),
+                    mailbox.copied.to_string(),
+                    output::octets(mailbox.copied_bytes),
+                    if mailbox.keeps_uids { "kept" } else { "new" }.to_owned(),
+                ]);
+            }
+        }
+        let column = if self.dry_run { "TO COPY" } else { "COPIED" };
+        let headings = ["ACCOUNT", "MAILBOX", "MESSAGES", "PRESENT", column, "SIZE", "UIDS"];
+        output::table(&headings, &rows, "No mailboxes.");
+        let start = match self.dry_run {
+            true => "Dry run, nothing was changed. Messages to copy",
+            false => "Messages copied",
+        };
+        output::line(&format!(
+            "{start}: {copied}. Skipped: {skipped}. Failed accounts: {failed}."
+        ));
+    }
+}
+
+/// Prints a line that may hold names and responses of a source to standard error.
+fn note(text: &str) {
+    let shown = |c: char| match c.is_control() || is_invisible(c) {
+        true => c.escape_unicode().to_string(),
+        false => c.to_string(),
+    };
+    output::note(&text.chars().map(shown).collect::<String>());
+}
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,0 +1,220 @@
+//! What the sources of an import have in common: folders, the messages in them, dates and POP3 UIDLs.
+
+use std::ops::Range;
+use std::path::PathBuf;
+
+use admin_api::transfer::MailboxNumbers;
+use bytes::Bytes;
+use core_types::limits::MESSAGE_BYTES_MAX;
+use ctl::transfer::{BATCH_BYTES, BATCH_MESSAGES};
+use imap_proto::date::{Date, DateTime};
+
+use crate::report::AccountReport;
+
+/// One account's mail. Errors are sentences for the report.
+pub(crate) trait Source {
+    /// All folders and subscriptions.
+    async fn folders(&mut self, report: &mut AccountReport) -> Result<Folders, String>;
+
+    /// The messages of a folder, which becomes the current one.
+    async fn list(&mut self, folder: &Folder, report: &mut AccountReport) -> Result<Listing, String>;
+
+    /// The bytes of messages of the current folder, in order, as an IMAP server would send them.
+    async fn read(&mut self, folder: &Folder, entries: &mut [Entry]) -> Result<Vec<Content>, String>;
+
+    /// Where a message is, for the report.
+    fn describe(&self, folder: &Folder, entry: &Entry) -> String;
+}
+
+/// A message's bytes, or why they cannot be read.
+pub(crate) type Content = Result<Bytes, String>;
+
+#[derive(Debug, Default)]
+pub(crate) struct Folders {
+    pub(crate) folders: Vec<Folder>,
+    /// The levels of each name.
+    pub(crate) subscriptions: Vec<Vec<String>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Folder {
+    /// The levels of its name, which may hold any character.
+    pub(crate) levels: Vec<String>,
+    pub(crate) special_use: Option<String>,
+    /// Its path below the source's root, or its name on the server.
+    pub(crate) place: PathBuf,
+}
+
+impl Folder {
+    pub(crate) fn is_inbox(&self) -> bool {
+        matches!(self.levels.as_slice(), [name] if name.eq_ignore_ascii_case("INBOX"))
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Listing {
+    pub(crate) numbers: Option<MailboxNumbers>,
+    pub(crate) entries: Vec<Entry>,
+}
+
+/// A message without its bytes.
+#[derive(Debug, Default)]
+pub(crate) struct Entry {
+    pub(crate) uid: Option<u32>,
+    /// A hash that is the same in every run, whatever happens to the message's flags.
+    pub(crate) identity: [u8; 16],
+    /// Its GUID in the account, which the import assigns.
+    pub(crate) guid: [u8; 16],
+    /// INTERNALDATE, in seconds since 1970.
+    pub(crate) date: i64,
+    /// Its size at the source, which line ends can change.
+    pub(crate) size: u64,
+    pub(crate) flags: Vec<String>,
+    pub(crate) uidl: Option<String>,
+    /// Its file in a Maildir folder.
+    pub(crate) file: PathBuf,
+    /// Its offset in an mbox file, or its UID on a server.
+    pub(crate) position: u64,
+}
+
+/// Hashes parts so that their boundaries count. GUIDs derive from it, so a change would duplicate imported mail.
+pub(crate) fn identity(parts: &[&[u8]]) -> [u8; 16] {
+    let mut hasher = blake3::Hasher::new();
+    for part in parts {
+        hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
+    }
+    let mut identity = [0; 16];
+    hasher.finalize_xof().fill(&mut identity);
+    identity
+}
+
+/// Divides messages of these sizes into batches that a node takes.
+pub(crate) fn batches(sizes: &[u64]) -> Vec<Range<usize>> {
+    let (mut batches, mut start, mut bytes) = (Vec::new(), 0, 0u64);
+    for (index, size) in sizes.iter().enumerate() {
+        bytes = bytes.saturating_add(*size);
+        if index > start && (bytes > BATCH_BYTES as u64 || index - start == BATCH_MESSAGES) {
+            batches.push(start..index);
+            (start, bytes) = (index, *size);
+        }
+    }
+    if start < sizes.len() {
+        batches.push(start..sizes.len());
+    }
+    batches
+}
+
+pub(crate) fn too_large() -> String {
+    format!("it is larger than {}", ctl::output::octets(MESSAGE_BYTES_MAX))
+}
+
+/// Puts a CR before each LF that has none.
+pub(crate) fn to_crlf(bytes: &[u8]) -> Bytes {
+    let mut converted = Vec::with_capacity(bytes.len() + bytes.len() / 32);
+    for line in lines(bytes) {
+        match line.strip_suffix(b"\n") {
+            Some(text) if text.last() != Some(&b'\r') => {
+                converted.extend_from_slice(text);
+                converted.extend_from_slice(b"\r\n");
+            }
+            _ => converted.extend_from_slice(line),
+        }
+    }
+    converted.into()
+}
+
+/// The lines with their ends.
+pub(crate) fn lines(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let end = memchr::memchr(b'\n', bytes).map_or(bytes.len(), |at| at + 1);
+        let line;
+        (line, bytes) = bytes.split_at(end);
+        (end > 0).then_some(line)
+    })
+}
+
+pub(crate) fn is_blank(line: &[u8]) -> bool {
+    matches!(line, b"\n" | b"\r\n")
+}
+
+/// Splits a message before the empty line that ends its header.
+pub(crate) fn split_header(message: &[u8]) -> (&[u8], &[u8]) {
+    message.split_at(lines(message).take_while(|line| !is_blank(line)).map(<[u8]>::len).sum())
+}
+
+/// The fields of a header, each with its name in lower case and all its lines.
+pub(crate) fn fields(header: &[u8]) -> Vec<(String, Vec<u8>)> {
+    let mut fields: Vec<(String, Vec<u8>)> = Vec::new();
+    for line in lines(header) {
+        match fields.last_mut() {
+            Some((_, field)) if matches!(line, [b' ' | b'\t', ..]) => field.extend_from_slice(line),
+            _ => {
+                let name = line.split(|byte| *byte == b':').next().unwrap_or_default();
+                fields.push((String::from_utf8_lossy(name).to_ascii_lowercase(), line.to_vec()));
+            }
+        }
+    }
+    fields
+}
+
+pub(crate) const MONTHS: [&str; 12] = [
+    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
+];
+
+/// The seconds since 1970 of a date as `ctime` or RFC 5322 write it. Without a numeric zone it is in UTC.
+pub(crate) fn parse_date(text: &str) -> Option<i64> {
+    let (mut day, mut month, mut year, mut time, mut zone) = (None, None, None, None, 0);
+    for word in text.split([' ', '\t', '\r', '\n', ',']) {
+        let number = word.parse::<i16>().ok();
+        if let Some((found, _)) = (1..).zip(MONTHS).find(|(_, name)| name.eq_ignore_ascii_case(word)) {
+            month = Some(found);
+        } else if let Some(found) = parse_time_of_day(word) {
+            time = time.or(Some(found));
+        } else if let Some(number) = number {
+            match word.len() {
+                5 if word.starts_with(['+', '-']) => zone = number / 100 * 60 + number % 100,
+                4 => year = u16::try_from(number).ok(),
+                1 | 2 if day.is_none() => day = u8::try_from(number).ok(),
+                // RFC 5322 4.3: a year of two digits.
+                2 => year = u16::try_from(number + if number < 50 { 2000 } else { 1900 }).ok(),
+                _ => {}
+            }
+        }
+    }
+    let (hour, minute, second) = time?;
+    Some(DateTime::new(Date::new(year?, month?, day?)?, hour, minute, second, zone)?.unix_seconds())
+}
+
+pub(crate) fn parse_time_of_day(word: &str) -> Option<(u8, u8, u8)> {
+    let (hour, rest) = word.split_once(':')?;
+    let (minute, second) = rest.split_once(':').unwrap_or((rest, "0"));
+    Some((hour.parse().ok()?, minute.parse().ok()?, second.parse().ok()?))
+}
+
+/// Dovecot's default `pop3_uidl_format`.
+pub(crate) const DOVECOT_UIDL_FORMAT: &str = "%08Xu%08Xv";
+
+/// Expands a `pop3_uidl_format`. `None` if it has anything but `%u`, `%v` and `%f`, with a width and `X`.
+pub(crate) fn format_uidl(format: &str, uid: u32, uid_validity: u32, file: Option<&str>) -> Option<String> {
+    let mut parts = format.split('%');
+    let mut uidl = parts.next()?.to_owned();
+    for part in parts {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_digit());
+        let width = match part.strip_suffix(rest)? {
+            "" => 0,
+            digits => usize::from(digits.strip_prefix('0')?.parse::<u8>().ok()?),
+        };
+        let is_hex = rest.starts_with('X');
+        let (variable, text) = rest.strip_prefix('X').unwrap_or(rest).split_at_checked(1)?;
+        let value = match (variable, is_hex) {
+            ("u", false) => uid.to_string(),
+            ("u", true) => format!("{uid:x}"),
+            ("v", false) => uid_validity.to_string(),
+            ("v", true) => format!("{uid_validity:x}"),
+            ("f", false) => file?.to_owned(),
+            _ => return None,
+        };
+        uidl.push_str(&format!("{value:0>width$}{text}"));
+    }
+    Some(uidl)
+}
