@@ -10,6 +10,7 @@ mod examples;
 mod hold;
 mod install;
 mod local;
+mod migrate;
 mod queue;
 mod reports;
 mod scanners;
@@ -33,6 +34,7 @@ pub use dns::{DomainDns, Record};
 pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
 pub use install::{Install, Restart, Setup, SetupFile, grammar};
 pub use local::Local;
+pub use migrate::{Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls, MboxDialect};
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use reports::Report;
 pub use scanners::{Scanner, ScannerOptions};
@@ -221,6 +223,12 @@ pub enum Command {
     /// Show this node's background workers.
     #[command(subcommand)]
     Worker(Worker),
+    /// Copy mail from another server, a Maildir or mbox files into accounts.
+    #[command(subcommand)]
+    Import(Import),
+    /// Write the mail of an account or a domain as Maildirs or mbox files.
+    #[command(subcommand)]
+    Export(Export),
     /// Make, verify, prune and restore backups.
     #[command(subcommand)]
     Backup(Backup),

@@ -74,6 +74,8 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             }
         },
         Command::Run => Local::Run { config: config? },
+        Command::Import(command) => Local::Import { dir, command, json },
+        Command::Export(command) => Local::Export { dir, command, json },
         Command::Backup(command) => Local::Backup { dir, command, json },
         Command::Install(command) => {
             let config = config.ok();

@@ -64,6 +64,24 @@ pub enum Local {
         /// The node's configuration file.
         config: PathBuf,
     },
+    /// `import`
+    Import {
+        /// The data directory of the node to ask.
+        dir: PathBuf,
+        /// What to do.
+        command: super::Import,
+        /// Print JSON.
+        json: bool,
+    },
+    /// `export`
+    Export {
+        /// The data directory of the node to ask.
+        dir: PathBuf,
+        /// What to do.
+        command: super::Export,
+        /// Print JSON.
+        json: bool,
+    },
     /// `recover mail`
     RecoverMail {
         /// The node's data directory.
