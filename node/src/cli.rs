@@ -107,7 +107,16 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
             }
             Ok(())
         }
-        Local::RecoverMail { from_blobs, to } => recover::mail(&from_blobs, &to).await,
+        Local::Key { command, config, json } => crate::keys::run(command, config.as_deref(), json),
+        Local::RecoverMail {
+            from_blobs,
+            to,
+            key_file,
+            config,
+        } => {
+            let key = crate::keys::of_options(key_file, config.as_deref())?;
+            recover::mail(&from_blobs, &to, key.as_ref()).await
+        }
     }
 }
 

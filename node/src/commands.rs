@@ -47,9 +47,9 @@ pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
 /// [`Exit::Exists`] when the data directory belongs to a cluster already.
 pub fn cluster_init(config: &Config, name: &str, site_name: &str, mailbox_groups: u32) -> Result<(), Failure> {
     let disk = open(config)?;
-    check_empty(&disk, config)?;
+    check_empty(&*disk, config)?;
     let newborn = JoiningNode {
-        disk: &disk,
+        disk: &*disk,
         clock: Arc::new(SystemClock),
         entropy: &SystemEntropy,
         address: address_of(config)?,
@@ -87,12 +87,12 @@ pub async fn node_join(config: &Config, token: &str) -> Result<Joined, Failure> 
     };
     let parsed = parse_token(token)?;
     let disk = open(config)?;
-    let is_back = former(&disk, &parsed).is_some();
+    let is_back = former(&*disk, &parsed).is_some();
     if !is_back {
-        check_empty(&disk, config)?;
+        check_empty(&*disk, config)?;
     }
     let newborn = JoiningNode {
-        disk: &disk,
+        disk: &*disk,
         clock: Arc::new(SystemClock),
         entropy: &SystemEntropy,
         address: address_of(config)?,
@@ -364,8 +364,11 @@ fn re_exec(reason: &str) -> Failure {
     )
 }
 
-fn open(config: &Config) -> Result<RealDisk, Failure> {
-    RealDisk::open(&config.data_dir).map_err(|error| Failure::new(Exit::Configuration, error.to_string()))
+fn open(config: &Config) -> Result<Arc<dyn Disk>, Failure> {
+    let refused = |text: String| Failure::new(Exit::Configuration, text);
+    let key = crate::keys::load(config).map_err(refused)?;
+    let disk = RealDisk::open(&config.data_dir).map_err(|error| refused(error.to_string()))?;
+    crate::keys::open_disk(config, Arc::new(disk), key.as_ref()).map_err(refused)
 }
 
 /// Refuses a data directory that is not that of a new node.

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use core_types::{BlockingPool, KvEngine, KvError, limits};
 use ctl::Exit;
 use platform::{LockError, RealDisk, SystemClock, SystemEntropy, TokioPool};
-use raft::index::{FlushPolicy, Quarantined, RedbEngine, SledEngine, WriteBack, quarantine};
+use raft::index::{FlushPolicy, Quarantined, RedbEngine, SledEngine, Values, WriteBack, quarantine};
 use relay::{Dns, Outbound};
 use transport::{Resolver, Socket, SystemResolver};
 
@@ -19,6 +19,7 @@ use cluster::environment::{AnyListener, Environment, Network, Tuning};
 use config::{Config, IndexEngine};
 
 use crate::allocator::Releasing;
+use crate::keys;
 
 /// The sockets of the operating system.
 #[derive(Clone, Copy, Debug, Default)]
@@ -128,7 +129,12 @@ impl Outbound for Bound {
 /// # Errors
 /// [`StartError`] when the data directory is held by another process, or the index cannot be opened.
 pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
-    let disk = open_data_dir(&config.data_dir).await?;
+    let key = keys::load(config).map_err(StartError::Configuration)?;
+    let disk = Arc::new(open_data_dir(&config.data_dir).await?);
+    let plaintext = keys::open_disk(config, disk.clone(), key.as_ref()).map_err(StartError::Configuration)?;
+    if let Some(key) = &key {
+        tracing::info!(key_id = key.id(), "the data directory is encrypted");
+    }
     // Without an identity the path may be a typo, and the start fails anyway.
     if disk.root().join(cluster::files::IDENTITY).exists()
         && let Err(error) = disk.make_private()
@@ -140,14 +146,15 @@ pub(crate) async fn open(config: &Config) -> Result<Environment, StartError> {
     let directory = disk.root().join("index");
     let caches = config.cache_sizes();
     let timeout = index_timeout(&directory);
-    let engine = open_index(&directory, config.index_engine, caches.index, &*pool, timeout).await?;
+    let values = keys::index_values(key);
+    let engine = open_index(&directory, config.index_engine, caches.index, values, &*pool, timeout).await?;
     let policy = FlushPolicy {
         bytes: caches.index_flush,
         ..FlushPolicy::default()
     };
     let engine = WriteBack::start(engine, pool.clone(), policy);
     let environment = Environment {
-        disk: Arc::new(disk),
+        disk: plaintext,
         pool,
         clock: Arc::new(SystemClock),
         entropy: Arc::new(SystemEntropy),
@@ -180,6 +187,7 @@ async fn open_index(
     directory: &Path,
     engine: IndexEngine,
     cache_bytes: u64,
+    values: Values,
     pool: &dyn BlockingPool,
     timeout: Duration,
 ) -> Result<Arc<dyn KvEngine>, StartError> {
@@ -187,7 +195,7 @@ async fn open_index(
     let (sender, opened) = tokio::sync::oneshot::channel();
     let path = directory.to_owned();
     pool.execute(Box::new(move || {
-        let _ = sender.send(open_engine(&path, engine, cache_bytes));
+        let _ = sender.send(open_engine(&path, engine, cache_bytes, &values));
     }));
     let Ok(opened) = tokio::time::timeout(timeout, opened).await else {
         let reason = format!("it was not opened within {} s", timeout.as_secs());
@@ -207,17 +215,18 @@ fn open_engine(
     directory: &Path,
     engine: IndexEngine,
     cache_bytes: u64,
+    values: &Values,
 ) -> Result<(Arc<dyn KvEngine>, Option<Quarantined>), KvError> {
     match engine {
         IndexEngine::Sled => {
             let boot_id = std::fs::read_to_string(BOOT_ID).unwrap_or_default();
             let boot_id = Some(boot_id.trim()).filter(|id| !id.is_empty());
-            let (engine, aside) = SledEngine::open_in_boot(directory, cache_bytes, boot_id)?;
+            let (engine, aside) = SledEngine::open_with(directory, cache_bytes, boot_id, values)?;
             engine.watch(end_process)?;
             Ok((Arc::new(engine), aside))
         }
         IndexEngine::Redb => {
-            let (engine, aside) = RedbEngine::open_or_quarantine(directory, cache_bytes)?;
+            let (engine, aside) = RedbEngine::open_with(directory, cache_bytes, values)?;
             Ok((Arc::new(engine), aside))
         }
     }
@@ -261,7 +270,16 @@ mod tests {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         let pool = TokioPool::new(tokio::runtime::Handle::current());
-        let open = |timeout| open_index(&directory, IndexEngine::Sled, 1 << 20, &pool, timeout);
+        let open = |timeout| {
+            open_index(
+                &directory,
+                IndexEngine::Sled,
+                1 << 20,
+                Values::default(),
+                &pool,
+                timeout,
+            )
+        };
         let stuck = open(Duration::from_millis(200)).await.err();
         assert!(matches!(stuck, Some(StartError::IndexStuck(_))), "{stuck:?}");
         assert!(data_dir.path().join("index.damaged-1/conf").exists());

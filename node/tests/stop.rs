@@ -78,6 +78,7 @@ fn config(data_dir: &std::path::Path) -> Config {
         index_cache_mib: Some(1),
         index_engine: config::IndexEngine::default(),
         search_index: true,
+        encryption_key_file: None,
         password: PasswordHash {
             memory_kib: 8,
             passes: 1,

@@ -686,6 +686,7 @@ impl Host {
             index_cache_mib: Some(1),
             index_engine: config::IndexEngine::default(),
             search_index: false,
+            encryption_key_file: None,
             password: PasswordHash {
                 memory_kib: 8,
                 passes: 1,

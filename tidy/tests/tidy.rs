@@ -147,6 +147,8 @@ const SYSTEM_ALLOWED: &[&str] = &[
     "store/sieve/examples/",
     // Reads the authorities that the configuration names.
     "smtp/egress/src/client.rs",
+    // Reads the key file that the configuration names.
+    "base/encryption/src/key.rs",
     "admin/ctl/",
     "bench/",
     "raft/src/index/directory.rs",

@@ -27,8 +27,8 @@ use maildir::{Account, Maildirs};
 /// # Errors
 /// [`Exit::NoSuchObject`] without a data directory with manifests; [`Exit::Exists`] when the target is there and not empty;
 /// [`Exit::TryAgain`] while a node holds the data directory; [`Exit::Failed`] when something could not be written, and, with
-/// everything else written, when messages could not be read.
-pub async fn mail(from_blobs: &Path, to: &Path) -> Result<(), Failure> {
+/// everything else written, when messages could not be read; [`Exit::Configuration`] unless `key` is the directory's.
+pub async fn mail(from_blobs: &Path, to: &Path, key: Option<&encryption::Key>) -> Result<(), Failure> {
     let lacking = |what: &str| {
         let text = format!("{}: {what}; specify a node's data directory", from_blobs.display());
         Failure::new(Exit::NoSuchObject, text)
@@ -47,7 +47,10 @@ pub async fn mail(from_blobs: &Path, to: &Path) -> Result<(), Failure> {
         ),
         error @ (LockError::Io(..) | LockError::NewerFormat(..)) => failed(&error),
     })?;
-    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let disk: Arc<dyn Disk> = encryption::open_disk(Arc::new(disk), key, Arc::new(SystemEntropy)).map_err(|error| {
+        let text = format!("{}: {error}; check --key-file", from_blobs.display());
+        Failure::new(Exit::Configuration, text)
+    })?;
     let pool: Arc<dyn BlockingPool> = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
     let entropy: Arc<dyn Entropy> = Arc::new(SystemEntropy);
     let manifest = Manifest::open(Arc::clone(&disk), Arc::clone(&pool))

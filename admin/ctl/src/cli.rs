@@ -9,6 +9,7 @@ mod dns;
 mod examples;
 mod hold;
 mod install;
+mod key;
 mod local;
 mod migrate;
 mod queue;
@@ -33,6 +34,7 @@ pub use dkim::Dkim;
 pub use dns::{DomainDns, Record};
 pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
 pub use install::{Install, Restart, Setup, SetupFile, grammar};
+pub use key::Key;
 pub use local::Local;
 pub use migrate::{Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls, MboxDialect};
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
@@ -235,6 +237,9 @@ pub enum Command {
     /// Recover mail from a node's disk after the cluster is lost.
     #[command(subcommand)]
     Recover(Recover),
+    /// Generate a key for encryption at rest, and decrypt files by hand.
+    #[command(subcommand)]
+    Key(Key),
 }
 
 /// `everpost quickstart`
@@ -674,6 +679,9 @@ pub enum Recover {
         /// The node's data directory, with `blobs` and `manifest` in it.
         #[arg(long)]
         from_blobs: PathBuf,
+        /// The key of an encrypted data directory (default: `encryption_key_file` of the file given with `--config`).
+        #[arg(long, value_name = "FILE")]
+        key_file: Option<PathBuf>,
         /// The output directory; it must be empty or not exist yet.
         #[arg(long)]
         to: PathBuf,

@@ -93,7 +93,21 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             mailbox_groups,
         },
         Command::Node(Node::Join { token }) => Local::NodeJoin { token, config: config? },
-        Command::Recover(Recover::Mail { from_blobs, to }) => Local::RecoverMail { from_blobs, to },
+        Command::Key(command) => Local::Key {
+            command,
+            config: config.ok(),
+            json,
+        },
+        Command::Recover(Recover::Mail {
+            from_blobs,
+            to,
+            key_file,
+        }) => Local::RecoverMail {
+            from_blobs,
+            to,
+            key_file,
+            config: config.ok(),
+        },
         command => {
             let ask = Session {
                 client: Client::find(&dir).await?,

@@ -64,6 +64,9 @@ pub struct Config {
     /// Whether the node keeps a full-text index. Without it, searches read every message.
     #[serde(default = "default_search_index", skip_serializing_if = "is_default_search_index")]
     pub search_index: bool,
+    /// The file with the key that encrypts the data directory. It must be set before the directory is first used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption_key_file: Option<PathBuf>,
     /// What hashing a password costs.
     #[serde(default)]
     pub password: PasswordHash,

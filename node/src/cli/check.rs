@@ -38,6 +38,7 @@ pub(super) fn run(path: &Path, json: bool) -> Result<(), Failure> {
 /// What is wrong with the values and the environment, although a node starts with them.
 pub(super) fn findings(config: &Config) -> Vec<Finding> {
     let mut found = config.review();
+    found.extend(crate::keys::finding(config));
     found.extend(config::ignored_variables(commands::environment()));
     found
 }

@@ -370,6 +370,7 @@ impl Layout {
             index_cache_mib: None,
             index_engine: config::IndexEngine::default(),
             search_index: true,
+            encryption_key_file: None,
             password: PasswordHash::default(),
             relay: Relay::default(),
             uplinks: Vec::new(),

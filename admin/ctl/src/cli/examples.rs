@@ -22,6 +22,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "domain delegate example.org --zone mail.example.org",
     "domain nsupdate example.org --server ns1.example.net --key-file everpost.key",
     "domain set example.org --catch-all ann@example.org",
+    "key generate /etc/everpost/data.key",
+    "key decrypt /var/lib/everpost/manifest/1.tsv --key-file /etc/everpost/data.key --to manifest.tsv",
     "dkim list example.org",
     "dkim rotate example.org",
     "filter show --account ann@example.org",

@@ -82,8 +82,21 @@ pub enum Local {
         /// Print JSON.
         json: bool,
     },
+    /// `key`
+    Key {
+        /// What to do.
+        command: super::Key,
+        /// The node's configuration file, if one was given.
+        config: Option<PathBuf>,
+        /// Print JSON.
+        json: bool,
+    },
     /// `recover mail`
     RecoverMail {
+        /// The key of an encrypted data directory.
+        key_file: Option<PathBuf>,
+        /// The node's configuration file, if one was given.
+        config: Option<PathBuf>,
         /// The node's data directory.
         from_blobs: PathBuf,
         /// Where to write.
