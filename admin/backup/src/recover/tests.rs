@@ -114,7 +114,7 @@ fn name(text: &str) -> MailboxName {
 async fn retry_mail(from: &Path, to: &Path) -> Result<(), Failure> {
     // The store's tasks of before let go of the directory's lock a moment after it was dropped.
     for _ in 0..200 {
-        match mail(from, to).await {
+        match mail(from, to, None).await {
             Err(failure) if failure.exit == Exit::TryAgain => {
                 tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
@@ -309,15 +309,15 @@ async fn a_blob_that_is_wrong_is_named_and_the_others_come_back() {
 async fn without_a_source_or_beside_a_running_node_nothing_is_written() {
     let directory = tempfile::tempdir().unwrap();
     let (from, to) = (directory.path().join("node"), directory.path().join("out"));
-    assert_eq!(mail(&from, &to).await.unwrap_err().exit, Exit::NoSuchObject);
+    assert_eq!(mail(&from, &to, None).await.unwrap_err().exit, Exit::NoSuchObject);
     fs::create_dir(&from).unwrap();
-    assert_eq!(mail(&from, &to).await.unwrap_err().exit, Exit::NoSuchObject);
+    assert_eq!(mail(&from, &to, None).await.unwrap_err().exit, Exit::NoSuchObject);
     fs::create_dir(from.join("manifest")).unwrap();
     let running = RealDisk::open(&from).unwrap();
-    let failure = mail(&from, &to).await.unwrap_err();
+    let failure = mail(&from, &to, None).await.unwrap_err();
     assert_eq!(failure.exit, Exit::TryAgain);
     assert!(failure.message.contains("stop the node"), "{failure}");
     drop(running);
-    assert_eq!(mail(&from, &to).await.unwrap_err().exit, Exit::NoSuchObject);
+    assert_eq!(mail(&from, &to, None).await.unwrap_err().exit, Exit::NoSuchObject);
     assert!(!to.exists());
 }
