@@ -1,7 +1,5 @@
 //! The encryption of a backup: ChaCha20-Poly1305 with a key for each object, and keyed names.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
 
 use ctl::{Exit, Failure};
@@ -16,22 +14,11 @@ pub(super) struct Key {
 }
 
 impl Key {
-    /// White space around the file's contents and a byte order mark do not count, since editors add them.
+    /// Reads a file in the format of `everpost key generate`.
     pub(super) fn read(path: &Path) -> Result<Self, Failure> {
-        let failed = |cause: &str| {
-            let text = format!("cannot use the key file {}: {cause}", path.display());
-            Failure::new(Exit::Configuration, text)
-        };
-        let mut bytes = Vec::new();
-        let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes));
-        read.map_err(|error| failed(&error.to_string()))?;
-        let secret = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes).trim_ascii();
-        if secret.len() < SECRET_BYTES_MIN || bytes.len() > FILE_BYTES_MAX {
-            return Err(failed(&format!(
-                "it must hold {SECRET_BYTES_MIN} to {FILE_BYTES_MAX} random characters; make one with \
-                 `openssl rand -hex 32`"
-            )));
-        }
+        let key = encryption::Key::load(path).map_err(|error| Failure::new(Exit::Configuration, error.to_string()))?;
+        let digits = key.to_text();
+        let secret = digits.trim().as_bytes();
         Ok(Self {
             names: blake3::derive_key("everpost backup 1 names", secret),
             contents: blake3::derive_key("everpost backup 1 contents", secret),
@@ -76,6 +63,3 @@ pub(super) fn random<const N: usize>() -> Option<[u8; N]> {
     SystemRandom::new().fill(&mut bytes).ok()?;
     Some(bytes)
 }
-
-const SECRET_BYTES_MIN: usize = 32;
-const FILE_BYTES_MAX: usize = 4096;

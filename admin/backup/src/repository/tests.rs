@@ -8,7 +8,7 @@ use super::*;
 use crate::prune::prune;
 use crate::verify::verify;
 
-const KEY: &str = "0123456789abcdef0123456789abcdef";
+const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 fn key_file(dir: &Path, name: &str, text: &str) -> PathBuf {
     fs::write(dir.join(name), text).unwrap();
@@ -107,14 +107,14 @@ async fn a_target_opens_only_with_its_key_and_format() {
     let error = async |key: Option<PathBuf>| create(dir, key.as_deref()).await.err().unwrap().message;
     assert!(error(None).await.contains("--key-file"));
     assert!(
-        error(Some(key_file(dir, "other", &"x".repeat(32))))
+        error(Some(key_file(dir, "other", &"a".repeat(64))))
             .await
             .contains("wrong key")
     );
     assert!(
         error(Some(key_file(dir, "short", "secret")))
             .await
-            .contains("random characters")
+            .contains("hexadecimal digits")
     );
     let header = dir.join("target").join(HEADER);
     fs::write(&header, r#"{"format":1,"key_check":null}"#).unwrap();

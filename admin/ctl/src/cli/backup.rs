@@ -35,7 +35,7 @@ pub struct BackupCreate {
     /// settings.
     #[arg(long, value_name = "TARGET")]
     pub to: Option<String>,
-    /// Encrypt the backup with the key in this file: at least 32 random characters.
+    /// Encrypt the backup with the key in this file, which `everpost key generate` makes.
     #[arg(long, value_name = "FILE", env = "EVERPOST_BACKUP_KEY_FILE")]
     pub key_file: Option<PathBuf>,
     /// Back up only this domain.

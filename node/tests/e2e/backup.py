@@ -1,0 +1,316 @@
+"""`everpost backup` create, list, verify and prune, and the schedule. Backups are read here without Everpost."""
+
+import contextlib
+import http.server
+import json
+import os
+import resource
+import signal
+import subprocess
+import threading
+import time
+import urllib.parse
+from pathlib import Path
+
+from testsite import DOMAIN, Run, memory, message, need, ok, run_program, wait_for
+
+S3_ENVIRONMENT = {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret", "NO_PROXY": "127.0.0.1"}
+
+
+def command(site, *arguments):
+    return [str(part) for part in (site.binary, "--dir", site.node(1)["dir"], "backup", *arguments)]
+
+
+def backup(site, *arguments):
+    return json.loads(site.ask(1, "--json", "backup", *arguments))
+
+
+def refused(site, code, text, *arguments):
+    status, _, error = site.ask(1, "backup", *arguments, check=False)
+    assert status == code and str(text) in error, (status, error)
+
+
+def checks(site):
+    return {check["code"] for check in site.status(1)["checks"] if check["code"].startswith("BACKUP")}
+
+
+def fill(site, user, mailbox, count, size=500):
+    """Appends messages with MULTIAPPEND."""
+    with site.imap(1, user, timeout=300) as client:
+        client.create(mailbox)
+        for start in range(0, count, 100):
+            texts = [message(f"{mailbox}-{n}", size) for n in range(start, min(count, start + 100))]
+            literals = b"".join(b" {%d+}\r\n%s" % (len(text), text) for text in texts)
+            ok(client.xatom("APPEND", mailbox.encode() + literals))
+
+
+def catalog(target, name):
+    return json.loads((target / "catalog" / name[:2] / f"{name}.json").read_bytes())
+
+
+def mailboxes(target, snapshot, address):
+    account = catalog(target, catalog(target, snapshot["index"])["accounts"][address])
+    return {
+        mailbox["info"]["name"]: [entry for page in mailbox["pages"] for entry in catalog(target, page)]
+        for mailbox in account["mailboxes"]
+    }
+
+
+def message_file(target, entry):
+    return target / "messages" / entry["blob"][:2] / f"{entry['blob']}.eml.zst"
+
+
+def a_backup_is_incremental_private_and_readable(site):
+    target, text = site.dir / "plain", message("plain")
+    assert not checks(site) and "none yet" in site.ask(1, "status")
+    with site.imap(1, 1) as client:
+        ok(client.create("Old.Mail"))
+        ok(client.append("Old.Mail", r"(\Seen $Work)", '"01-Feb-2001 10:00:00 +0000"', text))
+        ok(client.append("INBOX", None, None, message("recent")))
+        assert "not encrypted" in site.ask(1, "backup", "create", "--to", target, check=False)[2]
+        again = backup(site, "create", "--to", target)
+        assert again["new_messages"] == 0 and again["messages"] >= 2, again
+        [entry] = mailboxes(target, again, site.user(1))["Old.Mail"]
+        assert sorted(entry["flags"]) == ["$Work", "\\Seen"], entry
+        assert run_program(need("zstd"), "-dc", message_file(target, entry)) == text
+        ok(client.select("Old.Mail"))
+        ok(client.store("1", "FLAGS", r"(\Flagged)"))
+    changed = backup(site, "create", "--to", target)
+    assert mailboxes(target, changed, site.user(1))["Old.Mail"][0]["flags"] == ["\\Flagged"]
+    assert all(path.stat().st_mode & 0o077 == 0 for path in [target, *target.rglob("*")])
+    assert len(backup(site, "list", "--from", target)) == 3
+    assert f"{target}; not verified yet" in site.ask(1, "status")
+
+    for exclusion in ("--exclude-folder", "old*"), ("--exclude-older-than", "365d"):
+        part = mailboxes(target, backup(site, "create", "--to", target, *exclusion), site.user(1))
+        assert part["Old.Mail"] == [] and part["INBOX"], part
+        assert mailboxes(target, backup(site, "create", "--to", target), site.user(1))["Old.Mail"]
+    for options, included in (("--exclude-account", "USER1@*"), 2), (("--account", site.user(1).upper()), 1):
+        index = catalog(target, backup(site, "create", "--to", target, *options)["index"])
+        assert list(index["accounts"]) == [site.user(included)], index
+    assert backup(site, "create", "--to", target, "--domain", DOMAIN)["scope"] == DOMAIN
+    refused(site, 67, "no domain", "create", "--to", target, "--domain", "nowhere.test")
+
+
+def corruption_is_reported_and_repaired_and_prune_frees_files(site):
+    target = site.dir / "pruned"
+    fill(site, 1, "Pruned", 3)
+    entries = mailboxes(target, backup(site, "create", "--to", target), site.user(1))["Pruned"]
+    file = message_file(target, entries[0])
+    file.write_bytes(file.read_bytes()[:-5])
+    refused(site, 1, f"{file} is corrupt", "verify", "--from", target)
+    assert checks(site) == {"BACKUP_CORRUPT"}
+    backup(site, "create", "--to", target, "--full")
+    assert backup(site, "verify", "--from", target)["backups"] == 2
+    assert not checks(site) and "; verified " in site.ask(1, "status")
+
+    with site.imap(1, 1) as client:
+        ok(client.delete("Pruned"))
+    last = backup(site, "create", "--to", target)
+    prune = ("prune", "--from", target, "--keep-last", 1)
+    refused(site, 2, "--yes", *prune)
+    assert len(backup(site, *prune, "--dry-run")["removed"]) == 2 and file.exists()
+    assert backup(site, *prune, "--yes")["kept"] == [last["id"]] and not file.exists()
+    backup(site, "verify", "--from", target)
+
+
+def an_encrypted_backup_shows_nothing_and_needs_its_key(site):
+    target, key, other = site.dir / "encrypted", site.dir / "key", site.dir / "other-key"
+    key.write_text(os.urandom(32).hex() + "\n")
+    other.write_text(os.urandom(32).hex())
+    fill(site, 1, "Secret", 2)
+    backup(site, "create", "--to", target, "--key-file", key)
+    for path in filter(Path.is_file, target.rglob("*")):
+        assert DOMAIN.encode() not in path.read_bytes() and not path.read_bytes().startswith(b"\x28\xb5\x2f\xfd")
+    assert backup(site, "verify", "--from", target, "--key-file", key)["messages"] >= 2
+    refused(site, 78, "wrong key", "list", "--from", target, "--key-file", other)
+    refused(site, 78, "--key-file", "create", "--to", target)
+    backup(site, "create", "--to", target, "--key-file", key)
+
+
+def a_bad_or_full_target_is_named_and_holds_no_half_backup(site):
+    target = site.dir / "full"
+    refused(site, 73, "not empty", "create", "--to", site.dir)
+    refused(site, 2, "not supported", "create", "--to", "sftp://127.0.0.1/mail")
+    refused(site, 67, "no backup", "list", "--from", target)
+    fill(site, 1, "Large", 1, 400_000)
+
+    def limit_files():
+        signal.signal(signal.SIGXFSZ, signal.SIG_IGN)
+        resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
+
+    arguments = command(site, "create", "--to", target)
+    done = subprocess.run(arguments, capture_output=True, text=True, preexec_fn=limit_files, timeout=120)
+    assert done.returncode == 1 and f"cannot write {target}/" in done.stderr, done.stderr
+    assert backup(site, "list", "--from", target) == [] and not list((target / ".tmp").iterdir())
+    backup(site, "create", "--to", target)
+    backup(site, "verify", "--from", target)
+
+
+class Bucket(http.server.BaseHTTPRequestHandler):
+    """An S3 server that lists one object per page. `server.fault` can replace the status of a request."""
+
+    def handle_request(self):
+        url = urllib.parse.urlsplit(self.path)
+        key, query = url.path.removeprefix("/bucket").lstrip("/"), dict(urllib.parse.parse_qsl(url.query))
+        data, objects = self.rfile.read(int(self.headers.get("Content-Length", 0))), self.server.objects
+        status, body = self.server.fault(self.command, key) or 200, b""
+        if status != 200:
+            body = b"<Error><Code>Refused</Code></Error>"
+        elif self.command == "PUT":
+            objects[key] = data
+        elif self.command == "DELETE":
+            objects.pop(key, None)
+        elif key:
+            status, body = (200, objects[key]) if key in objects else (404, b"")
+        else:
+            prefix, after = query.get("prefix", ""), query.get("continuation-token", "")
+            names = sorted(name for name in list(objects) if name.startswith(prefix) and name > after)
+            page = "".join(
+                f"<Contents><Key>{name}</Key><Size>{len(objects[name])}</Size>"
+                "<LastModified>2030-01-01T00:00:00Z</LastModified></Contents>"
+                for name in names[:1]
+            )
+            page += f"<NextContinuationToken>{names[0]}</NextContinuationToken>" if names[1:] else ""
+            body = f"<ListBucketResult>{page}</ListBucketResult>".encode()
+        with contextlib.suppress(OSError):
+            self.send_response(status)
+            self.send_header("ETag", '"1"')
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+    do_GET = do_PUT = do_DELETE = handle_request
+
+    def log_message(self, *_):
+        pass
+
+
+class BucketServer(http.server.ThreadingHTTPServer):
+    request_queue_size = 64
+
+
+def an_s3_backup_goes_on_after_a_kill_and_through_failures(site):
+    fill(site, 1, "Bucket", 100)
+    with BucketServer(("127.0.0.1", 0), Bucket) as server:
+        server.objects, target = {}, f"s3://bucket/a/b?endpoint=http://127.0.0.1:{server.server_port}"
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+
+        def stored():
+            return sum("/messages/" in name for name in list(server.objects))
+
+        server.fault = lambda method, key: 403 if "/messages/" in key else None
+        refused(site, 1, "cannot write s3://bucket/a/b/messages/", "create", "--to", target)
+        killed = threading.Event()
+        server.fault = lambda method, key: "/messages/" in key and stored() >= 40 and killed.wait(120) and 500
+        with subprocess.Popen(command(site, "create", "--to", target)) as child:
+            try:
+                wait_for("the first messages", lambda: stored() >= 40, 120)
+                refused(site, 75, "a backup is running", "prune", "--from", target, "--yes")
+            finally:
+                child.kill()
+        killed.set()
+        assert backup(site, "list", "--from", target) == []
+        before, failed = stored(), set()
+
+        def fail_some_once(method, key):
+            if "/messages/0" in key and (method, key) not in failed:
+                failed.add((method, key))
+                return 503
+
+        server.fault = fail_some_once
+        resumed = backup(site, "create", "--to", target)
+        assert 0 < resumed["new_messages"] == stored() - before, resumed
+        last = backup(site, "create", "--to", target)
+        assert backup(site, "prune", "--from", target, "--keep-last", 1, "--yes")["kept"] == [last["id"]]
+        assert backup(site, "verify", "--from", target)["messages"] == stored()
+        server.shutdown()
+
+
+def a_message_that_is_being_moved_is_in_each_backup_once(site):
+    target, stop, moves = site.dir / "moving", threading.Event(), []
+    fill(site, 2, "A", 300)
+    fill(site, 2, "B", 300)
+
+    def move():
+        with site.imap(1, 2) as client:
+            while not stop.wait(0.03):
+                source, destination = ("A", "B") if len(moves) % 2 else ("B", "A")
+                ok(client.select(source))
+                moves.append(ok(client.xatom("MOVE", "1:5", destination)))
+
+    mover = threading.Thread(target=move)
+    mover.start()
+    try:
+        snapshots = [backup(site, "create", "--to", target, "--account", site.user(2)) for _ in range(6)]
+    finally:
+        stop.set()
+        mover.join()
+    consistent = [snapshot for snapshot in snapshots if not snapshot["busy_accounts"]]
+    assert consistent and len(moves) > 5, (snapshots, len(moves))
+    for snapshot in consistent:
+        found = mailboxes(target, snapshot, site.user(2))
+        blobs = [entry["blob"] for entry in found["A"] + found["B"]]
+        assert len(blobs) == len(set(blobs)) == 600, len(blobs)
+    backup(site, "verify", "--from", target)
+
+
+def the_schedule_reports_a_failure_and_then_backs_up_verifies_and_prunes(site):
+    target = site.dir / "scheduled"
+    for name, value in ("target", "relative"), ("time", "25:00"):
+        assert site.ask(1, "setting", "set", f"backup.{name}", value, check=False)[0] == 2
+    for name, value in ("interval", "10s"), ("keep", "10s"), ("exclude_folders", "A, B"), ("target", f"{target}/"):
+        site.ask(1, "setting", "set", f"backup.{name}", value)
+    wait_for("the failure", lambda: checks(site) == {"BACKUP_FAILED", "BACKUP_OVERDUE"}, 60, 0.5)
+    target.mkdir()
+    wait_for("a verified backup", lambda: site.status(1)["backup"]["verified"], 120, 0.5)
+    first = min((target / "snapshots").iterdir())
+    wait_for("the prune", lambda: not first.exists(), 120, 0.5)
+    site.ask(1, "setting", "set", "backup.interval", "1d")
+    assert not checks(site)
+    assert backup(site, "list")[-1]["exclusions"]["folders"] == ["A", "B"]
+    site.ask(1, "setting", "set", "backup.interval", "never")
+
+
+def measured(site, count):
+    """An unchanged cluster takes under 10 s, and no command more than 256 MiB."""
+    target = site.dir / "measured"
+    fill(site, 1, "Measured", count, 4000)
+    seconds = {}
+    steps = {"first": ("create", "--to"), "unchanged": ("create", "--to"), "verify": ("verify", "--from")}
+    for name, arguments in steps.items():
+        begin = time.monotonic()
+        with subprocess.Popen(command(site, *arguments, target), stderr=subprocess.DEVNULL) as child:
+            _, status, usage = os.wait4(child.pid, 0)
+        seconds[name], peak = time.monotonic() - begin, usage.ru_maxrss / 1024
+        print(f"        {name}: {count} messages, {seconds[name]:.2f} s, {peak:.0f} MiB", flush=True)
+        assert status == 0 and peak < 256
+    print(f"        node: {memory(site.node(1)['pid'], 'VmHWM'):.0f} MiB at its peak")
+    assert seconds["unchanged"] < 10
+
+
+def main():
+    run = Run(__doc__)
+    run.parser.add_argument("--messages", type=int, default=600, help="the size of the case `measured`")
+    arguments = run.parse()
+    for name in [name for name in os.environ if name.startswith("AWS_")]:
+        del os.environ[name]
+    os.environ.update(S3_ENVIRONMENT)
+    with run.site(nodes=1, users=2) as site:
+        if site:
+            for case in (
+                a_backup_is_incremental_private_and_readable,
+                corruption_is_reported_and_repaired_and_prune_frees_files,
+                an_encrypted_backup_shows_nothing_and_needs_its_key,
+                a_bad_or_full_target_is_named_and_holds_no_half_backup,
+                an_s3_backup_goes_on_after_a_kill_and_through_failures,
+                a_message_that_is_being_moved_is_in_each_backup_once,
+                the_schedule_reports_a_failure_and_then_backs_up_verifies_and_prunes,
+            ):
+                run.case(case.__name__.replace("_", " "), case, site)
+            run.case("measured", measured, site, arguments.messages)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
