@@ -4,6 +4,8 @@ use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
 
+use super::Consent;
+
 /// `everpost backup restore`
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("part").args(["domain", "account"])))]
@@ -29,10 +31,10 @@ pub struct Restore {
     /// Use the last backup up to this time instead of the newest: `2d`, `2031-05-17` or `2031-05-17 08:30` (UTC).
     #[arg(long, value_name = "TIME")]
     pub at: Option<String>,
-    /// Show the plan and verify the backup, but change nothing.
+    /// Leave out messages that are missing or corrupt in the backup, instead of restoring nothing.
     #[arg(long)]
-    pub dry_run: bool,
-    /// Do not ask for confirmation.
-    #[arg(long)]
-    pub yes: bool,
+    pub skip_corrupt: bool,
+    /// Confirmation options.
+    #[command(flatten)]
+    pub consent: Consent,
 }

@@ -1,0 +1,160 @@
+//! `backup restore`: the whole system into a new cluster, or what is missing of a part into a running one.
+//!
+//! Nothing is changed before all that is needed was read once from the backup. Every change can be repeated, so the
+//! same command goes on after an interruption.
+
+mod directory;
+mod mail;
+mod missing;
+mod plan;
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use admin_api::values::format_time;
+use ctl::cli::Restore;
+use ctl::client::Client;
+use ctl::output::{self, count, visible};
+use ctl::transfer::Transfer;
+use ctl::{Exit, Failure};
+use futures_util::{StreamExt, stream};
+use serde::Serialize;
+
+use self::plan::{AccountPlan, Plan};
+use crate::repository::Repository;
+
+/// The two ends of a restore.
+struct Job {
+    repository: Repository,
+    client: Client,
+    transfer: Transfer,
+}
+
+/// What a restore does, or would do.
+#[derive(Debug, Default, Serialize)]
+struct Report {
+    /// The id of the backup.
+    backup: String,
+    dry_run: bool,
+    domains: usize,
+    accounts: usize,
+    messages: u64,
+    /// Messages that the accounts have already.
+    present: u64,
+    queued: usize,
+    notes: Vec<String>,
+    /// What was not restored.
+    problems: Vec<String>,
+}
+
+/// Runs the command.
+pub(crate) async fn run(dir: &Path, options: Restore, json: bool) -> Result<(), Failure> {
+    let repository = Repository::open(&options.from, options.key_file.as_deref()).await?;
+    let client = Client::find(dir).await?;
+    let job = Job {
+        repository,
+        transfer: Transfer::new(client.clone()),
+        client,
+    };
+    let plan = Plan::new(&job, &options).await?;
+    let mut report = Report {
+        backup: plan.snapshot.id.clone(),
+        dry_run: options.consent.dry_run,
+        domains: plan.state.domains.len(),
+        accounts: plan.accounts.len(),
+        messages: plan.accounts.iter().map(AccountPlan::messages).sum(),
+        present: plan.accounts.iter().map(|account| account.present).sum(),
+        queued: plan.state.queue.len(),
+        notes: plan.notes.clone(),
+        problems: Vec::new(),
+    };
+    show_plan(&plan, &report);
+    if !report.dry_run && !options.consent.yes && !ctl::confirmed("Type restore to continue: ", "restore")? {
+        return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
+    }
+    let corrupt = mail::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?;
+    if !report.dry_run {
+        let restored = restore(&job, &plan, &corrupt, &mut report).await;
+        restored.map_err(|failure| {
+            let text = format!("{failure}; the restore is unfinished: run the same command again to go on");
+            Failure::new(failure.exit, text)
+        })?;
+    }
+    show_result(&report, json)
+}
+
+async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mut Report) -> Result<(), Failure> {
+    let ids = directory::begin(job, plan).await?;
+    report.messages = 0;
+    let mut loads = Vec::new();
+    for account in &plan.accounts {
+        let ids = &ids;
+        loads.push(async move {
+            let address = visible(&account.state.address);
+            let named = |failure: Failure| Failure::new(failure.exit, format!("{address}: {failure}"));
+            let loaded = mail::load(job, account, corrupt).await.map_err(named)?;
+            if account.is_new {
+                let finished = directory::finish_account(job, plan, account, ids, &loaded.guids);
+                finished.await.map_err(named)?;
+            }
+            output::note(&format!("{address}: {}", count(loaded.messages, "message")));
+            Ok::<_, Failure>(loaded)
+        });
+    }
+    let mut loads = stream::iter(loads).buffer_unordered(ACCOUNTS_AT_ONCE);
+    while let Some(loaded) = loads.next().await {
+        let loaded = loaded?;
+        report.messages += loaded.messages;
+        report.problems.extend(loaded.problems);
+    }
+    report.queued = directory::finish(job, plan, corrupt).await?;
+    Ok(())
+}
+
+fn show_plan(plan: &Plan, report: &Report) {
+    let (id, time) = (&report.backup, format_time(plan.snapshot.time));
+    let uids = if plan.is_whole { "their old UIDs" } else { "new UIDs" };
+    let new = plan.accounts.iter().filter(|account| account.is_new).count();
+    output::note(&format!("Backup {id} of {time}"));
+    output::note(&format!(
+        "To restore: {} into {} ({new} new) under {uids}, {}, {}",
+        count(report.messages, "message"),
+        count(report.accounts as u64, "account"),
+        count(report.domains as u64, "domain"),
+        count(report.queued as u64, "queued message"),
+    ));
+    for note in &report.notes {
+        output::note(&visible(note));
+    }
+}
+
+fn show_result(report: &Report, json: bool) -> Result<(), Failure> {
+    if json {
+        output::json(report)?;
+    } else {
+        for problem in &report.problems {
+            output::note(&format!("not restored: {}", visible(problem)));
+        }
+        let verb = if report.dry_run { "would restore" } else { "restored" };
+        let (messages, accounts) = (report.messages, report.accounts as u64);
+        let mut text = format!(
+            "{verb} {} into {}",
+            count(messages, "message"),
+            count(accounts, "account")
+        );
+        if report.present > 0 {
+            text += &format!("; {} there already, in any mailbox", report.present);
+        }
+        output::line(&text);
+        if report.queued > 0 && !report.dry_run {
+            output::line("The queue is on hold: see `everpost queue list`, then `everpost queue release`.");
+        }
+    }
+    match report.problems.is_empty() {
+        true => Ok(()),
+        false => Err(Failure::new(Exit::Failed, "")),
+    }
+}
+
+/// Each holds one batch of messages in memory.
+const ACCOUNTS_AT_ONCE: usize = 4;

@@ -1,0 +1,228 @@
+//! Writes what a plan has beside messages, in an order that can be interrupted anywhere.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin_api::system_state::{RecordOwner, RecordValue, RestoreStep, StoredRecord, SystemState, domain_of};
+use ctl::output::visible;
+use ctl::system_state::write;
+use ctl::{Exit, Failure};
+use serde::{Deserialize, Serialize};
+
+use super::Job;
+use super::plan::{AccountPlan, Identity, Plan};
+
+/// The setting that is never restored: a trial restore would write to and prune the real backups.
+pub(super) const BACKUP_TARGET: &str = "backup.target";
+
+/// The accounts in the cluster, by their ids in the backup.
+pub(super) type Identities = BTreeMap<String, Identity>;
+
+/// The cluster's record of its last whole restore.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Progress {
+    pub(super) backup: String,
+    pub(super) is_finished: bool,
+}
+
+impl Progress {
+    pub(super) fn of(cluster: &SystemState) -> Option<Self> {
+        let record = cluster.records.iter().find(|record| record.kind == PROGRESS)?;
+        serde_json::from_slice(&record.value.bytes()?).ok()
+    }
+
+    async fn save(job: &Job, plan: &Plan, is_finished: bool) -> Result<(), Failure> {
+        let backup = plan.snapshot.id.clone();
+        let json = serde_json::to_vec(&Self { backup, is_finished });
+        let json = json.map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+        let records = vec![record(PROGRESS, "", json)];
+        step(job, RestoreStep::Records(RecordOwner::Cluster, records)).await
+    }
+}
+
+/// Writes the settings, the domains and all addresses. New accounts stay inactive.
+pub(super) async fn begin(job: &Job, plan: &Plan) -> Result<Identities, Failure> {
+    let state = &plan.state;
+    if plan.is_whole && !state.cluster.is_empty() {
+        Progress::save(job, plan, false).await?;
+    }
+    for (name, value) in &state.settings {
+        step(job, RestoreStep::Setting(name.clone(), value.clone())).await?;
+    }
+    for domain in &state.domains {
+        let (name, site) = (domain.name.clone(), domain.site.clone());
+        step(job, RestoreStep::Domain { name, site }).await?;
+        let owner = RecordOwner::Domain(domain.name.clone());
+        write_records(job, plan, owner, domain.records.clone()).await?;
+    }
+    // After the domains: a node replaces the record of the first domain while that is missing.
+    write_records(job, plan, RecordOwner::Cluster, state.records.clone()).await?;
+    let mut identities = plan.existing.clone();
+    for account in plan.accounts.iter().filter(|account| account.is_new) {
+        let mut state = account.state.clone();
+        state.records.clear();
+        let address = state.address.clone();
+        let inbox = account.mailboxes.iter().find(|it| it.source.info.name == "INBOX");
+        // Without its mail, any GUID that no other INBOX has will do.
+        let inbox = inbox.map_or(&state.id, |inbox| &inbox.source.info.guid);
+        let inbox = plan.is_whole.then(|| inbox.clone());
+        let added = write(&job.client, &RestoreStep::Account { state, inbox }).await;
+        let id = added.map_err(|it| Failure::new(it.exit, format!("{}: {it}", visible(&address))))?;
+        let id = id.unwrap_or_default();
+        identities.insert(account.state.id.clone(), Identity { id, address });
+    }
+    for domain in &state.domains {
+        if let Some(target) = &domain.catch_all {
+            step(job, RestoreStep::CatchAll(domain.name.clone(), target.clone())).await?;
+        }
+    }
+    for alias in &state.aliases {
+        step(job, RestoreStep::Alias(alias.clone())).await?;
+    }
+    for list in &state.lists {
+        step(job, RestoreStep::List(list.clone())).await?;
+    }
+    Ok(identities)
+}
+
+/// Writes the records of a new account whose mail is loaded, and activates it.
+pub(super) async fn finish_account(
+    job: &Job,
+    plan: &Plan,
+    account: &AccountPlan,
+    identities: &Identities,
+    mailbox_guids: &BTreeMap<String, String>,
+) -> Result<(), Failure> {
+    let address = &account.state.address;
+    let mut in_directory = account.state.records.clone();
+    let mut in_group = match &account.mail {
+        Some(mail) => job.repository.records(mail).await?.records,
+        None => Vec::new(),
+    };
+    if !plan.is_whole {
+        // A share has a pointer at its grantee, who may be outside of the part.
+        let id = identities.get(&account.state.id).map_or("", |it| it.id.as_str());
+        for share in in_directory.iter().filter(|record| record.kind == SHARE) {
+            let grantee = match identities.get(&share.name) {
+                Some(grantee) => RecordOwner::Account(grantee.address.clone()),
+                None if share.name == "anyone" => RecordOwner::Domain(domain_of(address).to_owned()),
+                None => continue,
+            };
+            let pointer = record(SHARED_BY, id, b"{}".to_vec());
+            step(job, RestoreStep::Records(grantee, vec![pointer])).await?;
+        }
+        for record in in_directory.iter_mut().chain(&mut in_group) {
+            renumber(record, identities, mailbox_guids);
+        }
+    }
+    write_records(job, plan, RecordOwner::Mail(address.clone()), in_group).await?;
+    write_records(job, plan, RecordOwner::Account(address.clone()), in_directory).await?;
+    // With `--into`, and after an interrupted restore of another part, there are mailboxes that the plan does not list.
+    let mut mailboxes: Vec<String> = account.mailboxes.iter().map(|it| it.target.name.clone()).collect();
+    let mut subscriptions = account.subscriptions.clone();
+    if !plan.is_whole {
+        let live = job.transfer.contents(address).await?;
+        mailboxes = live.mailboxes.into_iter().map(|it| it.name).collect();
+        subscriptions = live.subscriptions;
+    }
+    let address = address.clone();
+    let activate = RestoreStep::Activate {
+        address,
+        mailboxes,
+        subscriptions,
+    };
+    step(job, activate).await
+}
+
+/// Writes the queue, and ends the restore. Returns the number of queue entries.
+pub(super) async fn finish(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>) -> Result<usize, Failure> {
+    let mut queued = 0;
+    for message in &plan.state.queue {
+        if !corrupt.contains(&message.blob) {
+            let bytes = RecordValue::new(job.repository.message(&message.blob).await?.into());
+            step(job, RestoreStep::Queue(message.clone(), bytes)).await?;
+            queued += 1;
+        }
+    }
+    if plan.is_whole {
+        Progress::save(job, plan, true).await?;
+    }
+    Ok(queued)
+}
+
+async fn write_records(job: &Job, plan: &Plan, owner: RecordOwner, records: Vec<StoredRecord>) -> Result<(), Failure> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    for record in records {
+        if LEFT_OUT.contains(&record.kind.as_str()) || (!plan.is_whole && record.kind == SHARED_BY) {
+            continue;
+        }
+        bytes += record.name.len() + record.value.text_len() + RECORD_OVERHEAD;
+        batch.push(record);
+        if bytes >= BATCH_BYTES {
+            step(job, RestoreStep::Records(owner.clone(), std::mem::take(&mut batch))).await?;
+            bytes = 0;
+        }
+    }
+    match batch.is_empty() {
+        true => Ok(()),
+        false => step(job, RestoreStep::Records(owner, batch)).await,
+    }
+}
+
+/// Replaces the ids of accounts and mailboxes in the kinds of records that name them.
+fn renumber(record: &mut StoredRecord, identities: &Identities, mailbox_guids: &BTreeMap<String, String>) {
+    let replace = |text: &str| {
+        let mut replaced = String::with_capacity(text.len());
+        for piece in text.split_inclusive(['/', '"']) {
+            let word = piece.trim_end_matches(['/', '"']);
+            let new = identities
+                .get(word)
+                .map(|it| &it.id)
+                .or_else(|| mailbox_guids.get(word));
+            replaced.push_str(new.map_or(word, String::as_str));
+            replaced.push_str(piece.strip_prefix(word).unwrap_or_default());
+        }
+        replaced
+    };
+    if [SHARE, "metadata", "urlauth-key"].contains(&record.kind.as_str()) {
+        record.name = replace(&record.name);
+    }
+    if let (SHARE, RecordValue::Text(json)) = (record.kind.as_str(), &mut record.value) {
+        *json = replace(json);
+    }
+}
+
+fn record(kind: &str, name: &str, value: Vec<u8>) -> StoredRecord {
+    StoredRecord {
+        kind: kind.to_owned(),
+        name: name.to_owned(),
+        value: RecordValue::new(value),
+    }
+}
+
+async fn step(job: &Job, step: RestoreStep) -> Result<(), Failure> {
+    write(&job.client, &step).await.map(drop)
+}
+
+const PROGRESS: &str = "restore";
+const SHARE: &str = "share";
+const SHARED_BY: &str = "shared-by";
+/// The kinds of records that describe the old cluster's nodes, groups, clocks and backups.
+const LEFT_OUT: &[&str] = &[
+    "acme-lease",
+    "acme-node",
+    "backup",
+    "daily-report",
+    "expiry-clock",
+    "hold-clock",
+    "node-addresses",
+    "parent-servers",
+    "purge",
+    "purge-progress",
+    "removed-account",
+    "removed-record",
+    PROGRESS,
+];
+/// The records of one step. With one more of the largest inline size they fit a log entry.
+const BATCH_BYTES: usize = 256 * 1024;
+/// What a record counts beside its name and value. It keeps a step below `RECORDS_PER_OP_MAX`.
+const RECORD_OVERHEAD: usize = 512;

@@ -1,0 +1,340 @@
+//! Decides what a restore writes, by comparing a backup with the cluster. It changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use admin_api::system_state::{AccountState, SystemState, domain_of, same_name};
+use admin_api::transfer::{LoadMailbox, MailboxNumbers};
+use admin_api::values::{clean_address, parse_time};
+use core_types::{Address, Domain, MailboxName};
+use ctl::cli::Restore;
+use ctl::output::visible;
+use ctl::system_state::read_directory;
+use ctl::{Exit, Failure};
+
+use super::Job;
+use super::directory::{BACKUP_TARGET, Progress};
+use super::missing::{self, Selection};
+use crate::repository::{Account, Mailbox, Snapshot, now};
+
+/// What to write.
+pub(super) struct Plan {
+    pub(super) snapshot: Snapshot,
+    /// Whether ids and UIDs are kept.
+    pub(super) is_whole: bool,
+    /// What to write beside the accounts.
+    pub(super) state: SystemState,
+    pub(super) accounts: Vec<AccountPlan>,
+    /// The accounts that the cluster has, by the id that their address has in the backup.
+    pub(super) existing: BTreeMap<String, Identity>,
+    /// What the administrator should know.
+    pub(super) notes: Vec<String>,
+}
+
+/// An account in the cluster.
+#[derive(Clone)]
+pub(super) struct Identity {
+    pub(super) id: String,
+    pub(super) address: String,
+}
+
+/// What to write of one account.
+pub(super) struct AccountPlan {
+    pub(super) state: AccountState,
+    /// `None` if the backup has none of its mail.
+    pub(super) mail: Option<Account>,
+    /// Whether the restore creates it. Otherwise it gets only messages.
+    pub(super) is_new: bool,
+    pub(super) mailboxes: Vec<MailboxPlan>,
+    pub(super) subscriptions: Vec<String>,
+    /// The number of selected messages that it has already.
+    pub(super) present: u64,
+}
+
+/// What to load into one mailbox.
+pub(super) struct MailboxPlan {
+    pub(super) source: Mailbox,
+    pub(super) target: LoadMailbox,
+    /// The UIDs in the backup of the messages to load. `None` for all.
+    pub(super) only: Option<BTreeSet<u32>>,
+}
+
+impl AccountPlan {
+    pub(super) fn messages(&self) -> u64 {
+        let count = |plan: &MailboxPlan| plan.only.as_ref().map_or(plan.source.count, |only| only.len() as u64);
+        self.mailboxes.iter().map(count).sum()
+    }
+}
+
+impl Plan {
+    pub(super) async fn new(job: &Job, options: &Restore) -> Result<Self, Failure> {
+        let at = options.at.as_deref().map(|text| parse_time(text, now())).transpose();
+        let at = at.map_err(|error| Failure::new(Exit::Usage, format!("--at: {error}")))?;
+        let part = match (&options.domain, &options.account) {
+            (Some(text), _) => Some(parse(text, Domain::parse(&clean_address(text)))?.to_string()),
+            (_, Some(text)) => Some(parse(text, Address::parse(&clean_address(text)))?.to_string()),
+            (None, None) => None,
+        };
+        let selection = Selection {
+            mailbox: options.mailbox.as_deref().map(mailbox_name).transpose()?,
+            into: options.into.as_deref().map(mailbox_name).transpose()?,
+        };
+        let cluster = read_directory(&job.client).await?;
+        let snapshot = choose(job, at, part.as_deref(), &cluster).await?;
+        let state = job.repository.system(&snapshot).await?;
+        let by_address = cluster.accounts.iter().map(|it| (it.address.to_lowercase(), it));
+        let by_address: BTreeMap<String, &AccountState> = by_address.collect();
+        let existing = state.accounts.iter().filter_map(|old| {
+            let live = by_address.get(&old.address.to_lowercase())?;
+            let (id, address) = (live.id.clone(), live.address.clone());
+            Some((old.id.clone(), Identity { id, address }))
+        });
+        let notes = snapshot.problems.iter();
+        let mut plan = Self {
+            existing: existing.collect(),
+            notes: notes.map(|it| format!("The backup is incomplete: {it}")).collect(),
+            is_whole: part.is_none(),
+            accounts: Vec::new(),
+            snapshot,
+            state,
+        };
+        match &part {
+            None => plan.select_whole(job, &cluster).await?,
+            Some(part) => plan.select_part(job, part, &selection, &cluster).await?,
+        }
+        plan.check_addresses(&cluster)?;
+        Ok(plan)
+    }
+
+    async fn select_whole(&mut self, job: &Job, cluster: &SystemState) -> Result<(), Failure> {
+        if self.snapshot.cluster == cluster.cluster {
+            let text = "the backup is of this cluster: restore what is missing with --domain or --account, or \
+                        restore the whole system into a new cluster";
+            return Err(Failure::new(Exit::NotAllowed, text));
+        }
+        let progress = Progress::of(cluster).filter(|it| it.backup == self.snapshot.id);
+        if progress.as_ref().is_some_and(|it| it.is_finished) {
+            self.notes.push("This backup was restored already.".to_owned());
+            self.state = SystemState::default();
+            return Ok(());
+        }
+        if progress.is_some() {
+            self.notes.push("An interrupted restore goes on.".to_owned());
+        } else {
+            self.check_empty(job, cluster).await?;
+        }
+        if let Some(target) = self.state.settings.remove(BACKUP_TARGET) {
+            let target = target.split('?').next().unwrap_or_default();
+            let text = format!("Scheduled backups stay off until you set {BACKUP_TARGET} again. It was {target}");
+            self.notes.push(text);
+        }
+        let index = job.repository.index(&self.snapshot).await?;
+        for state in std::mem::take(&mut self.state.accounts) {
+            match self.existing.get(&state.id) {
+                Some(live) if live.id == state.id => continue,
+                Some(live) => self.notes.push(format!(
+                    "The empty account {} is replaced, with its password.",
+                    live.address
+                )),
+                None => {}
+            }
+            let mail = self
+                .read_account(job, index.accounts.get(&state.address), &state)
+                .await?;
+            let mailboxes = mail.iter().flat_map(|mail| &mail.mailboxes);
+            self.accounts.push(AccountPlan {
+                mailboxes: mailboxes.map(unchanged).collect(),
+                subscriptions: mail.iter().flat_map(|mail| mail.subscriptions.clone()).collect(),
+                is_new: true,
+                present: 0,
+                state,
+                mail,
+            });
+        }
+        Ok(())
+    }
+
+    /// A domain is taken over only if none of its accounts holds mail or came from a backup.
+    async fn check_empty(&self, job: &Job, cluster: &SystemState) -> Result<(), Failure> {
+        let domains: BTreeSet<&str> = self.state.domains.iter().map(|it| it.name.as_str()).collect();
+        for account in &cluster.accounts {
+            if !domains.contains(domain_of(&account.address)) {
+                continue;
+            }
+            let mailboxes = job.transfer.contents(&account.address).await?.mailboxes;
+            let cause = if mailboxes.iter().any(|mailbox| mailbox.messages > 0) {
+                "holds mail"
+            } else if self.existing.contains_key(&account.id) {
+                "was restored before"
+            } else {
+                continue;
+            };
+            let text = format!(
+                "account {} exists in this cluster and {cause}, so nothing was restored: remove it with `everpost \
+                 account remove`, or add what is missing with --domain or --account",
+                visible(&account.address)
+            );
+            return Err(Failure::new(Exit::Exists, text));
+        }
+        Ok(())
+    }
+
+    async fn select_part(
+        &mut self,
+        job: &Job,
+        part: &str,
+        selection: &Selection,
+        cluster: &SystemState,
+    ) -> Result<(), Failure> {
+        let is_found = match part.contains('@') {
+            true => self.state.restrict_to_account(part),
+            false => self.state.restrict_to_domain(part),
+        };
+        let id = self.snapshot.id.clone();
+        let absent = |what: String| {
+            let text = format!("backup {id} has no {what}: see `everpost backup list`, and choose another with --at");
+            Failure::new(Exit::NoSuchObject, text)
+        };
+        if !is_found {
+            return Err(absent(visible(part)));
+        }
+        let index = job.repository.index(&self.snapshot).await?;
+        for state in std::mem::take(&mut self.state.accounts) {
+            let mail = self
+                .read_account(job, index.accounts.get(&state.address), &state)
+                .await?;
+            let mut mailboxes = mail.iter().flat_map(|mail| &mail.mailboxes);
+            if selection.mailbox.is_none() || mailboxes.any(|it| selection.has(&it.info.name)) {
+                let is_new = !self.existing.contains_key(&state.id);
+                self.accounts
+                    .push(missing::plan(job, state, mail, is_new, selection).await?);
+            }
+        }
+        if let Some(name) = &selection.mailbox {
+            if self.accounts.is_empty() {
+                return Err(absent(format!("mailbox {:?} of {}", name.as_str(), visible(part))));
+            }
+            self.state.aliases.clear();
+            self.state.lists.clear();
+        }
+        // A domain that is in use keeps its keys and settings.
+        let used: BTreeSet<&str> = addresses(cluster).map(|(address, _)| domain_of(address)).collect();
+        self.state.domains.retain(|domain| !used.contains(domain.name.as_str()));
+        let domains = cluster.domains.iter().chain(&self.state.domains);
+        let domains: BTreeSet<&str> = domains.map(|domain| domain.name.as_str()).collect();
+        self.state.lists.retain(|list| {
+            let has_owner = domains.contains(domain_of(&list.owner));
+            if !has_owner {
+                let text = format!("The list {} is left out: its owner's domain is missing.", list.address);
+                self.notes.push(text);
+            }
+            has_owner
+        });
+        Ok(())
+    }
+
+    async fn read_account(
+        &mut self,
+        job: &Job,
+        hash: Option<&String>,
+        state: &AccountState,
+    ) -> Result<Option<Account>, Failure> {
+        let Some(hash) = hash else {
+            self.notes.push(format!("The backup has no mail of {}.", state.address));
+            return Ok(None);
+        };
+        job.repository.account(hash).await.map(Some)
+    }
+
+    /// An address belongs to one account, alias or list. Only a whole restore replaces an alias.
+    fn check_addresses(&mut self, cluster: &SystemState) -> Result<(), Failure> {
+        let taken = addresses(cluster).map(|(address, kind)| (address.to_lowercase(), kind));
+        let taken: BTreeMap<String, &str> = taken.collect();
+        for account in &self.accounts {
+            let address = &account.state.address;
+            if let Some(kind) = taken.get(&address.to_lowercase()).filter(|kind| **kind != "account") {
+                let address = visible(address);
+                let text = format!(
+                    "{address} is an account in the backup but not in this cluster, so nothing was restored: free \
+                     the address with `everpost {kind} remove {address}`"
+                );
+                return Err(Failure::new(Exit::Exists, text));
+            }
+        }
+        let (notes, is_whole) = (&mut self.notes, self.is_whole);
+        let mut is_free = |address: &str, wanted: &str| match taken.get(&address.to_lowercase()) {
+            None => true,
+            Some(kind) if *kind == wanted => is_whole,
+            Some(kind) => {
+                notes.push(format!(
+                    "The {wanted} {address} is left out: the cluster's {kind} has that address."
+                ));
+                false
+            }
+        };
+        self.state.aliases.retain(|alias| is_free(&alias.address, "alias"));
+        self.state.lists.retain(|list| is_free(&list.address, "list"));
+        Ok(())
+    }
+}
+
+/// The newest backup that covers the part. An interrupted whole restore keeps its backup.
+async fn choose(job: &Job, at: Option<u64>, part: Option<&str>, cluster: &SystemState) -> Result<Snapshot, Failure> {
+    let repository = &job.repository;
+    if let Some(part) = part {
+        let covers = |scope: &str| same_name(scope, part) || same_name(scope, domain_of(part));
+        return repository.find(at, |it| it.scope.as_deref().is_none_or(covers)).await;
+    }
+    let chosen = match repository.find(at, |it| it.scope.is_none()).await {
+        Err(failure) if failure.exit == Exit::NoSuchObject => repository.find(at, |_| true).await?,
+        found => found?,
+    };
+    match Progress::of(cluster).filter(|it| !it.is_finished && it.backup != chosen.id) {
+        None => Ok(chosen),
+        Some(begun) if at.is_none() && repository.snapshot_ids().await?.contains(&begun.backup) => {
+            repository.snapshot(&begun.backup).await
+        }
+        Some(begun) => Err(Failure::new(
+            Exit::NotAllowed,
+            format!(
+                "the restore of backup {} into this cluster is unfinished: finish it, or start a new cluster",
+                visible(&begun.backup)
+            ),
+        )),
+    }
+}
+
+/// A mailbox with its identity and numbers.
+fn unchanged(source: &Mailbox) -> MailboxPlan {
+    let info = &source.info;
+    let target = LoadMailbox {
+        name: info.name.clone(),
+        special_use: info.special_use.clone(),
+        guid: Some(info.guid.clone()),
+        numbers: Some(MailboxNumbers {
+            uid_validity: info.uid_validity,
+            uid_next: info.uid_next,
+            highest_modseq: info.highest_modseq,
+        }),
+    };
+    MailboxPlan {
+        source: source.clone(),
+        target,
+        only: None,
+    }
+}
+
+/// Every address, and the noun of the command that manages it.
+fn addresses(state: &SystemState) -> impl Iterator<Item = (&str, &'static str)> {
+    let accounts = state.accounts.iter().map(|it| (it.address.as_str(), "account"));
+    let aliases = state.aliases.iter().map(|it| (it.address.as_str(), "alias"));
+    let lists = state.lists.iter().map(|it| (it.address.as_str(), "list"));
+    accounts.chain(aliases).chain(lists)
+}
+
+fn mailbox_name(text: &str) -> Result<MailboxName, Failure> {
+    parse(text, MailboxName::parse(text.trim_end_matches('/')))
+}
+
+fn parse<T>(text: &str, parsed: Result<T, impl std::fmt::Display>) -> Result<T, Failure> {
+    parsed.map_err(|error| Failure::new(Exit::Usage, format!("{text:?}: {error}")))
+}
