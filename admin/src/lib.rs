@@ -25,6 +25,7 @@ mod refusals;
 mod relocations;
 mod reports;
 mod restart;
+mod restore;
 mod router;
 mod routes;
 mod scanners;
@@ -36,6 +37,7 @@ mod settings;
 mod shares;
 mod sieve;
 mod sites;
+mod system_state;
 #[cfg(test)]
 mod testing;
 mod trace;

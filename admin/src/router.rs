@@ -101,6 +101,7 @@ pub(crate) fn router(context: Context) -> Router {
     .serve(endpoints::TEST_ROUTE, routes::test)
     .serve(endpoints::REMOVE_ROUTE, routes::remove)
     .0
+    .merge(system_routes())
     .fallback(handlers::not_found)
     .method_not_allowed_fallback(handlers::wrong_method)
     .with_state(context)
@@ -120,6 +121,17 @@ fn node_routes(routes: Routes) -> Routes {
         .serve(endpoints::RECOVER_GROUP, nodes::recover)
         .serve(endpoints::BACKUPS, crate::backups::list)
         .serve(endpoints::RECORD_BACKUP, crate::backups::record)
+}
+
+fn system_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::SYSTEM_DIRECTORY, crate::system_state::directory)
+        .serve(endpoints::SYSTEM_QUEUE, crate::system_state::queue)
+        .serve(endpoints::QUEUED_MESSAGE, crate::system_state::queued_message)
+        .serve(endpoints::ACCOUNT_RECORDS, crate::system_state::account_records)
+        .serve(endpoints::RESTORE, crate::restore::step)
+        .0
+        .layer(crate::restore::BODY_LIMIT)
 }
 
 fn dns_routes(routes: Routes) -> Routes {

@@ -248,6 +248,17 @@ endpoints! {
     /// Discard that index and build it again in the background (`search rebuild`).
     REBUILD_SEARCH = Post "/v1/search/rebuild", (), () => ();
 
+    /// Read a page of the directory, with password hashes and keys (`backup create`).
+    SYSTEM_DIRECTORY = Post "/v1/system/directory", (), system_state::SystemCursor => system_state::SystemPage;
+    /// Read a page of this site's queue (`backup create`).
+    SYSTEM_QUEUE = Post "/v1/system/queue", (), system_state::SystemCursor => system_state::SystemPage;
+    /// Read a queued message (`backup create`).
+    QUEUED_MESSAGE = Get "/v1/system/queue/{blob}", str, () => Option<system_state::RecordValue>;
+    /// Read the records in an account's mailbox group (`backup create`).
+    ACCOUNT_RECORDS = Get "/v1/accounts/{address}/records", str, () => system_state::AccountRecords;
+    /// Carry out one step of a restore (`backup restore`).
+    RESTORE = Post "/v1/system/restore", (), system_state::RestoreStep => Option<String>;
+
     /// List an account's mailboxes and subscriptions (`backup create`, `export`).
     ACCOUNT_CONTENTS = Get "/v1/accounts/{address}/mail", str, () => transfer::AccountContents;
     /// List a page of a mailbox's messages (`backup create`, `export`).

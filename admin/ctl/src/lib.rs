@@ -9,6 +9,7 @@ pub mod cli;
 pub mod client;
 pub mod exit;
 pub mod output;
+pub mod system_state;
 pub mod transfer;
 
 mod account_file;

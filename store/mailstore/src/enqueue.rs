@@ -373,7 +373,7 @@ impl MailStore {
 
     /// Puts all entries of a message into the queue of this group. Those that it has or had are passed over. `is_shared`: others may have
     /// them, too.
-    pub(crate) async fn enqueue_in(
+    pub async fn enqueue_in(
         &self,
         group: GroupId,
         message: &Ingested,

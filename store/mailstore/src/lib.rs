@@ -8,6 +8,7 @@
 
 mod account;
 pub mod acl;
+mod all_records;
 mod batch;
 mod cache;
 mod deliver;
