@@ -6,9 +6,10 @@ use crate::remote::Redirects;
 use crate::{AccountMail, StoreError};
 
 /// The kinds that are read from another site, which lists records only by kind.
-const KINDS: [&str; 6] = [
+const KINDS: &[&str] = &[
     "delivery-ids",
     "metadata",
+    "pop3-uidl",
     "sieve-script",
     "sieve-state",
     "spam-model",

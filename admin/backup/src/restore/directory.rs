@@ -216,6 +216,8 @@ const LEFT_OUT: &[&str] = &[
     "hold-clock",
     "node-addresses",
     "parent-servers",
+    // The load of their messages writes these again.
+    "pop3-uidl",
     "purge",
     "purge-progress",
     "removed-account",
