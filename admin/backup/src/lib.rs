@@ -6,5 +6,6 @@ mod create;
 mod prune;
 pub mod recover;
 pub mod repository;
+pub mod restore;
 pub mod schedule;
 pub mod verify;

@@ -510,7 +510,8 @@ fn numbers(values: &[u64]) -> String {
     values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
+/// Asks at the terminal, and returns whether the answer is `wanted`. Fails without a terminal.
+pub fn confirmed(question: &str, wanted: &str) -> Result<bool, Failure> {
     if !std::io::stdin().is_terminal() {
         return Err(Failure::new(
             Exit::Usage,

@@ -19,6 +19,7 @@ mod password;
 use futures_util::future::BoxFuture;
 
 pub use cli::{Cli, Local};
+pub use commands::confirmed;
 pub use exit::{Exit, Failure};
 
 /// Carries out a command that asks a node. A command that is not of that kind is handed back.

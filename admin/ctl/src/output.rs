@@ -37,7 +37,8 @@ pub(crate) fn prompt(text: &str) {
 }
 
 /// Writes control characters, invisible ones and unusual spaces as `\u{feff}`.
-pub(crate) fn visible(text: &str) -> String {
+#[must_use]
+pub fn visible(text: &str) -> String {
     let shown = |c: char| match c.is_control() || is_invisible(c) || (c.is_whitespace() && c != ' ') {
         true => c.escape_unicode().to_string(),
         false => c.to_string(),
@@ -46,7 +47,8 @@ pub(crate) fn visible(text: &str) -> String {
 }
 
 /// `1 node`, `2 nodes`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
+#[must_use]
+pub fn count(number: u64, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 

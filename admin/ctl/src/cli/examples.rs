@@ -97,6 +97,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "export mbox --account ann@example.org --to /srv/export --dialect mboxrd",
     "backup create --to /srv/backup/mail --key-file /etc/everpost/backup.key",
     "backup verify --from s3://backups/mail",
+    "backup restore --from /srv/backup/mail",
+    "backup restore --from /srv/backup/mail --account ann@example.org --mailbox Projects --at 2d",
     "backup prune --from /srv/backup/mail --keep 30d --dry-run",
     "trace --from ann@example.org --since 2h",
     "trace --to example.net --since yesterday",
