@@ -48,7 +48,7 @@ struct Report {
 }
 
 /// Runs the command.
-pub(crate) async fn run(dir: &Path, options: Restore, json: bool) -> Result<(), Failure> {
+pub async fn run(dir: &Path, options: Restore, json: bool) -> Result<(), Failure> {
     let repository = Repository::open(&options.from, options.key_file.as_deref()).await?;
     let client = Client::find(dir).await?;
     let job = Job {
