@@ -102,7 +102,8 @@ pub struct MailboxNumbers {
 pub struct LoadTarget {
     /// The mailbox as it is now.
     pub mailbox: MailboxInfo,
-    /// Whether messages keep their UIDs: the mailbox was empty, or an interrupted load of the same source goes on.
+    /// Whether the mailbox has the source's UIDVALIDITY: it was empty, or was loaded from the same source before.
+    /// [`Loaded::Added`] has the UID that each message got.
     pub keeps_uids: bool,
 }
 

@@ -11,6 +11,7 @@ use admin_api::transfer::{
 pub use admin_api::transfer::{BATCH_BYTES, BATCH_MESSAGES};
 use admin_api::{Endpoint, endpoints};
 use bytes::Bytes;
+use core_types::limits::{MESSAGE_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -82,6 +83,12 @@ impl Transfer {
         target: &LoadTarget,
         messages: Vec<(LoadMessage, Bytes)>,
     ) -> Result<Vec<Loaded>, Failure> {
+        if let [(_, bytes)] = messages.as_slice()
+            && bytes.len() as u64 > MESSAGE_BYTES_MAX + MESSAGE_TRACE_BYTES_MAX
+        {
+            let reason = format!("it has {} bytes, and the limit is {MESSAGE_BYTES_MAX}", bytes.len());
+            return Ok(vec![Loaded::Refused(reason)]);
+        }
         let (messages, contents): (Vec<_>, Vec<Bytes>) = messages.into_iter().unzip();
         let batch = json(&LoadBatch {
             target: target.clone(),

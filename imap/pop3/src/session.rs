@@ -283,8 +283,9 @@ impl Session {
         };
         let (client, user) = (self.peer.ip().to_canonical(), account.address.to_string());
         Step::verdict(match opened {
-            Ok((source, entries)) => {
+            Ok((mut source, entries)) => {
                 tracing::info!(protocol = "pop3", %client, outcome = "ok", user, messages = entries.len(), "login");
+                self.machine.keep_uidls(std::mem::take(&mut source.kept_uidls));
                 self.maildrop = Some(Box::new(source));
                 Ok(Verdict::Maildrop(entries))
             }

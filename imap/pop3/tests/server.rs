@@ -366,6 +366,30 @@ async fn pop3_uidl_stable() {
 }
 
 #[tokio::test]
+async fn an_imported_message_keeps_its_unique_id() {
+    let (test, context) = store_with(1).await;
+    let mail = test.store.account(&test.accounts[0]);
+    let inbox = mail.select(&MailboxName::inbox()).await.unwrap().unwrap();
+    let imported = [mailstore::load::SourceMessage {
+        uid: None,
+        guid: core_types::MessageGuid([7; 16]),
+        email_id: core_types::EmailId([7; 16]),
+        internal_date: core_types::UnixMillis(0),
+        save_date: None,
+        flags: core_types::Flags::default(),
+        uidl: Some("UID5-1234".to_owned()),
+        bytes: MESSAGE.to_vec().into(),
+    }];
+    let loaded = mail.load_messages(inbox.mailbox.guid, inbox.mailbox.uid_validity, &imported);
+    loaded.await.unwrap();
+    let mut client = Client::logged_in(&context, 1).await;
+    assert_eq!(client.ask("UIDL 2").await, "+OK 2 UID5-1234");
+    assert_eq!(client.ask("UIDL").await, "+OK");
+    let expected = [format!("1 {}", inbox.messages[0].guid), "2 UID5-1234".to_owned()];
+    assert_eq!(client.listing().await, expected);
+}
+
+#[tokio::test]
 async fn pop3_auth_resp_codes() {
     let (test, context) = store_with(1).await;
     let mut client = Client::greeted(&context, Setup::default()).await;

@@ -4,6 +4,7 @@
 //! [`Action::Commit`]. Leaving in any other way deletes nothing, because nothing was ever asked to be deleted. While a
 //! question is open no command is run, so answers come in the order of the commands.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use core_types::MessageGuid;
@@ -207,6 +208,7 @@ pub struct Machine {
     auth_failures: u32,
     junk: u32,
     may_delete: bool,
+    kept_uidls: BTreeMap<MessageGuid, String>,
 }
 
 #[derive(Debug)]
@@ -255,6 +257,7 @@ impl Machine {
             auth_failures: 0,
             junk: 0,
             may_delete: true,
+            kept_uidls: BTreeMap::new(),
         }
     }
 
@@ -266,6 +269,11 @@ impl Machine {
     /// Says whether DELE is accepted. At first it is.
     pub fn set_may_delete(&mut self, may_delete: bool) {
         self.may_delete = may_delete;
+    }
+
+    /// Sets the unique ids that imported messages had on another server. UIDL shows them in place of [`uidl`].
+    pub fn keep_uidls(&mut self, uidls: BTreeMap<MessageGuid, String>) {
+        self.kept_uidls = uidls;
     }
 
     /// Whether the client may be read from: no question is open, and the session goes on.

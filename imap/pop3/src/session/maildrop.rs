@@ -15,6 +15,8 @@ use crate::refusal::of_store;
 
 /// Where the messages of a maildrop come from.
 pub(super) struct MaildropSource {
+    /// The unique ids of imported messages, until the machine takes them.
+    pub(super) kept_uidls: BTreeMap<MessageGuid, String>,
     mail: AccountMail,
     inbox: MailboxGuid,
     /// The messages after the last one that was opened. They are read while the client takes that one.
@@ -37,9 +39,16 @@ impl MaildropSource {
     pub(super) async fn open(context: &Context, account: &Account) -> Result<(Self, Vec<Entry>), Refusal> {
         let admitted = context.admit(account.id).ok_or(Refusal::InUse)?;
         let mail = context.store().account(account);
-        match snapshot(&mail).await {
-            Ok(Some((inbox, entries))) => Ok((
+        let read = async {
+            let snapshot = snapshot(&mail).await?;
+            // After the messages, since a load stores the ids first.
+            let kept_uidls = mail.kept_uidls().await?;
+            Ok::<_, StoreError>(snapshot.map(|(inbox, entries)| (inbox, entries, kept_uidls)))
+        };
+        match read.await {
+            Ok(Some((inbox, entries, kept_uidls))) => Ok((
                 Self {
+                    kept_uidls,
                     mail,
                     inbox,
                     ahead: BTreeMap::new(),

@@ -25,11 +25,11 @@ use crate::{digest, directory, group, lanes, store};
 
 /// UIDs that the lost ones cannot have given meanwhile. Reason: as many as 131,072 messages in one mailbox; there is room for a
 /// thousand such jumps.
-const UIDS: u32 = 1 << 22;
+pub(super) const UIDS: u32 = 1 << 22;
 /// MODSEQs, the same. More than any island's lift.
-const MOD_SEQS: u64 = 1 << 42;
+pub(super) const MOD_SEQS: u64 = 1 << 42;
 /// UIDVALIDITYs, the same: an account makes few mailboxes at once.
-const UID_VALIDITIES: u32 = 32 * 1024;
+pub(super) const UID_VALIDITIES: u32 = 32 * 1024;
 /// Jumps of a replica that has no slot.
 const SLOTLESS: u32 = core_types::limits::SLOTS_MAX as u32 + 1;
 /// Node ids, the same: a site has 31 nodes.

@@ -32,7 +32,7 @@ impl Machine {
             Command::Uidl(Some(number)) => {
                 let reply = maildrop
                     .find(*number)
-                    .map(|(_, entry)| format!("+OK {number} {}", uidl(entry.guid)));
+                    .map(|(_, entry)| format!("+OK {number} {}", unique_id(&self.kept_uidls, entry.guid)));
                 self.reply_or_no_message(reply, actions);
             }
             // Not counted as an error: clients send DELE after each RETR, and have to get to the last message.
@@ -116,7 +116,7 @@ impl Machine {
             if let Some(entry) = maildrop.at(listing.next) {
                 let line = match listing.kind {
                     Kind::List => format!("{number} {}\r\n", entry.size),
-                    Kind::Uidl => format!("{number} {}\r\n", uidl(entry.guid)),
+                    Kind::Uidl => format!("{number} {}\r\n", unique_id(&self.kept_uidls, entry.guid)),
                 };
                 self.out.extend_from_slice(line.as_bytes());
             }
@@ -128,4 +128,8 @@ impl Machine {
             self.reply(".");
         }
     }
+}
+
+fn unique_id(kept: &BTreeMap<MessageGuid, String>, guid: MessageGuid) -> String {
+    kept.get(&guid).cloned().unwrap_or_else(|| uidl(guid))
 }
