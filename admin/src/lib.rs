@@ -41,6 +41,7 @@ mod system_state;
 #[cfg(test)]
 mod testing;
 mod trace;
+mod transfer;
 mod upgrade;
 
 pub use backups::backup_health;

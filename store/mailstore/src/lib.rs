@@ -19,6 +19,7 @@ mod filed;
 mod ingest;
 mod intake;
 mod keywords;
+pub mod load;
 mod log;
 mod message;
 mod metadata;

@@ -15,6 +15,7 @@ mod flags;
 mod group;
 mod idempotency;
 mod keywords;
+mod load;
 mod mailboxes;
 mod merge;
 mod merge_queue;
@@ -260,6 +261,7 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         MailboxOp::SetQuota { account, quota_bytes } => account::set_quota(tx, *account, *quota_bytes),
         MailboxOp::Deliver(delivery) => deliver::apply(tx, delivery),
         MailboxOp::Append(append) => append::apply(tx, append),
+        MailboxOp::Load(load) => load::apply(tx, load),
         MailboxOp::StoreFlags {
             account,
             mailbox,

@@ -356,6 +356,8 @@ pub enum MailboxOp {
     },
     /// Adds messages to one mailbox and may expunge another message, all or none.
     Append(Append),
+    /// A step of a restore or an import, which may keep the source's UIDs.
+    Load(crate::load::Load),
 }
 
 /// What to do with flags.

@@ -45,6 +45,7 @@
 //! | 30 | account (16) | [`crate::rows::RecordHeadRow`] |
 //! | 31 | account (16) kind 00 name | [`crate::rows::RecordRow`] |
 //! | 32 | account (16) counter (8) | the [`RecordKey`] of the record whose version has that counter |
+//! | 33 | account (16) uidvalidity (4) name | [`crate::load::LoadRow`] |
 //! | 40 | | [`crate::rows::ClusterRow`] |
 //! | 41 | site (2) | [`crate::rows::SiteRow`] |
 //! | 42 | node (8) | [`crate::rows::NodeRow`] |
@@ -145,6 +146,7 @@ spaces! {
     RecordHead = 0x30,
     Record = 0x31,
     RecordChange = 0x32,
+    Load = 0x33,
     Cluster = 0x40,
     Site = 0x41,
     Node = 0x42,

@@ -19,6 +19,7 @@ pub mod island;
 pub mod kept_engine;
 mod keys;
 pub mod lanes;
+pub mod load;
 pub mod mailbox;
 pub mod manifest;
 pub mod memory_engine;

@@ -8,6 +8,7 @@ mod edges;
 mod group;
 mod histories;
 mod keywords;
+mod load;
 mod model;
 mod queue;
 mod queue_islands;

@@ -185,6 +185,13 @@ impl MailboxOp {
                 receipts: slice::from_ref(&delivery.receipts),
                 ..island
             },
+            Self::Load(load) => Properties {
+                receipts: match &load.step {
+                    crate::load::Step::Add { receipts, .. } => receipts.as_slice(),
+                    crate::load::Step::Begin { .. } | crate::load::Step::Finish(_) => &[],
+                },
+                ..quorum.at_level(crate::load::LEVEL)
+            },
             Self::Append(append) => Properties {
                 receipts: &append.receipts,
                 ..island.at_level(Append::LEVEL)

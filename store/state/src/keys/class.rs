@@ -45,7 +45,7 @@ impl Space {
             Self::Guid => (Part::Accounts, OnMove::WithAccount(0), false),
             Self::Retained => (Part::Accounts, OnMove::WithAccount(1), false),
             Self::DeletedMailbox => (Part::Accounts, OnMove::WithMailbox(4), false),
-            Self::Submission => (Part::None, OnMove::WithAccount(3), true),
+            Self::Submission | Self::Load => (Part::None, OnMove::WithAccount(3), true),
             Self::Recovered => (Part::None, OnMove::WithMailbox(3), false),
             Self::Record => (Part::Accounts, OnMove::WithAccount(4), false),
             Self::RecordChange => (Part::Accounts, OnMove::WithAccount(5), false),
