@@ -122,10 +122,11 @@ impl BlobStore {
             is_whole: from == 0,
             report: ScrubReport::default(),
             unread: BTreeSet::new(),
+            cold: 0,
         }
     }
 
-    /// All blobs that have a file, by directory.
+    /// All blobs that have a file or a stub, by directory.
     #[must_use]
     pub fn walk(&self) -> Walk {
         Walk {
@@ -147,6 +148,7 @@ pub struct Scrub {
     is_whole: bool,
     report: ScrubReport,
     unread: BTreeSet<BlobId>,
+    cold: u64,
 }
 
 impl Scrub {
@@ -162,8 +164,11 @@ impl Scrub {
         for id in ids {
             let bytes = match store.verify(id).await {
                 Ok(bytes) => bytes,
-                // Collected meanwhile.
-                Err(BlobError::NotFound(_)) => continue,
+                // Collected meanwhile, or cold. The tier's worker verifies the objects.
+                Err(BlobError::NotFound(_)) => {
+                    self.cold += u64::from(matches!(store.stub(id).await, Ok(Some(_))));
+                    continue;
+                }
                 Err(BlobError::Corrupt(_)) => {
                     report.corrupt += 1;
                     continue;
@@ -204,7 +209,7 @@ impl Scrub {
             }
         }
         if self.is_whole {
-            store.health().counted(report.checked, Some(report.bytes));
+            store.health().counted(report.checked + self.cold, Some(report.bytes));
         }
         Ok(report)
     }

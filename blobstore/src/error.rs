@@ -42,6 +42,9 @@ pub enum BlobError {
     /// A peer refused or did not answer.
     #[error("peer: {0}")]
     Peer(String),
+    /// The cold tier failed, or lacks an object.
+    #[error("cold tier: {0}")]
+    Tier(String),
 }
 
 impl From<DiskError> for BlobError {

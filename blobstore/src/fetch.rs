@@ -170,7 +170,8 @@ impl Fetcher {
         Ok(BlobReader::remote(self.remote(id, nodes, Class::Blob).await?))
     }
 
-    /// Makes sure that a blob is whole and durable here, and gets it from the first of these nodes that has it.
+    /// Makes sure that a blob is whole and durable here, and gets it from the first of these nodes that has it. A blob that
+    /// the site has in its cold tier only gets a stub.
     ///
     /// # Errors
     /// [`BlobError::Unavailable`]; errors of the store.
@@ -182,6 +183,9 @@ impl Fetcher {
             Err(error) => return Err(error),
         }
         let is_far = nodes.iter().any(|node| self.rpc.is_remote(*node));
+        if !self.is_urgent && Box::pin(self.store.adopt(id)).await? {
+            return Ok(());
+        }
         let class = if is_far && self.is_urgent {
             Class::Blob
         } else {

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, File, OpenMode};
 
+use crate::cold::Cold;
 use crate::error::BlobError;
 use crate::format::{self, Kind, TABLE_BYTES_MAX, Table};
 
@@ -27,7 +28,8 @@ pub(crate) struct Files {
     /// Directories in which every name is durable.
     synced: Mutex<BTreeSet<[u8; 2]>>,
     /// Held while a file is renamed into place and while one is verified for quarantine. Counts the renames.
-    naming: Mutex<u64>,
+    pub(crate) naming: Mutex<u64>,
+    pub(crate) cold: Cold,
 }
 
 /// A blob's encoded bytes with their table: a file, or memory.
@@ -87,6 +89,7 @@ impl Files {
             directories: Mutex::default(),
             synced: Mutex::default(),
             naming: Mutex::default(),
+            cold: Cold::new(),
         })
     }
 
@@ -104,6 +107,14 @@ impl Files {
 
     /// Opens a blob's file and verifies its table. `NotFound`, or `Corrupt` when there is a file but no good table.
     pub(crate) fn open_stored(&self, id: BlobId) -> Result<Stored, BlobError> {
+        match self.open_either(id) {
+            // Its plain file may have been replaced between two opens.
+            Err(BlobError::Corrupt(_)) if self.cold.is_attached() => self.open_either(id),
+            result => result,
+        }
+    }
+
+    fn open_either(&self, id: BlobId) -> Result<Stored, BlobError> {
         match self.disk.open(&compressed_path(id), OpenMode::Read) {
             Ok(file) => return open_compressed(id, file),
             Err(error) if error.kind == DiskErrorKind::NotFound => {}
@@ -274,15 +285,23 @@ impl Files {
                 Err(error) => return Err(error.into()),
             }
         }
+        // A stub beside a file may name an object that was never uploaded.
+        self.release_stub(id)?;
         self.disk.sync_dir(&directory(id))?;
         self.disk.sync_dir(QUARANTINE_DIR)?;
         Ok(true)
     }
 
-    /// Removes a blob's file; octets that it had. The name is gone durably only after the directory's next sync: one that
-    /// comes back is collected again.
+    /// Removes a blob's file and releases its stub. Returns the bytes freed. The name is gone durably only after the
+    /// directory's next sync: one that comes back is collected again.
     pub(crate) fn remove(&self, id: BlobId) -> Result<u64, BlobError> {
         let _naming = lock(&self.naming);
+        self.release_stub(id)?;
+        self.remove_local(id)
+    }
+
+    /// Needs the naming lock.
+    pub(crate) fn remove_local(&self, id: BlobId) -> Result<u64, BlobError> {
         let mut length = 0;
         for path in [compressed_path(id), plain_path(id), beside_path(id)] {
             match self.disk.open(&path, OpenMode::Read) {
@@ -300,7 +319,11 @@ impl Files {
         let names = none_when_missing(self.disk.list(&format!("{BLOB_DIR}/{first:02x}/{second:02x}")))?;
         let mut ids: Vec<BlobId> = names
             .iter()
-            .filter_map(|name| name.strip_suffix(".eml.zst").or_else(|| name.strip_suffix(".eml")))
+            .filter_map(|name| {
+                [".eml.zst", ".eml", ".cold"]
+                    .iter()
+                    .find_map(|suffix| name.strip_suffix(*suffix))
+            })
             .filter_map(BlobId::parse_hex)
             .filter(|id| id.0.starts_with(&[first, second]))
             .collect();
@@ -354,7 +377,7 @@ pub(crate) struct Prepared {
 }
 
 impl TempFile {
-    fn name(&self, path: &str) -> Result<(), DiskError> {
+    pub(crate) fn name(&self, path: &str) -> Result<(), DiskError> {
         // A second put of the same file finds it under its name already.
         if !self.placed.load(Ordering::Acquire) {
             self.disk.rename(&self.path, path)?;
@@ -414,7 +437,7 @@ impl Stored {
         }
     }
 
-    fn verify(&self) -> Result<(), BlobError> {
+    pub(crate) fn verify(&self) -> Result<(), BlobError> {
         (0..self.table.frames.len()).try_for_each(|index| self.frame(index).map(drop))
     }
 
@@ -443,7 +466,7 @@ fn open_compressed(id: BlobId, file: Arc<dyn File>) -> Result<Stored, BlobError>
     })
 }
 
-fn read_tail(file: &Arc<dyn File>, length: u64) -> Result<Vec<u8>, BlobError> {
+pub(crate) fn read_tail(file: &Arc<dyn File>, length: u64) -> Result<Vec<u8>, BlobError> {
     let count = length.min(TABLE_BYTES_MAX as u64);
     let mut tail = vec![0; usize::try_from(count).unwrap_or(TABLE_BYTES_MAX)];
     file.read_exact_at(length - count, &mut tail)?;
@@ -467,7 +490,7 @@ fn key(id: BlobId) -> [u8; 2] {
     [byte(id, 0), byte(id, 1)]
 }
 
-fn directory(id: BlobId) -> String {
+pub(crate) fn directory(id: BlobId) -> String {
     directory_of(key(id))
 }
 
@@ -485,11 +508,11 @@ pub(crate) fn plain_path(id: BlobId) -> String {
     format!("{}/{id}.eml", directory(id))
 }
 
-fn beside_path(id: BlobId) -> String {
+pub(crate) fn beside_path(id: BlobId) -> String {
     format!("{}/{id}.eml.idx", directory(id))
 }
 
-const BLOB_DIR: &str = "blobs";
+pub(crate) const BLOB_DIR: &str = "blobs";
 /// A directory of our own below `tmp`: it is emptied when the store is opened.
 const TEMP_DIR: &str = "tmp/blobs";
 const QUARANTINE_DIR: &str = "quarantine";

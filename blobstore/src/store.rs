@@ -238,7 +238,7 @@ impl BlobStore {
         Ok(free >= bytes)
     }
 
-    /// Whether a blob is here, without looking into it.
+    /// Whether a blob is here or has a stub, without looking into it.
     ///
     /// # Errors
     /// [`BlobError::Closed`].
@@ -247,7 +247,7 @@ impl BlobStore {
             return Ok(true);
         }
         let files = Arc::clone(&self.0.files);
-        run(self.pool(), move || files.exists(id)).await
+        run(self.pool(), move || files.exists(id) || files.has_stub(id)).await
     }
 
     /// For each of these blobs whether it is here, without looking into it.
@@ -258,7 +258,7 @@ impl BlobStore {
         let (files, journal) = (Arc::clone(&self.0.files), Arc::clone(&self.0.journal));
         run(self.pool(), move || {
             ids.iter()
-                .map(|id| journal.place(*id).is_some() || files.exists(*id))
+                .map(|id| journal.place(*id).is_some() || files.exists(*id) || files.has_stub(*id))
                 .collect()
         })
         .await
@@ -349,7 +349,7 @@ impl BlobStore {
         }
     }
 
-    /// The encoded blob, from the journal or its file.
+    /// The encoded blob, from the journal, its file or the cold tier.
     pub(crate) async fn stored(&self, id: BlobId) -> Result<Stored, BlobError> {
         if let Some(place) = self.0.journal.place(id) {
             // When the segment was used again meanwhile, the file is there.
@@ -362,7 +362,11 @@ impl BlobStore {
         if matches!(stored, Err(BlobError::Corrupt(_))) {
             self.quarantine_if_corrupt(id).await?;
         }
-        stored
+        match stored {
+            // Boxed, so that the download is not part of every session's future.
+            Err(BlobError::NotFound(_)) if self.0.files.cold.is_attached() => Box::pin(self.stored_cold(id)).await,
+            stored => stored,
+        }
     }
 
     /// Quarantines a blob's file, if it is wrong indeed, and has it fetched again.
@@ -409,6 +413,10 @@ impl BlobStore {
 
     pub(crate) fn is_in_journal(&self, id: BlobId) -> bool {
         self.0.journal.place(id).is_some()
+    }
+
+    pub(crate) fn journal(&self) -> &Arc<Journal> {
+        &self.0.journal
     }
 
     pub(crate) fn files(&self) -> &Arc<Files> {

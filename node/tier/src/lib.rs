@@ -1,1 +1,203 @@
-//! The cold tier: moves idle messages to a folder or S3.
+//! Storage policies per domain: plain or compressed files, and a cold tier in a folder or S3.
+//!
+//! Each node applies the policies to its own files. The nodes of a site share one object for each cold blob, and
+//! `mover` has the protocol that keeps one from deleting what another needs. Not here: stubs and reads (`blobstore`).
+
+mod archive;
+mod mover;
+mod pass;
+mod policy;
+mod site;
+mod wishes;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use admin_api::storage::{DomainStorage, StoragePass, StorageStatus};
+use admin_api::{Check, HealthCode};
+use blobstore::{BlobError, Fetcher};
+use directory::LookupError;
+use mailstore::MailStore;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
+use transport::{NodeIdentity, Rpc, Service};
+use worker::Worker;
+
+pub use archive::Archive;
+pub use policy::PolicyError;
+
+use crate::mover::Mover;
+use crate::pass::{Pass, Slice};
+use crate::policy::Policies;
+use crate::site::{ClaimService, Site};
+
+/// The storage policies of a node.
+pub struct Tier {
+    store: MailStore,
+    fetcher: Fetcher,
+    site: Arc<Site>,
+    mover: Mover,
+    state: Mutex<State>,
+    requested: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    passes_started: u64,
+    /// An administrator wants a pass; `true` if it is to verify everything.
+    request: Option<bool>,
+    last_pass: Option<StoragePass>,
+    sweep_error: Option<String>,
+}
+
+impl Tier {
+    /// Attaches the tier to the store's blobs. Call it before the node's groups start.
+    #[must_use]
+    pub fn attach(store: MailStore, rpc: Arc<dyn Rpc>, identity: &NodeIdentity, archive: Archive) -> Arc<Self> {
+        let (blobs, archive) = (store.blobs().clone(), Arc::new(archive));
+        let site = Arc::new(Site::new(
+            store.directory().clone(),
+            Arc::clone(&rpc),
+            identity,
+            Arc::clone(&archive),
+        ));
+        blobs.set_tier(Arc::<Site>::clone(&site));
+        Arc::new(Self {
+            fetcher: Fetcher::new(blobs.clone(), rpc),
+            mover: Mover::new(blobs, archive, Arc::<Site>::clone(&site)),
+            store,
+            site,
+            state: Mutex::default(),
+            requested: Notify::new(),
+        })
+    }
+
+    /// The service that tells other nodes of this one's claims on objects.
+    #[must_use]
+    pub fn service(&self) -> Arc<dyn Service> {
+        Arc::new(ClaimService(self.store.blobs().clone()))
+    }
+
+    /// The policies and the last pass.
+    ///
+    /// # Errors
+    /// The directory cannot be read.
+    pub async fn status(&self) -> Result<StorageStatus, LookupError> {
+        let directory = self.store.directory();
+        let policies = policy::read_all(directory).await?;
+        let domains = directory.query(|reader| reader.domains()).await?;
+        let domains = domains.iter().map(|row| DomainStorage {
+            domain: row.domain.to_string(),
+            policy: policies.get(&row.domain).cloned().unwrap_or_default(),
+        });
+        Ok(StorageStatus {
+            domains: domains.collect(),
+            last_pass: lock(&self.state).last_pass.clone(),
+            lost: self.store.blobs().lost_in_tier().len() as u64,
+        })
+    }
+
+    /// Asks for a pass, and returns its number.
+    pub fn request_pass(&self, verify: bool) -> u64 {
+        let mut state = lock(&self.state);
+        *state.request.get_or_insert(false) |= verify;
+        self.requested.notify_one();
+        state.passes_started + 1
+    }
+
+    /// The health checks that fail.
+    #[must_use]
+    pub fn checks(&self) -> Vec<Check> {
+        let (state, mut checks) = (lock(&self.state), Vec::new());
+        let pass_error = state.last_pass.as_ref().and_then(|pass| pass.error.as_ref());
+        if let Some(error) = pass_error.or(state.sweep_error.as_ref()) {
+            checks.push(
+                HealthCode::StoragePolicyFailing.check(format!("this node cannot apply a storage policy: {error}.")),
+            );
+        }
+        let lost = self.store.blobs().lost_in_tier();
+        if let Some(first) = lost.first() {
+            let message = format!(
+                "{} messages are missing or corrupt in the cold tier, such as blob {first}.",
+                lost.len()
+            );
+            checks.push(HealthCode::TierMessagesLost.check(message));
+        }
+        checks
+    }
+
+    /// Runs a pass when a policy changes, on request, and periodically. Does nothing on a node that never had a policy.
+    pub async fn apply_policies(self: Arc<Self>, worker: Worker) {
+        let (mut applied, mut due) = (Policies::new(), Instant::now());
+        let mut verified_until = self.store.clock().now();
+        loop {
+            let _ = timeout(POLL, self.requested.notified()).await;
+            let run = worker.start();
+            let Ok(policies) = policy::read_all(self.store.directory()).await else {
+                continue;
+            };
+            let has_used_tier = !policies.is_empty() || self.store.blobs().has_used_tier().await.unwrap_or(false);
+            let is_due = policies != applied || (has_used_tier && Instant::now() >= due);
+            let (number, request) = {
+                let mut state = lock(&self.state);
+                if !is_due && state.request.is_none() {
+                    continue;
+                }
+                state.passes_started += 1;
+                (state.passes_started, state.request.take())
+            };
+            let (began, now) = (Instant::now(), self.store.clock().now());
+            let slice = match request {
+                Some(true) => Slice::All,
+                _ => Slice::between(verified_until, now, self.site.node()),
+            };
+            let report = Pass::new(&self, &policies, slice, number).run().await;
+            let mut pause = began.elapsed().saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+            if let Some(error) = &report.error {
+                run.fail(error);
+                tracing::warn!(%error, postponed = report.postponed, "cannot apply a storage policy");
+                pause = pause.min(RETRY_MAX);
+            }
+            if report.moved + report.recalled + report.converted > 0 {
+                let StoragePass {
+                    moved,
+                    recalled,
+                    converted,
+                    ..
+                } = report;
+                tracing::info!(moved, recalled, converted, "storage policies applied");
+            }
+            lock(&self.state).last_pass = Some(report);
+            (applied, due, verified_until) = (policies, Instant::now() + pause, now);
+        }
+    }
+
+    /// Deletes the objects that no node of the site needs any more.
+    pub async fn delete_released(self: Arc<Self>, worker: Worker) {
+        loop {
+            sleep(POLL).await;
+            let run = worker.start();
+            let error = self.mover.sweep().await.err().map(|error| error.to_string());
+            if let Some(error) = &error {
+                run.fail(error);
+            }
+            lock(&self.state).sweep_error = error;
+        }
+    }
+}
+
+fn failed(error: impl std::fmt::Display) -> BlobError {
+    BlobError::Tier(error.to_string())
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Between two looks at the policies, and at the released stubs.
+const POLL: Duration = Duration::from_secs(3);
+/// A pass is followed by a pause of this many times its length.
+const PAUSE_FACTOR: u32 = 50;
+const PAUSE_MIN: Duration = Duration::from_secs(60);
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
+const RETRY_MAX: Duration = Duration::from_secs(3600);

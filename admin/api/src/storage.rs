@@ -1,0 +1,88 @@
+//! Storage policies: compression and the cold tier.
+
+use serde::{Deserialize, Serialize};
+
+/// How a domain's messages are stored. This is also the value of its `storage` record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoragePolicy {
+    /// Whether local files are compressed.
+    pub compression: bool,
+    /// The cold tier: an absolute folder, or `s3://BUCKET/PREFIX`.
+    pub tier: Option<String>,
+    /// The age at which a message moves there.
+    pub after_seconds: u64,
+}
+
+impl Default for StoragePolicy {
+    fn default() -> Self {
+        Self {
+            compression: true,
+            tier: None,
+            after_seconds: 90 * 86_400,
+        }
+    }
+}
+
+/// A domain with its policy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DomainStorage {
+    /// The domain.
+    pub domain: String,
+    /// Its policy.
+    pub policy: StoragePolicy,
+}
+
+/// A change of a policy. Absent fields keep their values.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StorageChange {
+    /// Whether local files are compressed.
+    pub compression: Option<bool>,
+    /// The cold tier, or `off`.
+    pub tier: Option<String>,
+    /// The age at which a message moves there.
+    pub after_seconds: Option<u64>,
+}
+
+/// A request for a pass.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StorageApply {
+    /// Also read and verify every cold message.
+    #[serde(default)]
+    pub verify: bool,
+}
+
+/// The policies, and how far this node has applied them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StorageStatus {
+    /// Every domain.
+    pub domains: Vec<DomainStorage>,
+    /// This node's last completed pass since it started.
+    pub last_pass: Option<StoragePass>,
+    /// Messages whose copy in the tier was found missing or corrupt.
+    pub lost: u64,
+}
+
+/// The result of a pass over a node's message files. Copies of a message count once.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoragePass {
+    /// Counts the passes since the node started.
+    pub number: u64,
+    /// Messages in the cold tier after the pass.
+    pub cold: u64,
+    /// Their uncompressed size.
+    pub cold_bytes: u64,
+    /// Messages that it moved to the tier.
+    pub moved: u64,
+    /// Messages that it brought back.
+    pub recalled: u64,
+    /// Local files that it compressed or decompressed.
+    pub converted: u64,
+    /// Cold messages that it verified.
+    pub verified: u64,
+    /// Messages that are left for the next pass.
+    pub postponed: u64,
+    /// The first error.
+    pub error: Option<String>,
+}

@@ -1,0 +1,34 @@
+//! The options of `everpost storage`.
+
+use std::time::Duration;
+
+use admin_api::values::parse_duration;
+use clap::{ArgGroup, Subcommand};
+
+/// `everpost storage`
+#[derive(Debug, Subcommand)]
+pub enum Storage {
+    /// Show each domain's policy, and this node's last pass over its message files.
+    Show,
+    /// Change a domain's policy. Every node applies it to old and new messages in the background.
+    #[command(group(ArgGroup::new("change").required(true).multiple(true)))]
+    Set {
+        /// The domain.
+        domain: String,
+        /// With `off`, local message files are plain .eml files.
+        #[arg(long, group = "change", value_parser = ["on", "off"], ignore_case = true)]
+        compression: Option<String>,
+        /// Where old messages move: a folder that all nodes share, or s3://BUCKET/PREFIX. `off` brings them back.
+        #[arg(long, group = "change", value_name = "TARGET")]
+        tier: Option<String>,
+        /// The age at which a message moves, such as 180d. A new policy has 90 days.
+        #[arg(long, group = "change", value_name = "DURATION", value_parser = parse_duration)]
+        after: Option<Duration>,
+    },
+    /// Apply the policies on this node now, and wait for the result.
+    Apply {
+        /// Also read and verify every message in the cold tier.
+        #[arg(long)]
+        verify: bool,
+    },
+}

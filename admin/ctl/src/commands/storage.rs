@@ -1,0 +1,107 @@
+//! `everpost storage`: compression and the cold tier of each domain.
+
+use std::time::Duration;
+
+use admin_api::endpoints;
+use admin_api::storage::{DomainStorage, StorageApply, StorageChange, StoragePass};
+use admin_api::values::clean_address;
+
+use super::Session;
+use crate::cli::Storage;
+use crate::output::{self, octets};
+use crate::{Exit, Failure};
+
+impl Session {
+    pub(super) async fn storage(&self, command: Storage) -> Result<(), Failure> {
+        match command {
+            Storage::Show => self.show_storage().await,
+            Storage::Set {
+                domain,
+                compression,
+                tier,
+                after,
+            } => {
+                let change = StorageChange {
+                    compression: compression.map(|value| value.eq_ignore_ascii_case("on")),
+                    tier,
+                    after_seconds: after.map(|after| after.as_secs()),
+                };
+                let endpoint = endpoints::SET_STORAGE.at(&clean_address(&domain));
+                let changed = self.client.send(endpoint, &change).await?;
+                if self.json {
+                    return output::json(&changed);
+                }
+                print_policies(std::slice::from_ref(&changed));
+                if changed.policy.tier.is_some() {
+                    output::note("The tier will hold this site's only copy of each moved message. Keep it redundant.");
+                }
+                Ok(())
+            }
+            Storage::Apply { verify } => self.apply_storage(verify).await,
+        }
+    }
+
+    async fn show_storage(&self) -> Result<(), Failure> {
+        let status = self.client.call(endpoints::STORAGE).await?;
+        if self.json {
+            return output::json(&status);
+        }
+        print_policies(&status.domains);
+        if let Some(pass) = &status.last_pass {
+            output::line("");
+            print_pass(pass);
+            if let Some(error) = &pass.error {
+                output::note(&format!("the last pass failed: {error}"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn apply_storage(&self, verify: bool) -> Result<(), Failure> {
+        let request = StorageApply { verify };
+        let number = self.client.send(endpoints::APPLY_STORAGE, &request).await?;
+        let pass = loop {
+            tokio::time::sleep(POLL).await;
+            let status = self.client.call(endpoints::STORAGE).await?;
+            if let Some(pass) = status.last_pass.filter(|pass| pass.number >= number) {
+                break pass;
+            }
+        };
+        if self.json {
+            output::json(&pass)?;
+        } else {
+            print_pass(&pass);
+        }
+        pass.error
+            .map_or(Ok(()), |error| Err(Failure::new(Exit::Failed, error)))
+    }
+}
+
+fn print_policies(domains: &[DomainStorage]) {
+    let row = |DomainStorage { domain, policy }: &DomainStorage| {
+        let compression = if policy.compression { "on" } else { "off" };
+        let after = match (&policy.tier, policy.after_seconds) {
+            (None, _) => "-".to_owned(),
+            (_, seconds) if seconds.is_multiple_of(86_400) => format!("{}d", seconds / 86_400),
+            (_, seconds) => format!("{}h", seconds / 3600),
+        };
+        let tier = policy.tier.as_deref().unwrap_or("off");
+        vec![domain.clone(), compression.to_owned(), tier.to_owned(), after]
+    };
+    let rows: Vec<_> = domains.iter().map(row).collect();
+    output::table(&["DOMAIN", "COMPRESSION", "TIER", "AFTER"], &rows, "no domains");
+}
+
+fn print_pass(pass: &StoragePass) {
+    output::line(&format!(
+        "In the cold tier: {} messages, {}",
+        pass.cold,
+        octets(pass.cold_bytes)
+    ));
+    output::line(&format!(
+        "Last pass on this node: {} moved, {} recalled, {} converted, {} verified, {} postponed",
+        pass.moved, pass.recalled, pass.converted, pass.verified, pass.postponed
+    ));
+}
+
+const POLL: Duration = Duration::from_millis(250);

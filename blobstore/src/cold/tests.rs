@@ -1,0 +1,122 @@
+//! Cold blobs over a tier in memory.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use platform::FaultyDisk;
+
+use super::*;
+use crate::testing::{file_bytes, get, message, open, put};
+
+#[derive(Default)]
+struct Memory {
+    objects: Mutex<BTreeMap<String, Bytes>>,
+    corrupts_writes: AtomicBool,
+}
+
+#[async_trait]
+impl ColdTier for Memory {
+    async fn get(&self, stub: &Stub) -> Result<Option<Bytes>, BlobError> {
+        Ok(lock(&self.objects).get(&stub.name).cloned())
+    }
+
+    async fn put(&self, stub: &Stub, file: Bytes) -> Result<(), BlobError> {
+        let mut file = file.to_vec();
+        file[20] ^= u8::from(self.corrupts_writes.load(Ordering::Relaxed));
+        lock(&self.objects).insert(stub.name.clone(), file.into());
+        Ok(())
+    }
+}
+
+async fn stubbed(disk: &FaultyDisk, raw: &[u8]) -> (BlobStore, Arc<Memory>, BlobId, Stub) {
+    let (store, tier) = (open(disk).await, Arc::<Memory>::default());
+    store.set_tier(Arc::<Memory>::clone(&tier));
+    let id = put(&store, raw).await.unwrap();
+    store.flush().await.unwrap();
+    let stubs = store.write_stubs("/cold", vec![(id, "a/b".to_owned())]).await.unwrap();
+    (store, tier, id, stubs[0].1.clone())
+}
+
+fn suffixes(disk: &FaultyDisk) -> Vec<String> {
+    let paths = disk.paths().into_iter().filter(|path| path.starts_with("blobs/"));
+    paths
+        .filter_map(|path| Some(path.split_once('.')?.1.to_owned()))
+        .collect()
+}
+
+#[tokio::test]
+async fn a_blob_keeps_its_bytes_through_every_form() {
+    for raw in [message(3000, 1), message(2_500_000, 2)] {
+        let disk = FaultyDisk::new();
+        let (store, _, id, stub) = stubbed(&disk, &raw).await;
+        store.evict(id, &stub, false).await.unwrap();
+        assert_eq!(suffixes(&disk), ["cold"]);
+        assert_eq!(store.has_all(vec![id]).await.unwrap(), [true]);
+        assert!(get(&store, id).await.unwrap() == raw);
+
+        store.make_local(id, true).await.unwrap();
+        assert_eq!(suffixes(&disk), ["eml", "eml.idx"]);
+        assert!(file_bytes(&disk, &crate::files::plain_path(id)) == raw);
+        assert_eq!(store.all_released(9).await.unwrap(), [(id, stub)]);
+
+        store.make_local(id, false).await.unwrap();
+        assert_eq!(suffixes(&disk), ["eml.zst"]);
+        assert!(get(&store, id).await.unwrap() == raw);
+    }
+}
+
+#[tokio::test]
+async fn the_file_stays_until_the_object_reads_back_correctly() {
+    let (disk, raw) = (FaultyDisk::new(), message(3000, 1));
+    let (store, tier, id, stub) = stubbed(&disk, &raw).await;
+    tier.corrupts_writes.store(true, Ordering::Relaxed);
+    assert!(matches!(store.evict(id, &stub, false).await, Err(BlobError::Tier(_))));
+    assert_eq!(suffixes(&disk), ["cold", "eml.zst"]);
+    tier.corrupts_writes.store(false, Ordering::Relaxed);
+    // Another node's word that it is uploaded is checked too.
+    store.evict(id, &stub, true).await.unwrap();
+    assert_eq!(get(&store, id).await.unwrap(), raw);
+}
+
+#[tokio::test]
+async fn a_lost_object_is_reported_and_a_put_restores_the_blob() {
+    let (disk, raw) = (FaultyDisk::new(), message(3000, 1));
+    let (store, tier, id, stub) = stubbed(&disk, &raw).await;
+    store.evict(id, &stub, false).await.unwrap();
+    lock(&tier.objects).clear();
+    assert!(matches!(get(&store, id).await, Err(BlobError::Tier(_))));
+    assert_eq!(store.lost_in_tier(), BTreeSet::from([id]));
+    put(&store, &raw).await.unwrap();
+    assert_eq!(get(&store, id).await.unwrap(), raw);
+}
+
+#[tokio::test(start_paused = true)]
+async fn collection_releases_the_stub_of_an_unreferenced_blob() {
+    let disk = FaultyDisk::new();
+    let (store, _, id, stub) = stubbed(&disk, &message(3000, 1)).await;
+    store.evict(id, &stub, false).await.unwrap();
+    get(&store, id).await.unwrap();
+    for _ in 0..2 {
+        tokio::time::advance(core_types::limits::BLOB_GRACE).await;
+        let unreferenced: crate::IsReferenced = Arc::new(|_| Box::pin(async { Ok(false) }));
+        store.collect_pass(unreferenced, true).await.unwrap();
+    }
+    assert!(matches!(get(&store, id).await, Err(BlobError::NotFound(_))));
+    assert_eq!(store.released_stubs(id).await.unwrap(), [stub]);
+}
+
+#[tokio::test]
+async fn a_stub_is_text_and_a_corrupt_one_does_not_count() {
+    let disk = FaultyDisk::new();
+    let (store, _, id, stub) = stubbed(&disk, &message(3000, 1)).await;
+    store.evict(id, &stub, false).await.unwrap();
+    let path = disk.paths().into_iter().find(|path| path.ends_with(".cold")).unwrap();
+    let body = "everpost-cold 1\n/cold\na/b\n3000\n";
+    assert_eq!(
+        file_bytes(&disk, &path),
+        format!("{body}{:08x}\n", crc32c::crc32c(body.as_bytes()))
+    );
+    disk.flip_bit(&path, 18, 1);
+    assert_eq!(store.stub(id).await.unwrap(), None);
+    assert!(!store.has(id).await.unwrap());
+    assert_eq!(store.status().corrupt, 1);
+}

@@ -1,0 +1,170 @@
+//! The `storage` record of a domain: reading all of them, and changing one.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use admin_api::storage::{DomainStorage, StorageChange, StoragePolicy};
+use core_types::limits::TIER_AGE_MIN;
+use core_types::{Domain, GroupId};
+use directory::{Directory, LookupError, RecordError, RecordType, Typed};
+use serde::{Deserialize, Serialize};
+use state::Refusal;
+use state::records::{MergePolicy, RecordKey, Scope, Value};
+
+use crate::Tier;
+
+/// The domains that have a record.
+pub(crate) type Policies = BTreeMap<Domain, StoragePolicy>;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(transparent)]
+struct PolicyRecord(StoragePolicy);
+
+impl RecordType for PolicyRecord {
+    const KIND: &'static str = "storage";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+/// Why a policy was not changed.
+#[derive(Debug)]
+pub enum PolicyError {
+    /// A value is not acceptable.
+    Invalid(String),
+    /// The tier failed its test.
+    Target(String),
+    /// The directory refused, or is unavailable.
+    Record(RecordError),
+}
+
+impl<E: Into<RecordError>> From<E> for PolicyError {
+    fn from(error: E) -> Self {
+        Self::Record(error.into())
+    }
+}
+
+impl Tier {
+    /// Changes a domain's policy. A tier is tested and marked first.
+    ///
+    /// # Errors
+    /// [`PolicyError`]. The policy stays as it was.
+    pub async fn set(&self, domain: Domain, change: StorageChange) -> Result<DomainStorage, PolicyError> {
+        let (directory, scope) = (self.store.directory(), Scope::Domain(domain.clone()));
+        directory.confirm().await?;
+        let level = self.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+        if let Some(refusal) = level.map_err(|error| PolicyError::Target(error.to_string()))? {
+            return Err(refusal.into());
+        }
+        if !directory.query(|reader| reader.is_local_domain(&domain)).await? {
+            return Err(Refusal::NoSuchObject(format!("domain {domain}")).into());
+        }
+        let mut record = directory.load::<PolicyRecord>(&scope, "").await?;
+        let policy = changed(record.value.0.clone(), &change).map_err(PolicyError::Invalid)?;
+        if let Some(target) = policy.tier.as_ref().filter(|_| change.tier.is_some()) {
+            if target.starts_with('/') && !Path::new(target).is_dir() {
+                return Err(PolicyError::Target(format!(
+                    "{target} is not a folder on this node; create or mount it"
+                )));
+            }
+            let prepared = self.mover.archive.prepare(target).await;
+            prepared.map_err(|error| PolicyError::Target(error.to_string()))?;
+        }
+        record.value.0 = policy.clone();
+        directory.save(&scope, record).await?;
+        let domain = domain.to_string();
+        tracing::info!(
+            domain,
+            compression = policy.compression,
+            tier = policy.tier,
+            "storage policy changed"
+        );
+        Ok(DomainStorage { domain, policy })
+    }
+}
+
+fn changed(mut policy: StoragePolicy, change: &StorageChange) -> Result<StoragePolicy, String> {
+    policy.compression = change.compression.unwrap_or(policy.compression);
+    policy.after_seconds = change.after_seconds.unwrap_or(policy.after_seconds);
+    if let Some(text) = &change.tier {
+        policy.tier = parse_target(text)?;
+    }
+    if policy.after_seconds < TIER_AGE_MIN.as_secs() {
+        return Err("the age must be at least one day; write a unit, as in 90d".to_owned());
+    }
+    if change.after_seconds.is_some() && policy.tier.is_none() {
+        return Err("an age needs a tier; add --tier".to_owned());
+    }
+    Ok(policy)
+}
+
+fn parse_target(text: &str) -> Result<Option<String>, String> {
+    let text = admin_api::values::trim(text);
+    if text.eq_ignore_ascii_case("off") {
+        return Ok(None);
+    }
+    let target = if text.contains('?') {
+        text
+    } else {
+        text.trim_end_matches('/')
+    };
+    if target.len() > TARGET_BYTES_MAX || target.contains(char::is_control) {
+        return Err(format!(
+            "a tier has at most {TARGET_BYTES_MAX} bytes, and no control characters"
+        ));
+    }
+    objects::Store::check(target).map_err(|error| error.to_string())?;
+    if !target.starts_with('/') && !target.contains("://") {
+        return Err(format!(
+            "{text:?} is not a tier; expected an absolute folder, s3://BUCKET/PREFIX or off"
+        ));
+    }
+    Ok(Some(target.to_owned()))
+}
+
+/// A record that cannot be decoded counts as the default, which keeps messages local.
+pub(crate) async fn read_all(directory: &Directory) -> Result<Policies, LookupError> {
+    let key = RecordKey::new(PolicyRecord::KIND, "");
+    directory
+        .query(|reader| {
+            let mut policies = Policies::new();
+            for row in reader.domains()? {
+                if let Some(record) = reader.record(&Scope::Domain(row.domain.clone()), &key)?
+                    && let Value::Bytes(bytes) = &record.value
+                {
+                    let decoded = Typed::<PolicyRecord>::decode("", Some((record.version, bytes.as_slice())));
+                    policies.insert(row.domain, decoded.map(|typed| typed.value.0).unwrap_or_default());
+                }
+            }
+            Ok(policies)
+        })
+        .await
+}
+
+/// Older nodes know no stubs, and answer no claims.
+const LEVEL: u32 = 5;
+/// A stub must fit into the 4 KiB that are read of it.
+const TARGET_BYTES_MAX: usize = 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_change_is_normalised_or_refused() {
+        let change = |tier: &str, after_seconds| {
+            let change = StorageChange {
+                compression: None,
+                tier: Some(tier.to_owned()),
+                after_seconds,
+            };
+            changed(StoragePolicy::default(), &change).map(|policy| policy.tier)
+        };
+        assert_eq!(change(" /mnt/cold/ ", Some(86_400)), Ok(Some("/mnt/cold".to_owned())));
+        assert_eq!(change("s3://mail/cold/", None), Ok(Some("s3://mail/cold".to_owned())));
+        assert_eq!(change("OFF", None), Ok(None));
+        for tier in ["", "/", "cold", "/mnt/a\nb", "ftp://host/cold", &"/a".repeat(513)] {
+            assert!(change(tier, None).is_err(), "{tier}");
+        }
+        assert!(change("/mnt/cold", Some(86_399)).is_err());
+        assert!(change("off", Some(86_400)).is_err());
+    }
+}

@@ -1,0 +1,151 @@
+//! The other nodes of the site, which share this node's objects: asking for their claims, and answering them.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use blobstore::{BlobError, BlobStore, Claim, ColdTier, Stub};
+use bytes::Bytes;
+use core_types::{BlobId, NodeId, SiteId};
+use directory::Directory;
+use futures_util::future::try_join_all;
+use tokio::time::Instant;
+use transport::{Class, Handler, NodeIdentity, Protocol, Refused, Rpc, ServiceId};
+
+use crate::mover::{Objects, Peers};
+use crate::{Archive, failed, lock, policy};
+
+pub(crate) struct Site {
+    directory: Directory,
+    rpc: Arc<dyn Rpc>,
+    archive: Arc<Archive>,
+    cluster: u128,
+    site: SiteId,
+    /// The targets of all policies, and when they were read.
+    targets: Mutex<Option<(Instant, BTreeSet<String>)>>,
+}
+
+impl Site {
+    pub(crate) fn new(directory: Directory, rpc: Arc<dyn Rpc>, identity: &NodeIdentity, archive: Arc<Archive>) -> Self {
+        Self {
+            directory,
+            rpc,
+            archive,
+            cluster: identity.cluster(),
+            site: identity.site(),
+            targets: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn node(&self) -> NodeId {
+        self.rpc.node()
+    }
+
+    /// The name of this site's object for a blob.
+    pub(crate) fn name(&self, target: &str, id: BlobId) -> String {
+        self.archive
+            .name(&format!("{:032x}/{}", self.cluster, self.site.0), target, id)
+    }
+
+    async fn others(&self) -> Result<Vec<NodeId>, BlobError> {
+        let rows = self.directory.query(|reader| reader.nodes()).await.map_err(failed)?;
+        let others = rows
+            .iter()
+            .filter(|row| row.site == self.site && row.node != self.node());
+        Ok(others.map(|row| row.node).collect())
+    }
+
+    async fn ask(&self, node: NodeId, objects: &Objects) -> Result<Vec<Claim>, BlobError> {
+        match ClaimProtocol::call(self.rpc.as_ref(), node, Class::Bulk, objects, TIMEOUT).await {
+            Ok(claims) if claims.len() == objects.len() => Ok(claims),
+            Ok(_) => Err(failed(format!("node {node} sent an incomplete answer"))),
+            Err(error) => Err(failed(format!("waiting for node {node}: {error}"))),
+        }
+    }
+
+    async fn targets(&self) -> BTreeSet<String> {
+        let cached = lock(&self.targets).clone();
+        if let Some((_, targets)) = cached.filter(|(read, _)| read.elapsed() < TARGETS_AGE_MAX) {
+            return targets;
+        }
+        let policies = policy::read_all(&self.directory).await.unwrap_or_default();
+        let targets: BTreeSet<String> = policies.into_values().filter_map(|policy| policy.tier).collect();
+        *lock(&self.targets) = Some((Instant::now(), targets.clone()));
+        targets
+    }
+}
+
+#[async_trait]
+impl Peers for Site {
+    async fn claims(&self, objects: &Objects) -> Result<Vec<Vec<Claim>>, BlobError> {
+        // A stale directory may lack a node that has joined.
+        self.directory.confirm().await.map_err(failed)?;
+        let others = self.others().await?;
+        try_join_all(others.into_iter().map(|node| self.ask(node, objects))).await
+    }
+}
+
+#[async_trait]
+impl ColdTier for Site {
+    async fn get(&self, stub: &Stub) -> Result<Option<Bytes>, BlobError> {
+        self.archive.get(stub).await
+    }
+
+    async fn put(&self, stub: &Stub, file: Bytes) -> Result<(), BlobError> {
+        self.archive.put(stub, file).await
+    }
+
+    /// One node's stub is enough, so that a dead node can be replaced: the object is not deleted while that stub exists.
+    async fn locate(&self, id: BlobId) -> Option<Stub> {
+        let targets = self.targets().await;
+        let objects: Objects = targets.iter().map(|target| (id, self.name(target, id))).collect();
+        if objects.is_empty() {
+            return None;
+        }
+        for node in self.others().await.ok()? {
+            if !self.rpc.is_reachable(node) {
+                continue;
+            }
+            let claims = self.ask(node, &objects).await.unwrap_or_default();
+            for (target, claim) in targets.iter().zip(claims) {
+                if let Some(size) = claim.stub_size.filter(|_| !claim.has_file) {
+                    let (target, name) = (target.clone(), self.name(target, id));
+                    return Some(Stub { target, name, size });
+                }
+            }
+        }
+        None
+    }
+}
+
+struct ClaimProtocol;
+
+impl Protocol for ClaimProtocol {
+    type Request = Objects;
+    type Response = Vec<Claim>;
+    const SERVICE: ServiceId = ServiceId::TIER;
+    const VERSION: u8 = 1;
+}
+
+pub(crate) struct ClaimService(pub(crate) BlobStore);
+
+impl Handler<ClaimProtocol> for ClaimService {
+    async fn handle(&self, _: NodeId, objects: Objects) -> Result<Vec<Claim>, Refused> {
+        self.0.claims(objects).await.map_err(Refused::because)
+    }
+}
+
+transport::impl_service!(ClaimService, ClaimProtocol);
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// Repair asks for the targets with each blob.
+const TARGETS_AGE_MAX: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod format_tests {
+    #[test]
+    fn a_claim_keeps_its_bytes() {
+        fixtures::v5!().check::<blobstore::Claim>("claim", 1);
+    }
+}
