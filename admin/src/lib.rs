@@ -37,6 +37,7 @@ mod settings;
 mod shares;
 mod sieve;
 mod sites;
+mod storage;
 mod system_state;
 #[cfg(test)]
 mod testing;
@@ -49,3 +50,4 @@ pub use dns::DomainDns;
 pub use error::{AdminError, Kind};
 pub use hold::serve_hold_list;
 pub use server::{Node, serve};
+pub use storage::Storage;

@@ -176,6 +176,11 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// The storage policies.
+    fn storage(&self) -> Option<Arc<dyn crate::Storage>> {
+        None
+    }
+
     /// The DNS records of the domains.
     fn dns(&self) -> Option<Arc<dyn crate::DomainDns>> {
         None

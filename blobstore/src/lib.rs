@@ -8,6 +8,7 @@
 //! Not here, and never: what a message means, who may read it, which group refers to it, when passes run.
 
 mod audit;
+mod cold;
 mod collect;
 mod committer;
 mod count;
@@ -37,6 +38,7 @@ mod wire;
 mod writer;
 
 pub use audit::Audit;
+pub use cold::{Claim, ColdTier, Forms, Stub};
 pub use collect::{CollectReport, IsReferenced, Scrub, ScrubReport, Walk};
 pub use error::BlobError;
 pub use fetch::Fetcher;

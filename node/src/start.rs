@@ -10,6 +10,7 @@ mod scanners;
 mod screening;
 mod search;
 mod sieve;
+mod storage;
 mod training;
 
 use std::net::SocketAddr;
@@ -57,6 +58,7 @@ impl Node {
         let environment = system::open(&config).await?;
         let mut node = Self::open(config, environment, search::open).await?;
         let (cluster, backend) = (Arc::clone(&node.cluster), Arc::clone(&node.backend));
+        storage::start(&backend, &mut node.tasks)?;
         let mut early = JoinSet::new();
         {
             let running = node.run();
@@ -212,6 +214,7 @@ impl Node {
             zones: zone::Zones::new(&cluster, published)?,
             reports: reporting::open(&cluster, &egress, Arc::clone(&pool)),
             hold: OnceLock::new(),
+            tier: OnceLock::new(),
             restarter: OnceLock::new(),
             scanners: scanners::open(&cluster),
             stops: ::filter::Stops::new(cluster.store.clone()),

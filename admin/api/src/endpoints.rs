@@ -248,6 +248,13 @@ endpoints! {
     /// Discard that index and build it again in the background (`search rebuild`).
     REBUILD_SEARCH = Post "/v1/search/rebuild", (), () => ();
 
+    /// Show the storage policies and this node's last pass (`storage show`).
+    STORAGE = Get "/v1/storage", (), () => storage::StorageStatus;
+    /// Change a domain's storage policy (`storage set`).
+    SET_STORAGE = Put "/v1/domains/{domain}/storage", str, storage::StorageChange => storage::DomainStorage;
+    /// Ask for a pass on this node; returns its number (`storage apply`).
+    APPLY_STORAGE = Post "/v1/storage/apply", (), storage::StorageApply => u64;
+
     /// Read a page of the directory, with password hashes and keys (`backup create`).
     SYSTEM_DIRECTORY = Post "/v1/system/directory", (), system_state::SystemCursor => system_state::SystemPage;
     /// Read a page of this site's queue (`backup create`).

@@ -282,6 +282,15 @@ health_codes! {
     ScrubOverdue = "SCRUB_OVERDUE", Warning,
         "Keep the node running until the scrub completes; if its log reports scrub errors, check the disk.";
 
+    /// This node cannot apply a [storage policy](../guides/storage.md). Messages stay where they are, and those in a
+    /// tier that is down cannot be read.
+    StoragePolicyFailing = "STORAGE_POLICY_FAILING", Warning,
+        "Fix the cause, then run `everpost storage apply` on this node.";
+
+    /// The [cold tier](../guides/storage.md) is reachable, but objects are missing from it or corrupt.
+    TierMessagesLost = "TIER_MESSAGES_LOST", Error,
+        "Restore the objects from the tier's own backup, then run `everpost storage apply --verify`.";
+
     /// Uplinks have host names, but none is usable. Outbound mail waits, except through smart hosts.
     SendNoGoodUplink = "SEND_NO_GOOD_UPLINK", Error,
         "Fix an uplink (`everpost uplink test DOMAIN`), or set a smart host (`everpost route set`). Meanwhile mail \

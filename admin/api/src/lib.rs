@@ -28,6 +28,7 @@ pub mod senders;
 pub mod settings;
 pub mod shares;
 pub mod sieve;
+pub mod storage;
 pub mod system_state;
 pub mod trace;
 pub mod transfer;

@@ -56,9 +56,11 @@ pub async fn mail(from_blobs: &Path, to: &Path, key: Option<&encryption::Key>) -
     let manifest = Manifest::open(Arc::clone(&disk), Arc::clone(&pool))
         .await
         .map_err(|error| failed(&error))?;
+    let archive = tier::Archive::new(key.cloned(), Arc::clone(&entropy), Arc::clone(&pool));
     let blobs = BlobStore::open(BlobConfig::default(), disk, pool, entropy)
         .await
         .map_err(|error| failed(&error))?;
+    blobs.set_tier(Arc::new(archive));
     let groups = manifest.groups().await.map_err(|error| failed(&error))?;
     if groups.is_empty() {
         return Err(lacking("there is no manifest in it"));

@@ -21,6 +21,7 @@ mod senders;
 mod shares;
 mod sieve;
 mod sites;
+mod storage;
 mod trace;
 
 use std::ffi::OsString;
@@ -47,6 +48,7 @@ pub use senders::{Sender, SenderEntries, SenderScope, SenderSwitch};
 pub use shares::{Share, ShareAccess};
 pub use sieve::{Sieve, SieveScope, SieveScript, SieveStage, VacationOptions};
 pub use sites::{Mirror, Site, Whose};
+pub use storage::Storage;
 pub use trace::Trace;
 
 use admin_api::values::parse_duration;
@@ -215,6 +217,9 @@ pub enum Command {
     /// Show and rebuild this node's full-text index.
     #[command(subcommand)]
     Search(Search),
+    /// Show and set each domain's compression and cold tier.
+    #[command(subcommand)]
+    Storage(Storage),
     /// Inspect, train and reset the spam classifier.
     #[command(subcommand)]
     Classifier(Classifier),

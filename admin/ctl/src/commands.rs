@@ -30,6 +30,7 @@ mod shares;
 mod sieve;
 mod sites;
 mod status;
+mod storage;
 mod trace;
 mod upgrade;
 mod workers;
@@ -262,6 +263,7 @@ impl Session {
             Command::Account(command) => self.account(command).await,
             Command::Cert(command) => self.cert(command).await,
             Command::Search(command) => self.search_index(command).await,
+            Command::Storage(command) => self.storage(command).await,
             Command::Classifier(command) => self.classifier(command).await,
             Command::Ban(command) => self.ban(command).await,
             Command::Alias(command) => self.alias(command).await,

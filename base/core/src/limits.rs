@@ -242,6 +242,8 @@ pub const BLOB_BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const BLOB_RESERVE_BYTES: u64 = 64 * 1024 * 1024;
 /// How long a blob that nothing refers to stays, and how long a put protects it. Reason: longer than any op is in doubt.
 pub const BLOB_GRACE: Duration = Duration::from_secs(3600);
+/// The lowest age at which a message may move to the cold tier. Reason: new mail is read most, and keeps its three copies.
+pub const TIER_AGE_MIN: Duration = Duration::from_secs(24 * 3600);
 /// Blobs that are marked for collection at a time. Cost: some 100 octets each.
 pub const BLOB_MARKS_MAX: usize = 100_000;
 /// Large blobs that one peer may have under way to this node. Cost: a temporary file each.

@@ -52,6 +52,8 @@ impl ServiceId {
     pub const TRACE: Self = Self(12);
     /// The login throttle: bans, and the addresses that users have logged in from.
     pub const LOGINS: Self = Self(13);
+    /// A node's claims on objects of the cold tier.
+    pub const TIER: Self = Self(41);
 }
 
 impl ServiceId {

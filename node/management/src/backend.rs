@@ -38,6 +38,8 @@ pub struct Backend {
     pub classifier: filter::training::Classifier,
     /// Full-text search.
     pub search: search::Search,
+    /// The storage policies. A simulated node has none.
+    pub tier: OnceLock<Arc<tier::Tier>>,
     /// The DKIM keys.
     pub keyring: Arc<mailauth::Keyring>,
     /// Where Sieve scripts are compiled.
@@ -137,6 +139,7 @@ impl admin::Node for Backend {
         checks.extend(uplinks::checks(cluster).await);
         checks.extend(egress::checks(&self.egress).await);
         checks.extend(self.zones.checks());
+        checks.extend(self.tier.get().map(|tier| tier.checks()).unwrap_or_default());
         checks.extend(self.scanners.scanners().checks());
         checks.extend(self.stops.checks().await);
         checks.extend((self.host_checks)(now));
@@ -189,6 +192,10 @@ impl admin::Node for Backend {
 
     async fn search_status(&self) -> api::search::SearchStatus {
         crate::search::status(&self.search).await
+    }
+
+    fn storage(&self) -> Option<Arc<dyn admin::Storage>> {
+        Some(Arc::new(crate::storage::Storage(Arc::clone(self.tier.get()?))))
     }
 
     fn rebuild_search(&self) -> bool {

@@ -7,6 +7,7 @@ mod health;
 pub mod metrics;
 mod report_errors;
 mod search;
+mod storage;
 mod trace;
 
 pub use backend::Backend;

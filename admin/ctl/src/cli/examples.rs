@@ -48,6 +48,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "account remove ann@example.org --dry-run",
     "cert enable --contact ann@example.org",
     "cert list",
+    "storage set example.org --tier /mnt/cold --after 180d",
+    "storage set example.org --compression off",
     "cert renew mail.example.org",
     "classifier show ann@example.org",
     "classifier train ann@example.org --shared",
