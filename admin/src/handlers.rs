@@ -172,6 +172,7 @@ pub(crate) async fn remove_account(State(context): State<Context>, Path(address)
         }
         None => {}
     }
+    context.store.save_removed_account(&row).await?;
     match context
         .store
         .propose(row.group, MailboxOp::RemoveAccount { account: row.account })

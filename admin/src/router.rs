@@ -163,6 +163,13 @@ fn hold_routes(routes: Routes) -> Routes {
         .serve(endpoints::SEARCH_HELD, crate::hold::search)
         .serve(endpoints::SHOW_HELD, crate::hold::show)
         .serve(endpoints::CONTROL_HELD, crate::hold::control)
+        .serve(endpoints::SEARCH_DELETED, crate::retention::search)
+        .serve(endpoints::UNDELETE, crate::retention::undelete)
+        .serve(endpoints::PURGE, crate::retention::purge)
+        .serve(endpoints::PURGE_STATUS, crate::retention::purge_status)
+        .serve(endpoints::LEGAL_HOLDS, crate::retention::list_holds)
+        .serve(endpoints::ADD_LEGAL_HOLD, crate::retention::add_hold)
+        .serve(endpoints::REMOVE_LEGAL_HOLD, crate::retention::remove_hold)
         .serve(endpoints::SHOW_DAILY_REPORT, crate::hold::show_report)
         .serve(endpoints::SEND_DAILY_REPORT, crate::hold::send_report)
 }

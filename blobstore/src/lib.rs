@@ -12,6 +12,7 @@ mod cold;
 mod collect;
 mod committer;
 mod count;
+mod erase;
 mod error;
 mod fetch;
 mod files;

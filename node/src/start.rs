@@ -4,6 +4,7 @@ mod acme;
 mod backups;
 mod filter;
 mod hold;
+mod purge;
 mod reporting;
 pub(crate) mod restart;
 mod scanners;
@@ -262,6 +263,7 @@ impl Node {
         let reports = Arc::clone(&self.backend.reports);
         self.tasks.spawn(reports.run(cluster.workers.register("reports")));
         hold::start(&self.backend, &mut self.tasks);
+        purge::start(&self.backend, &mut self.tasks);
         scanners::start(cluster, &self.backend.scanners, &mut self.tasks);
         training::start(cluster, &self.backend.classifier, &mut self.tasks);
         search::start(cluster, &self.backend.search, &mut self.tasks);

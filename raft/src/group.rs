@@ -327,7 +327,7 @@ impl Group {
     /// A step towards a log without entries: lets go of those that are in the snapshot; where they are gone, has a new one made if entries were
     /// applied since. Not both at once: a purge may have to wait for whoever reads the log, and openraft does not bear (debug builds panic) that
     /// a snapshot ends meanwhile, after which it would keep more.
-    pub(crate) async fn release_log(&self) {
+    pub async fn release_log(&self) {
         let status = self.status();
         match status.snapshot {
             Some(snapshot) if status.purged < status.snapshot => {

@@ -292,6 +292,21 @@ endpoints! {
     /// Send this node's DMARC and TLS reports now (`report send`).
     SEND_REPORTS = Post "/v1/reports/send", (), () => reports::ReportsSent;
 
+    /// List an account's deleted messages, one page at a time (`undelete`, `purge`).
+    SEARCH_DELETED = Post "/v1/deleted/search", (), retention::DeletedSearch => retention::DeletedPage;
+    /// Restore a batch of deleted messages, or a removed account (`undelete`).
+    UNDELETE = Post "/v1/deleted/restore", (), retention::Undelete => retention::BatchDone;
+    /// Drop a batch of messages, and have every node erase them (`purge`).
+    PURGE = Post "/v1/deleted/purge", (), retention::Purge => retention::BatchDone;
+    /// Show how far each node is with erasing purged mail (`purge --status`).
+    PURGE_STATUS = Post "/v1/deleted/purge/status", (), retention::PurgeJobs => Vec<retention::NodePurge>;
+    /// List the legal holds (`legal-hold list`).
+    LEGAL_HOLDS = Get "/v1/legal-holds", (), () => Vec<retention::LegalHold>;
+    /// Place a legal hold (`legal-hold add`).
+    ADD_LEGAL_HOLD = Put "/v1/legal-holds", (), retention::LegalHold => ();
+    /// Lift a legal hold (`legal-hold remove`).
+    REMOVE_LEGAL_HOLD = Delete "/v1/legal-holds/{address}", str, () => ();
+
     /// List the external scanners (`scanner list`).
     SCANNERS = Get "/v1/scanners", (), () => Vec<scanners::Scanner>;
     /// Test a scanner from every node, and add it if it passes (`scanner add`).

@@ -21,6 +21,7 @@ mod queue;
 mod relocations;
 pub mod reports;
 pub mod restart;
+pub mod retention;
 mod routes;
 pub mod scanners;
 pub mod search;

@@ -15,6 +15,7 @@ mod migrate;
 mod queue;
 mod reports;
 mod restore;
+mod retention;
 mod scanners;
 mod search;
 mod senders;
@@ -42,6 +43,7 @@ pub use migrate::{Export, ExportOptions, Import, ImportOptions, ImportServer, Im
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
 pub use reports::Report;
 pub use restore::Restore;
+pub use retention::{DeletedFilter, LegalHold, Purge, Undelete};
 pub use scanners::{Scanner, ScannerOptions};
 pub use search::Search;
 pub use senders::{Sender, SenderEntries, SenderScope, SenderSwitch};
@@ -214,6 +216,13 @@ pub enum Command {
     DailyReport(DailyReport),
     /// Show what happened to messages, on all nodes and sites.
     Trace(Trace),
+    /// Bring back expunged messages, deleted folders or a removed account.
+    Undelete(Undelete),
+    /// Erase an account's deleted mail for good, on every node and mirror.
+    Purge(Purge),
+    /// Stop all expiry of an account's mail.
+    #[command(subcommand)]
+    LegalHold(LegalHold),
     /// Show and rebuild this node's full-text index.
     #[command(subcommand)]
     Search(Search),

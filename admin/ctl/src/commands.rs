@@ -21,6 +21,7 @@ mod recovery;
 mod relocations;
 mod reports;
 mod restart;
+mod retention;
 mod routes;
 mod scanners;
 mod scram;
@@ -168,7 +169,7 @@ impl Removable for api::Account {
 
     fn plan(&self) -> String {
         format!(
-            "account {} with {} messages ({}) will be removed; its messages are kept for 30 days before they are deleted",
+            "account {} with {} messages ({}) will be removed; `everpost undelete` can restore it within the retention time",
             self.address,
             self.messages,
             octets(self.used_bytes)
@@ -253,6 +254,9 @@ impl Session {
             Command::Cluster(Cluster::Restart(options)) => self.rolling_restart(options).await,
             Command::Worker(Worker::List) => self.workers().await,
             Command::Trace(options) => self.trace(options).await,
+            Command::Undelete(options) => self.undelete(options).await,
+            Command::Purge(options) => self.purge(options).await,
+            Command::LegalHold(command) => self.legal_hold(command).await,
             Command::Group(command) => self.group(command).await,
             Command::Setting(command) => self.setting(command).await,
             Command::Check => self.check().await,

@@ -242,6 +242,8 @@ pub const BLOB_BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const BLOB_RESERVE_BYTES: u64 = 64 * 1024 * 1024;
 /// How long a blob that nothing refers to stays, and how long a put protects it. Reason: longer than any op is in doubt.
 pub const BLOB_GRACE: Duration = Duration::from_secs(3600);
+/// How long a put protects a blob from a purge. Reason: four times as long as an op with its receipts is proposed.
+pub const PURGE_DELAY: Duration = Duration::from_secs(60);
 /// The lowest age at which a message may move to the cold tier. Reason: new mail is read most, and keeps its three copies.
 pub const TIER_AGE_MIN: Duration = Duration::from_secs(24 * 3600);
 /// Blobs that are marked for collection at a time. Cost: some 100 octets each.
@@ -467,7 +469,7 @@ pub const WRITE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// How long a delivery is remembered by its GUID at least, in op time.
 pub const DELIVERY_MEMORY: Duration = Duration::from_secs(35 * 24 * 3600);
-/// How long expunged messages are retained at least.
+/// How long expunged messages are retained by default.
 pub const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 /// How far an op's time may lie beyond the previous op's.
 pub const OP_TIME_STEP_MAX: Duration = Duration::from_secs(24 * 3600);

@@ -4,7 +4,9 @@ pub(crate) mod copies;
 mod expiry;
 mod islands;
 pub mod manifests;
+pub mod purge;
 mod relocations;
+mod retention;
 pub mod scrub;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +17,7 @@ use blobstore::RepairReport;
 use core_types::{AccountId, GroupId};
 use mailstore::MailStore;
 use raft::{Group, Groups};
-use state::{MailboxOp, Outcome};
+use state::Outcome;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -225,6 +227,7 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     tasks.spawn(scrub::Scrubber::of(cluster).run());
     tasks.spawn(collect(Arc::clone(cluster)));
     tasks.spawn(prune(Arc::clone(cluster)));
+    tasks.spawn(retention::run(Arc::clone(cluster)));
     tasks.spawn(expiry::run(Arc::clone(cluster)));
     tasks.spawn(sync_manifest(Arc::clone(cluster)));
     tasks.spawn(release_log(Arc::clone(cluster)));
@@ -365,8 +368,8 @@ async fn prune(cluster: Arc<Cluster>) {
 }
 
 async fn prune_once(store: &MailStore, group: GroupId, run: &Run<'_>) -> Result<Outcome, mailstore::StoreError> {
-    let pruned = store.propose(group, MailboxOp::Prune { limit: PRUNE_ROWS }).await;
-    pruned.inspect_err(|error| run.fail(error))
+    let pruned = async { store.prune(group, retention::keep_time(store).await?, PRUNE_ROWS).await };
+    pruned.await.inspect_err(|error| run.fail(error))
 }
 
 async fn sync_manifest(cluster: Arc<Cluster>) {

@@ -219,8 +219,13 @@ impl MailStore {
     }
 
     async fn store_entry(&self, group: GroupId, entry: &mut Entry) -> Result<Receipts, StoreError> {
+        let age = entry
+            .stored
+            .as_ref()
+            .map_or(Duration::ZERO, |stored| stored.at.elapsed());
+        let is_protected = age < RECEIPTS_AGE_MAX && !self.may_be_purged(age).await;
         let message = match (&entry.stored, &entry.held) {
-            (Some(stored), _) if stored.group == Some(group) && stored.at.elapsed() < RECEIPTS_AGE_MAX => {
+            (Some(stored), _) if stored.group == Some(group) && is_protected => {
                 return Ok(stored.receipts.clone());
             }
             (_, Some(held)) => held.clone(),

@@ -31,6 +31,7 @@ mod redeliver;
 mod references;
 mod relocate;
 mod remote;
+pub mod retention;
 mod spool;
 mod submission;
 #[cfg(feature = "testing")]

@@ -14,6 +14,7 @@ mod catalog;
 mod document;
 mod files;
 mod fold;
+mod forget;
 mod grams;
 mod header;
 mod index;

@@ -28,6 +28,7 @@ mod records;
 pub(crate) mod recovery;
 mod refusal_codes;
 mod relocation;
+mod retention;
 mod submission;
 mod take_over;
 #[cfg(test)]
@@ -342,6 +343,7 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         MailboxOp::DelayTold { entry } => queue::delay_told(tx, *entry),
         MailboxOp::QueueControl { entry, action } => queue::control(tx, *entry, *action),
         MailboxOp::Prune { limit } => prune::apply(tx, *limit),
+        MailboxOp::Retention(op) => retention::apply(tx, op),
         MailboxOp::CountRecipients {
             account,
             recipients,

@@ -358,6 +358,8 @@ pub enum MailboxOp {
     Append(Append),
     /// A step of a restore or an import, which may keep the source's UIDs.
     Load(crate::load::Load),
+    /// Restores, drops or prunes deleted mail.
+    Retention(crate::retention::Retention),
 }
 
 /// What to do with flags.

@@ -28,6 +28,7 @@ pub mod overlay;
 pub mod records;
 pub mod recovery;
 pub mod relocation;
+pub mod retention;
 pub mod rows;
 mod runs;
 mod store;

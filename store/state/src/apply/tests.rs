@@ -18,6 +18,7 @@ mod records_merge;
 mod recovery;
 mod relocation;
 mod repetitions;
+mod retention;
 mod shared;
 mod submission;
 

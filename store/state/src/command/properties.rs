@@ -164,6 +164,10 @@ impl MailboxOp {
                 ..island.at_level(name.feature_level())
             },
             Self::DropKeywords { .. } => island.at_level(Self::DROP_KEYWORDS_LEVEL),
+            Self::Retention(op) => Properties {
+                allowed_on_full_disk: op.frees_space(),
+                ..quorum.at_level(crate::retention::Retention::LEVEL)
+            },
             // Mail that leaves the queue frees space, too.
             Self::Expunge { .. }
             | Self::DeleteMailbox { .. }
