@@ -1,0 +1,334 @@
+"""A cluster under load is backed up, destroyed and restored, through a folder and through S3; and partial restores."""
+
+import contextlib
+import imaplib
+import json
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import threading
+import time
+from pathlib import Path
+
+from cluster import Cluster, assert_same, read_queue
+from migration import mbsync
+from seaweed import CREDENTIALS, Seaweed
+from testsite import DOMAIN, PASSWORD, Run, message, ok, wait_for
+
+ANN, BOB, BUSY = (f"{name}@{DOMAIN}" for name in ("ann", "bob", "busy"))
+EVE = "eve@other.test"
+PASSWORDS = {ANN: PASSWORD, BOB: "another one", EVE: "a third", BUSY: PASSWORD}
+# Larger than a record that is stored inline.
+SCRIPT = 'require "fileinto";\nif header :is "subject" "sorted" { fileinto "v1.2"; }\n' + "# padding\n" * 7000
+GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
+
+
+@contextlib.contextmanager
+def new_cluster(run, nodes=1):
+    site = Cluster(run.args.binary)
+    try:
+        site.start_outside()
+        for _ in range(nodes):
+            site.add_node()
+        if nodes > 1:
+            site.wait_clean(timeout=180)
+        yield site
+    except Exception:
+        site.show_logs()
+        raise
+    finally:
+        site.stop()
+        site.close(run.args.keep)
+
+
+def append(client, mailbox, ident, flags="", size=600):
+    ok(client.append(mailbox, flags and f"({flags})", '"17-May-2021 08:30:00 +0000"', message(ident, size)))
+
+
+def send(site, recipient, text):
+    with contextlib.closing(site.smtp(1)) as client:
+        client.sendmail("sender@outside.test", [recipient], text)
+
+
+def expunge(client, mailbox, uids):
+    ok(client.select(mailbox))
+    ok(client.uid("STORE", uids, "+FLAGS.SILENT", r"(\Deleted)"))
+    ok(client.expunge())
+
+
+def populate(site, messages):
+    for domain in DOMAIN, "other.test":
+        site.everpost("domain", "add", domain)
+    for address, password in PASSWORDS.items():
+        site.everpost("account", "add", address, "--password", password)
+    with site.login(1, ANN, PASSWORD) as client:
+        for name in "Work/2031", "v1.2", "Gone/Kept", "Empty", "Gr&APw-n":
+            ok(client.create(name))
+        ok(client.delete("Gone"))
+        ok(client.subscribe("Work/2031"))
+        ok(client.unsubscribe("INBOX"))
+        for number in range(6):
+            append(client, "INBOX", f"inbox-{number}", r"\Seen $Label1" if number % 2 else "")
+            append(client, "Work/2031", f"work-{number}", r"\Answered")
+        append(client, "v1.2", "large", size=3_000_000)
+        append(client, "Work", "top")
+        expunge(client, "INBOX", "2,6")
+        ok(client.copy("1", "Gone/Kept"))
+        ok(client.xatom("SETMETADATA", "Work", '(/private/comment "mine")'))
+    with site.login(1, BOB, PASSWORDS[BOB]) as client:
+        for number in range(messages):
+            append(client, "INBOX", f"bob-{number}")
+    (site.dir / "script").write_text(SCRIPT)
+    for command in (
+        f"sieve put main {site.dir}/script --account {ANN} --activate",
+        f"share add {ANN} {BOB} --mailbox Work",
+        f"account quota {ANN} 1GiB",
+        f"account forward {EVE} --to {ANN} --keep-copy",
+        f"alias set info@{DOMAIN} {ANN} {BOB}",
+        f"list add all@{DOMAIN} --owner {ANN} {BOB} {EVE}",
+        f"domain set other.test --catch-all {EVE}",
+        f"setting set postmaster {BUSY}",
+        "route set routed.test smtp://relay.world.test",
+        f"sender block spam.test --account {BOB}",
+        "filter set hold 12",
+    ):
+        site.everpost(*command.split())
+    with contextlib.closing(site.smtp(1, "submission")) as client:
+        client.starttls()
+        client.login(ANN, PASSWORD)
+        client.sendmail(ANN, ["far@busy.test"], message("queued", 2_500_000).replace(b"sender@outside.test", ANN.encode()))
+    site.everpost("setting", "clear", "checks.exempt_networks")
+    send(site, BOB, message("held") + GTUBE)
+    site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
+    assert site.json("hold", "list")["total"] == 1
+
+
+def read_system(site):
+    """What clients and the administrator see, without the account that is under load."""
+    seen = {address: site.read_mail(1, address, PASSWORDS[address]) for address in (ANN, BOB, EVE)}
+    for command in "domain list", "alias list", "list list", "setting list", "route list", "dkim list", "sender list":
+        seen[command] = site.json(*command.split(), *(["--account", BOB] if command == "sender list" else []))
+    accounts = site.json("account", "list")
+    seen["accounts"] = [[it[key] for key in ("address", "id", "quota_bytes", "forwarding", "state")] for it in accounts]
+    seen["script"] = site.everpost("sieve", "show", "main", "--account", ANN)
+    seen["shares"] = site.json("share", "list")
+    seen["metadata"] = read_comment(site)
+    seen["queue"] = {ident: [it["blob"], it["from"], it["recipients"]] for ident, it in read_queue(site).items()}
+    seen["held"] = [entry["id"] for entry in site.json("hold", "list")["entries"]]
+    return seen
+
+
+def read_comment(site):
+    with site.login(1, ANN, PASSWORD) as client:
+        ok(client.xatom("GETMETADATA", "Work", "/private/comment"))
+        return repr(client.response("METADATA")[1])
+
+
+def take_uid_next(seen):
+    return {(address, name): box.pop("uidnext") for address in (ANN, BOB, EVE) for name, box in seen[address].items()}
+
+
+@contextlib.contextmanager
+def under_load(site):
+    """Delivers to one account and moves its messages. Yields the ids that were acknowledged so far."""
+    acknowledged, errors, stop = [], [], threading.Event()
+
+    def work():
+        try:
+            with site.login(site.count, BUSY, PASSWORD) as client:
+                while not stop.wait(0.1):
+                    ident = f"load-{len(acknowledged)}"
+                    send(site, BUSY, message(ident))
+                    acknowledged.append(ident)
+                    ok(client.select("INBOX"))
+                    if len(acknowledged) % 3 == 0:
+                        ok(client.uid("MOVE", "1:*", "Archive"))
+        except Exception as error:
+            errors.append(error)
+
+    thread = threading.Thread(target=work)
+    thread.start()
+    try:
+        wait_for("some load", lambda: errors or len(acknowledged) > 3, 60)
+        yield acknowledged
+    finally:
+        stop.set()
+        thread.join()
+    assert not errors, errors
+
+
+def kill_when(site, condition, *arguments):
+    command = [site.binary, "--dir", site.node(1)["dir"], *arguments]
+    with subprocess.Popen([str(part) for part in command], stdout=subprocess.DEVNULL, stderr=subprocess.PIPE) as child:
+        try:
+            wait_for("progress", lambda: child.poll() is not None or condition(), 300, 0.005)
+            assert child.poll() is None, f"it ended before it was killed: {child.stderr.read()!r}"
+        finally:
+            child.kill()
+
+
+def ids_of(account):
+    texts = (it["text"] for box in account.values() for it in box["messages"].values())
+    return sorted(re.search(r"X-E2E-Id: (\S+)", text)[1] for text in texts)
+
+
+def restore(site, target, *options, code=0):
+    """The report, or the error."""
+    found, out, error = site.ask(1, "--json", "backup", "restore", "--from", target, *options, check=False, timeout=1800)
+    assert found == code, (found, out[-1000:], error[-2000:])
+    return json.loads(out) if code == 0 else out + error
+
+
+def whole_system(run, work, target, has_begun, nodes):
+    with new_cluster(run, nodes) as old:
+        populate(old, run.args.messages)
+        files = mbsync(work / "mbsync", old.address(1, "imap"), ANN)
+        before = read_system(old)
+        with under_load(old) as acknowledged:
+            kill_when(old, has_begun, "backup", "create", "--to", target)
+            required = set(acknowledged)
+            old.everpost("backup", "create", "--to", target, timeout=1800)
+        assert "of this cluster" in restore(old, target, "--yes", code=77)
+        send(old, ANN, message("lost"))
+        lost_uid = max(map(int, old.read_mail(1, ANN, PASSWORD)["INBOX"]["messages"]))
+    with new_cluster(run, nodes) as new:
+        new.everpost("domain", "add", DOMAIN)
+        new.everpost("account", "add", ANN, "--password", "from the setup")
+
+        def is_half_way():
+            return any(it["address"] == BOB and it["messages"] for it in new.json("account", "list"))
+
+        kill_when(new, is_half_way, "backup", "restore", "--from", target, "--yes")
+        with contextlib.suppress(imaplib.IMAP4.error):
+            new.login(1, BOB, PASSWORDS[BOB])
+            raise AssertionError("a client saw half an account")
+        with contextlib.closing(new.smtp(1)) as client:
+            client.mail("sender@outside.test")
+            assert client.rcpt(BOB)[0] // 100 == 4
+        assert "An interrupted restore goes on." in restore(new, target, "--yes")["notes"]
+        after = read_system(new)
+        old_next, new_next = take_uid_next(before), take_uid_next(after)
+        assert_same(after, before, "system")
+        assert all(new_next[key] > old_next[key] for key in old_next)
+        assert len(after["queue"]) == 2 and all(entry["held"] for entry in read_queue(new).values())
+        loaded = ids_of(new.read_mail(nodes, BUSY, PASSWORD))
+        assert len(loaded) == len(set(loaded)) and required <= set(loaded), (required, loaded)
+        assert mbsync(work / "mbsync", new.address(nodes, "imap"), ANN) == files
+        assert restore(new, target, "--yes")["messages"] == 0
+        it_works_again(new, lost_uid)
+
+
+def it_works_again(site, lost_uid):
+    send(site, ANN, message("new"))
+    send(site, ANN, message("by-script", subject="sorted"))
+    mail = site.read_mail(1, ANN, PASSWORD)
+    assert max(map(int, mail["INBOX"]["messages"])) > lost_uid
+    assert ids_of({"": mail["v1.2"]}) == ["by-script", "large"]
+    site.stop_deferring()
+    site.everpost("queue", "release", "--all")
+    wait_for("the queued message", lambda: any(b"X-E2E-Id: queued" in it[1] for it in site.busy.transactions()), 60, 0.3)
+    assert site.json("hold", "list")["total"] == 1
+
+
+def through_a_folder(run, work):
+    target = work / "backup"
+    whole_system(run, work, target, lambda: any(target.glob("messages/*/*")), run.args.nodes)
+
+
+def through_s3(run, work):
+    os.environ.update(CREDENTIALS)
+    with Seaweed(work / "s3") as s3:
+
+        def has_begun():
+            return sum(path.stat().st_size for path in (work / "s3").glob("*.dat")) > 20_000
+
+        whole_system(run, work, s3.url("mail"), has_begun, 1)
+
+
+def parts(run, work):
+    target = work / "backup"
+    with new_cluster(run) as site:
+        populate(site, 3)
+        site.everpost("backup", "create", "--to", target)
+        first = time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime())
+        before, comment = site.read_mail(1, ANN, PASSWORD), read_comment(site)
+        shared = site.read_mail(1, BOB, PASSWORDS[BOB])
+        with site.login(1, ANN, PASSWORD) as client:
+            ok(client.delete("Work/2031"))
+            expunge(client, "INBOX", "1,3")
+            ok(client.uid("MOVE", "4", "Trash"))
+        time.sleep(1.1)
+        site.everpost("backup", "create", "--to", target)
+        assert restore(site, target, "--account", ANN, "--yes")["messages"] == 0
+        ann = [target, "--account", ANN.upper(), "--at", first]
+        assert "--yes" in restore(site, *ann, code=2)
+        assert "no mailbox" in restore(site, *ann, "--mailbox", "Nothing", "--yes", code=67)
+        assert restore(site, *ann, "--dry-run")["messages"] == 8
+        assert restore(site, *ann, "--mailbox", "Work", "--into", "Back", "--yes")["messages"] == 6
+        assert restore(site, *ann, "--yes")["messages"] == 2
+        assert restore(site, *ann, "--yes")["messages"] == 0
+        after = site.read_mail(1, ANN, PASSWORD)
+        assert ids_of(after) == ids_of(before)
+        assert list(after["Back/2031"]["messages"].values()) == list(before["Work/2031"]["messages"].values())
+        assert sorted(after["INBOX"]["messages"]) == ["5", "7", "8"]
+
+        site.everpost("account", "remove", ANN, "--yes")
+        site.everpost("alias", "remove", f"info@{DOMAIN}", "--yes")
+        restore(site, target, "--domain", DOMAIN, "--at", first, "--yes")
+        assert ids_of(site.read_mail(1, ANN, PASSWORD)) == ids_of(before)
+        assert ids_of(site.read_mail(1, BOB, PASSWORDS[BOB])) == ids_of(shared) and "top" in ids_of(shared)
+        assert read_comment(site) == comment and "mine" in comment
+        assert f"info@{DOMAIN}" in site.everpost("alias", "list")
+
+
+def bad_backups(run, work):
+    good, bad = work / "good", work / "bad"
+    with new_cluster(run) as site:
+        populate(site, 3)
+        site.everpost("backup", "create", "--to", good)
+    with new_cluster(run) as site:
+        untouched = site.json("setting", "list")
+
+        def refused(pattern, change, *options):
+            shutil.rmtree(bad, ignore_errors=True)
+            shutil.copytree(good, bad)
+            path = max(bad.glob(pattern), key=lambda it: it.stat().st_size)
+            path.write_bytes(change(path.read_bytes()))
+            assert path.name in restore(site, bad, "--yes", *options, code=1)
+
+        refused("everpost-backup.json", lambda data: re.sub(rb'"format": ?1', b'"format":99', data))
+        refused("snapshots/*", lambda data: data[:-10])
+        refused("catalog/*/*", lambda data: data.replace(b"a", b"b", 1))
+        refused("messages/*/*", lambda data: data[: len(data) // 2])
+        assert "no backup" in restore(site, work / "nothing", "--yes", code=67)
+        assert "no suitable backup" in restore(site, good, "--at", "2001-01-01", "--yes", code=67)
+        assert (site.json("domain", "list"), site.json("setting", "list")) == ([], untouched)
+
+        site.everpost("domain", "add", DOMAIN)
+        site.everpost("account", "add", BOB, "--password", "mine")
+        with site.login(1, BOB, "mine") as client:
+            append(client, "INBOX", "precious")
+        assert "holds mail" in restore(site, good, "--yes", code=73)
+        assert ids_of(site.read_mail(1, BOB, "mine")) == ["precious"]
+        site.everpost("account", "remove", BOB, "--yes")
+
+        refused("messages/*/*", lambda data: data[: len(data) // 2], "--skip-corrupt")
+        found = ids_of(site.read_mail(1, ANN, PASSWORD))
+        assert "top" in found and "large" not in found
+
+
+def main():
+    run = Run(__doc__)
+    run.parser.add_argument("--messages", type=int, default=600, help="the messages of the largest account")
+    run.parser.add_argument("--nodes", type=int, default=3, help="the nodes of the clusters that use a folder")
+    run.parse()
+    for case in through_a_folder, through_s3, parts, bad_backups:
+        with tempfile.TemporaryDirectory(prefix="everpost-e2e-") as work:
+            run.case(case.__name__.replace("_", " "), case, run, Path(work))
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,44 @@
+"""SeaweedFS as a real S3 server on loopback."""
+
+import contextlib
+import json
+import os
+import socket
+import subprocess
+
+from outside import Program, listens
+from testsite import need, wait_for
+
+HOST, BUCKET = "127.0.0.1", "everpost"
+CREDENTIALS = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
+
+
+class Seaweed(Program):
+    """One process with one bucket, whose data is in a new `directory`. `WEED` names the program if it is not on the path."""
+
+    def __init__(self, directory):
+        weed = need(os.environ.get("WEED", "weed"))
+        directory.mkdir()
+        key = {"accessKey": CREDENTIALS["AWS_ACCESS_KEY_ID"], "secretKey": CREDENTIALS["AWS_SECRET_ACCESS_KEY"]}
+        identity = {"name": "tester", "credentials": [key], "actions": ["Admin", "Read", "Write", "List"]}
+        (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        names = [f"{part}.port{kind}" for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")]
+        with contextlib.ExitStack() as stack:
+            ports = {name: stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for name in names}
+        self.port = ports["s3.port"]
+        command = [weed, "server", f"-dir={directory}", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
+        command += ["-s3", f"-s3.config={directory}/s3.json", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=256"]
+        command += ["-volume.max=32", "-volume.minFreeSpace=0", *(f"-{name}={port}" for name, port in ports.items())]
+        super().__init__(command, directory / "log")
+        master = f"{HOST}:{ports['master.port']}.{ports['master.port.grpc']}"
+        try:
+            wait_for("SeaweedFS", lambda: self.child.poll() is not None or listens(HOST, self.port), 120, 0.2)
+            assert self.child.poll() is None, self.log.read_text()[-2000:]
+            create = f"s3.bucket.create -name {BUCKET}\n".encode()
+            subprocess.run([weed, "shell", f"-master={master}"], input=create, capture_output=True, timeout=60, check=True)
+        except BaseException:
+            self.stop()
+            raise
+
+    def url(self, prefix):
+        return f"s3://{BUCKET}/{prefix}?endpoint=http://{HOST}:{self.port}&region=us-east-1"
