@@ -9,6 +9,7 @@
 mod deliver;
 pub(crate) mod flag;
 mod idle;
+mod load;
 pub mod look;
 mod meddle;
 mod pop;
@@ -166,6 +167,7 @@ impl Client {
                 ClientRole::Record => self.record_something().await,
                 ClientRole::Resync => self.resync_something().await,
                 ClientRole::Sieve => self.send_to_script().await,
+                ClientRole::Load => self.load_something().await,
             };
             let text = result.as_ref().map_or_else(ToString::to_string, |()| "ok".to_owned());
             let what = format!("node {} {text}", self.node + 1);

@@ -102,6 +102,8 @@ pub enum ClientRole {
     Resync,
     /// Sends mail that a Sieve script redirects and replies to.
     Sieve,
+    /// Imports mail with its UIDs at any node.
+    Load,
 }
 
 impl ClientRole {
@@ -119,6 +121,7 @@ impl ClientRole {
         Self::Record,
         Self::Resync,
         Self::Sieve,
+        Self::Load,
     ];
 
     /// The name, as schedules write it.
@@ -137,6 +140,7 @@ impl ClientRole {
             Self::Record => "record",
             Self::Resync => "resync",
             Self::Sieve => "sieve",
+            Self::Load => "load",
         }
     }
 }

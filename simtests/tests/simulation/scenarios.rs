@@ -44,6 +44,7 @@ each_is_borne! {
     killed_in_a_snapshot,
     leader_cut_while_idle,
     leader_dies_after_receipts,
+    leaders_die_while_loading,
     leaders_die_while_sending,
     local_mail_stays,
     node_replaced,

@@ -452,7 +452,8 @@ fn dies_during(role: ClientRole) -> Option<During> {
         | ClientRole::Flag
         | ClientRole::Record
         | ClientRole::Resync
-        | ClientRole::Sieve => None,
+        | ClientRole::Sieve
+        | ClientRole::Load => None,
     }
 }
 

@@ -202,7 +202,11 @@ impl Target {
 }
 
 async fn account(store: &MailStore, user: u32) -> Answer<Account> {
-    let address = Address::parse(&address(user)).map_err(unknown)?;
+    account_at(store, &address(user)).await
+}
+
+pub(crate) async fn account_at(store: &MailStore, address: &str) -> Answer<Account> {
+    let address = Address::parse(address).map_err(unknown)?;
     let row = store.directory().account(&address).await.map_err(unknown)?;
     let row = row.ok_or_else(|| unknown(format!("this node does not know {address} yet")))?;
     Ok(Account {
