@@ -98,7 +98,8 @@ def populate(site, messages):
     with contextlib.closing(site.smtp(1, "submission")) as client:
         client.starttls()
         client.login(ANN, PASSWORD)
-        client.sendmail(ANN, ["far@busy.test"], message("queued", 2_500_000).replace(b"sender@outside.test", ANN.encode()))
+        text = message("queued", 2_500_000).replace(b"sender@outside.test", ANN.encode())
+        client.sendmail(ANN, ["far@busy.test"], text)
     site.everpost("setting", "clear", "checks.exempt_networks")
     send(site, BOB, message("held") + GTUBE)
     site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
@@ -176,7 +177,8 @@ def ids_of(account):
 
 def restore(site, target, *options, code=0):
     """The report, or the error."""
-    found, out, error = site.ask(1, "--json", "backup", "restore", "--from", target, *options, check=False, timeout=1800)
+    command = ["--json", "backup", "restore", "--from", target, *options]
+    found, out, error = site.ask(1, *command, check=False, timeout=1800)
     assert found == code, (found, out[-1000:], error[-2000:])
     return json.loads(out) if code == 0 else out + error
 
@@ -228,7 +230,7 @@ def it_works_again(site, lost_uid):
     assert ids_of({"": mail["v1.2"]}) == ["by-script", "large"]
     site.stop_deferring()
     site.everpost("queue", "release", "--all")
-    wait_for("the queued message", lambda: any(b"X-E2E-Id: queued" in it[1] for it in site.busy.transactions()), 60, 0.3)
+    wait_for("its delivery", lambda: any(b"X-E2E-Id: queued" in it[1] for it in site.busy.transactions()), 60, 0.3)
     assert site.json("hold", "list")["total"] == 1
 
 

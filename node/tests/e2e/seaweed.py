@@ -4,17 +4,16 @@ import contextlib
 import json
 import os
 import socket
-import subprocess
 
 from outside import Program, listens
-from testsite import need, wait_for
+from testsite import need, run_program, wait_for
 
 HOST, BUCKET = "127.0.0.1", "everpost"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": "tester", "AWS_SECRET_ACCESS_KEY": "not-a-secret"}
 
 
 class Seaweed(Program):
-    """One process with one bucket, whose data is in a new `directory`. `WEED` names the program if it is not on the path."""
+    """One bucket, with its data in a new `directory`. `WEED` names the program if it is not on the path."""
 
     def __init__(self, directory):
         weed = need(os.environ.get("WEED", "weed"))
@@ -35,7 +34,7 @@ class Seaweed(Program):
             wait_for("SeaweedFS", lambda: self.child.poll() is not None or listens(HOST, self.port), 120, 0.2)
             assert self.child.poll() is None, self.log.read_text()[-2000:]
             create = f"s3.bucket.create -name {BUCKET}\n".encode()
-            subprocess.run([weed, "shell", f"-master={master}"], input=create, capture_output=True, timeout=60, check=True)
+            run_program(weed, "shell", f"-master={master}", input=create)
         except BaseException:
             self.stop()
             raise
