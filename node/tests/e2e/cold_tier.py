@@ -1,0 +1,231 @@
+"""Storage policies: plain files, and a cold tier in a folder (three nodes) and in SeaweedFS (one encrypted node)."""
+
+import contextlib
+import re
+import shutil
+import signal
+
+from cluster import Cluster, run_steps
+from seaweed import BUCKET, CREDENTIALS, HOST, Seaweed
+from testsite import DOMAIN, PASSWORD, Run, fetch_all, message, need, ok, run_program, wait_for
+
+OLD = '"17-May-2019 08:30:00 +0000"'
+OTHER = "user@other.test"
+NODES = (1, 2, 3)
+# Only these may move: `fresh` is new, and another domain has `shared` too.
+COLD = [message("old-large", 2_500_000), *(message(f"old{number}") for number in range(20))]
+FRESH, SHARED = message("fresh"), message("shared")
+ALL = [*COLD, SHARED, FRESH]
+
+
+def files(site, node, suffix):
+    return sorted(site.blob_dir(node).glob(f"??/??/*.{suffix}"))
+
+
+def objects(site):
+    return sorted(site.tier.glob("*/??/*.eml.zst"))
+
+
+def codes(site, node):
+    return {check["code"] for check in site.status(node)["checks"]}
+
+
+def assert_readable(site, node, expected=ALL):
+    with site.imap(node, 1, select="INBOX") as client:
+        assert [body for _, body in fetch_all(client)] == expected, f"node {node} serves other bytes"
+
+
+def refused(site, exit_code, text, *arguments, node=1):
+    code, _, error = site.ask(node, "storage", *arguments, check=False)
+    assert code == exit_code and text in error, (arguments, code, error)
+
+
+def apply_until(site, nodes, what, condition):
+    """Another node may learn of a policy a moment later, and has to write its journal out first."""
+
+    def done():
+        for node in nodes:
+            site.ask(node, "storage", "apply", check=False)
+        return all(condition(node) for node in nodes)
+
+    wait_for(what, done, 90, 0.5)
+
+
+def move(site, nodes, count):
+    def moved(node):
+        return len(files(site, node, "cold")) == count and len(files(site, node, "zst")) == len(ALL) - count
+
+    apply_until(site, nodes, "the move to the tier", moved)
+
+
+def fill(site):
+    site.everpost("domain", "add", DOMAIN)
+    site.add_users([1])
+    with site.imap(1, 1) as client:
+        for each in ALL:
+            ok(client.append("INBOX", None, None if each is FRESH else OLD, each))
+
+
+def start(site):
+    for _ in NODES:
+        site.add_node()
+    site.wait_clean(timeout=120)
+    fill(site)
+    site.everpost("domain", "add", "other.test")
+    site.everpost("account", "add", OTHER, "--password", PASSWORD)
+    with site.login(1, OTHER, PASSWORD) as client:
+        ok(client.append("INBOX", None, OLD, SHARED))
+    site.tier = site.dir / "cold tier"
+    site.tier.mkdir()
+
+
+def bad_policies_change_nothing(site):
+    refused(site, 2, "absolute folder", "set", DOMAIN, "--tier", "cold")
+    refused(site, 2, "at least one day", "set", DOMAIN, "--tier", site.tier, "--after", "90")
+    refused(site, 1, "not a folder", "set", DOMAIN, "--tier", site.dir / "missing")
+    refused(site, 67, "nowhere.test", "set", "nowhere.test", "--compression", "off")
+    status = site.json("storage", "show")
+    assert status["last_pass"] is None and not any(site.tier.iterdir())
+    assert all(row["policy"]["compression"] and not row["policy"]["tier"] for row in status["domains"])
+
+
+def compression_goes_off_and_on(site):
+    site.everpost("storage", "set", DOMAIN, "--compression", "off")
+    apply_until(site, NODES, "plain files", lambda node: len(files(site, node, "eml")) == len(ALL))
+    assert {path.read_bytes() for path in files(site, 2, "eml")} == set(ALL) and not files(site, 2, "zst")
+    assert_readable(site, 2)
+    site.everpost("storage", "set", DOMAIN, "--compression", "on")
+    # Without a request.
+    wait_for("compressed files", lambda: not any(files(site, node, "eml") for node in NODES), 60, 0.5)
+
+
+def old_mail_moves_once(site):
+    site.everpost("storage", "set", DOMAIN, "--tier", f"{site.tier}/", "--after", "30d")
+    wait_for("the first stub", lambda: files(site, 2, "cold"), 60, 0.005)
+    site.end(2, signal.SIGKILL)
+    site.start(2)
+    site.wait_serving(2)
+    move(site, NODES, len(COLD))
+    assert len(objects(site)) == len(COLD)
+    assert {run_program("zstd", "-dc", path) for path in objects(site)} == set(COLD)
+    for node in NODES:
+        assert_readable(site, node)
+    site.wait_clean()
+    report = site.json("storage", "apply", "--verify")
+    assert (report["cold"], report["verified"], report["cold_bytes"]) == (len(COLD), len(COLD), sum(map(len, COLD)))
+    assert len(files(site, 1, "zst")) == 2, "repair or reading brought files back"
+
+
+def a_wiped_node_gets_stubs(site):
+    site.end(3, signal.SIGTERM)
+    site.recovered = site.dir / "recovered"
+    run_program(site.binary, "recover", "mail", "--from-blobs", site.node(3)["dir"], "--to", site.recovered)
+    assert set(ALL) <= {path.read_bytes() for path in site.recovered.rglob("cur/*")}
+    shutil.rmtree(site.blob_dir(3))
+    # While a node is down no pass can move anything, so these stubs come from repair.
+    site.end(2, signal.SIGTERM)
+    site.start(3)
+    wait_for("stubs on node 3", lambda: len(files(site, 3, "cold")) == len(COLD), 90, 0.5)
+    assert len(files(site, 3, "zst")) <= 2
+    site.start(2)
+    site.wait_clean(timeout=120)
+    assert_readable(site, 3)
+
+
+def an_unmounted_tier_loses_nothing(site):
+    site.tier.rename(site.dir / "unmounted")
+    site.tier.mkdir()
+    refused(site, 1, "mount the tier", "apply", "--verify", node=2)
+    assert codes(site, 2) & {"STORAGE_POLICY_FAILING", "TIER_MESSAGES_LOST"} == {"STORAGE_POLICY_FAILING"}
+    with site.imap(2, 1, select="INBOX") as client:
+        kind, text = client.fetch("2", "(BODY.PEEK[])")
+        assert kind == "NO" and b"UNAVAILABLE" in text[0], (kind, text)
+        assert ok(client.fetch(str(len(ALL)), "(BODY.PEEK[])"))[0][1] == FRESH
+    site.tier.rmdir()
+    (site.dir / "unmounted").rename(site.tier)
+    site.ask(2, "storage", "apply")
+    assert "STORAGE_POLICY_FAILING" not in codes(site, 2)
+    assert_readable(site, 2)
+
+
+def a_corrupt_object_is_reported(site):
+    path = objects(site)[0]
+    good = path.read_bytes()
+    path.write_bytes(good[:40] + bytes([good[40] ^ 1]) + good[41:])
+    refused(site, 1, path.name, "apply", "--verify")
+    assert "TIER_MESSAGES_LOST" in codes(site, 1)
+    path.write_bytes(good)
+    site.everpost("storage", "apply")
+    assert "TIER_MESSAGES_LOST" not in codes(site, 1)
+
+
+def purge_deletes_the_object(site):
+    site.everpost("purge", site.user(1), "--live", "--message-id", "old0@outside.test", "--yes", timeout=170)
+    wait_for("the deletion", lambda: len(objects(site)) == len(COLD) - 1, 60, 0.5)
+    assert COLD[1] not in {run_program("zstd", "-dc", path) for path in objects(site)}
+
+
+def switching_off_brings_mail_back(site):
+    site.everpost("storage", "set", DOMAIN, "--tier", "off")
+    apply_until(site, NODES, "the recall", lambda node: not files(site, node, "cold"))
+    wait_for("an empty tier", lambda: not objects(site), 60, 0.5)
+    for node in NODES:
+        assert_readable(site, node, [each for each in ALL if each is not COLD[1]])
+
+
+def s3_get(server, path):
+    options = ["-sSf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", ":".join(CREDENTIALS.values())]
+    options += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
+    return run_program(need("curl"), *options, f"http://{HOST}:{server.port}/{BUCKET}{path}")
+
+
+def s3_names(server):
+    return re.findall("<Key>(.*?[^/])</Key>", s3_get(server, "").decode())
+
+
+def s3_with_encryption(binary):
+    with contextlib.ExitStack() as stack:
+        site = Cluster(binary)
+        stack.callback(site.close, False)
+        server = stack.enter_context(Seaweed(site.dir / "s3"))
+        stack.callback(site.stop)
+        key, configure = site.dir / "data.key", site.configure
+        run_program(binary, "key", "generate", key)
+
+        def with_key(extra):
+            number = configure(extra)
+            site.config(number).write_text(f'encryption_key_file = "{key}"\n' + site.config(number).read_text())
+            return number
+
+        site.configure, site.node_environment = with_key, CREDENTIALS
+        site.add_node()
+        fill(site)
+        site.everpost("storage", "set", DOMAIN, "--tier", server.url("cold"), "--after", "30d")
+        move(site, [1], len(ALL) - 1)
+        assert_readable(site, 1)
+        names = [name for name in s3_names(server) if name.endswith(".enc")]
+        assert len(names) == len(ALL) - 1, names
+        sealed, plain = site.dir / "object", site.dir / "object.zst"
+        sealed.write_bytes(s3_get(server, f"/{names[0]}"))
+        run_program(binary, "key", "decrypt", sealed, "--key-file", key, "--to", plain)
+        assert run_program("zstd", "-dc", plain) in ALL and plain.read_bytes()[:40] not in sealed.read_bytes()
+        site.everpost("storage", "set", DOMAIN, "--tier", "off")
+        move(site, [1], 0)
+        wait_for("an empty bucket", lambda: s3_names(server) == ["cold/everpost-tier"], 60, 0.5)
+        assert_readable(site, 1)
+
+
+def main():
+    run = Run(__doc__)
+    args = run.parse()
+    steps = [start, bad_policies_change_nothing, compression_goes_off_and_on, old_mail_moves_once]
+    steps += [a_wiped_node_gets_stubs, an_unmounted_tier_loses_nothing, a_corrupt_object_is_reported]
+    steps += [purge_deletes_the_object, switching_off_brings_mail_back]
+    with run.site(Cluster) as site:
+        run_steps(run, [(f"folder: {step.__name__.replace('_', ' ')}", step, site) for step in steps])
+    run.case("s3 with encryption", s3_with_encryption, args.binary)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
