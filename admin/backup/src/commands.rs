@@ -1,6 +1,5 @@
 //! The commands `everpost backup VERB`.
 
-use std::io::{IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use admin_api::backup::{BackupEvent, TARGET};
@@ -26,6 +25,7 @@ pub async fn run(dir: &Path, command: Backup, json: bool) -> Result<(), Failure>
         Backup::List(source) => run_list(&open(dir, source).await?.0, json).await,
         Backup::Verify { source, id } => run_verify(dir, source, id, json).await,
         Backup::Prune(options) => run_prune(dir, options, json).await,
+        Backup::Restore(options) => crate::restore::run(dir, options, json).await,
     }
 }
 
@@ -215,7 +215,9 @@ async fn run_prune(dir: &Path, args: BackupPrune, json: bool) -> Result<(), Fail
             return print_pruned(&plan, json);
         }
         output::note(&describe(&plan));
-        confirm()?;
+        if !ctl::confirmed("Type yes to go on: ", "yes")? {
+            return Err(Failure::new(Exit::Failed, "nothing was removed"));
+        }
     }
     print_pruned(&prune::prune(&repository, &ids, false).await?, json)
 }
@@ -233,27 +235,12 @@ fn describe(pruned: &Pruned) -> String {
     let backups = pruned
         .removed
         .iter()
-        .map(|id| format!("{verb}: backup {}\n", id.escape_debug()));
+        .map(|id| format!("{verb}: backup {}\n", output::visible(id)));
     let (files, size, kept) = (pruned.files, octets(pruned.bytes), pruned.kept.len());
     format!(
         "{}unused files {verb}: {files} ({size}); backups kept: {kept}",
         backups.collect::<String>()
     )
-}
-
-fn confirm() -> Result<(), Failure> {
-    if !std::io::stdin().is_terminal() {
-        return Err(Failure::new(
-            Exit::Usage,
-            "cannot ask for confirmation without a terminal: use --yes",
-        ));
-    }
-    let _ = write!(std::io::stderr(), "Type yes to go on: ");
-    let mut line = String::new();
-    match std::io::stdin().read_line(&mut line) {
-        Ok(_) if line.trim().eq_ignore_ascii_case("yes") => Ok(()),
-        _ => Err(Failure::new(Exit::Failed, "nothing was removed")),
-    }
 }
 
 async fn record(client: &Client, target: &str, event: BackupEvent) {
@@ -265,7 +252,7 @@ async fn record(client: &Client, target: &str, event: BackupEvent) {
 /// Prints the problems, and fails if there are any. A JSON result is not followed by a JSON error.
 fn conclude(problems: &[String], summary: &str, json: bool) -> Result<(), Failure> {
     for problem in problems {
-        output::note(&problem.replace(char::is_control, " "));
+        output::note(&output::visible(problem));
     }
     match problems.is_empty() {
         true => Ok(()),

@@ -7,7 +7,7 @@ use admin_api::endpoints;
 use admin_api::system_state::SystemState;
 use admin_api::transfer::{AccountContents, MailboxInfo, MessageInfo};
 use ctl::client::Client;
-use ctl::system_state::{read_account_records, read_queued, read_system};
+use ctl::system_state::{read_account_records, read_directory, read_queued, read_system};
 use ctl::transfer::{BATCH_MESSAGES, Transfer};
 use ctl::{Exit, Failure, output};
 use serde::Serialize;
@@ -182,7 +182,7 @@ impl Backup<'_> {
     }
 
     async fn is_removed(&self, address: &str) -> Result<bool, Failure> {
-        let system = read_system(self.client).await?;
+        let system = read_directory(self.client).await?;
         Ok(system.accounts().iter().all(|account| account.address != address))
     }
 

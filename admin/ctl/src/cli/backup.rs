@@ -6,7 +6,7 @@ use std::time::Duration;
 use admin_api::values::parse_duration;
 use clap::{Args, Subcommand};
 
-use super::Consent;
+use super::{Consent, Restore};
 
 /// `everpost backup VERB`
 #[derive(Debug, Subcommand)]
@@ -26,6 +26,8 @@ pub enum Backup {
     },
     /// Remove old backups, and the files that no other backup needs. Without options, only such files are removed.
     Prune(BackupPrune),
+    /// Restore the whole system into a new cluster, or a part into a running one.
+    Restore(Restore),
 }
 
 /// `everpost backup create`
