@@ -246,3 +246,10 @@ fn the_log_of_level_4_replays_to_its_digests() {
     replay(Path::new(&path), MachineKind::Mailbox, &mut spaces);
     assert!(spaces.contains(&(Space::Retained as u8)) && spaces.contains(&(Space::IslandFlags as u8)));
 }
+
+#[test]
+fn the_log_of_a_load_replays_to_its_digests() {
+    let (path, mut spaces) = (format!("{}/logs/mailbox/load.txt", fixtures::v5!().0), BTreeSet::new());
+    replay(Path::new(&path), MachineKind::Mailbox, &mut spaces);
+    assert!(spaces.contains(&(Space::Load as u8)));
+}
