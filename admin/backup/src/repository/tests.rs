@@ -169,3 +169,28 @@ async fn a_prune_keeps_what_is_shared_and_waits_for_a_running_backup() {
     assert!(prune(&repository, &[], false).await.is_err());
     assert!(repository.message(&hash_of(b"shared")).await.is_ok());
 }
+
+/// The fixtures were written by `everpost backup create --account`, and never change.
+#[tokio::test]
+async fn backups_of_format_1_are_read() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = key_file(dir.path(), "key", KEY);
+    for (name, key) in [("plain", None), ("encrypted", Some(key.as_path()))] {
+        let target = format!("{}/fixtures/v1/{name}", env!("CARGO_MANIFEST_DIR"));
+        let repository = Repository::open(&target, key).await.unwrap();
+        assert!(verify(&repository, None).await.unwrap().problems.is_empty());
+        let snapshot = repository.find(None, |_| true).await.unwrap();
+        let system = repository.system(&snapshot).await.unwrap();
+        let state = &system.accounts()[0];
+        assert!(state.password_hash.is_some());
+        let index = repository.index(&snapshot).await.unwrap();
+        let account = repository.account(&index.accounts[&state.address]).await.unwrap();
+        assert!(!repository.records(&account).await.unwrap().records.is_empty());
+        let mailbox = account.mailboxes.iter().find(|mailbox| mailbox.info.name == "Old.Mail");
+        let page = repository.page(&mailbox.unwrap().pages[0]).await.unwrap();
+        assert_eq!((page[0].uid, page[0].internal_date), (1, 981_021_600_000));
+        assert_eq!(page[0].flags, ["\\Seen", "$Work"]);
+        let bytes = repository.message(&page[0].blob).await.unwrap();
+        assert_eq!(bytes, "Subject: fixture\r\n\r\nHello.\r\n");
+    }
+}
