@@ -109,8 +109,11 @@ struct Importer<'a> {
     existing: Vec<MailboxInfo>,
 }
 
-/// A batch on its way to the node, with the description and size of each message.
-type Upload = (JoinHandle<Result<Vec<Loaded>, Failure>>, Vec<(String, u64)>);
+/// A batch on its way to the node, with the description, size and source UID of each message.
+type Upload = (
+    JoinHandle<Result<Vec<Loaded>, Failure>>,
+    Vec<(String, u64, Option<u32>)>,
+);
 
 impl Importer<'_> {
     async fn account(&mut self, command: &Import, servers: Option<&Servers>, job: Job) -> Result<(), Failure> {
@@ -255,15 +258,13 @@ impl Importer<'_> {
                 numbers,
             };
             let target = self.transfer.begin_load(&address, &mailbox).await?;
+            count.keeps_uids = target.keeps_uids || (numbers.is_none() && count.keeps_uids);
             self.load(source, folder, &target, entries, count).await?;
             self.transfer.finish_load(&address, &target, numbers).await?;
-            if let Some(numbers) = numbers {
-                count.keeps_uids = target.mailbox.uid_validity == numbers.uid_validity;
-                if !target.keeps_uids && count.copied > 0 {
-                    let text = "had been used or imported before, so the added messages have new UIDs";
-                    self.report.warn(format!("mailbox {} {text}", count.name));
-                }
-            }
+        }
+        if numbered > 0 && count.copied > 0 && !count.keeps_uids {
+            let text = "has had other mail, so the added messages have new UIDs";
+            self.report.warn(format!("mailbox {} {text}", count.name));
         }
         Ok(())
     }
@@ -330,7 +331,7 @@ impl Importer<'_> {
                 let (mut messages, mut items) = (Vec::new(), Vec::new());
                 for (entry, bytes) in read.get(range).unwrap_or_default() {
                     messages.push((message(entry), bytes.clone()));
-                    items.push((source.describe(folder, entry), bytes.len() as u64));
+                    items.push((source.describe(folder, entry), bytes.len() as u64, entry.uid));
                 }
                 self.finish_upload(upload.take(), count).await?;
                 let (transfer, address, target) = (self.transfer.clone(), self.report.address.clone(), target.clone());
@@ -346,9 +347,10 @@ impl Importer<'_> {
             return Ok(());
         };
         let results = task.await.map_err(|error| failed(error.to_string()))??;
-        for ((item, size), result) in items.into_iter().zip(results) {
+        for ((item, size, uid), result) in items.into_iter().zip(results) {
             match result {
-                Loaded::Added(_) => {
+                Loaded::Added(given) => {
+                    count.keeps_uids &= uid.is_none_or(|uid| uid == given);
                     count.copied += 1;
                     count.copied_bytes += size;
                 }

@@ -79,7 +79,7 @@ impl Maildir {
                 continue;
             }
             let mut levels = levels.to_vec();
-            match name.strip_prefix(b".") {
+            match name.strip_prefix(b".").filter(|_| levels.is_empty()) {
                 Some(name) => levels.extend(name.split(|byte| *byte == b'.').map(decode_stored)),
                 None => levels.push(decode_stored(name)),
             }

@@ -95,13 +95,17 @@ impl Mbox {
     ) -> Result<(), String> {
         for name in self.tree.names(place)? {
             let (path, name) = (place.join(&name), name.as_bytes());
-            if name.starts_with(b".") || OTHER_FILES.iter().any(|end| name.ends_with(end.as_bytes())) {
+            // In an export, each directory has exactly the name of its mailbox.
+            let is_exported = self.tree.file(&path.join(OWN_FILE)).is_ok();
+            let is_other = name.starts_with(b".") || OTHER_FILES.iter().any(|end| name.ends_with(end.as_bytes()));
+            if is_other && !is_exported {
                 continue;
             }
             // Thunderbird keeps the children of `a` in `a.sbd`. Apple Mail exports `a` as `a.mbox/mbox`.
             let stem = name
                 .strip_suffix(b".sbd")
                 .or_else(|| name.strip_suffix(b".mbox"))
+                .filter(|_| !is_exported)
                 .unwrap_or(name);
             let is_own = (name == OWN_FILE.as_bytes() || name == b"mbox") && place.parent().is_some();
             let mut levels = levels.to_vec();

@@ -37,10 +37,7 @@ impl Format {
     fn levels(self, name: &str) -> Vec<String> {
         match self {
             Self::Maildir => encode_stored(name, |_| true),
-            // These names would be hidden, or taken for another program's.
-            Self::Mbox(_) => encode_stored(name, |level| {
-                level.starts_with('.') || level.ends_with(".mbox") || level.ends_with(".sbd")
-            }),
+            Self::Mbox(_) => encode_stored(name, |level| level == OWN_FILE || level == ".subscriptions"),
         }
     }
 }
