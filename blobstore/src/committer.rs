@@ -49,6 +49,9 @@ pub(crate) struct Journal {
     pub(crate) filing_urgent: Notify,
     pub(crate) progress: Notify,
     pub(crate) poison_noted: Notify,
+    /// Who waits for a wipe.
+    wipes: Mutex<Vec<oneshot::Sender<Result<(), BlobError>>>>,
+    wipe_wanted: Notify,
     files: Arc<Files>,
     entropy: Arc<dyn Entropy>,
     config: BlobConfig,
@@ -194,6 +197,8 @@ impl Journal {
             filing_urgent: Notify::new(),
             progress: Notify::new(),
             poison_noted: Notify::new(),
+            wipes: Mutex::default(),
+            wipe_wanted: Notify::new(),
             files,
             entropy,
             config,
@@ -326,15 +331,63 @@ impl Journal {
         }
     }
 
+    /// Writes every record to its file and deletes the segments, in which old records stay readable. Puts wait meanwhile.
+    pub(crate) async fn wipe(&self) -> Result<(), BlobError> {
+        let (done, answer) = oneshot::channel();
+        lock(&self.wipes).push(done);
+        self.wipe_wanted.notify_one();
+        answer.await.map_err(|_| BlobError::Closed)?
+    }
+
+    /// Only the writer calls this, between two batches.
+    async fn delete_segments(self: &Arc<Self>) -> Result<(), BlobError> {
+        let shared = Arc::clone(self);
+        run(&self.files.pool, move || shared.close_all()).await?;
+        loop {
+            let progress = self.progress.notified();
+            tokio::pin!(progress);
+            progress.as_mut().enable();
+            self.check()?;
+            if lock(&self.index).segments.is_empty() {
+                break;
+            }
+            if let Some(error) = self.flush_error() {
+                return Err(error);
+            }
+            self.hurry();
+            progress.await;
+        }
+        let (disk, slots) = (Arc::clone(&self.files.disk), self.config.journal_segments);
+        let deleted = run(&self.files.pool, move || {
+            for slot in 0..slots {
+                match disk.remove(&segment_path(slot)) {
+                    Err(error) if error.kind != DiskErrorKind::NotFound => return Err(error),
+                    _ => {}
+                }
+            }
+            disk.sync_dir(JOURNAL_DIR)
+        });
+        self.note(deleted.await?.map_err(BlobError::from))
+    }
+
     /// Takes appends until the store is dropped.
     pub(crate) async fn commit_all(self: Arc<Self>, mut appends: mpsc::Receiver<Append>) {
         let mut current: Option<Current> = None;
         let mut batch_number = 0;
         let mut next: Option<Append> = None;
         loop {
+            let wipes = std::mem::take(&mut *lock(&self.wipes));
+            for done in wipes {
+                current = None;
+                let _ = done.send(self.delete_segments().await);
+            }
             let Some(first) = (match next.take() {
                 Some(append) => Some(append),
-                None => appends.recv().await,
+                None => tokio::select! {
+                    biased;
+                    append = appends.recv() => append,
+                    () = self.wipe_wanted.notified() => continue,
+                },
             }) else {
                 return;
             };

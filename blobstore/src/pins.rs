@@ -12,6 +12,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use core_types::BlobId;
+use core_types::limits::PURGE_DELAY;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -118,6 +119,25 @@ impl Pins {
             return None;
         }
         Some(Removal { pins: self, id })
+    }
+
+    /// Whether a blob was put, or may have been before the start, too recently for a purge to erase it.
+    pub(crate) fn is_recent(&self, id: BlobId) -> bool {
+        self.is_recent_in(&lock(&self.state), id)
+    }
+
+    /// [`Self::begin_removal`] for a purge, which needs no mark and waits for [`PURGE_DELAY`] only.
+    pub(crate) fn begin_erasure(&self, id: BlobId) -> Option<Removal<'_>> {
+        let mut state = lock(&self.state);
+        if self.is_recent_in(&state, id) || !state.removing.insert(id) {
+            return None;
+        }
+        Some(Removal { pins: self, id })
+    }
+
+    fn is_recent_in(&self, state: &State, id: BlobId) -> bool {
+        let (now, delay) = (self.opened.elapsed(), self.grace.min(PURGE_DELAY));
+        now < delay || is_pinned(state, id, now, delay)
     }
 
     pub(crate) fn marked_count(&self) -> u64 {

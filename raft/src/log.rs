@@ -39,6 +39,7 @@ mod identity;
 mod index;
 mod read_errors;
 mod record;
+mod retire;
 mod scan;
 mod spare;
 mod writer;
@@ -47,7 +48,7 @@ mod written;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::ops::Range;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -282,6 +283,8 @@ struct Inner {
     spares: Spares,
     /// There was a log before this one, or more in it, and that is gone.
     is_lost: AtomicBool,
+    /// The writer begins a new segment if its own has a lower number.
+    segment_wanted: AtomicU64,
     /// Octets that may still be submitted.
     room: Arc<Semaphore>,
 }
@@ -393,6 +396,7 @@ impl SharedLog {
             writer: Mutex::new(writer),
             spares: Spares::default(),
             is_lost: AtomicBool::new(is_lost),
+            segment_wanted: AtomicU64::new(0),
             room: Arc::new(Semaphore::new(limits::LOG_QUEUE_BYTES_MAX)),
         };
         Ok(Self { inner: Arc::new(inner) })

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use core_types::mutants::{self, Mutant};
 use core_types::{Disk, DiskErrorKind, Entropy, OpenMode, limits};
@@ -432,12 +433,13 @@ fn write_items(inner: &Inner, writer: &mut Writer, items: &mut [Item]) -> Result
 fn write_batch(inner: &Inner, writer: &mut Writer, batch: &[Stored]) -> Result<Vec<Position>, LogError> {
     let need = batch_length(batch);
     let reserve = inner.config.segment_bytes / RESERVE_SHARE;
-    if writer.end + need + reserve > writer.capacity {
+    let is_full = writer.end + need + reserve > writer.capacity;
+    if inner.segment_wanted.swap(0, Ordering::AcqRel) > writer.number || is_full {
         match writer.roll(&*inner.disk, &inner.config, need + reserve, Some(&inner.spares)) {
             Ok((number, segment)) => {
                 inner.lock().segments.insert(number, segment);
             }
-            Err(LogError::Full(_)) if frees(batch) && writer.end + need <= writer.capacity => {}
+            Err(LogError::Full(_)) if !is_full || (frees(batch) && writer.end + need <= writer.capacity) => {}
             Err(error) => return Err(error),
         }
     }

@@ -172,7 +172,7 @@ impl Expiry {
         let (directory, id) = (self.store.directory(), mailbox.account);
         let access = directory.load::<Access>(&Scope::Account(id), "").await;
         let access = access.map_err(unavailable)?.value;
-        if access.no_delete || access.read_only || access.disabled {
+        if access.no_delete || access.read_only || access.disabled || self.store.held_accounts().await?.contains(&id) {
             return Ok(None);
         }
         let row = directory.query(|reader| reader.account(id)).await;

@@ -8,7 +8,7 @@
 //! Not here: what a line says (`state::manifest`), files (`blobstore`).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use blobstore::{BlobError, Manifest, ManifestLine};
@@ -28,7 +28,26 @@ use crate::maintenance::Health;
 
 /// The writers of this node's manifests.
 #[derive(Default)]
-pub(crate) struct Manifests(Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<Writer>>>>);
+pub(crate) struct Manifests {
+    writers: Mutex<BTreeMap<GroupId, Arc<tokio::sync::Mutex<Writer>>>>,
+    /// The groups whose manifests a purge wants rewritten, each with the number of its latest request.
+    rewrites: Mutex<BTreeMap<GroupId, u64>>,
+}
+
+impl Manifests {
+    pub(crate) fn request_rewrite(&self, group: GroupId) {
+        *self.rewrites().entry(group).or_default() += 1;
+    }
+
+    /// `None` once the manifest is rewritten.
+    pub(crate) fn rewrite_request(&self, group: GroupId) -> Option<u64> {
+        self.rewrites().get(&group).copied()
+    }
+
+    fn rewrites(&self) -> MutexGuard<'_, BTreeMap<GroupId, u64>> {
+        self.rewrites.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
 
 /// What a writer works with.
 struct Book<'a> {
@@ -88,13 +107,13 @@ pub(crate) async fn write(cluster: Arc<Cluster>, group: GroupId, incarnation: In
     let writer = Arc::new(tokio::sync::Mutex::new(writer));
     cluster
         .manifests
-        .0
+        .writers
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .insert(group, Arc::clone(&writer));
     let mut writer = writer.lock().await;
     let worker = cluster.workers.register(&format!("manifest/{}", group.0));
-    writer.run(&book, &worker).await;
+    writer.run(&book, &worker, &cluster.manifests).await;
 }
 
 fn applied_by(cluster: &Cluster) -> impl Fn(GroupId) -> Option<u64> + Send + Sync {
@@ -105,7 +124,7 @@ fn applied_by(cluster: &Cluster) -> impl Fn(GroupId) -> Option<u64> + Send + Syn
 /// Takes what is left when no group applies anything any more. The tasks that write have ended; `replicas` are the ones that
 /// were open, which are not found any more once they are stopped.
 pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
-    let writers = std::mem::take(&mut *cluster.manifests.0.lock().unwrap_or_else(PoisonError::into_inner));
+    let writers = std::mem::take(&mut *cluster.manifests.writers.lock().unwrap_or_else(PoisonError::into_inner));
     let applied_by = |group| {
         let replica = replicas.iter().find(|replica| replica.group() == group)?;
         replica.status().applied
@@ -125,13 +144,21 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
 }
 
 impl Writer {
-    async fn run(&mut self, book: &Book<'_>, worker: &Worker) {
+    async fn run(&mut self, book: &Book<'_>, worker: &Worker, manifests: &Manifests) {
         let mut mark_at = Instant::now() + MARK_EVERY;
         let mut compact_at = Instant::now() + COMPACT_POLL;
         loop {
             let run = worker.start();
             if self.has_gap {
                 self.close_gap(book, &run).await;
+            }
+            if let Some(request) = manifests.rewrite_request(self.group).filter(|_| !self.has_gap) {
+                match self.rewrite(book).await {
+                    Ok(()) => manifests
+                        .rewrites()
+                        .retain(|group, latest| (*group, *latest) != (self.group, request)),
+                    Err(error) => run.fail(&error),
+                }
             }
             if Instant::now() >= compact_at {
                 self.look_and_compact(book, &run).await;
@@ -294,6 +321,13 @@ impl Writer {
         if bytes <= 2 * live_bytes || !has_room || self.has_gap {
             return Ok(false);
         }
+        self.rewrite(book).await?;
+        self.looked_bytes = live_bytes;
+        Ok(true)
+    }
+
+    async fn rewrite(&mut self, book: &Book<'_>) -> Result<(), String> {
+        let told = |error: BlobError| error.to_string();
         let old = book.manifest.begin_file(self.group).await.map_err(told)?;
         // What was begun and does not come to its end leaves a gap.
         self.resync(book).await?;
@@ -302,9 +336,7 @@ impl Writer {
         }
         self.mark(book);
         book.manifest.sync().await.map_err(told)?;
-        book.manifest.remove_files(old).await.map_err(told)?;
-        self.looked_bytes = live_bytes;
-        Ok(true)
+        book.manifest.remove_files(old).await.map_err(told)
     }
 
     /// Octets of the lines that would be written now.

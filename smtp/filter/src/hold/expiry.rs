@@ -92,6 +92,7 @@ impl Holds {
         };
         let mut selection = Selection::parse(&HoldFilter::default(), 0)?;
         selection.held_until = held_until;
+        selection.exempt = self.store.held_accounts().await?;
         let mut result = Ok(());
         for group in groups {
             result = self.expire_group(group, &selection).await.and(result);

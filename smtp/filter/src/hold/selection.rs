@@ -1,9 +1,11 @@
 //! Which held messages a request means.
 
+use std::collections::BTreeSet;
+
 use admin_api::hold::{HoldFilter, REASONS};
 use admin_api::values::{clean_address, parse_time, trim};
 use core_types::limits::QUEUE_EXPIRY;
-use core_types::{Address, Domain, QueueId};
+use core_types::{AccountId, Address, Domain, QueueId};
 use queue::{ALL_ENTRIES, filter_reason};
 use state::rows::{QueueEntry, QueuedRecipient};
 
@@ -21,6 +23,8 @@ pub(super) struct Selection {
     pub(super) before: u64,
     /// The latest [`held_since`].
     pub(super) held_until: u64,
+    /// Mail to or from these accounts is left out.
+    pub(super) exempt: BTreeSet<AccountId>,
 }
 
 #[derive(Clone, Debug)]
@@ -51,6 +55,7 @@ impl Selection {
             since: time(&filter.since)?.unwrap_or(0),
             before: time(&filter.before)?.unwrap_or(u64::MAX),
             held_until: u64::MAX,
+            exempt: BTreeSet::new(),
         })
     }
 
@@ -60,7 +65,13 @@ impl Selection {
             return false;
         };
         let is_wanted = |to: &QueuedRecipient| self.recipients.iter().all(|it| it.matches(Some(&to.address)));
+        let mut accounts = entry
+            .recipients
+            .iter()
+            .filter_map(|to| to.account)
+            .chain(entry.submitter);
         (self.ids.0..=self.ids.1).contains(&entry.id)
+            && !accounts.any(|account| self.exempt.contains(&account))
             && (self.since..self.before).contains(&entry.created.0)
             && held_since(entry) <= self.held_until
             && self.reason.as_deref().is_none_or(|wanted| wanted == reason)

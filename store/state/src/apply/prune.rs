@@ -1,15 +1,22 @@
 //! `Prune`: lets go of what is past its time, in the order in which it became due, at most so many rows at once.
 
+use core_types::limits::RETENTION;
 use core_types::{MailboxGuid, UnixMillis};
 
 use crate::apply::tx::{Halt, Tx};
-use crate::apply::{blobs, idempotency, records};
+use crate::apply::{blobs, idempotency, millis, records, retention};
 use crate::keys::{self, Space};
 use crate::outcome::Outcome;
+use crate::retention::Policy;
 use crate::rows::{Doomed, GuidRow, MessageRow, RetainedRow};
 use crate::store;
 
 pub(crate) fn apply(tx: &mut Tx<'_>, limit: u32) -> Result<Outcome, Halt> {
+    apply_keeping(tx, limit, None)
+}
+
+/// What the policy keeps is looked at again after [`RETENTION`], a period by which an account move copies these rows.
+pub(super) fn apply_keeping(tx: &mut Tx<'_>, limit: u32, policy: Option<&Policy>) -> Result<Outcome, Halt> {
     let limit = limit as usize;
     let due = due_range(tx.time);
     let mut rows = 0;
@@ -24,7 +31,13 @@ pub(crate) fn apply(tx: &mut Tx<'_>, limit: u32) -> Result<Outcome, Halt> {
         if rows >= limit {
             break;
         }
-        let is_done = let_go(tx, row, limit, &mut rows)?;
+        let is_done = match policy {
+            Some(policy) if retention::is_kept(tx, policy, row)? => {
+                tx.doom(tx.time.saturating_add(millis(RETENTION)), row)?;
+                true
+            }
+            _ => let_go(tx, row, limit, &mut rows)?,
+        };
         if is_done {
             tx.delete(key);
             rows += 1;

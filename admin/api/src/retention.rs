@@ -1,0 +1,158 @@
+//! Deleted mail: its retention time, legal holds, undeleting and purging. Times are in milliseconds since 1970.
+
+use serde::{Deserialize, Serialize};
+
+use crate::settings::{Definition, Scope, Unset, ValueType};
+
+/// The retention time.
+pub const KEEP_DELETED: Definition = Definition {
+    name: "retention.deleted_mail",
+    scope: Scope::Cluster,
+    value: ValueType::Seconds { min: 10 },
+    default: Unset::Number(30 * 24 * 3600),
+    secret: false,
+    help: "How long expunged messages, deleted folders and removed accounts can be undeleted. It also applies to mail \
+           that is deleted already.",
+    guide: "guides/undelete-and-purge.md#retention-time",
+};
+
+/// The most messages or folders of one [`Undelete`] or [`Purge`]. The blobs of a purge must fit one record.
+pub const BATCH_MESSAGES: usize = 500;
+
+/// For [`crate::endpoints::SEARCH_DELETED`]. All criteria must match.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeletedSearch {
+    /// The account's address.
+    pub address: String,
+    /// Which of the accounts that had the address; by default the latest.
+    pub account_id: Option<String>,
+    /// This folder and those below it.
+    pub mailbox: Option<String>,
+    /// Deleted at or after this time.
+    pub since: Option<u64>,
+    /// Deleted before this time.
+    pub before: Option<u64>,
+    /// With this Message-ID.
+    pub message_id: Option<String>,
+    /// Also messages that are not deleted.
+    pub live: bool,
+    /// Only what undeleting brings back: no message that its folder has already, and of a removed account only what it
+    /// had at its removal.
+    pub restorable: bool,
+    /// Whether to fill in sender, subject and Message-ID.
+    pub headers: bool,
+    /// `next` of the previous page.
+    pub after: Option<String>,
+}
+
+/// One page of a search. It may be empty although more follow.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedPage {
+    /// The account.
+    pub account_id: String,
+    /// When it was removed, if it is.
+    pub removed: Option<u64>,
+    /// Whether it is under a legal hold.
+    pub legal_hold: bool,
+    /// The ids of other removed accounts that had the address.
+    pub other_accounts: Vec<String>,
+    /// The ids of deleted folders to create even if they are empty: those that were named, or removed with the account.
+    pub folders: Vec<String>,
+    /// The messages.
+    pub messages: Vec<DeletedMessage>,
+    /// The messages that were left out because their folder has them already.
+    pub duplicates: u64,
+    /// Where the next page starts.
+    pub next: Option<String>,
+}
+
+/// A message that a search found.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeletedMessage {
+    /// Its id in requests.
+    pub id: String,
+    /// The folder that it was in.
+    pub mailbox: String,
+    /// Its UID there.
+    pub uid: u32,
+    /// Its size in bytes.
+    pub size: u64,
+    /// When it was deleted, if it is.
+    pub deleted: Option<u64>,
+    /// The first address in From.
+    pub from: String,
+    /// Its subject.
+    pub subject: String,
+    /// Its Message-ID.
+    pub message_id: String,
+}
+
+/// For [`crate::endpoints::UNDELETE`]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undelete {
+    /// The account's address.
+    pub address: String,
+    /// Its id.
+    pub account_id: String,
+    /// The ids of folders to create.
+    pub folders: Vec<String>,
+    /// The ids of messages, in the order of their new UIDs.
+    pub messages: Vec<String>,
+    /// This is the last batch: a removed account becomes usable again.
+    pub finish: bool,
+}
+
+/// For [`crate::endpoints::PURGE`]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Purge {
+    /// The account's address.
+    pub address: String,
+    /// Its id.
+    pub account_id: String,
+    /// The ids of messages. Those that are not deleted are expunged first.
+    pub messages: Vec<String>,
+    /// Also drop a removed account's password, settings and scripts.
+    pub forget_account: bool,
+}
+
+/// The result of a batch.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchDone {
+    /// The messages that were undeleted or purged.
+    pub messages: u64,
+    /// Of a purge: the job by which the nodes erase the files.
+    pub job: Option<String>,
+}
+
+/// For [`crate::endpoints::PURGE_STATUS`]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeJobs {
+    /// The jobs to report on; all if it is empty.
+    pub jobs: Vec<String>,
+}
+
+/// How far a node is with erasing purged mail.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodePurge {
+    /// Its name.
+    pub node: String,
+    /// The jobs that it has not finished.
+    pub pending: u64,
+    /// The message files that it keeps because other mail refers to them.
+    pub shared: u64,
+    /// What holds it up.
+    pub problem: Option<String>,
+}
+
+/// A legal hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LegalHold {
+    /// The account's address.
+    pub address: String,
+    /// The administrator's note.
+    pub reason: String,
+    /// When it was placed. Ignored in a request.
+    pub since: u64,
+}

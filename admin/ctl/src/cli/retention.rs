@@ -1,0 +1,90 @@
+//! The options of `everpost undelete`, `everpost purge` and `everpost legal-hold`.
+
+use std::time::Duration;
+
+use admin_api::values::parse_duration;
+use clap::{Args, Subcommand};
+
+use super::Consent;
+
+/// Which of an account's deleted messages a command applies to; all criteria must match.
+#[derive(Debug, Args)]
+pub struct DeletedFilter {
+    /// Only this folder and those below it.
+    #[arg(long, visible_alias = "folder", value_name = "FOLDER")]
+    pub mailbox: Option<String>,
+    /// Only mail that was deleted since then: `2h`, `yesterday` or `2031-05-17 08:30` (UTC).
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<String>,
+    /// Only mail that was deleted before then.
+    #[arg(long, value_name = "TIME")]
+    pub before: Option<String>,
+    /// Only messages with this Message-ID, with or without angle brackets.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    pub message_id: Option<String>,
+    /// An earlier, removed account with the same address.
+    #[arg(long, value_name = "ID")]
+    pub account_id: Option<String>,
+    /// List the messages and change nothing.
+    #[arg(long)]
+    pub list: bool,
+}
+
+/// `everpost undelete`
+#[derive(Debug, Args)]
+pub struct Undelete {
+    /// The account, which may be removed.
+    pub address: String,
+    /// Which messages.
+    #[command(flatten)]
+    pub filter: DeletedFilter,
+    /// Confirmation options.
+    #[command(flatten)]
+    pub consent: Consent,
+}
+
+/// `everpost purge`
+#[derive(Debug, Args)]
+pub struct Purge {
+    /// The account, which may be removed.
+    #[arg(required_unless_present = "status")]
+    pub address: Option<String>,
+    /// Which messages.
+    #[command(flatten)]
+    pub filter: DeletedFilter,
+    /// Also messages that are not deleted yet. Needs --mailbox or --message-id.
+    #[arg(long, conflicts_with_all = ["since", "before"])]
+    pub live: bool,
+    /// How long to wait for the nodes to erase their files. They go on afterwards.
+    #[arg(long, default_value = "5m", value_name = "TIME", value_parser = parse_duration)]
+    pub wait: Duration,
+    /// Show how far the nodes are with earlier purges.
+    #[arg(long, conflicts_with = "address")]
+    pub status: bool,
+    /// Confirmation options.
+    #[command(flatten)]
+    pub consent: Consent,
+}
+
+/// `everpost legal-hold`
+#[derive(Debug, Subcommand)]
+pub enum LegalHold {
+    /// Stop all expiry and purging for an account.
+    Add {
+        /// The account, which may be removed.
+        address: String,
+        /// A note, such as a case number.
+        #[arg(long)]
+        reason: Option<String>,
+    },
+    /// Lift a hold. Mail that is past its time then expires.
+    Remove {
+        /// The account.
+        address: String,
+        /// Confirmation options.
+        #[command(flatten)]
+        consent: Consent,
+    },
+    /// List the holds.
+    List,
+}

@@ -1,0 +1,359 @@
+//! `undelete`, `purge` and `legal-hold`. A command changes exactly the messages of the plan that it has shown.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use admin_api::endpoints;
+use admin_api::retention::{self as api, BATCH_MESSAGES, DeletedMessage, DeletedPage, DeletedSearch, NodePurge};
+use admin_api::values::{clean_address, format_time, parse_time, trim};
+use serde_json::json;
+
+use super::{Session, confirmed};
+use crate::cli::{Consent, DeletedFilter, LegalHold, Purge, Undelete};
+use crate::output::{self, count, octets, visible};
+use crate::{Exit, Failure};
+
+/// Creating a folder takes two ops.
+const BATCH_FOLDERS: usize = 50;
+/// What no purge erases.
+const REMAINS: [&str; 4] = [
+    "any backup or export that was made before now",
+    "header fields and previews in free pages of each node's index, until they are reused or the index is rebuilt",
+    "senders, recipients and Message-IDs in the message trace and the nodes' logs, until these expire",
+    "copies in mail clients, in file system snapshots and on nodes that were removed from the cluster",
+];
+
+impl Session {
+    pub(super) async fn undelete(&self, options: Undelete) -> Result<(), Failure> {
+        let address = clean_address(&options.address);
+        let search = DeletedSearch {
+            restorable: true,
+            ..search_of(&address, &options.filter)?
+        };
+        let plan = self.plan(search).await?;
+        if options.filter.list {
+            return self.list_deleted(&plan);
+        }
+        let mut lines = summary(&plan);
+        if plan.duplicates > 0 {
+            lines.push(format!(
+                "Skipped, because their folders have them: {}.",
+                count(plan.duplicates, "message")
+            ));
+        }
+        let is_empty = plan.messages.is_empty() && plan.folders.is_empty() && plan.removed.is_none();
+        lines.push(match plan.removed {
+            _ if is_empty => format!("There is nothing to undelete for {address}."),
+            Some(time) => format!(
+                "Account {address}, removed {}, will be restored with {}.",
+                format_time(time),
+                total(&plan)
+            ),
+            None => format!("{} will be restored for {address}.", total(&plan)),
+        });
+        if !self.approve(&plan, &lines, options.consent, is_empty, "undelete")? {
+            return Ok(());
+        }
+        let request = |folders: &[String], messages: &[DeletedMessage], finish| api::Undelete {
+            address: address.clone(),
+            account_id: plan.account_id.clone(),
+            folders: folders.to_vec(),
+            messages: ids(messages),
+            finish,
+        };
+        for folders in plan.folders.chunks(BATCH_FOLDERS) {
+            self.client
+                .send(endpoints::UNDELETE, &request(folders, &[], false))
+                .await?;
+        }
+        let mut restored = 0;
+        for folder in plan.messages.chunk_by(|one, other| one.mailbox == other.mailbox) {
+            for messages in folder.chunks(BATCH_MESSAGES) {
+                restored += self
+                    .client
+                    .send(endpoints::UNDELETE, &request(&[], messages, false))
+                    .await?
+                    .messages;
+            }
+        }
+        if plan.removed.is_some() {
+            self.client.send(endpoints::UNDELETE, &request(&[], &[], true)).await?;
+        }
+        if self.json {
+            return output::json(&json!({"messages": restored, "account_restored": plan.removed.is_some()}));
+        }
+        output::line(&match plan.removed {
+            Some(_) => format!("account {address} restored with {}", count(restored, "message")),
+            None => format!("{} restored", count(restored, "message")),
+        });
+        Ok(())
+    }
+
+    pub(super) async fn purge(&self, options: Purge) -> Result<(), Failure> {
+        let Some(address) = options.address.as_deref().map(clean_address) else {
+            return self.report_purge(None, Vec::new(), Duration::ZERO).await;
+        };
+        let filter = &options.filter;
+        let is_narrowed = filter.mailbox.is_some() || filter.message_id.is_some();
+        if options.live && !is_narrowed {
+            let text = "--live needs --mailbox or --message-id; to purge a whole account, remove it first";
+            return Err(Failure::new(Exit::Usage, text));
+        }
+        let search = DeletedSearch {
+            live: options.live,
+            ..search_of(&address, filter)?
+        };
+        let plan = self.plan(search).await?;
+        if filter.list {
+            return self.list_deleted(&plan);
+        }
+        if plan.legal_hold {
+            let text =
+                format!("{address} is under a legal hold, so nothing can be purged: see `everpost legal-hold list`");
+            return Err(Failure::new(Exit::NotAllowed, text));
+        }
+        let forget = plan.removed.is_some() && !is_narrowed && filter.since.is_none() && filter.before.is_none();
+        let is_empty = plan.messages.is_empty() && !forget;
+        let mut lines = summary(&plan);
+        let live = plan.messages.iter().filter(|message| message.deleted.is_none()).count() as u64;
+        if live > 0 {
+            lines.push(format!("Not deleted by the user: {}.", count(live, "message")));
+        }
+        lines.push(match (is_empty, forget) {
+            (true, _) => format!("There is nothing to purge for {address}."),
+            (_, true) => format!(
+                "The removed account {address} and {} will be erased for good.",
+                total(&plan)
+            ),
+            _ => format!("{} of {address} will be erased for good.", total(&plan)),
+        });
+        if !self.approve(&plan, &lines, options.consent, is_empty, "purge")? {
+            return Ok(());
+        }
+        let mut batches: Vec<&[DeletedMessage]> = plan.messages.chunks(BATCH_MESSAGES).collect();
+        if batches.is_empty() {
+            batches.push(&[]);
+        }
+        let (mut purged, mut jobs) = (0, Vec::new());
+        for (index, messages) in batches.iter().enumerate() {
+            let request = api::Purge {
+                address: address.clone(),
+                account_id: plan.account_id.clone(),
+                messages: ids(messages),
+                forget_account: forget && index + 1 == batches.len(),
+            };
+            let done = self.client.send(endpoints::PURGE, &request).await?;
+            purged += done.messages;
+            jobs.extend(done.job);
+        }
+        if !self.json {
+            output::line(&format!("{} purged", count(purged, "message")));
+            output::note(
+                "The nodes are erasing their files, which takes about a minute. They go on if you interrupt this.",
+            );
+        }
+        self.report_purge(Some(purged), jobs, options.wait).await
+    }
+
+    /// Waits for the nodes, and says what remains where.
+    async fn report_purge(&self, purged: Option<u64>, jobs: Vec<String>, wait: Duration) -> Result<(), Failure> {
+        let (request, started) = (api::PurgeJobs { jobs }, Instant::now());
+        let (nodes, is_done) = loop {
+            let nodes: Vec<NodePurge> = self.client.send(endpoints::PURGE_STATUS, &request).await?;
+            let is_done = nodes.iter().all(|node| node.pending == 0);
+            if is_done || started.elapsed() >= wait {
+                break (nodes, is_done);
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        let backups = self.client.call(endpoints::BACKUPS).await?;
+        let backups: Vec<String> = backups.into_iter().map(|backup| backup.target).collect();
+        if self.json {
+            let report =
+                json!({"messages": purged, "done": is_done, "nodes": nodes, "backups": backups, "remains": REMAINS});
+            output::json(&report)?;
+        } else {
+            let row = |node: &NodePurge| {
+                let state = match (node.pending, &node.problem) {
+                    (0, _) => "erased".to_owned(),
+                    (_, None) => "not erased yet".to_owned(),
+                    (_, Some(problem)) => format!("not erased yet: {problem}"),
+                };
+                vec![node.node.clone(), node.shared.to_string(), state]
+            };
+            let rows: Vec<_> = nodes.iter().map(row).collect();
+            output::table(&["NODE", "KEPT FOR OTHER MAIL", "STATE"], &rows, "no nodes");
+            output::line("A purge does not reach:");
+            for target in &backups {
+                output::line(&format!(
+                    "  - the backups in {}: create a new one, then prune the others",
+                    visible(target)
+                ));
+            }
+            for place in REMAINS {
+                output::line(&format!("  - {place}"));
+            }
+        }
+        if is_done || wait.is_zero() {
+            return Ok(());
+        }
+        let text = "some nodes have not erased the mail yet; they do so by themselves: see `everpost purge --status`";
+        Err(Failure::new(Exit::TryAgain, text))
+    }
+
+    /// All pages of a search, by folder and UID.
+    async fn plan(&self, mut search: DeletedSearch) -> Result<DeletedPage, Failure> {
+        let mut plan = self.client.send(endpoints::SEARCH_DELETED, &search).await?;
+        search.account_id = Some(plan.account_id.clone());
+        while plan.next.is_some() {
+            search.after = plan.next.take();
+            let page = self.client.send(endpoints::SEARCH_DELETED, &search).await?;
+            plan.messages.extend(page.messages);
+            plan.duplicates += page.duplicates;
+            plan.next = page.next;
+        }
+        plan.messages
+            .sort_by(|one, other| (&one.mailbox, one.uid).cmp(&(&other.mailbox, other.uid)));
+        for id in &plan.other_accounts {
+            output::note(&format!(
+                "A removed account had this address too: select it with --account-id {id}"
+            ));
+        }
+        Ok(plan)
+    }
+
+    fn list_deleted(&self, plan: &DeletedPage) -> Result<(), Failure> {
+        if self.json {
+            return output::json(plan);
+        }
+        let row = |message: &DeletedMessage| {
+            let deleted = message.deleted.map_or_else(|| "not deleted".to_owned(), format_time);
+            let texts = [&message.mailbox, &message.from, &message.subject, &message.message_id];
+            [deleted, octets(message.size)]
+                .into_iter()
+                .chain(texts.map(String::clone))
+                .collect()
+        };
+        let rows: Vec<Vec<String>> = plan.messages.iter().map(row).collect();
+        output::table(
+            &["DELETED", "SIZE", "FOLDER", "FROM", "SUBJECT", "MESSAGE-ID"],
+            &rows,
+            "no deleted messages",
+        );
+        Ok(())
+    }
+
+    /// Shows the plan, and returns whether to carry it out.
+    fn approve(
+        &self,
+        plan: &DeletedPage,
+        lines: &[String],
+        consent: Consent,
+        is_empty: bool,
+        word: &str,
+    ) -> Result<bool, Failure> {
+        if consent.dry_run || is_empty {
+            match self.json {
+                true => output::json(plan)?,
+                false => lines.iter().for_each(|line| output::line(line)),
+            }
+            return Ok(false);
+        }
+        lines.iter().for_each(|line| output::note(line));
+        ask(consent, word).map(|()| true)
+    }
+
+    pub(super) async fn legal_hold(&self, command: LegalHold) -> Result<(), Failure> {
+        match command {
+            LegalHold::Add { address, reason } => {
+                let hold = api::LegalHold {
+                    address: clean_address(&address),
+                    reason: reason.unwrap_or_default(),
+                    since: 0,
+                };
+                let done = format!("{} is under a legal hold: none of its mail expires", hold.address);
+                self.change(endpoints::ADD_LEGAL_HOLD, &hold, &done).await
+            }
+            LegalHold::Remove { address, consent } => {
+                let address = clean_address(&address);
+                let plan =
+                    format!("The legal hold on {address} will be lifted. Its mail that is past its time will expire.");
+                if consent.dry_run && self.json {
+                    return output::json(&json!({"plan": plan}));
+                }
+                output::note(&plan);
+                if consent.dry_run {
+                    return Ok(());
+                }
+                ask(consent, "lift")?;
+                let done = format!("legal hold on {address} lifted");
+                self.change(endpoints::REMOVE_LEGAL_HOLD.at(&address), &(), &done).await
+            }
+            LegalHold::List => {
+                let holds = self.client.call(endpoints::LEGAL_HOLDS).await?;
+                if self.json {
+                    return output::json(&holds);
+                }
+                let row = |hold: api::LegalHold| vec![hold.address, format_time(hold.since), hold.reason];
+                let rows: Vec<_> = holds.into_iter().map(row).collect();
+                output::table(&["ACCOUNT", "SINCE", "REASON"], &rows, "no legal holds");
+                Ok(())
+            }
+        }
+    }
+}
+
+fn ask(consent: Consent, word: &str) -> Result<(), Failure> {
+    match consent.yes || confirmed(&format!("Type {word} to continue: "), word)? {
+        true => Ok(()),
+        false => Err(Failure::new(Exit::NotAllowed, "nothing was done")),
+    }
+}
+
+fn search_of(address: &str, filter: &DeletedFilter) -> Result<DeletedSearch, Failure> {
+    Ok(DeletedSearch {
+        address: address.to_owned(),
+        account_id: filter.account_id.clone(),
+        mailbox: filter.mailbox.clone(),
+        since: filter.since.as_deref().map(time_of).transpose()?,
+        before: filter.before.as_deref().map(time_of).transpose()?,
+        message_id: filter.message_id.clone(),
+        headers: filter.list,
+        ..DeletedSearch::default()
+    })
+}
+
+/// A bare number is refused: `purge --before 7` would select all mail that was deleted over seven seconds ago.
+fn time_of(text: &str) -> Result<u64, Failure> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let time = match trim(text).bytes().all(|byte| byte.is_ascii_digit()) {
+        true => Err("expected a duration with a unit, such as 7d, or a date".to_owned()),
+        false => parse_time(text, u64::try_from(now.as_millis()).unwrap_or(u64::MAX)),
+    };
+    time.map_err(|why| Failure::new(Exit::Usage, format!("{text:?} is not a time: {why}")))
+}
+
+fn ids(messages: &[DeletedMessage]) -> Vec<String> {
+    messages.iter().map(|message| message.id.clone()).collect()
+}
+
+/// One line for each folder.
+fn summary(plan: &DeletedPage) -> Vec<String> {
+    let mut folders: BTreeMap<&str, u64> = BTreeMap::new();
+    for message in &plan.messages {
+        *folders.entry(&message.mailbox).or_default() += 1;
+    }
+    let lines = folders
+        .into_iter()
+        .map(|(name, messages)| format!("  {}: {}", visible(name), count(messages, "message")));
+    lines.collect()
+}
+
+fn total(plan: &DeletedPage) -> String {
+    let bytes = plan.messages.iter().map(|message| message.size).sum();
+    let messages = format!("{} ({})", count(plan.messages.len() as u64, "message"), octets(bytes));
+    match plan.folders.len() {
+        0 => messages,
+        folders => format!("{} and {messages}", count(folders as u64, "folder")),
+    }
+}

@@ -1,0 +1,231 @@
+//! Requests about deleted mail and legal holds. Those on an account's mail run on a node of the account's site.
+
+mod mail;
+
+use std::time::Duration;
+
+use admin_api::retention::{self as api, BatchDone, DeletedPage, DeletedSearch, NodePurge, Purge, PurgeJobs, Undelete};
+use axum::Json;
+use axum::extract::{Path, State};
+use core_types::{GroupId, NodeId};
+use mailstore::retention::LegalHold;
+use mailstore::{MailStore, StoreError};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use state::retention::Retention;
+use transport::{CallError, Class, Handler, Protocol, Refused, RequestError, ServiceId};
+
+use self::mail::{Mail, Owner};
+use crate::handlers::{Answer, parse_address};
+use crate::router::Body;
+use crate::server::Context;
+use crate::{AdminError, Kind};
+
+/// Within the command line's timeout.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(50);
+
+/// Answers the requests that nodes of other sites forward.
+pub struct RetentionService(pub MailStore);
+
+impl RetentionService {
+    /// The id to register it under.
+    pub const ID: ServiceId = ServiceId(40);
+}
+
+struct RetentionProtocol;
+
+impl Protocol for RetentionProtocol {
+    /// A [`Request`] as JSON, so that later versions can add fields.
+    type Request = String;
+    /// The JSON response, or an exit code and its message.
+    type Response = Result<String, (u8, String)>;
+    const SERVICE: ServiceId = RetentionService::ID;
+    const VERSION: u8 = 1;
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Request {
+    Search(DeletedSearch),
+    Undelete(Undelete),
+    Purge(Purge),
+}
+
+impl Request {
+    async fn owner(&self, store: &MailStore) -> Result<Owner, AdminError> {
+        let (address, id) = match self {
+            Self::Search(search) => (&search.address, search.account_id.as_ref()),
+            Self::Undelete(Undelete {
+                address, account_id, ..
+            })
+            | Self::Purge(Purge {
+                address, account_id, ..
+            }) => (address, Some(account_id)),
+        };
+        Owner::find(store, address, id.map(String::as_str)).await
+    }
+
+    async fn answer(&self, store: &MailStore, owner: Owner) -> Result<String, AdminError> {
+        let mut mail = Mail::open(store, owner).await?;
+        let json = match self {
+            Self::Search(search) => serde_json::to_string(&mail.search(search).await?),
+            Self::Undelete(batch) => serde_json::to_string(&mail.undelete(batch).await?),
+            Self::Purge(batch) => serde_json::to_string(&mail.purge(batch).await?),
+        };
+        json.map_err(failed)
+    }
+}
+
+impl Handler<RetentionProtocol> for RetentionService {
+    async fn handle(&self, _: NodeId, json: String) -> Result<Result<String, (u8, String)>, Refused> {
+        let request: Request = serde_json::from_str(&json).map_err(Refused::because)?;
+        let answer = match request.owner(&self.0).await {
+            Ok(owner) => request.answer(&self.0, owner).await,
+            Err(error) => Err(error),
+        };
+        Ok(answer.map_err(|error| (error.kind.exit_code(), error.message)))
+    }
+}
+
+transport::impl_service!(RetentionService, RetentionProtocol);
+
+pub(crate) async fn search(State(context): State<Context>, Body(search): Body<DeletedSearch>) -> Answer<DeletedPage> {
+    answer(&context, Request::Search(search)).await
+}
+
+pub(crate) async fn undelete(State(context): State<Context>, Body(batch): Body<Undelete>) -> Answer<BatchDone> {
+    answer(&context, Request::Undelete(batch)).await
+}
+
+pub(crate) async fn purge(State(context): State<Context>, Body(batch): Body<Purge>) -> Answer<BatchDone> {
+    answer(&context, Request::Purge(batch)).await
+}
+
+async fn answer<T: DeserializeOwned>(context: &Context, request: Request) -> Answer<T> {
+    let store = &context.store;
+    check_level(store).await?;
+    let owner = request.owner(store).await?;
+    let json = match store.groups().can_serve(owner.group) {
+        true => request.answer(store, owner).await?,
+        false => forward(context, owner.group, &request).await?,
+    };
+    serde_json::from_str(&json).map(Json).map_err(failed)
+}
+
+async fn forward(context: &Context, group: GroupId, request: &Request) -> Result<String, AdminError> {
+    let json = serde_json::to_string(request).map_err(failed)?;
+    let row = context.store.directory().query(|reader| reader.group(group)).await?;
+    let mut problem = "it has no nodes".to_owned();
+    for node in row.map(|row| row.voters).unwrap_or_default() {
+        let rpc = context.store.rpc();
+        match RetentionProtocol::call(rpc, node, Class::Store, &json, FORWARD_TIMEOUT).await {
+            Ok(Ok(json)) => return Ok(json),
+            Ok(Err((code, message))) => {
+                let kinds = [
+                    Kind::Usage,
+                    Kind::NoSuchObject,
+                    Kind::Unreachable,
+                    Kind::Exists,
+                    Kind::TryAgain,
+                    Kind::NotAllowed,
+                ];
+                let kind = kinds.into_iter().find(|kind| kind.exit_code() == code);
+                return Err(AdminError::new(kind.unwrap_or(Kind::Failed), message));
+            }
+            Err(error @ (RequestError::Starting(_) | RequestError::Call(CallError::Unreachable(_)))) => {
+                problem = format!("node {node}: {error}");
+            }
+            Err(error) => {
+                let text = format!("node {node} did not answer ({error}): run the command again");
+                return Err(AdminError::new(Kind::TryAgain, text));
+            }
+        }
+    }
+    Err(AdminError::new(
+        Kind::Unreachable,
+        format!("group {group} is not available: {problem}"),
+    ))
+}
+
+pub(crate) async fn purge_status(
+    State(context): State<Context>,
+    Body(wanted): Body<PurgeJobs>,
+) -> Answer<Vec<NodePurge>> {
+    let store = &context.store;
+    // A job that this replica does not know yet would look finished.
+    store.directory().confirm().await?;
+    let mut jobs = store.purge_jobs().await?;
+    jobs.retain(|job| wanted.jobs.is_empty() || wanted.jobs.contains(job));
+    let mut nodes = Vec::new();
+    for row in store.directory().query(|reader| reader.nodes()).await? {
+        let progress = store.purge_progress(row.node).await?;
+        let pending = jobs.iter().filter(|job| !progress.done.contains_key(*job)).count() as u64;
+        let unreachable = context
+            .node
+            .unreachable_for(row.node)
+            .map(|_| "it is unreachable".to_owned());
+        nodes.push(NodePurge {
+            node: row.name,
+            pending,
+            shared: jobs.iter().filter_map(|job| progress.done.get(job)).sum(),
+            problem: unreachable.or(progress.problem).filter(|_| pending > 0),
+        });
+    }
+    Ok(Json(nodes))
+}
+
+pub(crate) async fn list_holds(State(context): State<Context>) -> Answer<Vec<api::LegalHold>> {
+    let holds = context
+        .store
+        .legal_holds()
+        .await?
+        .into_iter()
+        .map(|hold| api::LegalHold {
+            address: hold.address.to_string(),
+            reason: hold.reason,
+            since: hold.since,
+        });
+    Ok(Json(holds.collect()))
+}
+
+pub(crate) async fn add_hold(State(context): State<Context>, Body(request): Body<api::LegalHold>) -> Answer<()> {
+    let store = &context.store;
+    check_level(store).await?;
+    let address = Owner::find(store, &request.address, None).await?.address.folded();
+    let earlier = store
+        .legal_holds()
+        .await?
+        .into_iter()
+        .find(|hold| hold.address == address);
+    let hold = LegalHold {
+        address,
+        since: earlier.map_or_else(|| store.clock().now().0, |hold| hold.since),
+        reason: request.reason,
+    };
+    store.set_legal_hold(&hold.address, Some(&hold)).await?;
+    tracing::info!(account = hold.address.to_string(), "legal hold placed");
+    Ok(Json(()))
+}
+
+pub(crate) async fn remove_hold(State(context): State<Context>, Path(address): Path<String>) -> Answer<()> {
+    let (store, address) = (&context.store, parse_address(&address)?.folded());
+    store.directory().confirm().await?;
+    if !store.legal_holds().await?.iter().any(|hold| hold.address == address) {
+        let text = format!("{address} is not under a legal hold: see `everpost legal-hold list`");
+        return Err(AdminError::new(Kind::NoSuchObject, text));
+    }
+    store.set_legal_hold(&address, None).await?;
+    tracing::info!(account = address.to_string(), "legal hold lifted");
+    Ok(Json(()))
+}
+
+async fn check_level(store: &MailStore) -> Result<(), AdminError> {
+    let checked = store.groups().check_level(GroupId::DIRECTORY, Retention::LEVEL).await;
+    checked
+        .map_err(StoreError::from)?
+        .map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+fn failed(error: serde_json::Error) -> AdminError {
+    AdminError::new(Kind::Failed, error.to_string())
+}

@@ -1,0 +1,494 @@
+//! Finds, restores and purges one account's deleted mail, on a node with a replica of its group.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use admin_api::retention::{BATCH_MESSAGES, BatchDone, DeletedMessage, DeletedPage, DeletedSearch, Purge, Undelete};
+use admin_api::values::trim;
+use core_types::{AccountId, Address, BlobId, GroupId, KvRead, MailboxGuid, MailboxName, MessageGuid, Uid, UnixMillis};
+use mailstore::retention::{PurgeJob, RemovedAccount, subject_of};
+use mailstore::{HeaderKeys, MailStore, StoreError};
+use state::mailbox::Reader;
+use state::retention::{self, Found, Location, Retention};
+use state::rows::{DeletedMailboxRow, DirectoryAccountRow, MailboxRow};
+use state::{DirectoryOp, MailboxOp, ReadError};
+
+use crate::handlers::{parse_address, settle};
+use crate::{AdminError, Kind};
+
+const SYNC_TIMEOUT: Duration = Duration::from_secs(14);
+/// The rows of one read. The group applies nothing meanwhile.
+const READ_ROWS: usize = 500;
+/// The rows that one page of a search looks at.
+const PAGE_ROWS: usize = 10_000;
+/// With header fields, the page must still fit one frame between nodes.
+const PAGE_ROWS_WITH_HEADERS: usize = 500;
+const FIELD_CHARS_MAX: usize = 120;
+
+/// The account that a request means.
+pub(super) struct Owner {
+    pub(super) address: Address,
+    pub(super) group: GroupId,
+    id: AccountId,
+    /// The account that has the address now, which may be another one.
+    current: Option<DirectoryAccountRow>,
+    /// The removed accounts that had the address.
+    saved: Vec<RemovedAccount>,
+}
+
+impl Owner {
+    pub(super) async fn find(store: &MailStore, address: &str, id: Option<&str>) -> Result<Self, AdminError> {
+        let address = parse_address(address)?;
+        store.directory().confirm().await?;
+        let current = store.directory().account(&address).await?;
+        let saved = store.removed_accounts(Some(&address)).await?;
+        let mut rows = current.iter().chain(saved.iter().rev().map(|saved| &saved.row));
+        let row = rows
+            .find(|row| id.is_none_or(|id| row.account.to_string() == trim(id)))
+            .cloned();
+        let Some(row) = row else {
+            let which = id.map(|id| format!(" with the id {id:?}")).unwrap_or_default();
+            let text = format!("there is no account {address}{which}, and none was removed within the retention time");
+            return Err(AdminError::new(Kind::NoSuchObject, text));
+        };
+        Ok(Self {
+            address: row.address,
+            group: row.group,
+            id: row.account,
+            current,
+            saved,
+        })
+    }
+}
+
+/// An account with its live and deleted mailboxes.
+pub(super) struct Mail<'a> {
+    store: &'a MailStore,
+    owner: Owner,
+    live: Vec<MailboxRow>,
+    deleted: Vec<DeletedMailboxRow>,
+    /// Set from the account's removal until it is completely restored.
+    removed: Option<RemovedAccount>,
+}
+
+impl<'a> Mail<'a> {
+    pub(super) async fn open(store: &'a MailStore, owner: Owner) -> Result<Self, AdminError> {
+        let (id, group) = (owner.id, owner.group);
+        if store.directory().query(|reader| reader.relocation(id)).await?.is_some() {
+            let text = format!(
+                "account {} is being moved to another group: try again afterwards",
+                owner.address
+            );
+            return Err(AdminError::new(Kind::TryAgain, text));
+        }
+        store.sync_group(group, SYNC_TIMEOUT).await?;
+        let mut mail = Self {
+            store,
+            owner,
+            live: Vec::new(),
+            deleted: store.deleted_mailboxes(group, Some(id)).await?,
+            removed: None,
+        };
+        mail.read_live().await?;
+        let is_active = mail
+            .owner
+            .current
+            .as_ref()
+            .is_some_and(|row| row.account == id && row.active);
+        if !is_active || mail.live.is_empty() {
+            mail.removed = mail.owner.saved.iter().find(|saved| saved.row.account == id).cloned();
+        }
+        Ok(mail)
+    }
+
+    pub(super) async fn search(&self, search: &DeletedSearch) -> Result<DeletedPage, AdminError> {
+        let id = self.owner.id;
+        let top = search
+            .mailbox
+            .as_deref()
+            .map(|name| self.known_name(name))
+            .transpose()?;
+        let is_named = |name: &MailboxName| top.as_ref().is_none_or(|top| name == top || name.is_below(top));
+        let removal = self
+            .removal_time()
+            .filter(|_| search.restorable && self.removed.is_some());
+        let is_in_time = |deleted: UnixMillis| {
+            (search.since.unwrap_or(0)..search.before.unwrap_or(u64::MAX)).contains(&deleted.0)
+                && removal.is_none_or(|removal| deleted == removal)
+        };
+        let deleted = self
+            .deleted
+            .iter()
+            .filter(|row| is_named(&row.mailbox.name) && is_in_time(row.deleted));
+        let deleted: Vec<&MailboxRow> = deleted.map(|row| &row.mailbox).collect();
+        let live = self.live.iter().filter(|row| search.live && is_named(&row.name));
+        let mut mailboxes: Vec<MailboxGuid> = live.chain(deleted.iter().copied()).map(|row| row.guid).collect();
+        mailboxes.sort();
+
+        let limit = if search.headers {
+            PAGE_ROWS_WITH_HEADERS
+        } else {
+            PAGE_ROWS
+        };
+        let after = search.after.as_deref().map(parse_location).transpose()?;
+        let (mut found, next) = self.scan(&mailboxes, after, limit).await?;
+        let names = self.names();
+        let inbox = MailboxName::inbox();
+        let name_of = |found: &Found| names.get(&found.mailbox).unwrap_or(&inbox).clone();
+        found.retain(|found| is_named(&name_of(found)) && found.deleted.is_none_or(is_in_time));
+        let mut present = BTreeSet::new();
+        if search.restorable {
+            present = self
+                .present(found.iter().map(|found| (name_of(found), found.message.blob)).collect())
+                .await?;
+        }
+
+        let others = self
+            .owner
+            .saved
+            .iter()
+            .map(|saved| saved.row.account)
+            .filter(|other| *other != id);
+        let mut page = DeletedPage {
+            account_id: id.to_string(),
+            removed: self.removed.as_ref().map(|removed| removed.removed),
+            other_accounts: others.map(|other| other.to_string()).collect(),
+            next: next.map(format_location),
+            ..DeletedPage::default()
+        };
+        page.legal_hold = self.store.held_accounts().await?.contains(&id);
+        if search.restorable && search.message_id.is_none() && (top.is_some() || removal.is_some()) {
+            let mut missing: Vec<_> = deleted
+                .iter()
+                .filter(|row| self.live_named(&row.name).is_none())
+                .collect();
+            missing.sort_by_key(|row| row.name.clone());
+            page.folders = missing.iter().map(|row| row.guid.to_string()).collect();
+        }
+        for found in &found {
+            let name = name_of(found);
+            match self.describe(found, &name, search).await? {
+                Some(_) if present.contains(&(name, found.message.blob)) => page.duplicates += 1,
+                message => page.messages.extend(message),
+            }
+        }
+        Ok(page)
+    }
+
+    /// About `limit` messages, and the last one's location if more may follow.
+    async fn scan(
+        &self,
+        mailboxes: &[MailboxGuid],
+        mut after: Option<Location>,
+        limit: usize,
+    ) -> Result<(Vec<Found>, Option<Location>), StoreError> {
+        let (id, mut found) = (self.owner.id, Vec::new());
+        while found.len() < limit {
+            let rows = self
+                .read(move |view| retention::page(view, id, mailboxes, after, READ_ROWS))
+                .await?;
+            after = rows.get(READ_ROWS - 1).map(|last| last.location);
+            found.extend(rows);
+            if after.is_none() {
+                break;
+            }
+        }
+        Ok((found, after))
+    }
+
+    /// Those of these messages that their folder has now.
+    async fn present(
+        &self,
+        wanted: BTreeSet<(MailboxName, BlobId)>,
+    ) -> Result<BTreeSet<(MailboxName, BlobId)>, StoreError> {
+        let mut present = BTreeSet::new();
+        for row in &self.live {
+            let mut next = wanted.iter().any(|(name, _)| *name == row.name).then_some(Uid(0));
+            while let Some(from) = next {
+                let rows = self
+                    .read(move |view| Reader::new(view).messages(row.guid, from, READ_ROWS))
+                    .await?;
+                next = rows
+                    .get(READ_ROWS - 1)
+                    .and_then(|last| last.uid.0.checked_add(1))
+                    .map(Uid);
+                let keys = rows.iter().map(|message| (row.name.clone(), message.blob));
+                present.extend(keys.filter(|key| wanted.contains(key)));
+            }
+        }
+        Ok(present)
+    }
+
+    /// `None` if the message does not have the Message-ID of the search.
+    async fn describe(
+        &self,
+        found: &Found,
+        name: &MailboxName,
+        search: &DeletedSearch,
+    ) -> Result<Option<DeletedMessage>, StoreError> {
+        let (blob, mut structure) = (found.message.blob, Vec::new());
+        if search.headers || search.message_id.is_some() {
+            let read = self.read(move |view| Reader::new(view).structure_of_blob(blob));
+            structure = read.await?.unwrap_or_default();
+        }
+        let keys = HeaderKeys::of(&structure);
+        let bare = |id: &str| trim(id).trim_matches(['<', '>']).to_owned();
+        if search
+            .message_id
+            .as_deref()
+            .is_some_and(|id| bare(id).is_empty() || bare(id) != bare(&keys.message_id))
+        {
+            return Ok(None);
+        }
+        let short = |text: &str| text.chars().take(FIELD_CHARS_MAX).collect::<String>();
+        Ok(Some(DeletedMessage {
+            id: format_location(found.location),
+            mailbox: name.to_string(),
+            uid: found.message.uid.0,
+            size: found.message.size,
+            deleted: found.deleted.map(|time| time.0),
+            from: short(&keys.from),
+            subject: short(&subject_of(&structure)),
+            message_id: short(&keys.message_id),
+        }))
+    }
+
+    /// Every step can be repeated, so the same command finishes one that was interrupted.
+    pub(super) async fn undelete(&mut self, batch: &Undelete) -> Result<BatchDone, AdminError> {
+        let found = self.find_all(&batch.messages).await?;
+        let removed = self.removed.clone();
+        if let Some(removed) = &removed {
+            self.revive(removed).await?;
+        }
+        for folder in &batch.folders {
+            let guid = MailboxGuid::parse_hex(folder).ok_or_else(|| invalid_id(folder))?;
+            self.destination(guid).await?;
+        }
+        let (account, mut done) = (self.owner.id, BatchDone::default());
+        let runs: Vec<&[Found]> = found.chunk_by(|one, other| one.mailbox == other.mailbox).collect();
+        for run in runs {
+            let Some(first) = run.first() else { continue };
+            let mailbox = self.destination(first.mailbox).await?;
+            let op = Retention::Restore {
+                account,
+                mailbox,
+                messages: run.iter().map(|found| found.location).collect(),
+                seed: self.store.entropy().bytes(),
+            };
+            done.messages += self.store.change_retained(self.owner.group, op).await?;
+        }
+        if let Some(removed) = removed.filter(|_| batch.finish) {
+            self.store.restore_directory_records(&removed).await?;
+            let forwarding = removed.forwarding.clone();
+            self.change_directory(DirectoryOp::SetForwarding { account, forwarding })
+                .await?;
+            self.change_directory(DirectoryOp::ActivateAccount { account }).await?;
+            self.store.forget_removed_account(&removed).await?;
+        }
+        tracing::info!(
+            account = self.owner.address.to_string(),
+            messages = done.messages,
+            "messages were undeleted"
+        );
+        Ok(done)
+    }
+
+    /// Gives a removed account an inactive directory entry and an INBOX.
+    async fn revive(&mut self, removed: &RemovedAccount) -> Result<(), AdminError> {
+        let (row, address) = (&removed.row, &removed.row.address);
+        if self
+            .owner
+            .current
+            .as_ref()
+            .is_none_or(|current| current.account != row.account)
+        {
+            let read = (self.store.directory())
+                .query(|reader| Ok((reader.is_taken(address)?, reader.is_local_domain(&address.domain)?)));
+            let (is_taken, has_domain) = read.await?;
+            if is_taken {
+                let text = format!("{address} now belongs to another account, alias or list: remove that first");
+                return Err(AdminError::new(Kind::Exists, text));
+            }
+            if !has_domain {
+                let text = format!(
+                    "the domain of {address} was removed: run `everpost domain add {}` first",
+                    address.domain
+                );
+                return Err(AdminError::new(Kind::NoSuchObject, text));
+            }
+            let op = DirectoryOp::AddAccount {
+                account: row.account,
+                address: address.clone(),
+                group: Some(row.group),
+                credential: row.credential.clone(),
+                quota_bytes: row.quota_bytes,
+            };
+            self.change_directory(op).await?;
+        }
+        if self.live.is_empty() {
+            let uid_validity_last = self.deleted.iter().map(|row| row.mailbox.uid_validity).max();
+            let op = Retention::Revive {
+                account: row.account,
+                inbox: MailboxGuid(self.store.entropy().bytes()),
+                quota_bytes: row.quota_bytes,
+                uid_validity_last: uid_validity_last.unwrap_or(core_types::UidValidity(0)),
+                removed: self.removal_time().unwrap_or_default(),
+            };
+            self.store.change_retained(row.group, op).await?;
+            self.read_live().await?;
+        }
+        Ok(())
+    }
+
+    /// The live mailbox with the name of this one, which is created and subscribed if needed. INBOX if it is unknown.
+    async fn destination(&mut self, origin: MailboxGuid) -> Result<MailboxGuid, StoreError> {
+        let row = self.rows().find(|row| row.guid == origin).cloned();
+        let name = row.as_ref().map_or_else(MailboxName::inbox, |row| row.name.clone());
+        if let Some(live) = self.live_named(&name) {
+            return Ok(live.guid);
+        }
+        let special_use = row.and_then(|row| row.special_use);
+        let special_use = special_use.filter(|_| self.live.iter().all(|row| row.special_use != special_use));
+        let (address, id, group) = (self.owner.address.clone(), self.owner.id, self.owner.group);
+        let mail = self.store.account(&directory::Account { id, address, group });
+        let guid = mail.create(name.clone(), special_use).await?;
+        mail.subscribe(name, true).await?;
+        self.read_live().await?;
+        Ok(guid)
+    }
+
+    pub(super) async fn purge(&self, batch: &Purge) -> Result<BatchDone, AdminError> {
+        let (account, group, address) = (self.owner.id, self.owner.group, &self.owner.address);
+        if self.store.held_accounts().await?.contains(&account) {
+            let text = format!("{address} is under a legal hold: nothing can be purged");
+            return Err(AdminError::new(Kind::NotAllowed, text));
+        }
+        let found = self.find_all(&batch.messages).await?;
+        let (mut messages, mut live) = (Vec::new(), BTreeMap::<MailboxGuid, Vec<MessageGuid>>::new());
+        for found in &found {
+            if found.deleted.is_some() {
+                messages.push(found.location);
+            } else {
+                live.entry(found.mailbox).or_default().push(found.message.guid);
+                messages.push(Location::Expunged(found.message.guid));
+            }
+        }
+        for (mailbox, messages) in live {
+            let op = MailboxOp::Expunge {
+                account,
+                mailbox,
+                messages,
+                only_deleted: false,
+            };
+            self.store.propose(group, op).await?;
+        }
+        let messages = self
+            .store
+            .change_retained(group, Retention::Drop { account, messages })
+            .await?;
+        tracing::info!(account = address.to_string(), messages, "messages were purged");
+        let blobs: BTreeSet<String> = found.iter().map(|found| found.message.blob.to_string()).collect();
+        let blobs = blobs.into_iter().collect();
+        if let Some(removed) = self
+            .removed
+            .as_ref()
+            .filter(|_| batch.forget_account && self.live.is_empty())
+        {
+            self.store.drop_removed_account(removed).await?;
+        }
+        let job = self.store.add_purge_job(&PurgeJob { group, blobs }).await.map_err(|error| {
+            let text = format!(
+                "the messages are dropped, but the nodes could not be told to erase them ({error}). Garbage collection \
+                 deletes their files within hours, and the next purge rewrites the logs"
+            );
+            AdminError::new(Kind::Failed, text)
+        })?;
+        Ok(BatchDone {
+            messages,
+            job: Some(job),
+        })
+    }
+
+    async fn find_all(&self, ids: &[String]) -> Result<Vec<Found>, AdminError> {
+        if ids.len() > BATCH_MESSAGES {
+            let text = format!("a request may name at most {BATCH_MESSAGES} messages");
+            return Err(AdminError::new(Kind::Usage, text));
+        }
+        let locations = ids.iter().map(|id| parse_location(id)).collect::<Result<Vec<_>, _>>()?;
+        let account = self.owner.id;
+        let read = self.read(move |view| {
+            let found = locations
+                .iter()
+                .map(|location| retention::find(view, account, *location));
+            found.filter_map(Result::transpose).collect::<Result<Vec<_>, _>>()
+        });
+        Ok(read.await?)
+    }
+
+    async fn read<T: Send>(
+        &self,
+        read: impl FnOnce(&dyn KvRead) -> Result<T, ReadError> + Send,
+    ) -> Result<T, StoreError> {
+        Ok(self.store.groups().query(self.owner.group, read).await?)
+    }
+
+    async fn read_live(&mut self) -> Result<(), StoreError> {
+        let id = self.owner.id;
+        self.live = self.read(move |view| Reader::new(view).mailboxes(id)).await?;
+        Ok(())
+    }
+
+    async fn change_directory(&self, op: DirectoryOp) -> Result<(), AdminError> {
+        settle(self.store.directory().propose(op).await?).map(drop)
+    }
+
+    fn rows(&self) -> impl Iterator<Item = &MailboxRow> {
+        self.live.iter().chain(self.deleted.iter().map(|row| &row.mailbox))
+    }
+
+    fn names(&self) -> BTreeMap<MailboxGuid, MailboxName> {
+        self.rows().map(|row| (row.guid, row.name.clone())).collect()
+    }
+
+    fn live_named(&self, name: &MailboxName) -> Option<&MailboxRow> {
+        self.live.iter().find(|row| row.name == *name)
+    }
+
+    fn known_name(&self, text: &str) -> Result<MailboxName, AdminError> {
+        let name = MailboxName::parse(text.trim_end_matches('/'));
+        let name = name.map_err(|error| AdminError::new(Kind::Usage, format!("{text:?}: {error}")))?;
+        if self.rows().any(|row| row.name == name || row.name.is_below(&name)) {
+            return Ok(name);
+        }
+        let text = format!("{} has no folder {text:?}, and no deleted one", self.owner.address);
+        Err(AdminError::new(Kind::NoSuchObject, text))
+    }
+
+    /// In op time. Only the removal of its account deletes an INBOX.
+    fn removal_time(&self) -> Option<UnixMillis> {
+        let inboxes = self.deleted.iter().filter(|row| row.mailbox.name.is_inbox());
+        inboxes.map(|row| row.deleted).max()
+    }
+}
+
+fn format_location(location: Location) -> String {
+    match location {
+        Location::Expunged(guid) => guid.to_string(),
+        Location::Mailbox(mailbox, uid) => format!("{mailbox}:{uid}"),
+    }
+}
+
+fn parse_location(text: &str) -> Result<Location, AdminError> {
+    let location = match text.split_once(':') {
+        None => MessageGuid::parse_hex(text).map(Location::Expunged),
+        Some((mailbox, uid)) => {
+            let parts = MailboxGuid::parse_hex(mailbox).zip(uid.parse().ok());
+            parts.map(|(mailbox, uid)| Location::Mailbox(mailbox, Uid(uid)))
+        }
+    };
+    location.ok_or_else(|| invalid_id(text))
+}
+
+fn invalid_id(text: &str) -> AdminError {
+    AdminError::new(Kind::Usage, format!("{text:?} is not the id of a message or folder"))
+}

@@ -1,0 +1,227 @@
+//! Erases purged mail from this node: manifests, the Raft log and snapshots, blobs, the journal and the search index.
+//!
+//! The jobs are directory records, so a node that was down does them when it is back. Each node records which it has
+//! finished. Every step can be repeated.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::limits::PURGE_DELAY;
+use core_types::{BlobId, GroupId};
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::Cluster;
+
+/// Removes messages from the search index, and returns whether that is finished.
+pub type ForgetIndexed = Box<dyn Fn(Vec<BlobId>) -> BoxFuture<'static, bool> + Send + Sync>;
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// Between two looks at the jobs. It doubles after each failure, since a pass rewrites much.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(300);
+/// Between two looks at a step that runs in the background, and how long it may take.
+const STEP_INTERVAL: Duration = Duration::from_millis(500);
+const STEP_TIMEOUT: Duration = Duration::from_secs(180);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The jobs of one pass.
+const PASS_JOBS_MAX: usize = 200;
+/// The finished jobs that fit a node's progress record.
+const DONE_JOBS_MAX: usize = 2000;
+/// How long a job stays after every node has finished it: longer than a MULTIAPPEND relies on its receipts.
+const FINISHED_JOB_LIFETIME: Duration = Duration::from_secs(20 * 60);
+
+/// Does the purge jobs, until the future is dropped.
+pub async fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) {
+    let worker = cluster.workers.register("purge");
+    let (mut interval, mut finished) = (POLL_INTERVAL, BTreeMap::new());
+    loop {
+        sleep(interval).await;
+        let run = worker.start();
+        // A directory that cannot be read has its own health check.
+        let jobs = cluster.store.purge_jobs().await.unwrap_or_default();
+        interval = match work(&cluster, &forget, &jobs, &mut finished).await {
+            Ok(()) => POLL_INTERVAL,
+            Err(error) => {
+                run.fail(&error);
+                tracing::warn!(%error, "cannot erase purged mail now");
+                (interval * 2).min(RETRY_INTERVAL_MAX)
+            }
+        };
+    }
+}
+
+async fn work(
+    cluster: &Cluster,
+    forget: &ForgetIndexed,
+    jobs: &[String],
+    finished: &mut BTreeMap<String, Instant>,
+) -> Result<(), Error> {
+    if jobs.is_empty() {
+        return Ok(());
+    }
+    let (store, node) = (&cluster.store, cluster.identity.node());
+    let mut progress = store.purge_progress(node).await?;
+    progress.done.retain(|job, _| jobs.binary_search(job).is_ok());
+    let room = PASS_JOBS_MAX.min(DONE_JOBS_MAX.saturating_sub(progress.done.len()));
+    let pending: Vec<String> = jobs
+        .iter()
+        .filter(|job| !progress.done.contains_key(*job))
+        .take(room)
+        .cloned()
+        .collect();
+    if pending.is_empty() {
+        return remove_finished(cluster, jobs, finished).await;
+    }
+    let erased = erase(cluster, forget, &pending).await;
+    progress.problem = erased.as_ref().err().map(ToString::to_string);
+    progress.done.extend(erased.as_ref().ok().cloned().unwrap_or_default());
+    store.set_purge_progress(node, &progress).await?;
+    erased.map(drop)
+}
+
+/// Returns each job with the number of its blobs that stay for other mail.
+async fn erase(cluster: &Cluster, forget: &ForgetIndexed, names: &[String]) -> Result<BTreeMap<String, u64>, Error> {
+    let (store, started) = (&cluster.store, Instant::now());
+    let (mut jobs, mut groups) = (Vec::new(), BTreeSet::new());
+    for name in names {
+        if let Some(job) = store.purge_job(name).await? {
+            let blobs: Vec<BlobId> = job.blobs.iter().filter_map(|blob| BlobId::parse_hex(blob)).collect();
+            jobs.push((name.clone(), blobs));
+            groups.insert(job.group);
+        }
+    }
+    let replicas = catch_up(cluster, &groups).await?;
+    compact_manifests(
+        cluster,
+        replicas.iter().copied().filter(|id| groups.contains(id)).collect(),
+    )
+    .await?;
+    compact_log(cluster).await?;
+
+    // A client that stored the same bytes before the job existed has committed them by then, or stores them again.
+    sleep_until(started + PURGE_DELAY / 3).await;
+    let is_referenced = mailstore::is_referenced(store.groups(), replicas.clone(), store.spool());
+    let (mut shared, mut unused) = (BTreeMap::new(), Vec::new());
+    for (name, blobs) in jobs {
+        let mut count = 0;
+        for blob in blobs {
+            match is_referenced(blob).await? {
+                true => count += 1,
+                false => unused.push(blob),
+            }
+        }
+        shared.insert(name, count);
+    }
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    while unused.iter().any(|blob| store.blobs().is_recently_put(*blob)) {
+        wait(deadline, "the same message is being stored again").await?;
+    }
+    if catch_up(cluster, &groups).await? != replicas || !store.blobs().erase(&unused, &is_referenced).await?.is_empty()
+    {
+        return Err("a message was stored again meanwhile, or the node's groups changed".into());
+    }
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    while !forget(unused.clone()).await {
+        wait(deadline, "the search index is not rewritten yet").await?;
+    }
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    for blob in &unused {
+        while !store.blobs().released_stubs(Some(*blob), 1).await?.is_empty() {
+            wait(deadline, "the cold tier's copy is not deleted yet").await?;
+        }
+    }
+    tracing::info!(blobs = unused.len(), "purged mail was erased from this node");
+    Ok(shared)
+}
+
+/// Ensures that this node knows every reference to a blob, as garbage collection does. Returns its mailbox groups.
+async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<GroupId>, Error> {
+    let mut ids = BTreeSet::new();
+    for group in cluster.groups.list() {
+        let (id, status) = (group.group(), group.status());
+        if status.closed.is_some() || status.alarm.is_some() {
+            return Err(format!("its replica of group {id} needs repair").into());
+        }
+        // A mirror gives no receipts, and fetches again what it lacks.
+        if group.mirror().is_none() || purged.contains(&id) {
+            let barrier = group.read_barrier(BARRIER_TIMEOUT).await;
+            barrier.map_err(|error| format!("group {id}: {error}"))?;
+        }
+        ids.insert(id);
+    }
+    ids.remove(&GroupId::DIRECTORY);
+    let placed = crate::membership::watch::placed_here(cluster).await;
+    if ids.is_empty() || ids != placed.into_iter().map(|(group, _)| group).collect::<BTreeSet<_>>() {
+        return Err("its replicas are being opened or moved".into());
+    }
+    let survivors = &cluster.survivors;
+    let is_merged = cluster.groups.ended().is_empty()
+        && survivors.copied().await == 0
+        && survivors.unmerged_groups().await == 0
+        && survivors.island_statuses().is_empty();
+    if !is_merged {
+        return Err("it has changes from survivor mode or a recovery that are not merged yet".into());
+    }
+    Ok(ids.into_iter().collect())
+}
+
+async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>) -> Result<(), Error> {
+    // The directory's manifest has the addresses of removed accounts.
+    groups.push(GroupId::DIRECTORY);
+    for group in &groups {
+        cluster.manifests.request_rewrite(*group);
+    }
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    while groups
+        .iter()
+        .any(|group| cluster.manifests.rewrite_request(*group).is_some())
+    {
+        wait(deadline, "the manifest is not rewritten yet").await?;
+    }
+    Ok(())
+}
+
+/// Log entries and snapshots have the header fields and the preview of each message.
+async fn compact_log(cluster: &Cluster) -> Result<(), Error> {
+    let segment = cluster.log.begin_segment().await?;
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    while let Some(keys) = cluster.log.groups_before(segment) {
+        for key in keys {
+            if let Some(group) = cluster.groups.group(key.group) {
+                group.release_log().await;
+            }
+        }
+        wait(deadline, "the Raft log is not compacted yet").await?;
+    }
+    Ok(())
+}
+
+async fn wait(deadline: Instant, problem: &str) -> Result<(), Error> {
+    if Instant::now() >= deadline {
+        return Err(problem.into());
+    }
+    sleep(STEP_INTERVAL).await;
+    Ok(())
+}
+
+/// The directory's leader deletes the jobs that every member finished a while ago.
+async fn remove_finished(
+    cluster: &Cluster,
+    jobs: &[String],
+    since: &mut BTreeMap<String, Instant>,
+) -> Result<(), Error> {
+    if !crate::leads(&cluster.groups, GroupId::DIRECTORY) {
+        return Ok(());
+    }
+    let (store, mut finished) = (&cluster.store, jobs.to_vec());
+    for row in store.directory().query(|reader| reader.nodes()).await? {
+        let progress = store.purge_progress(row.node).await?;
+        finished.retain(|job| progress.done.contains_key(job));
+    }
+    since.retain(|job, _| jobs.binary_search(job).is_ok());
+    finished.retain(|job| since.entry(job.clone()).or_insert_with(Instant::now).elapsed() >= FINISHED_JOB_LIFETIME);
+    Ok(store.remove_purge_jobs(&finished).await?)
+}

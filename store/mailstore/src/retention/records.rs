@@ -1,0 +1,292 @@
+//! The cluster's directory records of legal holds, removed accounts and purges. Their values are JSON.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use core_types::limits::{PURGE_DELAY, RECORD_NAME_BYTES_MAX};
+use core_types::{Address, GroupId, NodeId};
+use directory::RecordError;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use state::Refusal;
+use state::records::{DirectoryChange, Expected, RecordKey, Scope, Value};
+use state::rows::{DirectoryAccountRow, Forwarding};
+
+use crate::{MailStore, StoreError};
+
+const LEGAL_HOLD: &str = "legal-hold";
+const REMOVED_ACCOUNT: &str = "removed-account";
+/// A copy of a removed account's directory record, named `ID KIND NAME`.
+const REMOVED_RECORD: &str = "removed-record";
+const PURGE: &str = "purge";
+const PURGE_PROGRESS: &str = "purge-progress";
+/// The bytes of keys and values from which on a write is split into several ops.
+const OP_BYTES: usize = 256 * 1024;
+const PAGE_RECORDS: usize = 250;
+
+/// Stops all expiry for the accounts that have or had an address. The record's name is the folded address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LegalHold {
+    /// The address.
+    pub address: Address,
+    /// When it was placed.
+    pub since: u64,
+    /// The administrator's note.
+    pub reason: String,
+}
+
+/// The directory entry of a removed account. The record's name is the folded address and the id.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedAccount {
+    /// The entry, with the last quota.
+    pub row: DirectoryAccountRow,
+    /// Its forwarding.
+    pub forwarding: Option<Forwarding>,
+    /// When it was removed.
+    pub removed: u64,
+}
+
+/// Blobs that every node must erase, unless other mail refers to them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeJob {
+    /// The group that dropped them.
+    pub group: GroupId,
+    /// In hexadecimal.
+    pub blobs: Vec<String>,
+}
+
+/// How far one node is with the purge jobs. The record's name is the node's id.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeProgress {
+    /// The finished jobs, each with the number of its blobs that other mail refers to.
+    pub done: BTreeMap<String, u64>,
+    /// Why the last attempt at the others failed.
+    pub problem: Option<String>,
+}
+
+impl MailStore {
+    /// All legal holds, by address.
+    pub async fn legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
+        self.cluster_records(LEGAL_HOLD, "", |_, value| decode(value)).await
+    }
+
+    /// Places a legal hold, or lifts it with `None`.
+    pub async fn set_legal_hold(&self, address: &Address, hold: Option<&LegalHold>) -> Result<(), StoreError> {
+        let value = hold.map(encode).transpose()?;
+        self.write_records(vec![change(LEGAL_HOLD, &address.folded().to_string(), value)])
+            .await
+    }
+
+    /// All removed accounts that can be restored, or those of one address. The latest comes last.
+    pub async fn removed_accounts(&self, address: Option<&Address>) -> Result<Vec<RemovedAccount>, StoreError> {
+        let prefix = address
+            .map(|address| format!("{} ", address.folded()))
+            .unwrap_or_default();
+        let mut all: Vec<RemovedAccount> = self
+            .cluster_records(REMOVED_ACCOUNT, &prefix, |_, value| decode(value))
+            .await?;
+        all.sort_by_key(|removed| removed.removed);
+        Ok(all)
+    }
+
+    /// Saves the directory entry and records of an account that is about to be removed.
+    pub async fn save_removed_account(&self, row: &DirectoryAccountRow) -> Result<(), StoreError> {
+        let (id, mut row) = (row.account, row.clone());
+        let account = directory::Account {
+            id,
+            address: row.address.clone(),
+            group: row.group,
+        };
+        match self.account(&account).quota().await {
+            // The entry of an account that is being restored has no records yet.
+            _ if !row.active => return Ok(()),
+            Ok(quota) => row.quota_bytes = quota.limit_bytes,
+            // An interrupted removal has saved it.
+            Err(StoreError::Refused(Refusal::NoSuchAccount)) => return Ok(()),
+            Err(error) => return Err(error),
+        }
+        let read = (self.directory())
+            .query(|reader| Ok((reader.forwarding(id)?, reader.export_records(&Scope::Account(id))?)));
+        let (forwarding, records) = read.await?;
+        let removed = RemovedAccount {
+            row,
+            forwarding,
+            removed: self.clock().now().0,
+        };
+        let mut changes = self.deletions_of_copies(&removed).await?;
+        for record in records {
+            let name = format!("{id} {} {}", record.key.kind, record.key.name);
+            if name.len() <= RECORD_NAME_BYTES_MAX {
+                changes.push(change(REMOVED_RECORD, &name, record.value));
+            }
+        }
+        changes.push(change(REMOVED_ACCOUNT, &removed.name(), Some(encode(&removed)?)));
+        match self.write_records(changes).await {
+            // Level 1 has no records.
+            Err(StoreError::Refused(Refusal::NeedsLevel(_))) => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Gives an account whose entry exists again its saved directory records.
+    pub async fn restore_directory_records(&self, removed: &RemovedAccount) -> Result<(), StoreError> {
+        let (id, prefix) = (removed.row.account, format!("{} ", removed.row.account));
+        let changes = self.cluster_records(REMOVED_RECORD, &prefix, |name, value| {
+            let key = name.strip_prefix(prefix.as_str()).and_then(|key| key.split_once(' '));
+            let (kind, name) = key.ok_or_else(|| StoreError::Internal(format!("invalid record name {name:?}")))?;
+            Ok(DirectoryChange {
+                scope: Scope::Account(id),
+                ..change(kind, name, Some(value.to_vec()))
+            })
+        });
+        self.write_records(changes.await?).await
+    }
+
+    /// Deletes what [`Self::save_removed_account`] saved.
+    pub async fn forget_removed_account(&self, removed: &RemovedAccount) -> Result<(), StoreError> {
+        let mut changes = self.deletions_of_copies(removed).await?;
+        changes.push(change(REMOVED_ACCOUNT, &removed.name(), None));
+        self.write_records(changes).await
+    }
+
+    async fn deletions_of_copies(&self, removed: &RemovedAccount) -> Result<Vec<DirectoryChange>, StoreError> {
+        let prefix = format!("{} ", removed.row.account);
+        self.cluster_records(REMOVED_RECORD, &prefix, |name, _| {
+            Ok(change(REMOVED_RECORD, name, None))
+        })
+        .await
+    }
+
+    /// Adds a purge job, and returns its name.
+    pub async fn add_purge_job(&self, job: &PurgeJob) -> Result<String, StoreError> {
+        let name = format!(
+            "{:x}-{:04x}",
+            self.clock().now().0,
+            u16::from_le_bytes(self.entropy().bytes())
+        );
+        let change = DirectoryChange {
+            expected: Expected::Absent,
+            ..change(PURGE, &name, Some(encode(job)?))
+        };
+        self.write_records(vec![change]).await?;
+        Ok(name)
+    }
+
+    /// The names of the purge jobs, oldest first.
+    pub async fn purge_jobs(&self) -> Result<Vec<String>, StoreError> {
+        self.cluster_records(PURGE, "", |name, _| Ok(name.to_owned())).await
+    }
+
+    /// A purge job.
+    pub async fn purge_job(&self, name: &str) -> Result<Option<PurgeJob>, StoreError> {
+        self.cluster_record(PURGE, name).await
+    }
+
+    /// Deletes purge jobs.
+    pub async fn remove_purge_jobs(&self, names: &[String]) -> Result<(), StoreError> {
+        self.write_records(names.iter().map(|name| change(PURGE, name, None)).collect())
+            .await
+    }
+
+    /// How far a node is with the purge jobs.
+    pub async fn purge_progress(&self, node: NodeId) -> Result<PurgeProgress, StoreError> {
+        let progress = self.cluster_record(PURGE_PROGRESS, &node.to_string()).await?;
+        Ok(progress.unwrap_or_default())
+    }
+
+    /// Stores it.
+    pub async fn set_purge_progress(&self, node: NodeId, progress: &PurgeProgress) -> Result<(), StoreError> {
+        let change = change(PURGE_PROGRESS, &node.to_string(), Some(encode(progress)?));
+        self.write_records(vec![change]).await
+    }
+
+    /// Whether a purge may erase a blob that was put so long ago, before an op that is proposed now refers to it.
+    pub(crate) async fn may_be_purged(&self, age: Duration) -> bool {
+        if age < PURGE_DELAY / 3 {
+            return false;
+        }
+        let page = self.directory().records(&Scope::Cluster, PURGE, "", None, 1).await;
+        !page.is_ok_and(|page| page.records.is_empty())
+    }
+
+    async fn cluster_record<T: DeserializeOwned>(&self, kind: &str, name: &str) -> Result<Option<T>, StoreError> {
+        let record = self
+            .directory()
+            .record(&Scope::Cluster, &RecordKey::new(kind, name))
+            .await?;
+        record.map(|record| decode(bytes(&record.value))).transpose()
+    }
+
+    async fn cluster_records<T: Send>(
+        &self,
+        kind: &str,
+        prefix: &str,
+        read: impl Fn(&str, &[u8]) -> Result<T, StoreError> + Send,
+    ) -> Result<Vec<T>, StoreError> {
+        let (mut all, mut after) = (Vec::new(), None::<String>);
+        loop {
+            let directory = self.directory();
+            let page = directory
+                .records(&Scope::Cluster, kind, prefix, after.as_deref(), PAGE_RECORDS)
+                .await?;
+            for record in page.records {
+                all.push(read(&record.name, bytes(&record.value))?);
+                after = Some(record.name);
+            }
+            if !page.more {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// Writes in order, in as many ops as needed.
+    async fn write_records(&self, changes: Vec<DirectoryChange>) -> Result<(), StoreError> {
+        let (mut op, mut size, count) = (Vec::new(), 0, changes.len());
+        for (index, change) in changes.into_iter().enumerate() {
+            size += change.key.name.len() + change.value.as_ref().map_or(0, Vec::len);
+            op.push(change);
+            if size >= OP_BYTES || op.len() >= PAGE_RECORDS || index + 1 == count {
+                size = 0;
+                match self.directory().change_records(std::mem::take(&mut op)).await {
+                    Ok(_) => {}
+                    Err(RecordError::Refused(refusal)) => return Err(refusal.into()),
+                    Err(RecordError::Propose(error)) => return Err(error.into()),
+                    Err(error) => return Err(StoreError::Unavailable(error.to_string())),
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl RemovedAccount {
+    fn name(&self) -> String {
+        format!("{} {}", self.row.address.folded(), self.row.account)
+    }
+}
+
+fn change(kind: &str, name: &str, value: Option<Vec<u8>>) -> DirectoryChange {
+    DirectoryChange {
+        scope: Scope::Cluster,
+        key: RecordKey::new(kind, name),
+        expected: Expected::Any,
+        value,
+    }
+}
+
+fn bytes(value: &Value) -> &[u8] {
+    match value {
+        Value::Bytes(bytes) => bytes,
+        Value::Blob { .. } => &[],
+    }
+}
+
+fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, StoreError> {
+    serde_json::to_vec(value).map_err(|error| StoreError::Internal(error.to_string()))
+}
+
+fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError> {
+    // The error's own text may quote a password hash.
+    let invalid = |_| StoreError::Internal(format!("invalid record of type {}", std::any::type_name::<T>()));
+    serde_json::from_slice(bytes).map_err(invalid)
+}
