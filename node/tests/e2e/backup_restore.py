@@ -25,9 +25,22 @@ SCRIPT = 'require "fileinto";\nif header :is "subject" "sorted" { fileinto "v1.2
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 
 
+class Client(imaplib.IMAP4):
+    def list(self):
+        """Only the mailboxes that can be selected."""
+        return "OK", [line for line in ok(super().list()) if not re.search(rb"(?i)\\(Noselect|NonExistent)", line)]
+
+
+class Site(Cluster):
+    def login(self, node, address, password):
+        client = Client(*self.address(node, "imap"), timeout=120)
+        client.login(address, password)
+        return client
+
+
 @contextlib.contextmanager
 def new_cluster(run, nodes=1):
-    site = Cluster(run.args.binary)
+    site = Site(run.args.binary)
     try:
         site.start_outside()
         for _ in range(nodes):
@@ -117,7 +130,7 @@ def read_system(site):
     seen["shares"] = site.json("share", "list")
     seen["metadata"] = read_comment(site)
     seen["queue"] = {ident: [it["blob"], it["from"], it["recipients"]] for ident, it in read_queue(site).items()}
-    seen["held"] = [entry["id"] for entry in site.json("hold", "list")["entries"]]
+    seen["held"] = [entry["id"] for entry in site.json("hold", "list")["messages"]]
     return seen
 
 
