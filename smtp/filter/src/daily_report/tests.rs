@@ -43,6 +43,7 @@ impl Source for FakeNode {
             queue_status: QueueStatus::default(),
             spool: 0,
             certificate: None,
+            backup: None,
             checks: self.checks.lock().unwrap().clone(),
         })
     }
