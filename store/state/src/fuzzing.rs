@@ -143,6 +143,30 @@ mod tests {
         }
     }
 
+    fn retentions() -> Vec<MailboxOp> {
+        use crate::retention::{Location, Policy, Retention};
+        let (account, mailbox) = (AccountId([1; 16]), MailboxGuid([1; 16]));
+        let in_mailbox = |number| Location::Mailbox(MailboxGuid([number; 16]), core_types::Uid(1));
+        let messages = vec![Location::Expunged(MessageGuid([1; 16])), in_mailbox(1), in_mailbox(2)];
+        let policy = Policy {
+            keep_millis: 0,
+            held: vec![account],
+            removed: vec![account],
+        };
+        let ops = [
+            Retention::Prune { limit: 10, policy },
+            Retention::Restore {
+                account,
+                mailbox,
+                messages: messages.clone(),
+                seed: [9; 16],
+            },
+            Retention::Drop { account, messages },
+            Retention::DropRecords { account, limit: 10 },
+        ];
+        ops.map(MailboxOp::Retention).into()
+    }
+
     fn appends() -> Vec<MailboxOp> {
         let inbox = MailboxGuid([1; 16]);
         let message = |number| AppendedMessage {
@@ -324,7 +348,7 @@ mod tests {
     fn no_command_damages_the_state() {
         let mut random = Random::new(5);
         for _ in 0..1500 {
-            let ops = [seeds(), of_names(), appends()].concat();
+            let ops = [seeds(), of_names(), retentions(), appends()].concat();
             let mut data = vec![1];
             for seq in 2..30 {
                 let mut bytes = encoded(seq, ops[random.below(ops.len())].clone());
