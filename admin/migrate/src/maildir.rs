@@ -179,9 +179,10 @@ impl Source for Maildir {
         if dovecot.is_empty() {
             // Courier serves all folders below `INBOX.`.
             let courier = self.tree.text(Path::new("courierimapsubscribed"))?;
-            let names = courier
-                .lines()
-                .filter_map(|name| name.strip_prefix("INBOX.").or((name == "INBOX").then_some(name)));
+            let names = courier.lines().filter_map(|name| {
+                name.strip_prefix("INBOX.")
+                    .or_else(|| (name == "INBOX").then_some(name))
+            });
             subscriptions = names.flat_map(|name| parse_subscriptions(name, '.')).collect();
         }
         Ok(Folders { folders, subscriptions })

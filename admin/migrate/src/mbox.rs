@@ -76,7 +76,8 @@ impl Mbox {
             (Some(parent), Some(name)) if !path.is_dir() => (parent, Some(PathBuf::from(name))),
             _ => (path.as_path(), None),
         };
-        let mailbox = mailbox.or(single.as_ref().and(Some("INBOX"))).unwrap_or_default();
+        let is_single = single.is_some();
+        let mailbox = mailbox.unwrap_or(if is_single { "INBOX" } else { "" });
         Ok(Self {
             tree: Tree::open(root)?,
             single,
