@@ -82,7 +82,7 @@ async fn check(
     let directory = context.store.directory();
     let read = directory.query(|reader| {
         let is_other = reader.is_taken(address)? && reader.account_by_address(address)?.is_none();
-        Ok((reader.domain(&address.domain)?.is_some(), is_other))
+        Ok((reader.is_local_domain(&address.domain)?, is_other))
     });
     let (has_domain, is_other) = read.await?;
     if !has_domain {
