@@ -129,7 +129,7 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, names: &[String]) -> R
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     for blob in &unused {
-        while !store.blobs().released_stubs(Some(*blob), 1).await?.is_empty() {
+        while !store.blobs().released_stubs(*blob).await?.is_empty() {
             wait(deadline, "the cold tier's copy is not deleted yet").await?;
         }
     }
