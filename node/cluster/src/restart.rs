@@ -148,7 +148,7 @@ mod tests {
 
     #[async_trait]
     impl Installed for Result<String, String> {
-        async fn preflight(&self) -> Result<String, String> {
+        async fn preflight(&self) -> Self {
             self.clone()
         }
     }
