@@ -227,7 +227,8 @@ def whole_system(run, work, target, has_begun, nodes):
         old_next, new_next = take_uid_next(before), take_uid_next(after)
         assert_same(after, before, "system")
         assert all(new_next[key] > old_next[key] for key in old_next)
-        assert len(after["queue"]) == 2 and all(entry["held"] for entry in read_queue(new).values())
+        assert len(after["queue"]) == len(after["held"]) == 1
+        assert all(entry["held"] for entry in read_queue(new).values())
         loaded = ids_of(new.read_mail(nodes, BUSY, PASSWORD))
         assert len(loaded) == len(set(loaded)) and required <= set(loaded), (required, loaded)
         assert mbsync(work / "mbsync", new.address(nodes, "imap"), ANN) == files
@@ -303,6 +304,9 @@ def bad_backups(run, work):
     with new_cluster(run) as site:
         populate(site, 3)
         site.everpost("backup", "create", "--to", good)
+        for key in "right", "wrong":
+            site.everpost("key", "generate", work / key)
+        site.everpost("backup", "create", "--to", work / "encrypted", "--key-file", work / "right")
     with new_cluster(run) as site:
         untouched = site.json("setting", "list")
 
@@ -317,6 +321,8 @@ def bad_backups(run, work):
         refused("snapshots/*", lambda data: data[:-10])
         refused("catalog/*/*", lambda data: data.replace(b"a", b"b", 1))
         refused("messages/*/*", lambda data: data[: len(data) // 2])
+        assert "wrong key" in restore(site, work / "encrypted", "--key-file", work / "wrong", "--yes", code=78)
+        assert restore(site, work / "encrypted", "--key-file", work / "right", "--dry-run")["messages"] == 16
         assert "no backup" in restore(site, work / "nothing", "--yes", code=67)
         assert "no suitable backup" in restore(site, good, "--at", "2001-01-01", "--yes", code=67)
         assert (site.json("domain", "list"), site.json("setting", "list")) == ([], untouched)
