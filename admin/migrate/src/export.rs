@@ -9,7 +9,7 @@ use std::io;
 use std::path::Path;
 
 use admin_api::endpoints;
-use admin_api::transfer::MailboxInfo;
+use admin_api::transfer::{MailboxInfo, MessageInfo};
 use admin_api::values::clean_address;
 use ctl::cli::{Export, ExportOptions, MboxDialect};
 use ctl::client::Client;
@@ -110,25 +110,17 @@ async fn export_mailbox(
         keeps_uids: matches!(format, Format::Maildir | Format::Mbox(MboxDialect::Mboxcl2)),
         ..MailboxReport::default()
     };
-    let (mut after, mut has_more) = (0, true);
-    while has_more {
-        let mut page = match transfer.messages(&address, &mailbox.guid, after).await {
-            Err(failure) if failure.exit == Exit::NoSuchObject => {
-                report.skip(
-                    format!("mailbox {}", mailbox.name),
-                    "it was deleted during the export".to_owned(),
-                );
-                break;
-            }
-            page => page?,
-        };
-        // Mail that arrives during the export is left out, so that it ends.
-        after = page.messages.last().map_or(u32::MAX, |message| message.uid);
-        has_more = page.more && after < mailbox.uid_next;
-        page.messages.retain(|message| message.uid < mailbox.uid_next);
-        let sizes: Vec<u64> = page.messages.iter().map(|message| message.size).collect();
+    let mut after = Some(0);
+    if format == Format::Mbox(MboxDialect::Mboxcl2) {
+        while let Some(messages) = next_page(transfer, mailbox, &mut after, report).await? {
+            writer.declare_keywords(&messages);
+        }
+        after = Some(0);
+    }
+    while let Some(messages) = next_page(transfer, mailbox, &mut after, report).await? {
+        let sizes: Vec<u64> = messages.iter().map(|message| message.size).collect();
         for range in batches(&sizes) {
-            let batch = page.messages.get(range).unwrap_or_default();
+            let batch = messages.get(range).unwrap_or_default();
             for (message, bytes) in batch.iter().zip(transfer.read(&address, batch).await?) {
                 let Some(bytes) = bytes else {
                     let item = format!("{}, UID {}", mailbox.name, message.uid);
@@ -144,6 +136,33 @@ async fn export_mailbox(
     }
     report.mailboxes.push(count);
     writer.finish().map_err(failed)
+}
+
+/// The messages above the UID `after`, which becomes `None` at the end. Mail that arrives during the export is left
+/// out, so that it ends.
+async fn next_page(
+    transfer: &Transfer,
+    mailbox: &MailboxInfo,
+    after: &mut Option<u32>,
+    report: &mut AccountReport,
+) -> Result<Option<Vec<MessageInfo>>, Failure> {
+    let Some(uid) = *after else {
+        return Ok(None);
+    };
+    let mut page = match transfer.messages(&report.address, &mailbox.guid, uid).await {
+        Err(failure) if failure.exit == Exit::NoSuchObject => {
+            report.skip(
+                format!("mailbox {}", mailbox.name),
+                "it was deleted during the export".to_owned(),
+            );
+            return Ok(None);
+        }
+        page => page?,
+    };
+    let last = page.messages.last().map(|message| message.uid);
+    *after = last.filter(|uid| page.more && *uid < mailbox.uid_next);
+    page.messages.retain(|message| message.uid < mailbox.uid_next);
+    Ok(Some(page.messages))
 }
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {

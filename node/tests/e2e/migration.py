@@ -347,7 +347,10 @@ def dovecots_mbox_files_keep_their_uids(site, old):
     fill(old, "boxes", ["Sent", "Work/2020", "Empty"])
     source = contents(old.address("imap"), "boxes")
     run_json(site, "import", "mbox", site.user(7), old.mail / "boxes")
-    assert_kept(source, contents(site.address(1, "imap"), site.user(7)))
+    copy = contents(site.address(1, "imap"), site.user(7))
+    # The file of a mailbox that never had a message is empty, so it has no UIDVALIDITY.
+    assert (old.mail / "boxes" / "Empty").stat().st_size == 0 and copy["Empty"][2:] == source.pop("Empty")[2:]
+    assert_kept(source, copy)
     accounts = run_json(site, "export", "mbox", "--domain", DOMAIN, "--dialect", "mboxrd", "--to", old.here / "domain")
     assert sorted(path.name for path in (old.here / "domain").iterdir()) == [site.user(n) for n in range(1, 9)]
     assert all(total(account, "copied") == total(account, "messages") for account in accounts)

@@ -28,7 +28,7 @@ pub(crate) struct Writer<'a> {
     directory: PathBuf,
     /// The Maildir's list of UIDs, or the mbox file.
     file: BufWriter<File>,
-    /// The Maildir's keywords, in the order of their letters.
+    /// The mailbox's keywords. In a Maildir, their order gives their letters.
     keywords: Vec<String>,
     is_empty: bool,
 }
@@ -93,6 +93,15 @@ impl<'a> Writer<'a> {
         })
     }
 
+    /// Notes the keywords of messages that will follow. Dovecot ignores those that the start of an mbox does not list.
+    pub(crate) fn declare_keywords(&mut self, messages: &[MessageInfo]) {
+        for keyword in messages.iter().flat_map(keywords) {
+            if !self.keywords.iter().any(|known| known.eq_ignore_ascii_case(keyword)) {
+                self.keywords.push(keyword.to_owned());
+            }
+        }
+    }
+
     /// Adds the message with the next higher UID.
     pub(crate) fn add(&mut self, message: &MessageInfo, bytes: &[u8], report: &mut AccountReport) -> io::Result<()> {
         match self.format {
@@ -104,7 +113,7 @@ impl<'a> Writer<'a> {
     }
 
     pub(crate) fn finish(mut self) -> io::Result<()> {
-        if !self.keywords.is_empty() {
+        if self.format == Format::Maildir && !self.keywords.is_empty() {
             let mut file = create_file(&self.directory.join("dovecot-keywords"))?;
             for (number, keyword) in self.keywords.iter().enumerate() {
                 writeln!(file, "{number} {keyword}")?;
@@ -176,7 +185,8 @@ impl<'a> Writer<'a> {
         }
         if dialect == MboxDialect::Mboxcl2 {
             if self.is_empty {
-                writeln!(text, "X-IMAPbase: {}", self.numbers())?;
+                let keywords: String = self.keywords.iter().map(|keyword| format!(" {keyword}")).collect();
+                writeln!(text, "X-IMAPbase: {}{keywords}", self.numbers())?;
             }
             writeln!(text, "X-UID: {}\nContent-Length: {}", message.uid, body.len())?;
         } else if !body.is_empty() && !body.ends_with(b"\n") {
