@@ -80,8 +80,8 @@ def a_mixed_cluster_serves_mail(site):
     site.add_users([1])
     site.wait_clean(timeout=120)
     site.sent = [message(f"first-{size}", size, SUBJECT) for size in (500, 2000, 70_000, 1_200_000)]
-    for mail in site.sent:
-        site.deliver(1, [1], mail, "lmtp")
+    for node, mail in zip(itertools.cycle(ENCRYPTED), site.sent):
+        site.deliver(node, [1], mail, "lmtp")
     with site.imap(2, 1, select="INBOX") as client:
         ok(client.store("1:*", "+FLAGS", KEYWORD))
     for node in (1, 2, 3):
