@@ -22,7 +22,7 @@ def logs_in(site, node, user, password):
 
 
 def hashed(scheme, password):
-    return run_program(need("doveadm"), "-O", "pw", "-s", scheme, "-p", password).strip()
+    return run_program(need("doveadm"), "-O", "pw", "-s", scheme, "-p", password).decode().strip()
 
 
 def import_file(site, content, *options):
