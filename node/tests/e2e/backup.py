@@ -272,6 +272,22 @@ def the_schedule_reports_a_failure_and_then_backs_up_verifies_and_prunes(site):
     site.ask(1, "setting", "set", "backup.interval", "never")
 
 
+def a_message_that_the_node_cannot_read_makes_the_backup_incomplete(site):
+    target = site.dir / "incomplete"
+    fill(site, 2, "Lost", 2, 2_000_000)
+    entries = mailboxes(target, backup(site, "create", "--to", target), site.user(2))["Lost"]
+    file = wait_for("the file", lambda: site.blob_files(1).get(f"{entries[0]['blob']}.eml.zst"), 60)
+    content = file.read_bytes()
+    file.unlink()
+    target = site.dir / "incomplete-2"
+    refused(site, 1, 'cannot read 1 of the messages in "Lost"', "create", "--to", target)
+    [snapshot] = backup(site, "list", "--from", target)
+    assert snapshot["problems"] and mailboxes(target, snapshot, site.user(2))["Lost"] == entries[1:]
+    backup(site, "verify", "--from", target)
+    file.write_bytes(content)
+    assert mailboxes(target, backup(site, "create", "--to", target), site.user(2))["Lost"] == entries
+
+
 def measured(site, count):
     """An unchanged cluster takes under 10 s, and no command more than 256 MiB."""
     target = site.dir / "measured"
@@ -306,6 +322,7 @@ def main():
                 an_s3_backup_goes_on_after_a_kill_and_through_failures,
                 a_message_that_is_being_moved_is_in_each_backup_once,
                 the_schedule_reports_a_failure_and_then_backs_up_verifies_and_prunes,
+                a_message_that_the_node_cannot_read_makes_the_backup_incomplete,
             ):
                 run.case(case.__name__.replace("_", " "), case, site)
             run.case("measured", measured, site, arguments.messages)
