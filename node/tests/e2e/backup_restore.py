@@ -299,6 +299,38 @@ def parts(run, work):
         assert f"info@{DOMAIN}" in site.everpost("alias", "list")
 
 
+def two_sites_and_many_pages(run, work):
+    def add_site(site):
+        site.everpost("site", "add", "far", "--mailbox-groups", 1)
+        site.add_node("far")
+
+    def read(site):
+        accounts = [[it["address"], it["site"], it["quota_bytes"]] for it in site.json("account", "list")]
+        script = site.everpost("sieve", "show", "main", "--account", ANN)
+        return [accounts, script, ids_of(site.read_mail(2, ANN, PASSWORD)), sorted(read_queue(site))]
+
+    with new_cluster(run) as old:
+        add_site(old)
+        old.everpost("domain", "add", DOMAIN)
+        old.add_users(range(101))
+        old.everpost("account", "add", ANN, "--password", PASSWORD, "--site", "far")
+        old.everpost("account", "quota", ANN, "1GiB")
+        (work / "script").write_text(SCRIPT)
+        old.everpost("sieve", "put", "main", work / "script", "--account", ANN)
+        with old.login(2, ANN, PASSWORD) as client:
+            append(client, "INBOX", "far")
+        # One entry for each domain, all in one group. The name server fails for these.
+        recipients = [f"x@d{number}.broken.test" for number in range(210)]
+        old.submit(1, recipients, message("wide").replace(b"sender@outside.test", old.user(1).encode()))
+        before = read(old)
+        assert len(before[3]) == 210
+        old.everpost("backup", "create", "--to", work / "backup", timeout=600)
+    with new_cluster(run) as new:
+        add_site(new)
+        restore(new, work / "backup", "--yes")
+        assert read(new) == before
+
+
 def bad_backups(run, work):
     good, bad = work / "good", work / "bad"
     with new_cluster(run) as site:
@@ -345,7 +377,7 @@ def main():
     run.parser.add_argument("--messages", type=int, default=600, help="the messages of the largest account")
     run.parser.add_argument("--nodes", type=int, default=3, help="the nodes of the clusters that use a folder")
     run.parse()
-    for case in through_a_folder, through_s3, parts, bad_backups:
+    for case in through_a_folder, through_s3, two_sites_and_many_pages, parts, bad_backups:
         with tempfile.TemporaryDirectory(prefix="everpost-e2e-") as work:
             run.case(case.__name__.replace("_", " "), case, run, Path(work))
     run.finish()
