@@ -124,6 +124,15 @@ def old_password_is_refused(cluster, expected):
         raise AssertionError("a password that was replaced is accepted")
 
 
+def known_keys(found, expected):
+    """`found` without the JSON keys that a newer binary has added."""
+    if isinstance(found, dict) and isinstance(expected, dict):
+        return {key: known_keys(value, expected[key]) for key, value in found.items() if key in expected}
+    if isinstance(found, list) and isinstance(expected, list) and len(found) == len(expected):
+        return list(map(known_keys, found, expected))
+    return found
+
+
 def directory_is_there(cluster, expected):
     for noun, rows in cluster.read_directory().items():
         missing = [row for row in expected["directory"][noun] if row not in rows]
@@ -132,6 +141,8 @@ def directory_is_there(cluster, expected):
     for address, access in expected.get("access", {}).items():
         found = cluster.json("account", "show", address)["access"]
         assert_same({key: found[key] for key in access}, access, address)
+    for command, output in expected.get("outputs", {}).items():
+        assert_same(known_keys(cluster.json(*command.split()), output), output, command)
 
 
 def queue_is_sent(cluster, expected):

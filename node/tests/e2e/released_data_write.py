@@ -53,6 +53,28 @@ def append_and_replace(cluster, node, mailbox):
         wire.ok(b"RESETKEY")
 
 
+def import_and_purge(cluster, expected):
+    """The ops, records and files of level 5."""
+    with cluster.login(1, CAROL, PASSWORDS[CAROL]) as client:
+        for name in ("Purged", "Deleted"):
+            ok(client.create(name))
+            ok(client.append(name, None, None, text(f"carol-{name}")))
+            ok(client.delete(name))
+    cluster.everpost("purge", CAROL, "--mailbox", "Purged", "--yes", timeout=330)
+    cluster.everpost("legal-hold", "add", CAROL, "--reason", "case 17")
+    folder = cluster.dir / "maildir" / ".Imported"
+    (folder / "cur").mkdir(parents=True)
+    (folder.parent / "cur").mkdir()
+    (folder / "dovecot-uidlist").write_text("3 V1234567 N43\n7 Pold-uidl :first\n42 :second\n")
+    for name in ("first:2,S", "second:2,F"):
+        (folder / "cur" / name).write_bytes(text(f"imported-{name[:-4]}"))
+    cluster.everpost("import", "maildir", CAROL, folder.parent)
+    cluster.everpost("storage", "set", "other.test", "--compression", "off")
+    wait_for("plain message files", lambda: all(cluster.files(node, "blobs/*/*/*.eml") for node in (1, 2, 3)), 90)
+    commands = [f"undelete {CAROL} --list", "legal-hold list"]
+    expected["outputs"] = {command: cluster.json(*command.split()) for command in commands}
+
+
 def write_directory(cluster, expected):
     cluster.set_clock(FIXTURE_TIME)
     cluster.start_outside()
@@ -165,7 +187,7 @@ def main():
     with run.site(FixtureCluster) as cluster:
         steps = [
             (step.__name__, step, cluster, expected)
-            for step in (write_directory, write_mail, write_island, write_spool)
+            for step in (write_directory, import_and_purge, write_mail, write_island, write_spool)
         ]
         run_steps(run, [*steps, ("write_files", write_files, cluster, expected, out)])
     run.finish()
