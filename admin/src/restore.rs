@@ -35,10 +35,7 @@ pub(crate) async fn step(State(context): State<Context>, Body(step): Body<Restor
     }
     context.store.directory().confirm().await?;
     match step {
-        RestoreStep::Setting(name, value) => {
-            let value = Some(value);
-            change(context, DirectoryOp::SetSetting { name, value }).await?;
-        }
+        RestoreStep::Setting(name, value) => change(context, DirectoryOp::SetSetting { name, value }).await?,
         RestoreStep::Domain { name, site } => add_domain(context, &name, site.as_deref()).await?,
         RestoreStep::CatchAll(domain, target) => {
             let (domain, target) = (parse_domain(&domain)?, Some(address(&target)?));

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::settings::{self, Scope};
+
 /// The directory and the queue, without what is bound to nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -39,7 +41,10 @@ impl SystemState {
     /// Keeps only one domain with its accounts, aliases and lists. Returns whether it exists.
     pub fn restrict_to_domain(&mut self, domain: &str) -> bool {
         let is_inside = |address: &str| same_name(domain_of(address), domain);
-        self.drop_cluster_state();
+        self.records.clear();
+        self.queue.clear();
+        self.settings
+            .retain(|name, _| account_of_setting(name).is_some_and(is_inside));
         self.domains.retain(|state| same_name(&state.name, domain));
         self.accounts.retain(|account| is_inside(&account.address));
         self.aliases.retain(|alias| is_inside(&alias.address));
@@ -51,6 +56,8 @@ impl SystemState {
     pub fn restrict_to_account(&mut self, address: &str) -> bool {
         self.restrict_to_domain(domain_of(address));
         self.accounts.retain(|account| same_name(&account.address, address));
+        self.settings
+            .retain(|name, _| account_of_setting(name).is_some_and(|it| same_name(it, address)));
         self.aliases.clear();
         self.lists.clear();
         for domain in &mut self.domains {
@@ -59,12 +66,13 @@ impl SystemState {
         }
         !self.accounts.is_empty()
     }
+}
 
-    fn drop_cluster_state(&mut self) {
-        self.settings.clear();
-        self.records.clear();
-        self.queue.clear();
-    }
+/// The address in the name of a setting that applies to one account.
+#[must_use]
+pub fn account_of_setting(name: &str) -> Option<&str> {
+    let (setting, suffix) = settings::find(name)?;
+    suffix.filter(|_| matches!(setting.scope, Scope::Account))
 }
 
 /// The part of an address after its last `@`.
@@ -251,8 +259,8 @@ pub struct SystemPage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RestoreStep {
-    /// Sets a cluster setting: its name and value.
-    Setting(String, String),
+    /// Sets or clears a cluster setting: its name and value.
+    Setting(String, Option<String>),
     /// Adds a domain if it is missing. Its records and catch-all are separate steps.
     Domain {
         /// Its name.

@@ -1,13 +1,14 @@
 //! The commands `everpost backup VERB`.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use admin_api::backup::{BackupEvent, TARGET};
+use admin_api::backup::{BackupEvent, TARGET, target_name};
 use admin_api::endpoints;
 use admin_api::values::{clean_address, format_time, trim};
 use core_types::{Address, Domain};
 use ctl::cli::{Backup, BackupCreate, BackupPrune, BackupSource};
-use ctl::client::Client;
+use ctl::client::{Client, SOCKET};
 use ctl::output::{self, octets};
 use ctl::{Exit, Failure};
 
@@ -79,6 +80,7 @@ async fn run_create(dir: &Path, args: BackupCreate, json: bool) -> Result<(), Fa
     exclusions.before = args.exclude_older_than.map_or(exclusions.before, ago);
 
     let client = Client::find(dir).await?;
+    check_user(dir, &client, &target).await?;
     let system = create::read_scope(&client, options.scope.as_deref()).await?;
     let result = match Repository::open_or_create(&target, key_file.as_deref()).await {
         Ok(repository) => create::create(&client, &repository, system, &options).await,
@@ -100,6 +102,23 @@ async fn run_create(dir: &Path, args: BackupCreate, json: bool) -> Result<(), Fa
     }
     print_created(&created, json)?;
     conclude(&created.snapshot.problems, "the backup is incomplete", json)
+}
+
+/// Files that root writes to the schedule's folder would be closed to the node, and stop its backups.
+async fn check_user(dir: &Path, client: &Client, target: &str) -> Result<(), Failure> {
+    let node_user = std::fs::metadata(dir.join(SOCKET)).map_or(0, |socket| socket.uid());
+    if node_user == 0 || !rustix::process::geteuid().is_root() || !target.starts_with('/') {
+        return Ok(());
+    }
+    let settings = Settings::read(client).await?;
+    if settings.text(&TARGET).map(target_name) != Some(target_name(target)) {
+        return Ok(());
+    }
+    let text = format!(
+        "the node makes scheduled backups in {target}, and could not read root's files there: run the command as the \
+         node's user, with `sudo -u '#{node_user}'`"
+    );
+    Err(Failure::new(Exit::NotAllowed, text))
 }
 
 fn print_created(created: &Created, json: bool) -> Result<(), Failure> {
@@ -215,7 +234,7 @@ async fn run_prune(dir: &Path, args: BackupPrune, json: bool) -> Result<(), Fail
             return print_pruned(&plan, json);
         }
         output::note(&describe(&plan));
-        if !ctl::confirmed("Type yes to go on: ", "yes")? {
+        if !ctl::confirmed("Type yes to continue: ", "yes")? {
             return Err(Failure::new(Exit::Failed, "nothing was removed"));
         }
     }

@@ -6,6 +6,7 @@
 mod directory;
 mod mail;
 mod missing;
+mod numbers;
 mod plan;
 
 use std::collections::BTreeSet;
@@ -72,6 +73,7 @@ pub async fn run(dir: &Path, options: Restore, json: bool) -> Result<(), Failure
     if !report.dry_run && !options.consent.yes && !ctl::confirmed("Type restore to continue: ", "restore")? {
         return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
     }
+    output::note("Checking the backup's files; nothing is changed until that ends.");
     let corrupt = mail::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?;
     if !report.dry_run {
         let restored = restore(&job, &plan, &corrupt, &mut report).await;

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::system_state::{RecordOwner, RecordValue, RestoreStep, StoredRecord, SystemState, domain_of};
+use admin_api::system_state::{
+    RecordOwner, RecordValue, RestoreStep, StoredRecord, SystemState, account_of_setting, domain_of, same_name,
+};
 use ctl::output::visible;
 use ctl::system_state::write;
 use ctl::{Exit, Failure};
@@ -11,30 +13,39 @@ use serde::{Deserialize, Serialize};
 use super::Job;
 use super::plan::{AccountPlan, Identity, Plan};
 
-/// The setting that is never restored: a trial restore would write to and prune the real backups.
-pub(super) const BACKUP_TARGET: &str = "backup.target";
-
 /// The accounts in the cluster, by their ids in the backup.
 pub(super) type Identities = BTreeMap<String, Identity>;
 
-/// The cluster's record of its last whole restore.
+/// The cluster's record of one whole restore. Its name is the backup's id.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) backup: String,
+    /// The domain or address that the backup is restricted to.
+    pub(super) scope: Option<String>,
     pub(super) is_finished: bool,
 }
 
 impl Progress {
-    pub(super) fn of(cluster: &SystemState) -> Option<Self> {
-        let record = cluster.records.iter().find(|record| record.kind == PROGRESS)?;
-        serde_json::from_slice(&record.value.bytes()?).ok()
+    pub(super) fn all(cluster: &SystemState) -> Vec<Self> {
+        let records = cluster.records.iter().filter(|record| record.kind == PROGRESS);
+        let parse = |record: &StoredRecord| serde_json::from_slice::<Self>(&record.value.bytes()?).ok();
+        records.filter_map(parse).collect()
+    }
+
+    /// Whether a backup with this scope can hold accounts of the same domain.
+    pub(super) fn overlaps(&self, scope: Option<&str>) -> bool {
+        let scopes = self.scope.as_deref().zip(scope);
+        scopes.is_none_or(|(own, other)| own.rsplit('@').next() == other.rsplit('@').next())
     }
 
     async fn save(job: &Job, plan: &Plan, is_finished: bool) -> Result<(), Failure> {
-        let backup = plan.snapshot.id.clone();
-        let json = serde_json::to_vec(&Self { backup, is_finished });
+        let json = serde_json::to_vec(&Self {
+            backup: plan.snapshot.id.clone(),
+            scope: plan.snapshot.scope.clone(),
+            is_finished,
+        });
         let json = json.map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
-        let records = vec![record(PROGRESS, "", json)];
+        let records = vec![record(PROGRESS, &plan.snapshot.id, json)];
         step(job, RestoreStep::Records(RecordOwner::Cluster, records)).await
     }
 }
@@ -46,7 +57,12 @@ pub(super) async fn begin(job: &Job, plan: &Plan) -> Result<Identities, Failure>
         Progress::save(job, plan, false).await?;
     }
     for (name, value) in &state.settings {
-        step(job, RestoreStep::Setting(name.clone(), value.clone())).await?;
+        if account_of_setting(name).is_none() {
+            step(job, RestoreStep::Setting(name.clone(), Some(value.clone()))).await?;
+        }
+    }
+    for name in &plan.cleared_settings {
+        step(job, RestoreStep::Setting((*name).to_owned(), None)).await?;
     }
     for domain in &state.domains {
         let (name, site) = (domain.name.clone(), domain.site.clone());
@@ -69,6 +85,16 @@ pub(super) async fn begin(job: &Job, plan: &Plan) -> Result<Identities, Failure>
         let id = added.map_err(|it| Failure::new(it.exit, format!("{}: {it}", visible(&address))))?;
         let id = id.unwrap_or_default();
         identities.insert(account.state.id.clone(), Identity { id, address });
+    }
+    // After the accounts: the removal of one that is replaced deletes its settings.
+    for (name, value) in &state.settings {
+        let Some(address) = account_of_setting(name) else {
+            continue;
+        };
+        let is_created = |it: &AccountPlan| it.is_new && same_name(&it.state.address, address);
+        if plan.is_whole || plan.accounts.iter().any(is_created) {
+            step(job, RestoreStep::Setting(name.clone(), Some(value.clone()))).await?;
+        }
     }
     for domain in &state.domains {
         if let Some(target) = &domain.catch_all {

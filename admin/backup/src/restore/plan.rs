@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use admin_api::system_state::{AccountState, SystemState, domain_of, same_name};
-use admin_api::transfer::{LoadMailbox, MailboxNumbers};
-use admin_api::values::{clean_address, parse_time};
+use admin_api::transfer::LoadMailbox;
+use admin_api::values::{clean_address, format_time, parse_time};
+use admin_api::{backup, settings};
 use core_types::{Address, Domain, MailboxName};
 use ctl::cli::Restore;
 use ctl::output::visible;
@@ -12,8 +13,9 @@ use ctl::system_state::read_directory;
 use ctl::{Exit, Failure};
 
 use super::Job;
-use super::directory::{BACKUP_TARGET, Progress};
+use super::directory::Progress;
 use super::missing::{self, Selection};
+use super::numbers;
 use crate::repository::{Account, Mailbox, Snapshot, now};
 
 /// What to write.
@@ -23,6 +25,8 @@ pub(super) struct Plan {
     pub(super) is_whole: bool,
     /// What to write beside the accounts.
     pub(super) state: SystemState,
+    /// The settings that a new cluster starts with, and that the old one did not have.
+    pub(super) cleared_settings: Vec<&'static str>,
     pub(super) accounts: Vec<AccountPlan>,
     /// The accounts that the cluster has, by the id that their address has in the backup.
     pub(super) existing: BTreeMap<String, Identity>,
@@ -88,10 +92,10 @@ impl Plan {
             let (id, address) = (live.id.clone(), live.address.clone());
             Some((old.id.clone(), Identity { id, address }))
         });
-        let notes = snapshot.problems.iter();
         let mut plan = Self {
             existing: existing.collect(),
-            notes: notes.map(|it| format!("The backup is incomplete: {it}")).collect(),
+            notes: omissions(&snapshot),
+            cleared_settings: Vec::new(),
             is_whole: part.is_none(),
             accounts: Vec::new(),
             snapshot,
@@ -111,22 +115,30 @@ impl Plan {
                         restore the whole system into a new cluster";
             return Err(Failure::new(Exit::NotAllowed, text));
         }
-        let progress = Progress::of(cluster).filter(|it| it.backup == self.snapshot.id);
-        if progress.as_ref().is_some_and(|it| it.is_finished) {
+        let earlier = Progress::all(cluster);
+        let progress = earlier.iter().find(|it| it.backup == self.snapshot.id);
+        if progress.is_some_and(|it| it.is_finished) {
             self.notes.push("This backup was restored already.".to_owned());
             self.state = SystemState::default();
             return Ok(());
         }
         if progress.is_some() {
             self.notes.push("An interrupted restore goes on.".to_owned());
+        } else if let Some(other) = earlier.iter().find(|it| it.overlaps(self.snapshot.scope.as_deref())) {
+            // Even a removed account leaves the ids of its messages behind, and they would not be loaded again.
+            let text = format!(
+                "backup {} was restored into this cluster, so nothing was restored: start a new cluster for another \
+                 backup, or add what is missing with --domain or --account",
+                visible(&other.backup)
+            );
+            return Err(Failure::new(Exit::Exists, text));
         } else {
             self.check_empty(job, cluster).await?;
         }
-        if let Some(target) = self.state.settings.remove(BACKUP_TARGET) {
-            let target = target.split('?').next().unwrap_or_default();
-            let text = format!("Scheduled backups stay off until you set {BACKUP_TARGET} again. It was {target}");
-            self.notes.push(text);
+        if self.snapshot.scope.is_none() {
+            self.select_settings(cluster);
         }
+        let age_millis = now().saturating_sub(self.snapshot.time);
         let index = job.repository.index(&self.snapshot).await?;
         for state in std::mem::take(&mut self.state.accounts) {
             match self.existing.get(&state.id) {
@@ -142,7 +154,7 @@ impl Plan {
                 .await?;
             let mailboxes = mail.iter().flat_map(|mail| &mail.mailboxes);
             self.accounts.push(AccountPlan {
-                mailboxes: mailboxes.map(unchanged).collect(),
+                mailboxes: mailboxes.map(|source| unchanged(source, age_millis)).collect(),
                 subscriptions: mail.iter().flat_map(|mail| mail.subscriptions.clone()).collect(),
                 is_new: true,
                 present: 0,
@@ -153,7 +165,28 @@ impl Plan {
         Ok(())
     }
 
-    /// A domain is taken over only if none of its accounts holds mail or came from a backup.
+    fn select_settings(&mut self, cluster: &SystemState) {
+        // A trial restore would write to and prune the real backups. The new cluster may have no such node.
+        for name in [backup::TARGET.name, backup::NODE.name] {
+            if let Some(value) = self.state.settings.remove(name) {
+                let value = backup::target_name(&value);
+                let text =
+                    format!("The setting {name} is not restored: set it again for scheduled backups. It was {value}");
+                self.notes.push(text);
+            }
+        }
+        // An upgraded cluster lacks these, and then they are off. One of them empties Trash and Junk.
+        for setting in settings::ALL {
+            let is_initial = setting
+                .initial()
+                .is_some_and(|it| cluster.settings.get(setting.name) == Some(&it));
+            if is_initial && !self.state.settings.contains_key(setting.name) {
+                self.cleared_settings.push(setting.name);
+            }
+        }
+    }
+
+    /// A domain is taken over only if none of its accounts holds mail.
     async fn check_empty(&self, job: &Job, cluster: &SystemState) -> Result<(), Failure> {
         let domains: BTreeSet<&str> = self.state.domains.iter().map(|it| it.name.as_str()).collect();
         for account in &cluster.accounts {
@@ -161,15 +194,11 @@ impl Plan {
                 continue;
             }
             let mailboxes = job.transfer.contents(&account.address).await?.mailboxes;
-            let cause = if mailboxes.iter().any(|mailbox| mailbox.messages > 0) {
-                "holds mail"
-            } else if self.existing.contains_key(&account.id) {
-                "was restored before"
-            } else {
+            if mailboxes.iter().all(|mailbox| mailbox.messages == 0) {
                 continue;
-            };
+            }
             let text = format!(
-                "account {} exists in this cluster and {cause}, so nothing was restored: remove it with `everpost \
+                "account {} exists in this cluster and holds mail, so nothing was restored: remove it with `everpost \
                  account remove`, or add what is missing with --domain or --account",
                 visible(&account.address)
             );
@@ -205,9 +234,18 @@ impl Plan {
             let mut mailboxes = mail.iter().flat_map(|mail| &mail.mailboxes);
             if selection.mailbox.is_none() || mailboxes.any(|it| selection.has(&it.info.name)) {
                 let is_new = !self.existing.contains_key(&state.id);
+                if is_new {
+                    let text = format!("The account {} is created, with its old password.", state.address);
+                    self.notes.push(text);
+                }
                 self.accounts
                     .push(missing::plan(job, state, mail, is_new, selection).await?);
             }
+        }
+        // A backup of one account does not list those that it shares mailboxes with.
+        for live in &cluster.accounts {
+            let (id, address) = (live.id.clone(), live.address.clone());
+            self.existing.entry(id.clone()).or_insert(Identity { id, address });
         }
         if let Some(name) = &selection.mailbox {
             if self.accounts.is_empty() {
@@ -288,7 +326,8 @@ async fn choose(job: &Job, at: Option<u64>, part: Option<&str>, cluster: &System
         Err(failure) if failure.exit == Exit::NoSuchObject => repository.find(at, |_| true).await?,
         found => found?,
     };
-    match Progress::of(cluster).filter(|it| !it.is_finished && it.backup != chosen.id) {
+    let mut earlier = Progress::all(cluster).into_iter();
+    match earlier.find(|it| !it.is_finished && it.backup != chosen.id) {
         None => Ok(chosen),
         Some(begun) if at.is_none() && repository.snapshot_ids().await?.contains(&begun.backup) => {
             repository.snapshot(&begun.backup).await
@@ -303,18 +342,34 @@ async fn choose(job: &Job, at: Option<u64>, part: Option<&str>, cluster: &System
     }
 }
 
+/// What a backup lacks.
+fn omissions(snapshot: &Snapshot) -> Vec<String> {
+    let (problems, exclusions) = (snapshot.problems.iter(), &snapshot.exclusions);
+    let mut notes: Vec<String> = problems.map(|it| format!("The backup is incomplete: {it}")).collect();
+    if let Some(scope) = &snapshot.scope {
+        notes.push(format!("The backup holds only {scope}."));
+    }
+    if !exclusions.folders.is_empty() {
+        let folders = exclusions.folders.join(", ");
+        notes.push(format!(
+            "The backup leaves out the messages in these folders: {folders}"
+        ));
+    }
+    if exclusions.before > 0 {
+        let time = format_time(exclusions.before);
+        notes.push(format!("The backup leaves out the messages from before {time}."));
+    }
+    notes
+}
+
 /// A mailbox with its identity and numbers.
-fn unchanged(source: &Mailbox) -> MailboxPlan {
+fn unchanged(source: &Mailbox, age_millis: u64) -> MailboxPlan {
     let info = &source.info;
     let target = LoadMailbox {
         name: info.name.clone(),
         special_use: info.special_use.clone(),
         guid: Some(info.guid.clone()),
-        numbers: Some(MailboxNumbers {
-            uid_validity: info.uid_validity,
-            uid_next: info.uid_next,
-            highest_modseq: info.highest_modseq,
-        }),
+        numbers: Some(numbers::reached(info, age_millis)),
     };
     MailboxPlan {
         source: source.clone(),
