@@ -49,17 +49,22 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<Job>, String> {
         rest = rest.get(line.len()..).unwrap_or_default();
         header = best
             .filter(|(_, columns)| columns.contains_key(&Column::Account))
-            .map(|best| (number, best));
+            .map(|best| (number, line, best));
         if header.is_some() {
             break;
         }
     }
-    let (header_line, (delimiter, columns)) =
+    let (header_line, headings, (delimiter, columns)) =
         header.ok_or("there is no header row: begin the file with `account,path` or `account,user,password`")?;
+    let headings = reader(headings, delimiter).into_records().next().and_then(Result::ok);
+    let width = headings.unwrap_or_default().len();
     let mut jobs = Vec::new();
     for record in reader(rest, delimiter).into_records() {
         let record = record.map_err(|error| error.to_string())?;
-        let line = header_line + record.position().map_or(0, csv::Position::line);
+        // A record's position lies before the empty lines that precede it.
+        let (byte, line) = record.position().map_or((0, 0), |at| (at.byte() as usize, at.line()));
+        let empty = rest.bytes().skip(byte).take_while(|byte| *byte == b'\n').count();
+        let line = header_line + line + empty as u64;
         let cell = |column: Column| {
             let cell = record.get(*columns.get(&column)?)?;
             Some(cell).filter(|cell| !trim(cell).is_empty())
@@ -72,6 +77,11 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<Job>, String> {
         // The cell is not shown, since a misplaced one may be a password.
         if core_types::Address::parse(&address).is_err() {
             return Err(format!("line {line}: the column `account` does not hold an address"));
+        }
+        if record.iter().skip(width).any(|cell| !trim(cell).is_empty()) {
+            return Err(format!(
+                "line {line}: it has more cells than the header row: put a cell that contains the delimiter in quotes"
+            ));
         }
         if columns
             .keys()

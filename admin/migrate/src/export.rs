@@ -85,6 +85,13 @@ async fn export_account(
     for mailbox in &contents.mailboxes {
         export_mailbox(transfer, &partial, format, mailbox, report).await?;
     }
+    for now in transfer.contents(&report.address).await?.mailboxes {
+        let before = contents.mailboxes.iter().find(|before| before.guid == now.guid);
+        if now.uid_next > before.map_or(1, |before| before.uid_next) {
+            let text = "mail that arrived or was moved there during the export is left out";
+            report.warn(format!("mailbox {}: {text}", now.name));
+        }
+    }
     write_subscriptions(&partial, format, &contents.subscriptions).map_err(failed)?;
     let commit = || -> io::Result<()> {
         rustix::fs::syncfs(File::open(&partial)?)?;

@@ -148,8 +148,8 @@ impl<'a> Imap<'a> {
         Ok(folders)
     }
 
-    /// Opens a folder, in a new session if need be. Returns its numbers, and whether it has messages.
-    async fn examine(&mut self, folder: &Folder) -> io::Result<(MailboxNumbers, bool)> {
+    /// Opens a folder, in a new session if need be. Returns its numbers, and how many messages it has.
+    async fn examine(&mut self, folder: &Folder) -> io::Result<(MailboxNumbers, Option<usize>)> {
         if self.session.is_broken {
             self.session = Session::open(self.servers, &self.login).await?;
         }
@@ -157,34 +157,41 @@ impl<'a> Imap<'a> {
         if self.session.has("CONDSTORE") {
             command = command.atom("(CONDSTORE)");
         }
-        let (mut numbers, mut has_messages) = (MailboxNumbers::default(), true);
+        let (mut numbers, mut exists) = (MailboxNumbers::default(), None);
         let mut take = |tokens: Vec<Token>| match tokens.as_slice() {
             [name, value] if name.is("UIDVALIDITY") => numbers.uid_validity = value.number().unwrap_or(0),
             [name, value] if name.is("UIDNEXT") => numbers.uid_next = value.number().unwrap_or(0),
             [name, value] if name.is("HIGHESTMODSEQ") => numbers.highest_modseq = value.number().unwrap_or(0),
-            [count, name] if name.is("EXISTS") => has_messages = !count.is("0"),
+            [count, name] if name.is("EXISTS") => exists = count.number(),
             _ => {}
         };
         self.session.run("EXAMINE", command, &mut take).await?;
-        Ok((numbers, has_messages))
+        Ok((numbers, exists))
     }
 
-    async fn scan(&mut self, folder: &Folder) -> io::Result<Listing> {
+    async fn scan(&mut self, folder: &Folder, report: &mut AccountReport) -> io::Result<Listing> {
         // A server may have ended a session that waited for the node.
-        let (numbers, has_messages) = match self.examine(folder).await {
+        let (numbers, exists) = match self.examine(folder).await {
             Err(_) if self.session.is_broken => self.examine(folder).await?,
             result => result?,
         };
         self.uid_validity = numbers.uid_validity;
-        let mut entries = BTreeMap::<u32, Entry>::new();
+        let (mut entries, mut expunged) = (BTreeMap::<u32, Entry>::new(), 0);
         let mut take = |tokens: Vec<Token>| {
+            expunged += usize::from(tokens.get(1).is_some_and(|token| token.is("EXPUNGE")));
             if let Some((uid, items)) = parse_fetch(&tokens) {
                 read_items(entries.entry(uid).or_default(), &items);
             }
         };
-        if has_messages {
+        if exists != Some(0) {
             let command = Command::new("UID FETCH 1:* (UID FLAGS INTERNALDATE RFC822.SIZE)");
             self.session.run("FETCH", command, &mut take).await?;
+        }
+        if let Some(exists) = exists.filter(|exists| *exists > entries.len() + expunged) {
+            report.skip(
+                format!("part of mailbox {}", folder.place.display()),
+                format!("the server has {exists} messages, and listed only {}", entries.len()),
+            );
         }
         let format = self.uidl_format.as_deref().filter(|_| folder.is_inbox());
         let entries = entries.into_iter().map(|(uid, entry)| Entry {
@@ -252,8 +259,10 @@ impl Source for Imap<'_> {
         Ok(Folders { folders, subscriptions })
     }
 
-    async fn list(&mut self, folder: &Folder, _: &mut AccountReport) -> Result<Listing, String> {
-        self.scan(folder).await.map_err(|error| self.servers.imap.failed(error))
+    async fn list(&mut self, folder: &Folder, report: &mut AccountReport) -> Result<Listing, String> {
+        self.scan(folder, report)
+            .await
+            .map_err(|error| self.servers.imap.failed(error))
     }
 
     async fn read(&mut self, folder: &Folder, entries: &mut [Entry]) -> Result<Vec<Content>, String> {
@@ -277,7 +286,9 @@ impl Source for Imap<'_> {
         }
         let mut contents = Vec::new();
         for entry in entries {
-            let content = found.remove(&entry.position);
+            // RFC 2180 4.1.3: a server may send an empty string for an expunged message.
+            let is_stub = |content: &Content| entry.size > 0 && content.as_ref().is_ok_and(|bytes| bytes.is_empty());
+            let content = found.remove(&entry.position).filter(|content| !is_stub(content));
             let content =
                 content.unwrap_or_else(|| Err("the server did not send it, and may have expunged it".to_owned()));
             if let (Some(uidls), Ok(bytes), true) = (&mut self.uidls, &content, folder.is_inbox()) {

@@ -250,6 +250,7 @@ impl Importer<'_> {
             steps.push((None, without_uid));
         }
         let address = self.report.address.clone();
+        let (present, skipped, mut loaded) = (count.present, self.report.skipped.len(), None);
         for (numbers, entries) in steps {
             let mailbox = LoadMailbox {
                 name: count.name.clone(),
@@ -261,6 +262,20 @@ impl Importer<'_> {
             count.keeps_uids = target.keeps_uids || (numbers.is_none() && count.keeps_uids);
             self.load(source, folder, &target, entries, count).await?;
             self.transfer.finish_load(&address, &target, numbers).await?;
+            loaded = Some(target.mailbox);
+        }
+        // The account knew some messages. That is no loss if a repeated request had just stored them.
+        if let Some(mailbox) = loaded.filter(|_| count.present > present) {
+            self.drop_present(&mailbox, false, &mut entries).await?;
+            let gone = entries.len().saturating_sub(self.report.skipped.len() - skipped);
+            if gone > 0 {
+                self.report.warn(format!(
+                    "mailbox {} lacks {} that an earlier import copied: what was moved or deleted since is not copied \
+                     again; see `everpost undelete`",
+                    count.name,
+                    ctl::output::count(gone as u64, "message")
+                ));
+            }
         }
         if numbered > 0 && count.copied > 0 && !count.keeps_uids {
             let text = "has had other mail, so the added messages have new UIDs";

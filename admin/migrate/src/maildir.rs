@@ -223,7 +223,8 @@ impl Source for Maildir {
             }
             entries.push(Entry {
                 uid: records.uids.remove(&name),
-                identity: identity(&[name.as_bytes()]),
+                // Converters number their files, so two Maildirs can have the same names.
+                identity: identity(&[name.as_bytes(), &metadata.len().to_le_bytes()]),
                 date: metadata.mtime(),
                 size: metadata.len(),
                 flags,
@@ -348,7 +349,7 @@ fn split_name(file: &Path) -> (String, String) {
 /// The first bytes of files that Dovecot's plugins write: gzip, bzip2, xz, zstd, LZ4 and mail-crypt.
 const ENCODED: [&[u8]; 6] = [
     b"\x1f\x8b",
-    b"BZh9",
+    b"BZh",
     b"\xfd7zXZ",
     b"\x28\xb5\x2f\xfd",
     b"Dovecot-LZ4",

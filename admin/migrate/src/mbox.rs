@@ -99,7 +99,7 @@ impl Mbox {
             // In an export, each directory has exactly the name of its mailbox.
             let is_exported = self.tree.file(&path.join(OWN_FILE)).is_ok();
             let is_other = name.starts_with(b".") || OTHER_FILES.iter().any(|end| name.ends_with(end.as_bytes()));
-            if is_other && !is_exported {
+            if is_other && !is_exported && !self.is_mbox(&path) {
                 continue;
             }
             // Thunderbird keeps the children of `a` in `a.sbd`. Apple Mail exports `a` as `a.mbox/mbox`.
@@ -134,10 +134,22 @@ impl Mbox {
         Ok(())
     }
 
-    fn scan(&mut self, path: &Path) -> io::Result<Listing> {
+    fn is_mbox(&self, path: &Path) -> bool {
+        let start = self.tree.file(path).and_then(|file| read_at(&file, 0, 5));
+        start.is_ok_and(|start| start == b"From ")
+    }
+
+    fn scan(&mut self, path: &Path, report: &mut AccountReport) -> io::Result<Listing> {
         let file = self.tree.file(path)?;
         let metadata = file.metadata()?;
-        let starts = find_messages(&file, metadata.len())?;
+        let uses_length = self.dialect.is_none_or(|dialect| dialect == MboxDialect::Mboxcl2);
+        let (starts, doubtful) = find_messages(&file, metadata.len(), uses_length)?;
+        if let Some(offset) = doubtful {
+            report.warn(format!(
+                "{}, at byte {offset}: a \"From \" line without a date is taken as text, not as the start of a message",
+                self.tree.show(path)
+            ));
+        }
         let ends = starts.iter().skip(1).copied().chain([metadata.len()]);
         let (mut listing, mut last_uid) = (Listing::default(), 0);
         self.is_dovecot = false;
@@ -236,8 +248,8 @@ impl Source for Mbox {
         Ok(found)
     }
 
-    async fn list(&mut self, folder: &Folder, _: &mut AccountReport) -> Result<Listing, String> {
-        let listing = self.scan(&folder.place);
+    async fn list(&mut self, folder: &Folder, report: &mut AccountReport) -> Result<Listing, String> {
+        let listing = self.scan(&folder.place, report);
         listing.map_err(|error| format!("{}: {error}", self.tree.show(&folder.place)))
     }
 
@@ -307,10 +319,10 @@ pub(crate) fn needs_quote(line: &[u8], dialect: MboxDialect) -> bool {
     line.split_at(quotes).1.starts_with(b"From ")
 }
 
-/// The offsets of the separator lines in the first `size` bytes.
-fn find_messages(file: &File, size: u64) -> io::Result<Vec<u64>> {
+/// The offsets of the separator lines in the first `size` bytes, and of the first line that may be another one.
+fn find_messages(file: &File, size: u64, uses_length: bool) -> io::Result<(Vec<u64>, Option<u64>)> {
     let mut reader = BufReader::with_capacity(LINE_BYTES as usize, file);
-    let (mut starts, mut line) = (Vec::new(), Vec::new());
+    let (mut starts, mut line, mut doubtful) = (Vec::new(), Vec::new(), None);
     let mut offset = if read_at(file, 0, 3)? == "\u{feff}".as_bytes() {
         3
     } else {
@@ -335,7 +347,12 @@ fn find_messages(file: &File, size: u64) -> io::Result<Vec<u64>> {
             return Err(io::Error::other(
                 "it is not an uncompressed mbox file: it does not begin with \"From \"",
             ));
+        } else if follows_blank && line.starts_with(b"From ") {
+            if lines(&read_at(file, offset, PROBE_BYTES)?).nth(1).is_some_and(is_field) {
+                doubtful = doubtful.or(Some(offset));
+            }
         } else if in_header
+            && uses_length
             && let Some((name, value)) = line.split_at_checked(15)
             && name.eq_ignore_ascii_case(b"content-length:")
         {
@@ -361,7 +378,7 @@ fn find_messages(file: &File, size: u64) -> io::Result<Vec<u64>> {
             }
         }
     }
-    Ok(starts)
+    Ok((starts, doubtful))
 }
 
 /// Whether text begins with a separator, and not with a line of a body that its writer failed to quote.
@@ -371,11 +388,7 @@ fn is_separator(text: &[u8], follows_blank: bool) -> bool {
         return false;
     };
     let (first, next) = (String::from_utf8_lossy(first), lines.next().unwrap_or_default());
-    let name = next
-        .iter()
-        .take_while(|byte| byte.is_ascii_graphic() && **byte != b':')
-        .count();
-    let has_field = (name > 0 && next.get(name) == Some(&b':')) || next.starts_with(b">From ");
+    let has_field = is_field(next) || next.starts_with(b">From ");
     // Names of days and months may be in any language.
     let words: Vec<&str> = first.split_whitespace().collect();
     let is_dated = words.iter().any(|word| parse_time_of_day(word).is_some())
@@ -384,6 +397,12 @@ fn is_separator(text: &[u8], follows_blank: bool) -> bool {
         true => is_dated || (follows_blank && words.len() <= 1),
         false => follows_blank && is_blank(next) && words.len() <= 7 && parse_date(&first).is_some(),
     }
+}
+
+fn is_field(line: &[u8]) -> bool {
+    let name = line.iter().take_while(|byte| byte.is_ascii_graphic() && **byte != b':');
+    let length = name.count();
+    length > 0 && line.get(length) == Some(&b':')
 }
 
 /// Reads up to `count` bytes without moving the file's position.

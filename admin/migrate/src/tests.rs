@@ -105,7 +105,7 @@ async fn nothing_outside_a_maildir_is_read() {
     let root = tree(&[
         ("secret/cur/s", "secret"),
         ("mail/cur/a:2,", "A: 1\n"),
-        ("mail/cur/z:2,", "BZh91AY"),
+        ("mail/cur/z:2,", "BZh61AY"),
         ("mail/dovecot-uidlist", "3 V16 N2\n1 :../../secret/cur/s\n17 W5 :a\n"),
         ("mail/.\\2e\\2e..x/cur/b", "B: 2\n"),
         ("mail/.corrupt/cur/c", "C: 3\n"),
@@ -221,7 +221,7 @@ async fn serve(listener: tokio::net::TcpListener) {
                 }
                 "LSUB \"\" \"*\"" => "* LSUB () \".\" \"INBOX.a/b.c\"\r\n",
                 "EXAMINE \"INBOX\"" => "* 0 EXISTS\r\n* OK [UIDVALIDITY 4] ends like a literal {9}\r\n",
-                "EXAMINE \"INBOX.a/b.c\"" => "* 2 EXISTS\r\n* OK [UIDVALIDITY 6]\r\n",
+                "EXAMINE \"INBOX.a/b.c\"" => "* 3 EXISTS\r\n* OK [UIDVALIDITY 6]\r\n",
                 "UID FETCH 1:* (UID FLAGS INTERNALDATE RFC822.SIZE)" => {
                     "* 1 FETCH (UID 2 FLAGS () RFC822.SIZE 4)\r\n\
                      * 2 FETCH (INTERNALDATE \" 1-Jan-1970 00:00:05 -0100\" FLAGS (\\Recent \\Seen a%b k) UID 3)\r\n"
@@ -263,6 +263,7 @@ async fn a_message_that_ends_the_imap_session_costs_no_other() {
         lost.as_str(),
         "3 3605 (\\Seen k) - A: 1",
         "INBOX 4 1",
+        "the server has 3 messages, and listed only 2",
     ];
     assert_eq!(dump(Imap::open(&servers, login, None).await.unwrap()).await, expected);
 }
@@ -280,7 +281,8 @@ fn account_lists_are_read_as_spreadsheets_save_them() {
     }
     for (bytes, cause) in [
         (&b"ann@example.org,/a\n"[..], "no header row"),
-        (b"title\naccount,path\nann@example.org,/a\nbob,/b\n", "line 4"),
+        (b"title\naccount,path\nann@example.org,/a\n\nbob,/b\n", "line 5"),
+        (b"account,path\nann@example.org,/a,b\n", "more cells"),
         (
             b"account,path\nann@example.org,\"/a\nbob@example.org,/b\n",
             "quotation mark",

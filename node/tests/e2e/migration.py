@@ -3,6 +3,7 @@
 Needs root, for Dovecot. `--messages 20000` is the full size.
 """
 
+import bz2
 import contextlib
 import hashlib
 import imaplib
@@ -356,6 +357,55 @@ def dovecots_mbox_files_keep_their_uids(site, old):
     assert all(total(account, "copied") == total(account, "messages") for account in accounts)
 
 
+def write(root, files):
+    for name, content in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_bytes(content)
+    return root
+
+
+def import_files(site, kind, name, files, *options, exit_code=0):
+    return run_json(site, "import", kind, site.user(8), write(site.dir / name, files), *options, exit_code=exit_code)[0]
+
+
+def maildirs_with_the_same_file_names_are_merged(site):
+    for name in "one", "another":
+        assert total(import_files(site, "maildir", name, {".Merged/cur/1": message(name)}), "copied") == 1
+
+
+def a_compressed_file_is_not_taken_for_a_message(site):
+    account = import_files(site, "maildir", "bz", {".Packed/cur/1": bz2.compress(message("x"), 6)}, exit_code=1)
+    assert "compressed" in account["skipped"][0]["reason"]
+
+
+def what_is_not_copied_again_is_reported(site):
+    files = {".Trial/cur/1": message("trial")}
+    import_files(site, "maildir", "trial", files)
+    assert not import_files(site, "maildir", "trial", files)["warnings"]
+    with site.imap(1, 8) as client:
+        ok(client.delete("Trial"))
+    assert "lacks 1 message" in str(import_files(site, "maildir", "trial", files)["warnings"])
+
+
+def no_message_of_an_mbox_is_passed_over(site):
+    first, second = (b"From a@b Thu Jan  1 00:00:00 1970\nSubject: %d\n" % number for number in (1, 2))
+    forged = first + b"Content-Length: %d\n\n" % (len(second) + 6) + b"x\n\n" + second + b"\ny\n"
+    files = {"tax.dat": first, "popstate.dat": b"# state", "forged": forged, "undated": first + b"\nFrom a b\nTo: c\n"}
+    account = import_files(site, "mbox", "boxes", files, "--dialect", "mboxrd")
+    assert {each["name"]: each["copied"] for each in account["mailboxes"]} == {"tax.dat": 1, "forged": 2, "undated": 1}
+    assert "undated, at byte 46" in str(account["warnings"]), account
+
+
+def a_rename_does_not_reuse_uids(site):
+    files = {f".{name}/dovecot-uidlist": b"3 V14 N2\n1 :m\n" for name in "AB"}
+    import_files(site, "maildir", "same", files | {f".{name}/cur/m": message(name) for name in "AB"})
+    with site.imap(1, 8) as client:
+        assert all(b"UIDVALIDITY 14)" in ok(client.status(name, "(UIDVALIDITY)"))[0] for name in "AB")
+        ok(client.delete("A"))
+        ok(client.rename("B", "A"))
+        assert b"UIDVALIDITY 14)" not in ok(client.status("A", "(UIDVALIDITY)"))[0]
+
+
 def main():
     run = Run(__doc__)
     run.parser.add_argument("--messages", type=int, default=600)
@@ -381,6 +431,15 @@ def main():
         ]:
             if site:
                 run.case(test.__name__.replace("_", " "), case, test, *arguments)
+        for test in [
+            maildirs_with_the_same_file_names_are_merged,
+            a_compressed_file_is_not_taken_for_a_message,
+            what_is_not_copied_again_is_reported,
+            no_message_of_an_mbox_is_passed_over,
+            a_rename_does_not_reuse_uids,
+        ]:
+            if site:
+                run.case("files: " + test.__name__.replace("_", " "), test, site)
         if site:
             run.case("the replicas agree", site.wait_equal, 180)
     run.finish()

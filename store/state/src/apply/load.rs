@@ -12,10 +12,10 @@ use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{blobs, deliver, keywords, mailboxes};
 use crate::command::Receipts;
 use crate::keys::Space;
-use crate::load::{Load, LoadRow, LoadedMessage, Numbers, Step};
+use crate::load::{LEVEL, Load, LoadRow, LoadedMessage, Numbers, Step};
 use crate::outcome::{Outcome, Placed, Refusal};
 use crate::rows::{MailboxRow, SpecialUse};
-use crate::{keys, lanes};
+use crate::{keys, lanes, store};
 
 /// The account and the mailbox.
 type Target = (AccountId, MailboxGuid);
@@ -34,6 +34,33 @@ pub(crate) fn apply(tx: &mut Tx<'_>, load: &Load) -> Result<Outcome, Halt> {
         } => add_all(tx, target, *uid_validity, messages, receipts),
         Step::Finish(numbers) => finish(tx, target, numbers),
     }
+}
+
+/// Gives a renamed mailbox a new UIDVALIDITY if another mailbox was loaded with its present one.
+///
+/// Some servers use one value for all mailboxes. A client that knew the other mailbox under the new name would take
+/// these UIDs for those (RFC 9051 2.3.1.1). An island changes nothing, since a merge does not carry the value over.
+pub(crate) fn after_rename(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid) -> Result<(), Halt> {
+    if tx.level < LEVEL || tx.slot != lanes::TRUNK {
+        return Ok(());
+    }
+    let present = tx.mailbox(account, mailbox)?.uid_validity;
+    let range = Space::Load.range(&[&account.0, &present.0.to_be_bytes()]);
+    let mut is_shared = false;
+    store::scan::<LoadRow>(tx.view(), &range, &mut |_, row| {
+        is_shared = row.mailbox != mailbox;
+        Ok(!is_shared)
+    })?;
+    if !is_shared {
+        return Ok(());
+    }
+    let seconds = tx.time.seconds();
+    let owner = tx.account(account)?;
+    let new = lanes::next_uid_validity(lanes::TRUNK, seconds, owner.uid_validity_last)
+        .ok_or_else(|| Refusal::Limit("UIDVALIDITY".to_owned()))?;
+    owner.uid_validity_last = new;
+    tx.mailbox(account, mailbox)?.uid_validity = new;
+    Ok(())
 }
 
 fn begin(tx: &mut Tx<'_>, target: Target, numbers: &Numbers, special_use: Option<SpecialUse>) -> Result<Outcome, Halt> {

@@ -8,7 +8,7 @@ use core_types::limits::{DELIVERY_MEMORY, MAILBOXES_PER_ACCOUNT_MAX, MESSAGES_PE
 use core_types::{AccountId, MailboxGuid, MailboxName, ModSeq, Uid};
 
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::apply::{copy, millis};
+use crate::apply::{copy, load, millis};
 use crate::island::SharedNameRow;
 use crate::keys::{self, Space};
 use crate::outcome::{Outcome, Refusal};
@@ -88,6 +88,7 @@ pub(crate) fn apply_rename(
         tx.put(key, &guid)?;
         tx.note(account, guid, false)?;
         let before = std::mem::replace(&mut tx.mailbox(account, guid)?.name, name.clone());
+        load::after_rename(tx, account, guid)?;
         tx.announce(guid);
         tx.manifest(manifest::mailbox(account, guid, &name));
         if let Some(op) = tx.shared {

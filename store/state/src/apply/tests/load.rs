@@ -127,6 +127,27 @@ fn no_uid_is_given_twice() {
 }
 
 #[test]
+fn a_rename_keeps_a_loaded_uid_validity_unless_another_mailbox_had_it() {
+    let mut group = Group::with_ann().at_level(LEVEL);
+    let rename = |number: u8, to: &str| MailboxOp::RenameMailbox {
+        account: ANN,
+        mailbox: mailbox(number),
+        to: name_of(to),
+        new_guid: mailbox(9),
+    };
+    group.create("a", 5);
+    group.done(begin(mailbox(5), SOURCE));
+    group.done(rename(5, "c"));
+    assert_eq!(row(&group, mailbox(5)).uid_validity, SOURCE.uid_validity);
+    group.create("b", 6);
+    group.done(begin(mailbox(6), SOURCE));
+    group.ask(add(mailbox(6), &[(1, 3)]));
+    group.done(rename(6, "a"));
+    assert!(row(&group, mailbox(6)).uid_validity > row(&group, INBOX).uid_validity);
+    assert_eq!(listed(&group, mailbox(6)), [(1, 3)]);
+}
+
+#[test]
 fn numbers_that_cannot_be_kept_are_refused() {
     let mut group = Group::with_ann().at_level(LEVEL);
     let own = row(&group, INBOX).uid_validity;
@@ -256,6 +277,25 @@ fn model_step(model: &mut Model, reserved: &mut Reserved, mailbox: MailboxGuid, 
     add(mailbox, &[(number, uid)])
 }
 
+/// Applies any other op to the model. A renamed mailbox gives up a UIDVALIDITY with which another was loaded.
+fn model_apply(model: &mut Model, reserved: &Reserved, op: &MailboxOp) {
+    let boxes = &model.accounts[&ANN].boxes;
+    let before: BTreeMap<String, MailboxGuid> = boxes.iter().map(|each| (each.name.clone(), each.guid)).collect();
+    model.apply(op);
+    let seconds = u32::try_from(model.time / 1000).unwrap();
+    let owner = model.accounts.get_mut(&ANN).unwrap();
+    for (name, guid) in before {
+        if let Some(each) = owner.boxes.iter_mut().find(|each| each.guid == guid)
+            && each.name != name
+            && each.uid_validity == 77
+            && reserved.values().any(|(other, _)| *other != guid)
+        {
+            owner.last_validity = seconds.max(owner.last_validity + 1).next_multiple_of(32);
+            each.uid_validity = owner.last_validity;
+        }
+    }
+}
+
 /// The mailbox that was loaded under each name, and its first reserved UID.
 type Reserved = BTreeMap<String, (MailboxGuid, u32)>;
 
@@ -279,7 +319,7 @@ proptest! {
                     model_step(&mut model, &mut reserved, target, (draft.choice, uid))
                 }
                 op => {
-                    model.apply(&op);
+                    model_apply(&mut model, &reserved, &op);
                     op
                 }
             };
