@@ -40,14 +40,17 @@ fn read_configured(config: &Config) -> Result<Option<Key>, String> {
 
 /// The data directory as the node sees it. The error says what to do.
 pub(crate) fn open_disk(config: &Config, disk: Arc<dyn Disk>, key: Option<&Key>) -> Result<Arc<dyn Disk>, String> {
-    encryption::open_disk(disk, key, Arc::new(SystemEntropy)).map_err(|error| {
-        let advice = match error {
-            Error::NotEncrypted => "remove the setting, or replace the node with one that has an empty data directory",
-            _ => "set it to the file with that key",
-        };
-        let data_dir = config.data_dir.display();
-        format!("{SETTING}: cannot open the data directory {data_dir}: {error}; {advice}. Nothing was changed")
-    })
+    let opened = encryption::open_disk(disk, key, Arc::new(SystemEntropy));
+    opened.map_err(|error| format!("{SETTING}: {}. Nothing was changed", mismatch(config, &error)))
+}
+
+fn mismatch(config: &Config, error: &Error) -> String {
+    let advice = match error {
+        Error::NotEncrypted => "remove the setting, or replace the node with one that has an empty data directory",
+        _ => "set it to the file with that key",
+    };
+    let data_dir = config.data_dir.display();
+    format!("cannot open the data directory {data_dir}: {error}; {advice}")
 }
 
 /// How the index stores its values.
@@ -67,12 +70,18 @@ pub(crate) fn index_values(key: Option<Key>) -> Values {
     key.map_or_else(Values::default, |key| Values::encrypted(Arc::new(Cipher(key))))
 }
 
-/// What is wrong with the configured key file.
+/// What is wrong with the configured key file, or with its absence. The node may be running.
 pub(crate) fn finding(config: &Config) -> Option<Finding> {
-    let path = config.encryption_key_file.as_deref()?;
-    if let Err(reason) = read_configured(config) {
-        return Some(Finding::error(SETTING, reason));
+    let key = match read_configured(config) {
+        Ok(key) => key,
+        Err(reason) => return Some(Finding::error(SETTING, reason)),
+    };
+    if let Ok(identity) = fs::read(config.data_dir.join(cluster::files::IDENTITY))
+        && let Err(error) = encryption::check_key(key.as_ref(), &identity)
+    {
+        return Some(Finding::error(SETTING, mismatch(config, &error)));
     }
+    let path = config.encryption_key_file.as_deref()?;
     let message = if fs::metadata(path).ok()?.permissions().mode() & 0o006 != 0 {
         "is open to all users: run chmod 600 on it"
     } else if path.is_relative() {

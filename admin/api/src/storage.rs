@@ -1,5 +1,7 @@
 //! Storage policies: compression and the cold tier.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// How a domain's messages are stored. This is also the value of its `storage` record.
@@ -73,6 +75,8 @@ pub struct StoragePass {
     pub cold: u64,
     /// Their uncompressed size.
     pub cold_bytes: u64,
+    /// Their number in each target, including targets that no policy names any more.
+    pub cold_by_tier: BTreeMap<String, u64>,
     /// Messages that it moved to the tier.
     pub moved: u64,
     /// Messages that it brought back.
@@ -83,6 +87,6 @@ pub struct StoragePass {
     pub verified: u64,
     /// Messages that are left for the next pass.
     pub postponed: u64,
-    /// The first error.
+    /// The first error. After one, the counts may be too low.
     pub error: Option<String>,
 }

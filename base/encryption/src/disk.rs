@@ -32,6 +32,19 @@ pub fn open_disk(disk: Arc<dyn Disk>, key: Option<&Key>, entropy: Arc<dyn Entrop
     }))
 }
 
+/// Checks a key, or the lack of one, against the stored bytes of one file of a data directory.
+///
+/// # Errors
+/// As [`open_disk`].
+pub fn check_key(key: Option<&Key>, stored: &[u8]) -> Result<(), Error> {
+    match (Header::decode(stored), key) {
+        (Some(header), Some(key)) => key.check(header.key_id),
+        (Some(header), None) => Err(Error::KeyMissing(hex(&header.key_id))),
+        (None, Some(_)) => Err(Error::NotEncrypted),
+        (None, None) => Ok(()),
+    }
+}
+
 enum Found {
     Nothing,
     Plain,

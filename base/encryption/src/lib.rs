@@ -18,7 +18,7 @@ mod xts;
 use std::io;
 use std::path::PathBuf;
 
-pub use disk::open_disk;
+pub use disk::{check_key, open_disk};
 pub use file::decrypt;
 pub use key::Key;
 pub use sealed::is_sealed;

@@ -16,6 +16,8 @@ NODES = (1, 2, 3)
 COLD = [message("old-large", 2_500_000), *(message(f"old{number}") for number in range(20))]
 FRESH, SHARED = message("fresh"), message("shared")
 ALL = [*COLD, SHARED, FRESH]
+# After the last cold message was lost and restored.
+RESTORED = [*COLD[:-1], SHARED, FRESH, COLD[-1]]
 
 
 def files(site, node, suffix):
@@ -136,6 +138,9 @@ def an_unmounted_tier_loses_nothing(site):
     site.tier.rename(site.dir / "unmounted")
     site.tier.mkdir()
     refused(site, 1, "mount the tier", "apply", "--verify", node=2)
+    # Another domain, or another age, must not turn the mount point into a tier.
+    refused(site, 1, "mount the tier", "set", "other.test", "--tier", site.tier, node=2)
+    assert not any(site.tier.iterdir())
     assert codes(site, 2) & {"STORAGE_POLICY_FAILING", "TIER_MESSAGES_LOST"} == {"STORAGE_POLICY_FAILING"}
     with site.imap(2, 1, select="INBOX") as client:
         kind, text = client.fetch("2", "(BODY.PEEK[])")
@@ -159,6 +164,38 @@ def a_corrupt_object_is_reported(site):
     assert "TIER_MESSAGES_LOST" not in codes(site, 1)
 
 
+def a_lost_object_comes_back_from_a_backup(site):
+    target = site.dir / "backup"
+    site.everpost("backup", "create", "--to", target, timeout=170)
+    next(path for path in objects(site) if run_program("zstd", "-dc", path) == COLD[-1]).unlink()
+    refused(site, 1, "missing or corrupt", "apply", "--verify")
+    with site.imap(1, 1, select="INBOX") as client:
+        ok(client.store(str(len(COLD)), "+FLAGS", "\\Deleted"))
+        ok(client.expunge())
+    site.everpost("backup", "restore", "--from", target, "--account", site.user(1), "--yes", timeout=170)
+    apply_until(site, NODES, "the new upload", lambda _: len(objects(site)) == len(COLD))
+    move(site, NODES, len(COLD))
+    assert "TIER_MESSAGES_LOST" not in codes(site, 1)
+    assert_readable(site, 3, RESTORED)
+
+
+def mail_moves_to_another_tier(site):
+    old, site.tier = site.tier, site.dir / "second tier"
+    site.tier.mkdir()
+    site.everpost("storage", "set", DOMAIN, "--tier", site.tier)
+    for node in NODES:
+
+        def report(node=node):
+            last = site.json("storage", "show", node=node)["last_pass"]
+            return last if last["recalled"] else None
+
+        # The same pass moves them on, so they do not pile up on the disk.
+        found = wait_for("a pass that recalls", report, 60, 0.2)
+        assert found["moved"] == len(COLD) and found["cold_by_tier"] == {str(site.tier): len(COLD)}, found
+    wait_for("an empty old tier", lambda: not any(old.glob("*/??/*")), 60, 0.5)
+    assert_readable(site, 2, RESTORED)
+
+
 def purge_deletes_the_object(site):
     site.everpost("purge", site.user(1), "--live", "--message-id", "old0@outside.test", "--yes", timeout=170)
     wait_for("the deletion", lambda: len(objects(site)) == len(COLD) - 1, 60, 0.5)
@@ -170,7 +207,7 @@ def switching_off_brings_mail_back(site):
     apply_until(site, NODES, "the recall", lambda node: not files(site, node, "cold"))
     wait_for("an empty tier", lambda: not objects(site), 60, 0.5)
     for node in NODES:
-        assert_readable(site, node, [each for each in ALL if each is not COLD[1]])
+        assert_readable(site, node, [each for each in RESTORED if each is not COLD[1]])
 
 
 def s3_get(server, path):
@@ -220,6 +257,7 @@ def main():
     args = run.parse()
     steps = [start, bad_policies_change_nothing, compression_goes_off_and_on, old_mail_moves_once]
     steps += [a_wiped_node_gets_stubs, an_unmounted_tier_loses_nothing, a_corrupt_object_is_reported]
+    steps += [a_lost_object_comes_back_from_a_backup, mail_moves_to_another_tier]
     steps += [purge_deletes_the_object, switching_off_brings_mail_back]
     with run.site(Cluster) as site:
         run_steps(run, [(f"folder: {step.__name__.replace('_', ' ')}", step, site) for step in steps])

@@ -53,6 +53,18 @@ def assert_has_all(site, node):
         assert any(body.endswith(sent) for body in stored), f"node {node} lacks {sent[:200]!r}"
 
 
+def add_node(site, lines):
+    """`lines` has top-level keys, which go before the first section."""
+
+    def with_lines(extra):
+        number = Cluster.configure(site, extra)
+        site.config(number).write_text(lines + site.config(number).read_text())
+        return number
+
+    site.configure = with_lines
+    site.add_node()
+
+
 def keys_are_generated(site):
     site.key, site.other_key = site.dir / "data.key", site.dir / "other.key"
     site.key_id = json.loads(everpost(site, "--json", "key", "generate", site.key).stdout)["key_id"]
@@ -64,18 +76,9 @@ def keys_are_generated(site):
 
 
 def a_mixed_cluster_serves_mail(site):
-    # These are top-level keys, so they go before the first section.
     setting = f'encryption_key_file = "{site.key}"\n'
-    configure = site.configure
     for lines in (setting, setting + 'index_engine = "redb"\n', ""):
-
-        def with_lines(extra, lines=lines):
-            number = configure(extra)
-            site.config(number).write_text(lines + site.config(number).read_text())
-            return number
-
-        site.configure = with_lines
-        site.add_node()
+        add_node(site, lines)
     site.everpost("domain", "add", "example.test")
     site.add_users([1])
     site.wait_clean(timeout=120)
@@ -182,8 +185,7 @@ def only_the_right_key_starts_a_node(site):
         config = site.dir / "changed.toml"
         config.write_text("\n".join([f'encryption_key_file = "{key}"' if key else "", *lines]))
         refused(site, 78, text, "run", "--config", config)
-        if key in (garbage, inside):
-            refused(site, 78, text, "config", "check", "--config", config)
+        refused(site, 78, text, "config", "check", "--config", config)
     assert before == {node: state(node) for node in (1, 3)}
     inside.unlink()
 
@@ -201,15 +203,37 @@ def a_file_is_decrypted_by_hand(site):
     refused(site, 73, str(out), "key", "decrypt", path, "--key-file", site.key, "--to", out)
 
 
-def mail_is_recovered_with_the_key(site):
-    out = site.dir / "recovered"
-    command = ("recover", "mail", "--from-blobs", site.node(2)["dir"], "--to", out)
+def mail_is_recovered_with_the_key(site, node=2):
+    out = site.dir / f"recovered-{node}"
+    command = ("recover", "mail", "--from-blobs", site.node(node)["dir"], "--to", out)
     refused(site, 78, site.key_id, *command)
     done = everpost(site, *command, "--key-file", site.key)
     assert done.returncode == 0, done.stderr
     recovered = [path.read_bytes() for path in out.rglob("cur/*")]
     for sent in site.sent:
         assert any(body.endswith(sent) for body in recovered), sent[:200]
+
+
+def a_plain_node_is_replaced(site):
+    """The guide's steps for an existing node."""
+    for node in (1, 2, 3):
+        site.start(node)
+    for node in (1, 2, 3):
+        site.wait_serving(node, 120)
+    site.wait_clean(timeout=120)
+    config = site.config(3).read_text()
+    site.config(3).write_text(f'encryption_key_file = "{site.key}"\n{config}')
+    refused(site, 78, "it is not encrypted", "--dir", site.node(1)["dir"], "cluster", "restart", "--yes")
+    site.config(3).write_text(config)
+    add_node(site, f'encryption_key_file = "{site.key}"\n')
+    site.everpost("node", "drain", 3, timeout=200)
+    site.everpost("node", "remove", 3, timeout=200)
+    site.wait_clean(timeout=120)
+    assert site.children[3].wait(60) == 77
+    assert_has_all(site, 4)
+    site.end(4, signal.SIGTERM)
+    assert not any(SUBJECT.encode() in data for data in files(site, 4).values())
+    mail_is_recovered_with_the_key(site, 4)
 
 
 def main():
@@ -224,6 +248,7 @@ def main():
         only_the_right_key_starts_a_node,
         a_file_is_decrypted_by_hand,
         mail_is_recovered_with_the_key,
+        a_plain_node_is_replaced,
     )
     with run.site(Cluster) as site:
         if site:

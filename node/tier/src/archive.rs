@@ -10,6 +10,7 @@ use bytes::Bytes;
 use core_types::{BlobId, BlockingPool, Entropy};
 use encryption::Key;
 use objects::Store;
+use tokio::sync::Semaphore;
 
 use crate::{failed, lock};
 
@@ -18,7 +19,7 @@ pub struct Archive {
     key: Option<Key>,
     entropy: Arc<dyn Entropy>,
     pool: Arc<dyn BlockingPool>,
-    stores: Mutex<BTreeMap<String, Store>>,
+    targets: Mutex<BTreeMap<String, Target>>,
 }
 
 impl Archive {
@@ -29,7 +30,7 @@ impl Archive {
             key,
             entropy,
             pool,
-            stores: Mutex::default(),
+            targets: Mutex::default(),
         }
     }
 
@@ -43,57 +44,64 @@ impl Archive {
     }
 
     /// Writes a target's marker, and checks that objects can be read and deleted.
-    pub(crate) async fn prepare(&self, target: &str) -> Result<(), BlobError> {
-        let store = self.store(target)?;
+    pub(crate) async fn prepare(&self, location: &str) -> Result<(), BlobError> {
+        let target = self.target(location)?;
         let probe = format!("probe-{:x}", self.entropy.below(u64::MAX));
         for name in [probe.as_str(), MARKER] {
-            bounded(&store, store.put(name, Bytes::from_static(MARKER_TEXT))).await?;
+            target.put(name, Bytes::from_static(MARKER_TEXT)).await?;
         }
-        bounded(&store, store.delete(&probe)).await?;
-        self.check(target).await
+        target.delete(&probe).await?;
+        self.check(location).await
+    }
+
+    pub(crate) async fn has_marker(&self, location: &str) -> Result<bool, BlobError> {
+        Ok(self.target(location)?.get(MARKER).await?.is_some())
     }
 
     /// Fails without the marker. An unmounted folder looks empty, and must neither take messages nor have them count
     /// as lost or deleted.
-    pub(crate) async fn check(&self, target: &str) -> Result<(), BlobError> {
-        let store = self.store(target)?;
-        match bounded(&store, store.get(MARKER)).await? {
-            Some(_) => Ok(()),
-            None => Err(failed(format!(
-                "{} is missing; mount the tier, or run `everpost storage set --tier` at this site",
-                store.path(MARKER)
-            ))),
+    pub(crate) async fn check(&self, location: &str) -> Result<(), BlobError> {
+        if self.has_marker(location).await? {
+            return Ok(());
         }
+        Err(failed(format!(
+            "{} is missing; mount the tier, or if it is new at this site, run `everpost storage set DOMAIN --tier` here",
+            self.target(location)?.store.path(MARKER)
+        )))
     }
 
     pub(crate) async fn delete(&self, stub: &Stub) -> Result<(), BlobError> {
-        let store = self.store(&stub.target)?;
-        bounded(&store, store.delete(&stub.name)).await
+        self.target(&stub.target)?.delete(&stub.name).await
     }
 
-    fn store(&self, target: &str) -> Result<Store, BlobError> {
-        let mut stores = lock(&self.stores);
-        if let Some(store) = stores.get(target) {
-            return Ok(store.clone());
+    fn target(&self, location: &str) -> Result<Target, BlobError> {
+        let mut targets = lock(&self.targets);
+        if let Some(target) = targets.get(location) {
+            return Ok(target.clone());
         }
-        let store = Store::open(target).map_err(failed)?;
-        stores.insert(target.to_owned(), store.clone());
-        Ok(store)
+        let target = Target {
+            store: Store::open(location).map_err(failed)?,
+            threads: Arc::new(Semaphore::new(FOLDER_THREADS_MAX)),
+        };
+        targets.insert(location.to_owned(), target.clone());
+        Ok(target)
     }
 }
 
 #[async_trait]
 impl ColdTier for Archive {
     async fn get(&self, stub: &Stub) -> Result<Option<Bytes>, BlobError> {
-        let store = self.store(&stub.target)?;
-        let Some(object) = bounded(&store, store.get(&stub.name)).await? else {
+        let target = self.target(&stub.target)?;
+        let Some(object) = target.get(&stub.name).await? else {
             return self.check(&stub.target).await.map(|()| None);
         };
         if !encryption::is_sealed(&object) {
             return Ok(Some(object));
         }
-        let key = self.key.clone();
-        let key = key.ok_or_else(|| failed(format!("{} is encrypted, and there is no key", store.path(&stub.name))))?;
+        let Some(key) = self.key.clone() else {
+            let path = target.store.path(&stub.name);
+            return Err(failed(format!("{path} is encrypted, and there is no key")));
+        };
         run(&self.pool, move || key.open(&object).ok().map(Bytes::from)).await
     }
 
@@ -102,19 +110,119 @@ impl ColdTier for Archive {
             let entropy = Arc::clone(&self.entropy);
             file = run(&self.pool, move || key.seal(entropy.as_ref(), &file)).await?.into();
         }
-        let store = self.store(&stub.target)?;
-        bounded(&store, store.put(&stub.name, file)).await
+        let target = self.target(&stub.target)?;
+        target.put(&stub.name, file).await?;
+        if target.store.folder().is_some() {
+            // If the folder was unmounted meanwhile, the object is in the mount point, and would read back from there.
+            self.check(&stub.target).await?;
+        }
+        Ok(())
     }
 }
 
-async fn bounded<T>(store: &Store, request: impl Future<Output = Result<T, objects::Error>>) -> Result<T, BlobError> {
-    let result = tokio::time::timeout(TIMEOUT, request).await;
-    result
-        .map_err(|_| failed(format!("{store} does not answer")))?
-        .map_err(failed)
+/// A folder or bucket whose requests are bounded in time and in threads.
+#[derive(Clone)]
+struct Target {
+    store: Store,
+    threads: Arc<Semaphore>,
 }
 
-const MARKER: &str = "everpost-tier";
+impl Target {
+    async fn get(&self, name: &str) -> Result<Option<Bytes>, BlobError> {
+        let (store, name) = (self.store.clone(), name.to_owned());
+        self.bounded(async move { store.get(&name).await }).await
+    }
+
+    async fn put(&self, name: &str, bytes: Bytes) -> Result<(), BlobError> {
+        let (store, name) = (self.store.clone(), name.to_owned());
+        self.bounded(async move { store.put(&name, bytes).await }).await
+    }
+
+    async fn delete(&self, name: &str) -> Result<(), BlobError> {
+        let (store, name) = (self.store.clone(), name.to_owned());
+        self.bounded(async move { store.delete(&name).await }).await
+    }
+
+    async fn bounded<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = Result<T, objects::Error>> + Send + 'static,
+    ) -> Result<T, BlobError> {
+        let request = async {
+            if self.store.folder().is_none() {
+                return request.await.map_err(failed);
+            }
+            // A call into a hung mount cannot be cancelled, and its thread is one of those that do the node's disk I/O.
+            // The task keeps the permit until the call returns, even if the caller has given up.
+            let permit = Arc::clone(&self.threads).acquire_owned().await.map_err(failed)?;
+            let task = tokio::spawn(async move {
+                let _permit = permit;
+                request.await
+            });
+            task.await.map_err(failed)?.map_err(failed)
+        };
+        let result = tokio::time::timeout(TIMEOUT, request).await;
+        result.map_err(|_| failed(format!("{} does not answer", self.store)))?
+    }
+}
+
+pub(crate) const MARKER: &str = "everpost-tier";
 const MARKER_TEXT: &[u8] = b"This is a cold tier of Everpost. It holds the only copy of messages.\n";
 /// A hung network mount never returns an error.
 const TIMEOUT: Duration = Duration::from_secs(120);
+/// How many of the runtime's 512 blocking threads one folder can occupy.
+const FOLDER_THREADS_MAX: usize = 32;
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use platform::{InlinePool, SeededEntropy};
+    use tokio::time::timeout;
+
+    use super::*;
+
+    fn archive() -> Archive {
+        Archive::new(None, Arc::new(SeededEntropy::new(1)), Arc::new(InlinePool))
+    }
+
+    fn stub(folder: &tempfile::TempDir) -> Stub {
+        Stub {
+            target: folder.path().to_str().unwrap().to_owned(),
+            name: "object".to_owned(),
+            size: 4,
+        }
+    }
+
+    #[tokio::test]
+    async fn an_upload_into_a_folder_without_the_marker_fails() {
+        let (archive, folder) = (archive(), tempfile::tempdir().unwrap());
+        let stub = stub(&folder);
+        let error = archive.put(&stub, Bytes::from("mail")).await.unwrap_err();
+        assert!(error.to_string().contains("mount the tier"), "{error}");
+        archive.prepare(&stub.target).await.unwrap();
+        archive.put(&stub, Bytes::from("mail")).await.unwrap();
+    }
+
+    #[test]
+    fn a_hung_folder_leaves_threads_for_other_work() {
+        let (archive, hung, other) = (archive(), tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        // Opening a named pipe blocks like a hung mount.
+        let pipe = hung.path().join("object");
+        let made = std::process::Command::new("mkfifo").arg(&pipe).status();
+        assert!(made.unwrap().success());
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let builder = builder.enable_time().max_blocking_threads(FOLDER_THREADS_MAX + 1);
+        let runtime = builder.build().unwrap();
+        let (hung_stub, other_stub) = (stub(&hung), stub(&other));
+        let prepared = runtime.block_on(async {
+            for _ in 0..2 {
+                let reads = join_all((0..FOLDER_THREADS_MAX).map(|_| archive.get(&hung_stub)));
+                assert!(timeout(Duration::from_millis(100), reads).await.is_err());
+            }
+            timeout(Duration::from_secs(30), archive.prepare(&other_stub.target)).await
+        });
+        // Unblocks the readers.
+        drop(std::fs::File::options().read(true).write(true).open(&pipe));
+        runtime.shutdown_background();
+        prepared.unwrap().unwrap();
+    }
+}

@@ -47,10 +47,20 @@ impl Slice {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Action {
-    Evict { target: String },
-    Recall { target: String, is_plain: bool },
-    Convert { is_plain: bool },
-    Verify { target: String },
+    Evict {
+        target: String,
+    },
+    Recall {
+        target: String,
+        is_plain: bool,
+        next_target: Option<String>,
+    },
+    Convert {
+        is_plain: bool,
+    },
+    Verify {
+        target: String,
+    },
 }
 
 pub(crate) struct Pass<'a> {
@@ -95,6 +105,7 @@ impl<'a> Pass<'a> {
         for (action, ids) in std::mem::take(&mut self.waiting) {
             self.carry_out(action, ids).await;
         }
+        self.report.cold_by_tier.retain(|_, count| *count > 0);
         self.report
     }
 
@@ -143,11 +154,15 @@ impl<'a> Pass<'a> {
     fn plan(&mut self, forms: Forms, stub: Option<Stub>, wish: Option<&Wish<'_>>, is_due: bool) -> Option<Action> {
         if !forms.compressed && !forms.plain {
             let Stub { target, size, .. } = stub?;
-            self.report.cold += 1;
-            self.report.cold_bytes += size;
+            count_cold(&mut self.report, &target, size);
             return match wish {
                 Some(&Wish { tier, is_plain }) if tier != Some(target.as_str()) => {
-                    Some(Action::Recall { target, is_plain })
+                    let next_target = tier.map(str::to_owned);
+                    Some(Action::Recall {
+                        target,
+                        is_plain,
+                        next_target,
+                    })
                 }
                 _ => is_due.then_some(Action::Verify { target }),
             };
@@ -160,7 +175,31 @@ impl<'a> Pass<'a> {
         (has_other_form || forms.stub).then_some(Action::Convert { is_plain })
     }
 
+    /// A batch that changes tiers moves on at once, since the disk may have no room for the whole tier.
     async fn carry_out(&mut self, action: Action, ids: Vec<BlobId>) {
+        let Action::Recall {
+            next_target: Some(target),
+            ..
+        } = action.clone()
+        else {
+            return self.run_and_count(action, ids).await;
+        };
+        let evict = Action::Evict { target };
+        if self.blocked.contains(&evict) {
+            self.report.postponed += ids.len() as u64;
+            return;
+        }
+        self.run_and_count(action, ids.clone()).await;
+        let mut recalled = Vec::new();
+        for id in ids {
+            if matches!(self.blobs.stub(id).await, Ok(None)) {
+                recalled.push(id);
+            }
+        }
+        self.run_and_count(evict, recalled).await;
+    }
+
+    async fn run_and_count(&mut self, action: Action, ids: Vec<BlobId>) {
         self.report.postponed += ids.len() as u64;
         if ids.is_empty() || self.blocked.contains(&action) {
             return;
@@ -172,13 +211,15 @@ impl<'a> Pass<'a> {
         for result in results {
             let report = &mut self.report;
             match (result, &action) {
-                (Ok(size), Action::Evict { .. }) => {
+                (Ok(size), Action::Evict { target }) => {
                     report.moved += 1;
-                    report.cold += 1;
-                    report.cold_bytes += size;
+                    count_cold(report, target, size);
                 }
-                (Ok(size), Action::Recall { .. }) => {
+                (Ok(size), Action::Recall { target, .. }) => {
                     report.recalled += 1;
+                    if let Some(count) = report.cold_by_tier.get_mut(target) {
+                        *count -= 1;
+                    }
                     report.cold -= 1;
                     report.cold_bytes = report.cold_bytes.saturating_sub(size);
                 }
@@ -238,6 +279,12 @@ impl<'a> Pass<'a> {
     fn note(&mut self, error: &BlobError) {
         self.report.error.get_or_insert_with(|| error.to_string());
     }
+}
+
+fn count_cold(report: &mut StoragePass, target: &str, size: u64) {
+    report.cold += 1;
+    report.cold_bytes += size;
+    *report.cold_by_tier.entry(target.to_owned()).or_default() += 1;
 }
 
 /// Each node reads all its cold blobs in this time.

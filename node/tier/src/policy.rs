@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use admin_api::storage::{DomainStorage, StorageChange, StoragePolicy};
+use blobstore::BlobError;
 use core_types::limits::TIER_AGE_MIN;
 use core_types::{Domain, GroupId};
 use directory::{Directory, LookupError, RecordError, RecordType, Typed};
@@ -11,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use state::Refusal;
 use state::records::{MergePolicy, RecordKey, Scope, Value};
 
-use crate::Tier;
+use crate::archive::MARKER;
+use crate::{Tier, failed};
 
 /// The domains that have a record.
 pub(crate) type Policies = BTreeMap<Domain, StoragePolicy>;
@@ -60,12 +62,7 @@ impl Tier {
         let mut record = directory.load::<PolicyRecord>(&scope, "").await?;
         let policy = changed(record.value.0.clone(), &change).map_err(PolicyError::Invalid)?;
         if let Some(target) = policy.tier.as_ref().filter(|_| change.tier.is_some()) {
-            if target.starts_with('/') && !Path::new(target).is_dir() {
-                return Err(PolicyError::Target(format!(
-                    "{target} is not a folder on this node; create or mount it"
-                )));
-            }
-            let prepared = self.mover.archive.prepare(target).await;
+            let prepared = self.prepare(target).await;
             prepared.map_err(|error| PolicyError::Target(error.to_string()))?;
         }
         record.value.0 = policy.clone();
@@ -78,6 +75,45 @@ impl Tier {
             "storage policy changed"
         );
         Ok(DomainStorage { domain, policy })
+    }
+
+    /// Tests and marks a target. One that is in use gets no new marker, which would make an empty mount point the tier.
+    async fn prepare(&self, target: &str) -> Result<(), BlobError> {
+        let archive = &self.mover.archive;
+        if !archive.has_marker(target).await? {
+            if target.starts_with('/') && !Path::new(target).is_dir() {
+                return Err(failed(format!(
+                    "{target} is not a folder on this node; create or mount it"
+                )));
+            }
+            if self.has_stubs_for(target).await? {
+                return Err(failed(format!(
+                    "this node has messages in {target}, but the file {MARKER} is missing there; mount the tier, or if \
+                     its contents are lost, create that file by hand"
+                )));
+            }
+        }
+        archive.prepare(target).await
+    }
+
+    /// Looks at a sample of the blobs. Their ids are hashes, so the first ones are as good as any.
+    async fn has_stubs_for(&self, target: &str) -> Result<bool, BlobError> {
+        let (blobs, mut seen) = (self.store.blobs(), 0);
+        if !blobs.has_used_tier().await? {
+            return Ok(false);
+        }
+        for byte in 0..=u8::MAX {
+            for (id, forms) in blobs.forms(byte).await? {
+                if forms.stub && blobs.stub(id).await?.is_some_and(|stub| stub.target == target) {
+                    return Ok(true);
+                }
+                seen += 1;
+                if seen == SAMPLE_BLOBS {
+                    return Ok(false);
+                }
+            }
+        }
+        Ok(false)
     }
 }
 
@@ -143,6 +179,7 @@ pub(crate) async fn read_all(directory: &Directory) -> Result<Policies, LookupEr
 const LEVEL: u32 = 5;
 /// A stub must fit into the 4 KiB that are read of it.
 const TARGET_BYTES_MAX: usize = 1024;
+const SAMPLE_BLOBS: usize = 2000;
 
 #[cfg(test)]
 mod tests {

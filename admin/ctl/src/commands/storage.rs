@@ -8,7 +8,7 @@ use admin_api::values::clean_address;
 
 use super::Session;
 use crate::cli::Storage;
-use crate::output::{self, octets};
+use crate::output::{self, count, octets, visible};
 use crate::{Exit, Failure};
 
 impl Session {
@@ -47,12 +47,17 @@ impl Session {
             return output::json(&status);
         }
         print_policies(&status.domains);
-        if let Some(pass) = &status.last_pass {
-            output::line("");
-            print_pass(pass);
-            if let Some(error) = &pass.error {
-                output::note(&format!("the last pass failed: {error}"));
-            }
+        output::line("");
+        let Some(pass) = &status.last_pass else {
+            output::line("No pass has finished on this node since it started. `everpost storage apply` runs one.");
+            return Ok(());
+        };
+        print_pass(pass);
+        if let Some(error) = &pass.error {
+            output::note(&format!(
+                "The last pass failed, so its counts may be too low: {}",
+                visible(error)
+            ));
         }
         Ok(())
     }
@@ -94,10 +99,13 @@ fn print_policies(domains: &[DomainStorage]) {
 
 fn print_pass(pass: &StoragePass) {
     output::line(&format!(
-        "In the cold tier: {} messages, {}",
-        pass.cold,
+        "In the cold tier: {}, {}",
+        count(pass.cold, "message"),
         octets(pass.cold_bytes)
     ));
+    for (target, messages) in &pass.cold_by_tier {
+        output::line(&format!("  {} in {}", count(*messages, "message"), visible(target)));
+    }
     output::line(&format!(
         "Last pass on this node: {} moved, {} recalled, {} converted, {} verified, {} postponed",
         pass.moved, pass.recalled, pass.converted, pass.verified, pass.postponed
