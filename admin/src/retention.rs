@@ -5,6 +5,7 @@ mod mail;
 use std::time::Duration;
 
 use admin_api::retention::{self as api, BatchDone, DeletedPage, DeletedSearch, NodePurge, Purge, PurgeJobs, Undelete};
+use admin_api::values::{parse_duration, trim};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{GroupId, NodeId};
@@ -219,6 +220,25 @@ pub(crate) async fn remove_hold(State(context): State<Context>, Path(address): P
     Ok(Json(()))
 }
 
+/// Checks a new retention time as it was typed. Other settings pass.
+pub(crate) async fn check_setting(store: &MailStore, name: &str, value: Option<&str>) -> Result<(), AdminError> {
+    let Some(text) = value.map(trim).filter(|_| name == api::KEEP_DELETED.name) else {
+        return Ok(());
+    };
+    // `90` may mean days and `6m` months. Taken literally, they drop nearly all deleted mail within a minute.
+    let is_ambiguous = text.ends_with(|last: char| last.is_ascii_digit() || last == 'm');
+    let seconds = parse_duration(text).ok().map(|time| time.as_secs());
+    if let Some(seconds) = seconds.filter(|seconds| is_ambiguous && (1..24 * 3600).contains(seconds)) {
+        let text = format!(
+            "{name}: {text} is only {seconds} seconds, and mail that was deleted earlier would be dropped for good: \
+             write days as in 90d, or {seconds}s if you mean it"
+        );
+        return Err(AdminError::new(Kind::Usage, text));
+    }
+    // A leader of an older version would prune after the default time.
+    check_level(store).await
+}
+
 async fn check_level(store: &MailStore) -> Result<(), AdminError> {
     let checked = store.groups().check_level(GroupId::DIRECTORY, Retention::LEVEL).await;
     checked
@@ -228,4 +248,44 @@ async fn check_level(store: &MailStore) -> Result<(), AdminError> {
 
 fn failed(error: serde_json::Error) -> AdminError {
     AdminError::new(Kind::Failed, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forwarded_requests_and_their_responses_keep_their_json() {
+        fn check<T: Serialize + DeserializeOwned>(json: &str) {
+            let value: T = serde_json::from_str(json).unwrap();
+            assert_eq!(serde_json::to_string(&value).unwrap(), json);
+        }
+        check::<Request>(concat!(
+            r#"{"search":{"address":"a","account_id":"b","mailbox":"c","since":1,"before":2,"message_id":"d","#,
+            r#""live":true,"restorable":true,"headers":true,"after":"e"}}"#
+        ));
+        check::<Request>(r#"{"undelete":{"address":"a","account_id":"b","folders":[],"messages":[],"finish":true}}"#);
+        check::<Request>(r#"{"purge":{"address":"a","account_id":"b","messages":["c"],"forget_account":true}}"#);
+        check::<BatchDone>(r#"{"messages":1,"job":"a"}"#);
+        check::<DeletedPage>(concat!(
+            r#"{"account_id":"a","removed":1,"legal_hold":true,"other_accounts":["b"],"folders":["c"],"messages":["#,
+            r#"{"id":"d","mailbox":"e","uid":2,"size":3,"deleted":4,"from":"f","subject":"g","message_id":"h"}],"#,
+            r#""duplicates":5,"next":"i"}"#
+        ));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_retention_time_needs_the_upgraded_cluster() {
+        let (test, context, _) = crate::testing::site().await;
+        let set = |value: Option<&str>| {
+            let (name, value) = (api::KEEP_DELETED.name.to_owned(), value.map(str::to_owned));
+            crate::settings::set(State(context.clone()), Body(admin_api::Setting { name, value }))
+        };
+        test.groups.set_level(Retention::LEVEL - 1);
+        let refused = set(Some("90d")).await.unwrap_err();
+        assert!(refused.message.contains("everpost cluster upgrade"), "{refused}");
+        assert!(set(None).await.is_ok());
+        test.groups.set_level(Retention::LEVEL);
+        assert!(set(Some("90d")).await.is_ok());
+    }
 }

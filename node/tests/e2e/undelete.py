@@ -47,14 +47,15 @@ def deleted(site, user, *options):
 
 
 def files_with(site, node, marker):
-    """The top-level entries of a data directory in which a file has the marker."""
+    """The top-level entries of a data directory in which a file has the marker, which is text or bytes."""
     top, found = Path(site.node(node)["dir"]), set()
+    marker = marker.encode() if isinstance(marker, str) else marker
     for path in top.rglob("*"):
         with contextlib.suppress(FileNotFoundError):
             data = path.read_bytes() if path.is_file() else b""
             if path.name.endswith(".eml.zst"):
                 data = decoded(path)
-            if marker.encode() in data:
+            if marker in data:
                 found.add(path.relative_to(top).parts[0])
     return found
 
@@ -89,6 +90,15 @@ def messages_and_folders_come_back(site):
         ok(client.copy("1", "INBOX"))
         expunge(client, "INBOX", "4")
     assert "nothing to undelete" in site.ask(1, "undelete", user, "--yes")
+    assert ask(site, 1, "undelete", user, "--yes") == {"messages": 0, "account_restored": False}
+    report = ask(site, 1, "purge", user, "--before", "1h", "--yes")
+    assert report["messages"] == 0 and report["done"]
+
+
+def a_retention_time_that_may_mean_days_or_months_is_refused(site):
+    for text, code in ("90", 2), ("6m", 2), ("0", 2), ("6 months", 2), ("90d", 0), ("7776000", 0), ("never", 0):
+        assert exit_code(site, "setting", "set", "retention.deleted_mail", text) == code, text
+    site.ask(1, "setting", "clear", "retention.deleted_mail")
 
 
 def a_removed_account_comes_back(site):
@@ -152,7 +162,7 @@ def only_a_legal_hold_stops_expiry(site):
     site.ask(1, "legal-hold", "remove", site.user(3), "--yes")
     wait_for("the expiry after the hold", lambda: left(3) == (0, 0, 0), 120, 2)
     for name in settings:
-        site.ask(1, "setting", "clear", name)
+        site.ask(1, "setting", "set", name, "30d")
 
 
 def purge_erases_also_on_a_node_that_was_down(site):
@@ -163,6 +173,10 @@ def purge_erases_also_on_a_node_that_was_down(site):
         wait_for("the index", lambda node=node: ask(site, node, "search", "status")["state"] == "ready", 60, 0.5)
         wait_for("the files", lambda node=node: {"blobs", "log"} <= files_with(site, node, marker), 30, 1)
     (blob,) = [name.split(".")[0] for name, path in site.blob_files(1).items() if marker.encode() in decoded(path)]
+    search_key = bytes.fromhex(blob)[:16]
+    for node in 1, 2, 3:
+        wait_for("the search index", lambda node=node: "search" in files_with(site, node, search_key), 60, 1)
+    assert "manifest" in files_with(site, 1, blob)
     with site.imap(1, 5) as client:
         expunge(client, "INBOX")
     site.kill(3)
@@ -176,7 +190,10 @@ def purge_erases_also_on_a_node_that_was_down(site):
     for node in 1, 2, 3:
         assert files_with(site, node, marker) <= {"index"}, files_with(site, node, marker)
         assert "manifest" not in files_with(site, node, blob)
+        assert "search" not in files_with(site, node, search_key)
         assert shared_marker in contents(site, node, 6)["INBOX"][0]["text"]
+        with site.imap(node, 6, select="INBOX") as client:
+            assert ok(client.search(None, "BODY", shared_marker)) == [b"1"]
     # The guide's way to clear the index.
     site.kill(2)
     shutil.rmtree(Path(site.node(2)["dir"]) / "index")
@@ -189,9 +206,38 @@ def decoded(path):
     return subprocess.run([need("zstd"), "-dcf", path], capture_output=True, check=True).stdout
 
 
+def user_at(site, name):
+    address = next(row["address"] for row in ask(site, 1, "account", "list") if row["site"] == name)
+    return int(address.removeprefix("user").split("@")[0])
+
+
+def erasure_waits_for_an_account_that_moves_in(site):
+    user, mover = user_at(site, "site-1"), site.user(user_at(site, "site-2"))
+    secret, marker = secret_message("moving")
+    site.deliver(1, [user], secret)
+    site.kill(2)
+    site.ask(1, "account", "move", mover, "--site", "site-1", "--no-wait")
+    site.ask(1, "purge", site.user(user), "--live", "--mailbox", "INBOX", "--yes", "--wait", "0")
+
+    def state():
+        return ask(site, 1, "purge", "--status")["nodes"][0]
+
+    def segments():
+        return sorted(Path(site.node(1)["dir"]).glob("log/*.seg"))
+
+    wait_for("the first attempt", lambda: state()["problem"] or not state()["pending"], 150, 2)
+    assert "being moved" in (state()["problem"] or "") and "blobs" in files_with(site, 1, marker), state()
+    compacted = segments()
+    site.ask(1, "account", "move", mover, "--stop", "--no-wait")
+    wait_for("the erasure", lambda: not state()["pending"], 150, 2)
+    assert files_with(site, 1, marker) <= {"index"}
+    assert compacted and segments() == compacted, "the retry has compacted the log again"
+    site.restart(2)
+
+
 def another_site_undeletes_and_its_mirror_is_purged(site):
-    home = next(row["address"] for row in ask(site, 1, "account", "list") if row["site"] == "site-1")
-    user = int(home.removeprefix("user").split("@")[0])
+    user = user_at(site, "site-1")
+    home = site.user(user)
     secret, marker = secret_message("secret")
     with site.imap(1, user) as client:
         append(client, "INBOX", "letter")
@@ -218,11 +264,12 @@ def main():
     args = run.parse()
     one_site = (
         messages_and_folders_come_back,
+        a_retention_time_that_may_mean_days_or_months_is_refused,
         a_removed_account_comes_back,
         only_a_legal_hold_stops_expiry,
         purge_erases_also_on_a_node_that_was_down,
     )
-    two_sites = (another_site_undeletes_and_its_mirror_is_purged,)
+    two_sites = (erasure_waits_for_an_account_that_moves_in, another_site_undeletes_and_its_mirror_is_purged)
     for cases, options in (one_site, {"users": 6}), (two_sites, {"users": 2, "nodes": 1, "sites": 2}):
         named = [(case.__name__.replace("_", " "), case) for case in cases]
         if any((args.only or "") in name for name, _ in named):

@@ -2,17 +2,18 @@
 
 use std::sync::atomic::Ordering;
 
+use core_types::{DiskError, DiskErrorKind};
 use tokio::sync::oneshot;
 
 use super::record::Stored;
 use super::{Done, GroupKey, Item, LogError, SharedLog};
 
 impl SharedLog {
-    /// Begins a new segment, unless the disk is full, and returns its number. The earlier segments are deleted once
-    /// every group has purged its entries in them.
+    /// Begins a new segment, and returns its number. The earlier segments are deleted once every group has purged its
+    /// entries in them.
     ///
     /// # Errors
-    /// How the log failed.
+    /// [`LogError::Full`], after which the log goes on in its current segment, or how the log failed.
     pub async fn begin_segment(&self) -> Result<u64, LogError> {
         let (tell, told) = oneshot::channel();
         let done: Done = Box::new(move |result| {
@@ -35,6 +36,11 @@ impl SharedLog {
         };
         self.inner.start();
         told.await.map_err(|_| LogError::Ended)??;
+        if self.inner.lock().segments.range(next..).next().is_none() {
+            let directory = &self.inner.config.directory;
+            let error = DiskError::new(DiskErrorKind::Full, directory, "cannot create a segment");
+            return Err(LogError::Full(error));
+        }
         Ok(next)
     }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use admin_api::endpoints;
 use admin_api::retention::{self as api, BATCH_MESSAGES, DeletedMessage, DeletedPage, DeletedSearch, NodePurge};
 use admin_api::values::{clean_address, format_time, parse_time, trim};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{Session, confirmed};
 use crate::cli::{Consent, DeletedFilter, LegalHold, Purge, Undelete};
@@ -51,7 +51,8 @@ impl Session {
             ),
             None => format!("{} will be restored for {address}.", total(&plan)),
         });
-        if !self.approve(&plan, &lines, options.consent, is_empty, "undelete")? {
+        let result = |messages: u64| json!({"messages": messages, "account_restored": plan.removed.is_some()});
+        if !self.approve(&plan, &lines, options.consent, is_empty.then(|| result(0)), "undelete")? {
             return Ok(());
         }
         let request = |folders: &[String], messages: &[DeletedMessage], finish| api::Undelete {
@@ -80,7 +81,7 @@ impl Session {
             self.client.send(endpoints::UNDELETE, &request(&[], &[], true)).await?;
         }
         if self.json {
-            return output::json(&json!({"messages": restored, "account_restored": plan.removed.is_some()}));
+            return output::json(&result(restored));
         }
         output::line(&match plan.removed {
             Some(_) => format!("account {address} restored with {}", count(restored, "message")),
@@ -127,7 +128,8 @@ impl Session {
             ),
             _ => format!("{} of {address} will be erased for good.", total(&plan)),
         });
-        if !self.approve(&plan, &lines, options.consent, is_empty, "purge")? {
+        let nothing = is_empty.then(|| purge_report(Some(0), &[], &[]));
+        if !self.approve(&plan, &lines, options.consent, nothing, "purge")? {
             return Ok(());
         }
         let mut batches: Vec<&[DeletedMessage]> = plan.messages.chunks(BATCH_MESSAGES).collect();
@@ -169,9 +171,7 @@ impl Session {
         let backups = self.client.call(endpoints::BACKUPS).await?;
         let backups: Vec<String> = backups.into_iter().map(|backup| backup.target).collect();
         if self.json {
-            let report =
-                json!({"messages": purged, "done": is_done, "nodes": nodes, "backups": backups, "remains": REMAINS});
-            output::json(&report)?;
+            output::json(&purge_report(purged, &nodes, &backups))?;
         } else {
             let row = |node: &NodePurge| {
                 let state = match (node.pending, &node.problem) {
@@ -243,19 +243,20 @@ impl Session {
         Ok(())
     }
 
-    /// Shows the plan, and returns whether to carry it out.
+    /// Shows the plan, and returns whether to carry it out. `nothing` is the JSON result if there is nothing to do.
     fn approve(
         &self,
         plan: &DeletedPage,
         lines: &[String],
         consent: Consent,
-        is_empty: bool,
+        nothing: Option<Value>,
         word: &str,
     ) -> Result<bool, Failure> {
-        if consent.dry_run || is_empty {
-            match self.json {
-                true => output::json(plan)?,
-                false => lines.iter().for_each(|line| output::line(line)),
+        if consent.dry_run || nothing.is_some() {
+            match nothing {
+                _ if !self.json => lines.iter().for_each(|line| output::line(line)),
+                Some(result) if !consent.dry_run => output::json(&result)?,
+                _ => output::json(plan)?,
             }
             return Ok(false);
         }
@@ -301,6 +302,11 @@ impl Session {
             }
         }
     }
+}
+
+fn purge_report(messages: Option<u64>, nodes: &[NodePurge], backups: &[String]) -> Value {
+    let is_done = nodes.iter().all(|node| node.pending == 0);
+    json!({"messages": messages, "done": is_done, "nodes": nodes, "backups": backups, "remains": REMAINS})
 }
 
 fn ask(consent: Consent, word: &str) -> Result<(), Failure> {

@@ -19,9 +19,9 @@ pub type ForgetIndexed = Box<dyn Fn(Vec<BlobId>) -> BoxFuture<'static, bool> + S
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Between two looks at the jobs. It doubles after each failure, since a pass rewrites much.
+/// Between two looks at the jobs. It doubles after each failure.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
-const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(300);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Between two looks at a step that runs in the background, and how long it may take.
 const STEP_INTERVAL: Duration = Duration::from_millis(500);
 const STEP_TIMEOUT: Duration = Duration::from_secs(180);
@@ -33,16 +33,26 @@ const DONE_JOBS_MAX: usize = 2000;
 /// How long a job stays after every node has finished it: longer than a MULTIAPPEND relies on its receipts.
 const FINISHED_JOB_LIFETIME: Duration = Duration::from_secs(20 * 60);
 
+/// The jobs of a pass, and the rewrites that it has started. A retry waits for these and starts no others: they may
+/// outlast [`STEP_TIMEOUT`], and each new log segment takes disk space until the old ones are gone.
+#[derive(Default)]
+struct Pass {
+    jobs: Vec<String>,
+    has_requested_manifests: bool,
+    /// The first log segment that may stay.
+    segment: Option<u64>,
+}
+
 /// Does the purge jobs, until the future is dropped.
 pub async fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) {
     let worker = cluster.workers.register("purge");
-    let (mut interval, mut finished) = (POLL_INTERVAL, BTreeMap::new());
+    let (mut interval, mut pass, mut finished) = (POLL_INTERVAL, Pass::default(), BTreeMap::new());
     loop {
         sleep(interval).await;
         let run = worker.start();
         // A directory that cannot be read has its own health check.
         let jobs = cluster.store.purge_jobs().await.unwrap_or_default();
-        interval = match work(&cluster, &forget, &jobs, &mut finished).await {
+        interval = match work(&cluster, &forget, &jobs, &mut pass, &mut finished).await {
             Ok(()) => POLL_INTERVAL,
             Err(error) => {
                 run.fail(&error);
@@ -57,6 +67,7 @@ async fn work(
     cluster: &Cluster,
     forget: &ForgetIndexed,
     jobs: &[String],
+    pass: &mut Pass,
     finished: &mut BTreeMap<String, Instant>,
 ) -> Result<(), Error> {
     if jobs.is_empty() {
@@ -75,18 +86,27 @@ async fn work(
     if pending.is_empty() {
         return remove_finished(cluster, jobs, finished).await;
     }
-    let erased = erase(cluster, forget, &pending).await;
-    progress.problem = erased.as_ref().err().map(ToString::to_string);
-    progress.done.extend(erased.as_ref().ok().cloned().unwrap_or_default());
-    store.set_purge_progress(node, &progress).await?;
+    if pass.jobs != pending {
+        *pass = Pass {
+            jobs: pending,
+            ..Pass::default()
+        };
+    }
+    let erased = erase(cluster, forget, pass).await;
+    let problem = erased.as_ref().err().map(ToString::to_string);
+    if problem.is_none() || problem != progress.problem {
+        progress.problem = problem;
+        progress.done.extend(erased.as_ref().ok().cloned().unwrap_or_default());
+        store.set_purge_progress(node, &progress).await?;
+    }
     erased.map(drop)
 }
 
 /// Returns each job with the number of its blobs that stay for other mail.
-async fn erase(cluster: &Cluster, forget: &ForgetIndexed, names: &[String]) -> Result<BTreeMap<String, u64>, Error> {
+async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Result<BTreeMap<String, u64>, Error> {
     let (store, started) = (&cluster.store, Instant::now());
     let (mut jobs, mut groups) = (Vec::new(), BTreeSet::new());
-    for name in names {
+    for name in &pass.jobs {
         if let Some(job) = store.purge_job(name).await? {
             let blobs: Vec<BlobId> = job.blobs.iter().filter_map(|blob| BlobId::parse_hex(blob)).collect();
             jobs.push((name.clone(), blobs));
@@ -94,12 +114,9 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, names: &[String]) -> R
         }
     }
     let replicas = catch_up(cluster, &groups).await?;
-    compact_manifests(
-        cluster,
-        replicas.iter().copied().filter(|id| groups.contains(id)).collect(),
-    )
-    .await?;
-    compact_log(cluster).await?;
+    let purged_here = replicas.iter().copied().filter(|id| groups.contains(id)).collect();
+    compact_manifests(cluster, purged_here, pass).await?;
+    compact_log(cluster, pass).await?;
 
     // A client that stored the same bytes before the job existed has committed them by then, or stores them again.
     sleep_until(started + PURGE_DELAY / 3).await;
@@ -119,9 +136,12 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, names: &[String]) -> R
     while unused.iter().any(|blob| store.blobs().is_recently_put(*blob)) {
         wait(deadline, "the same message is being stored again").await?;
     }
-    if catch_up(cluster, &groups).await? != replicas || !store.blobs().erase(&unused, &is_referenced).await?.is_empty()
-    {
-        return Err("a message was stored again meanwhile, or the node's groups changed".into());
+    if catch_up(cluster, &groups).await? != replicas {
+        return Err("its replicas are being opened or moved".into());
+    }
+    check_account_moves(cluster, &unused).await?;
+    if !store.blobs().erase(&unused, &is_referenced).await?.is_empty() {
+        return Err("the same message is being stored again".into());
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     while !forget(unused.clone()).await {
@@ -168,11 +188,32 @@ async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<G
     Ok(ids.into_iter().collect())
 }
 
-async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>) -> Result<(), Error> {
+/// A move from another site stores many blobs before one op refers to them. On a slow link that outlasts [`PURGE_DELAY`],
+/// so these blobs stay until the move ends or garbage collection deletes them.
+async fn check_account_moves(cluster: &Cluster, unused: &[BlobId]) -> Result<(), Error> {
+    let store = &cluster.store;
+    let home = store.groups().groups_at_home();
+    let moves = store.directory().query(|reader| reader.relocations()).await?;
+    let is_arriving = moves
+        .iter()
+        .any(|row| !row.is_there && !row.is_stopped && home.contains(&row.to) && !home.contains(&row.from));
+    if is_arriving {
+        for blob in unused {
+            if store.blobs().has(*blob).await? {
+                return Err("an account is being moved to its site, and may have the same message".into());
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>, pass: &mut Pass) -> Result<(), Error> {
     // The directory's manifest has the addresses of removed accounts.
     groups.push(GroupId::DIRECTORY);
-    for group in &groups {
-        cluster.manifests.request_rewrite(*group);
+    if !std::mem::replace(&mut pass.has_requested_manifests, true) {
+        for group in &groups {
+            cluster.manifests.request_rewrite(*group);
+        }
     }
     let deadline = Instant::now() + STEP_TIMEOUT;
     while groups
@@ -185,8 +226,12 @@ async fn compact_manifests(cluster: &Cluster, mut groups: Vec<GroupId>) -> Resul
 }
 
 /// Log entries and snapshots have the header fields and the preview of each message.
-async fn compact_log(cluster: &Cluster) -> Result<(), Error> {
-    let segment = cluster.log.begin_segment().await?;
+async fn compact_log(cluster: &Cluster, pass: &mut Pass) -> Result<(), Error> {
+    let segment = match pass.segment {
+        Some(segment) => segment,
+        None => cluster.log.begin_segment().await?,
+    };
+    pass.segment = Some(segment);
     let deadline = Instant::now() + STEP_TIMEOUT;
     while let Some(keys) = cluster.log.groups_before(segment) {
         for key in keys {

@@ -14,12 +14,15 @@ const PASS_INTERVAL: Duration = Duration::from_secs(3600);
 /// Between two looks at the setting.
 const SETTING_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The retention time; `None` is for ever.
+/// The retention time; `None` is for ever. An error while the directory's replica is empty, which would look like the
+/// default time without legal holds.
 pub(super) async fn keep_time(store: &MailStore) -> Result<Option<Duration>, StoreError> {
-    let stored = store
-        .directory()
-        .query(|reader| reader.setting(KEEP_DELETED.name))
-        .await?;
+    let directory = store.directory();
+    let read = directory.query(|reader| Ok((reader.nodes()?.is_empty(), reader.setting(KEEP_DELETED.name)?)));
+    let (is_empty, stored) = read.await?;
+    if is_empty {
+        return Err(StoreError::Unavailable("the directory is being rebuilt".to_owned()));
+    }
     Ok(KEEP_DELETED.duration(stored.as_deref()))
 }
 
@@ -44,6 +47,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
                 && let Err(error) = store.expire_deleted(group, keep).await
             {
                 run.fail(&format!("group {group}: {error}"));
+                tracing::warn!(%group, %error, "cannot drop expired deleted mail now");
             }
         }
     }

@@ -290,3 +290,31 @@ fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StoreError> {
     let invalid = |_| StoreError::Internal(format!("invalid record of type {}", std::any::type_name::<T>()));
     serde_json::from_slice(bytes).map_err(invalid)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read_and_write<T: Serialize + DeserializeOwned>(json: &str) -> T {
+        let value: T = decode(json.as_bytes()).unwrap();
+        assert_eq!(String::from_utf8(encode(&value).unwrap()).unwrap(), json);
+        value
+    }
+
+    #[test]
+    fn records_keep_their_kinds_names_and_json() {
+        assert_eq!(
+            [LEGAL_HOLD, REMOVED_ACCOUNT, REMOVED_RECORD, PURGE, PURGE_PROGRESS].join(" "),
+            "legal-hold removed-account removed-record purge purge-progress"
+        );
+        read_and_write::<LegalHold>(r#"{"address":{"local_part":"ann","domain":"a.test"},"since":1,"reason":"case"}"#);
+        read_and_write::<PurgeJob>(r#"{"group":2,"blobs":["ab"]}"#);
+        read_and_write::<PurgeProgress>(r#"{"done":{"1f-0001":3},"problem":"full"}"#);
+        let removed: RemovedAccount = read_and_write(concat!(
+            r#"{"row":{"account":[0,0,0,0,0,0,0,0,0,0,0,0,0,0,0,1],"address":{"local_part":"Ann","domain":"a.test"},"#,
+            r#""group":2,"credential":{"Password":"hash"},"quota_bytes":3,"active":true},"#,
+            r#""forwarding":{"targets":[{"local_part":"bob","domain":"b.test"}],"keep_copy":true},"removed":4}"#
+        ));
+        assert_eq!(removed.name(), "ann@a.test 00000000000000000000000000000001");
+    }
+}
