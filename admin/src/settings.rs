@@ -40,6 +40,7 @@ pub(crate) async fn set(
     State(context): State<Context>,
     Body(api::Setting { name, value }): Body<api::Setting>,
 ) -> Answer<()> {
+    crate::retention::check_setting(&context.store, &name, value.as_deref()).await?;
     let value = value.map(|text| stored_form(&name, text));
     validate(&name, value.as_deref())?;
     if let (Some((setting, _)), Some(text)) = (settings::find(&name), &value)
