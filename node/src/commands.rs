@@ -314,7 +314,10 @@ pub async fn run(config: Config, path: &Path) -> Result<(), Failure> {
             () = restarter.requested() => {
                 tracing::info!("restarting on request");
                 notify("RELOADING=1\nSTATUS=Restarting");
-                node.stop().await;
+                // No service manager limits this stop. An abandoned one is as safe as a crash.
+                if tokio::time::timeout(RESTART_GRACE, node.stop()).await.is_err() {
+                    tracing::warn!("the node did not stop in time; restarting anyway");
+                }
                 // A signal to stop that came meanwhile wins.
                 return futures_util::FutureExt::now_or_never(stop).ok_or_else(|| program.exec());
             }
@@ -394,6 +397,8 @@ fn address_of(config: &Config) -> Result<String, Failure> {
 const STOPPING: &str = "STOPPING=1\nSTATUS=Stopping";
 /// How long a start may go on after a signal to stop.
 const START_GRACE: Duration = Duration::from_secs(2);
+/// How long the stop before a restart may take: the `TimeoutStopSec` of the systemd unit.
+const RESTART_GRACE: Duration = Duration::from_secs(150);
 /// The key of an attempt to join that is not finished.
 const JOIN_KEY: &str = "joining.key";
 /// How long one of the cluster's nodes may take to answer.

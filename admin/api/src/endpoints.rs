@@ -200,7 +200,7 @@ endpoints! {
     REMOVE_NODE = Post "/v1/nodes/{node}/remove", u64, RemoveNode => ();
     /// Show the running and the installed version of a node (`cluster restart --dry-run`).
     NODE_PROCESS = Get "/v1/nodes/{node}/process", u64, () => restart::Process;
-    /// Restart a node, whatever the state of the others (`cluster restart`).
+    /// Restart a node if all others are serving, without comparing replicas (`cluster restart`).
     RESTART_NODE = Post "/v1/nodes/{node}/restart", u64, restart::Restart => restart::Process;
 
     /// List the groups (`group list`).

@@ -65,12 +65,16 @@ pub struct Cli {
     /// Print JSON instead of text, in the format of the admin API.
     #[arg(long, global = true)]
     pub json: bool,
-    /// The data directory of the node to contact, or a quickstart directory.
+    /// The data directory of the node to contact, or a quickstart directory. If the default directory does not exist,
+    /// the node of /etc/everpost/everpost.toml is contacted.
     #[arg(long, global = true, env = "EVERPOST_DIR", default_value = "everpost-data")]
     pub dir: PathBuf,
     /// Whether `dir` comes from the command line.
     #[arg(skip)]
     is_dir_given: bool,
+    /// Whether `dir` comes from neither the command line nor the environment.
+    #[arg(skip)]
+    pub is_dir_default: bool,
     /// The node's configuration file. `run`, `config check`, `cluster init` and `node join` need it; other commands
     /// take the data directory from it, unless `--dir` is given.
     #[arg(long, global = true)]
@@ -100,6 +104,7 @@ impl Cli {
         })?;
         Ok(Self {
             is_dir_given: matches.value_source("dir") == Some(ValueSource::CommandLine),
+            is_dir_default: matches.value_source("dir") == Some(ValueSource::DefaultValue),
             ..Self::from_arg_matches(&matches)?
         })
     }
