@@ -57,11 +57,9 @@ struct Report {
 }
 
 pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> Result<(), Failure> {
-    let goal = Goal::of(options)?;
-    let domain = match &goal {
-        Goal::First(administrator) => Some(&administrator.domain),
-        Goal::Join { .. } => None,
-    };
+    let domain = options.domain.as_deref().map(parse_domain).transpose()?;
+    let domain = domain.as_ref();
+    let goal = Goal::of(options, domain)?;
     let file = ConfigFile::plan(path, &options.file, domain)?;
     let config = &file.config;
     let client = Client::of_node(&config.data_dir);
@@ -115,7 +113,8 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
     };
     let token = retry(&client, || endpoints::ADD_NODE, &next).await?;
     report.node = Some(status.node);
-    report.join_command = Some(format!("everpost setup --join {}", token.token));
+    let domain = domain.map(|domain| format!(" --domain {domain}")).unwrap_or_default();
+    report.join_command = Some(format!("everpost setup{domain} --join {}", token.token));
     let is_skew = |check: &&api::Check| check.code == HealthCode::ClockSkew.entry().code;
     for check in status.checks.iter().filter(is_skew) {
         output::note(&format!("warning  clock: {} {}", check.message, check.advice));
@@ -130,8 +129,19 @@ pub(crate) async fn run(options: &Setup, path: Option<PathBuf>, json: bool) -> R
     Ok(())
 }
 
+fn parse_domain(text: &str) -> Result<Domain, Failure> {
+    let text = clean_address(text);
+    let domain = Domain::parse(&text).ok().filter(|domain| !domain.is_literal());
+    domain.ok_or_else(|| {
+        Failure::new(
+            Exit::Usage,
+            format!("--domain {text:?}: expected a name such as example.org"),
+        )
+    })
+}
+
 impl Goal {
-    fn of(options: &Setup) -> Result<Self, Failure> {
+    fn of(options: &Setup, domain: Option<&Domain>) -> Result<Self, Failure> {
         let usage = |text: String| Failure::new(Exit::Usage, text);
         if let Some(token) = &options.join {
             let mut token = token.clone();
@@ -146,9 +156,9 @@ impl Goal {
                 cluster: parsed.cluster(),
             });
         }
-        let text = clean_address(options.domain.as_deref().unwrap_or_default());
-        let domain = Domain::parse(&text).ok().filter(|domain| !domain.is_literal());
-        let domain = domain.ok_or_else(|| usage(format!("--domain {text:?}: expected a name such as example.org")))?;
+        let domain = domain
+            .cloned()
+            .ok_or_else(|| usage("add --domain or --join".to_owned()))?;
         let mut text = clean_address(options.admin.as_deref().unwrap_or("admin"));
         if !text.contains('@') {
             text = format!("{text}@{domain}");
@@ -286,10 +296,13 @@ fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
     if let Some(password) = &report.password {
         output::line(&format!("Password:      {password}"));
     }
-    let data_dir = report.data_dir.display();
-    output::line(&format!(
-        "\nOther commands find the node after:\n\n    export EVERPOST_DIR={data_dir}\n"
-    ));
+    output::line("");
+    if report.config != Path::new(CONFIG) {
+        let data_dir = report.data_dir.display();
+        output::line(&format!(
+            "Other commands find the node after:\n\n    export EVERPOST_DIR={data_dir}\n"
+        ));
+    }
     let lead = match count {
         0..3 => "Mail survives the loss of a node once there are three. On the next machine",
         _ => {
@@ -317,7 +330,7 @@ fn cannot_write(path: &Path, error: &std::io::Error) -> Failure {
     Failure::new(Exit::Configuration, text)
 }
 
-const CONFIG: &str = "/etc/everpost/everpost.toml";
+pub(crate) const CONFIG: &str = "/etc/everpost/everpost.toml";
 const DATA_DIR: &str = "/var/lib/everpost";
 const NAME_BYTES_MAX: usize = 60;
 /// How long each step may take.

@@ -1,18 +1,22 @@
 //! The service through which a node is asked about its process, and told to restart.
 //!
+//! At most one node restarts at a time, even if several commands run. A node first marks itself as restarting and then
+//! asks all others, and a marked node refuses that question. Of two nodes that begin together, at least one backs off.
+//!
 //! Not here: the order of a rolling restart (`ctl`), and replacing the process (`node`).
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use admin::{AdminError, Kind};
 use admin_api::restart as api;
 use async_trait::async_trait;
 use core_types::NodeId;
+use futures_util::future::join_all;
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
-use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
+use tokio::sync::{Notify, Semaphore};
+use transport::{CallError, Class, Handler, Protocol, Refused, RequestError, ServiceId};
 
 use crate::Cluster;
 
@@ -30,15 +34,20 @@ pub trait Installed: Send + Sync {
 pub struct Restarter {
     boot: String,
     installed: Arc<dyn Installed>,
+    cluster: Weak<Cluster>,
+    /// One permit, which is taken while this node is restarting or asks whether it may.
+    serving: Semaphore,
     requested: Notify,
 }
 
 impl Restarter {
     /// Registers the service. Call it once the node serves clients: an answer tells that the start is complete.
-    pub fn register(cluster: &Cluster, installed: Arc<dyn Installed>) -> Arc<Self> {
+    pub fn register(cluster: &Arc<Cluster>, installed: Arc<dyn Installed>) -> Arc<Self> {
         let restarter = Arc::new(Self {
             boot: format!("{:032x}", u128::from_le_bytes(cluster.entropy.bytes())),
             installed,
+            cluster: Arc::downgrade(cluster),
+            serving: Semaphore::new(1),
             requested: Notify::new(),
         });
         cluster.transport.register(SERVICE, Arc::<Self>::clone(&restarter));
@@ -50,16 +59,46 @@ impl Restarter {
         self.requested.notified().await;
     }
 
-    async fn answer(&self, request: Request) -> Response {
+    /// `others` succeeds if all other nodes are serving.
+    async fn answer(
+        &self,
+        request: Request,
+        others: impl Future<Output = Result<(), Refused>>,
+    ) -> Result<Response, Refused> {
+        if matches!(request, Request::Inspect) && self.serving.available_permits() == 0 {
+            return Err(Refused::because("another `cluster restart` is restarting it"));
+        }
         let installed = self.installed.preflight().await;
-        if installed.is_ok() && matches!(request, Request::Restart { boot } if boot == self.boot) {
+        if installed.is_ok()
+            && matches!(request, Request::Restart { boot } if boot == self.boot)
+            && let Ok(permit) = self.serving.try_acquire()
+        {
+            others.await?;
+            permit.forget();
             self.requested.notify_one();
         }
-        Response {
+        Ok(Response {
             boot: self.boot.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             installed,
-        }
+        })
+    }
+
+    async fn ask_others(&self) -> Result<(), Refused> {
+        let cluster = self
+            .cluster
+            .upgrade()
+            .ok_or_else(|| Refused::because("it has stopped"))?;
+        let rows = cluster.store.directory().query(|reader| reader.nodes()).await;
+        let mut nodes: Vec<NodeId> = rows.map_err(Refused::because)?.iter().map(|row| row.node).collect();
+        nodes.retain(|node| *node != cluster.identity.node());
+        let transport = cluster.transport.as_ref();
+        let ask = |node: NodeId| async move {
+            let answer = RestartProtocol::call(transport, node, Class::Store, &Request::Inspect, TIMEOUT).await;
+            answer.map_err(|error| Refused(format!("node {node} is not serving: {error}")))
+        };
+        let answers = join_all(nodes.into_iter().map(ask)).await;
+        answers.into_iter().try_for_each(|answer| answer.map(drop))
     }
 }
 
@@ -67,6 +106,7 @@ impl Restarter {
 ///
 /// # Errors
 /// The cluster's feature level is too low, or the node is unknown, starting or unreachable.
+/// [`Kind::TryAgain`] if it has to wait for another node.
 pub async fn process(
     cluster: &Cluster,
     own: Option<&Restarter>,
@@ -86,11 +126,18 @@ pub async fn process(
         _ if node != cluster.identity.node() => {
             RestartProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await
         }
-        Some(own) => Ok(own.answer(request).await),
+        Some(own) => {
+            let answer = own.answer(request, own.ask_others()).await;
+            answer.map_err(|Refused(reason)| RequestError::Call(CallError::Refused(reason)))
+        }
         None => Err(RequestError::Starting(String::new())),
     };
-    let unreachable = |error| AdminError::new(Kind::Unreachable, format!("node {node} does not answer: {error}"));
-    let response = response.map_err(unreachable)?;
+    let response = response.map_err(|error| match error {
+        RequestError::Call(CallError::Refused(reason)) => {
+            AdminError::new(Kind::TryAgain, format!("node {node} cannot restart now: {reason}"))
+        }
+        error => AdminError::new(Kind::Unreachable, format!("node {node} does not answer: {error}")),
+    })?;
     Ok(api::Process {
         boot: response.boot,
         version: response.version,
@@ -124,7 +171,7 @@ struct Response {
 
 impl Handler<RestartProtocol> for Restarter {
     async fn handle(&self, _: NodeId, request: Request) -> Result<Response, Refused> {
-        Ok(self.answer(request).await)
+        self.answer(request, self.ask_others()).await
     }
 }
 
@@ -153,6 +200,16 @@ mod tests {
         }
     }
 
+    fn restarter(installed: Result<String, String>) -> Restarter {
+        Restarter {
+            boot: "current".to_owned(),
+            installed: Arc::new(installed),
+            cluster: Weak::new(),
+            serving: Semaphore::new(1),
+            requested: Notify::new(),
+        }
+    }
+
     #[tokio::test]
     async fn a_node_restarts_only_for_its_own_boot_id_and_into_a_usable_binary() {
         let restart = |boot: &str| Request::Restart { boot: boot.to_owned() };
@@ -163,12 +220,9 @@ mod tests {
             (false, restart("current"), false),
         ] {
             let installed: Result<String, String> = if is_usable { Ok("1".into()) } else { Err("bad".into()) };
-            let restarter = Restarter {
-                boot: "current".to_owned(),
-                installed: Arc::new(installed.clone()),
-                requested: Notify::new(),
-            };
-            assert_eq!(restarter.answer(request).await.installed, installed);
+            let restarter = restarter(installed.clone());
+            let answer = restarter.answer(request, async { Ok(()) }).await;
+            assert_eq!(answer.unwrap().installed, installed);
             assert_eq!(restarter.requested().now_or_never().is_some(), expected);
         }
     }

@@ -5,7 +5,7 @@ use std::{fs, io};
 
 use clap_complete::Shell;
 use cluster::files::{FORMAT, IDENTITY};
-use ctl::cli::Install;
+use ctl::cli::{Cli, Command, Install};
 use ctl::{Exit, Failure, output};
 use platform::{FORMAT_VERSION, LockError};
 
@@ -32,6 +32,14 @@ pub(super) async fn run(command: Install, config: Option<PathBuf>, json: bool) -
             Ok(())
         }
     }
+}
+
+/// The data directory of the node that is installed on this machine, for a command that names no other node.
+pub(super) fn installed_data_dir(cli: &Cli) -> Option<PathBuf> {
+    if !cli.is_dir_default || cli.dir.exists() || matches!(cli.command, Command::Quickstart(_)) {
+        return None;
+    }
+    Some(commands::load_config(Path::new(setup::CONFIG)).ok()?.data_dir)
 }
 
 /// Running nodes of earlier versions call this before they restart, and read the line `everpost VERSION ...`.

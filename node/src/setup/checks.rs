@@ -124,7 +124,13 @@ async fn records(dns: &dyn Dns, hostname: &str, domain: Option<&Domain>) -> Resu
             format!("{hostname} has no address yet: publish an A or AAAA record"),
         ));
     }
-    for address in addresses {
+    for &address in &addresses {
+        if address.is_loopback() {
+            let text =
+                format!("{hostname} is {address} here, probably by /etc/hosts, so its DNS records were not checked");
+            checks.push(check(Health::Warning, text));
+            continue;
+        }
         let names = dns.names(address).await.unwrap_or_default();
         checks.push(match names.iter().any(|name| name.eq_ignore_ascii_case(hostname)) {
             true => check(
@@ -139,17 +145,19 @@ async fn records(dns: &dyn Dns, hostname: &str, domain: Option<&Domain>) -> Resu
     }
     if let Some(domain) = domain {
         let exchangers = or_empty(dns.mail_exchangers(domain).await)?;
-        checks.push(
-            match exchangers.iter().any(|mx| mx.host.eq_ignore_ascii_case(hostname)) {
-                true => check(Health::Ok, format!("{hostname} is an MX of {domain}")),
-                false => check(
-                    Health::Warning,
-                    format!(
-                        "{hostname} is not an MX of {domain} yet: `everpost domain dns {domain}` prints the records"
-                    ),
-                ),
-            },
-        );
+        // The MX record usually names the whole cluster, and that name has the address of each node.
+        let mut is_exchanger = exchangers.iter().any(|mx| mx.host.eq_ignore_ascii_case(hostname));
+        for mx in &exchangers {
+            let found = dns.addresses(&mx.host).await.unwrap_or_default();
+            is_exchanger |= found.known.iter().any(|address| addresses.contains(address));
+        }
+        checks.push(match is_exchanger {
+            true => check(Health::Ok, format!("an MX of {domain} leads to {hostname}")),
+            false => check(
+                Health::Warning,
+                format!("no MX of {domain} leads to {hostname} yet: `everpost domain dns {domain}` prints the records"),
+            ),
+        });
     }
     Ok(checks)
 }

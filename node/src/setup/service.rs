@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use admin_api::{Health, endpoints};
 use cluster::files::IDENTITY;
@@ -96,12 +97,16 @@ impl Service {
         while client.call(endpoints::STATUS).await.is_err() {
             let has_exited = match &mut child {
                 Some(child) => !matches!(child.try_wait(), Ok(None)),
-                None => unit_property("SubState") == "auto-restart",
+                // At first the state may be that of an earlier attempt.
+                None => {
+                    begun.elapsed() > UNIT_RESTART_DELAY
+                        && matches!(unit_property("SubState").as_str(), "auto-restart" | "failed")
+                }
             };
             if has_exited {
                 return Err(Failure::new(
                     Exit::Failed,
-                    format!("the node exited at its start: see {log}"),
+                    format!("the node failed to start: see {log}"),
                 ));
             }
             if begun.elapsed() >= TIMEOUT {
@@ -155,3 +160,5 @@ fn run(command: &mut Command) -> Result<(), Failure> {
 
 const USER: &str = "everpost";
 const UNIT: &str = "everpost.service";
+/// Longer than the unit's `RestartSec`.
+const UNIT_RESTART_DELAY: Duration = Duration::from_secs(7);

@@ -32,7 +32,6 @@ esac
 SETUP = """
 everpost setup --domain example.test --hostname mx1.example.test --advertise 127.0.0.1 --mailbox-groups 2 &>/tmp/out ||
     { cat /tmp/out /var/log/everpost.log /tmp/journal.log; exit 1; }
-export EVERPOST_DIR=/var/lib/everpost
 serves() {
     curl -sSk --user "admin@example.test:$(sed -n 's/^Password: *//p' /tmp/out)" imaps://127.0.0.1 | grep INBOX
     grep -P "^Uid:\\t$(id -u everpost)\\t" /proc/$1/status
@@ -59,7 +58,7 @@ def the_package_installs(args, root):
         run_program("cp", "-a", args.system, root, timeout=600)
     else:
         suite = run_program("sh", "-c", '. /etc/os-release && echo "$VERSION_CODENAME"').decode().strip()
-        options = ["--variant=minbase", "--include=curl,procps", suite, root, *filter(None, [args.mirror])]
+        options = ["--variant=minbase", "--include=ca-certificates,curl,procps", suite, root, *filter(None, [args.mirror])]
         run_program(need("debootstrap"), *options, timeout=1200)
     (root / "etc/resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:1 attempts:1\n")
     build = [SOURCE / "packaging/build-deb", "--binary", args.binary, "--output", root / "tmp"]
@@ -103,6 +102,8 @@ def setup_drops_root_without_systemd_and_an_update_waits_for_the_restart(_, root
     script = r"""
         pid=$(sed -n 's/.*(pid \(.*\))/\1/p' /tmp/out)
         serves $pid
+        everpost account list | grep admin@example.test
+        everpost account list --dir everpost-data && exit 1
         dpkg -i /tmp/everpost_*.deb | grep 'cluster restart'
         readlink /proc/$pid/exe | grep deleted
         everpost cluster restart --force --yes
@@ -130,7 +131,10 @@ def setup_starts_the_unit_and_a_purge_keeps_the_mail(_, root):
 
 def cargo_install_runs_the_quickstart(_, root):
     root.mkdir()
-    install = ["install", "--locked", "--git", SOURCE.as_uri(), "everpost", "--root", root]
+    # The checkout may be a linked worktree or have a detached HEAD.
+    repository = root / "everpost.git"
+    run_program("git", "clone", "--quiet", "--bare", SOURCE, repository)
+    install = ["install", "--locked", "--git", repository.as_uri(), "everpost", "--root", root]
     run_program(need("cargo"), *install, cwd=root, timeout=3600)
     assert [path.name for path in (root / "bin").iterdir()] == ["everpost"]
     os.chdir(root)
@@ -148,7 +152,7 @@ def main():
     run = Run(__doc__)
     run.parser.add_argument("--part", choices=("deb", "cargo"), default="deb")
     run.parser.add_argument("--mirror", help="the Debian mirror (default: debootstrap's)")
-    run.parser.add_argument("--system", help="a folder that debootstrap has filled, with curl and procps; it is copied")
+    run.parser.add_argument("--system", help="a folder that debootstrap has filled as this program would; it is copied")
     args = run.parse()
     cases = [cargo_install_runs_the_quickstart]
     if args.part == "deb":

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import http.client
 import json
 import os
 import shutil
@@ -138,6 +139,37 @@ def nodes_take_up_a_new_binary_one_at_a_time_under_load(site):
     wait_for("the watchdog", lambda: all(site.notices.count((node, "WATCHDOG=1")) >= 2 for node in NODES), 30)
 
 
+def request(site, number, method, path, body=None):
+    """Calls the admin API of a node. Returns the status and the decoded answer."""
+    connection = http.client.HTTPConnection("localhost")
+    connection.sock = socket.socket(socket.AF_UNIX)
+    connection.sock.connect(str(site.dir / f"node-{number}" / "admin.sock"))
+    with contextlib.closing(connection):
+        connection.request(method, path, body and json.dumps(body), {"content-type": "application/json"})
+        response = connection.getresponse()
+        return response.status, json.load(response)
+
+
+def two_nodes_never_restart_together(site):
+    """As if two commands had passed their checks at the same moment."""
+    boots = {number: request(site, 1, "GET", f"/v1/nodes/{number}/process")[1]["boot"] for number in (2, 3)}
+
+    def restart(number):
+        return request(site, 1, "POST", f"/v1/nodes/{number}/restart", {"boot": boots[number]})
+
+    def have_restarted():
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            answers = zip(boots.values(), pool.map(restart, boots), strict=True)
+        # In step, both nodes could back off each time.
+        restart(2)
+        return all(status == 200 and answer["boot"] != boot for boot, (status, answer) in answers)
+
+    site.notices.clear()
+    wait_for("both restarts", have_restarted, 240, 0.5)
+    assert [state for _, state in site.states()] == ["RELOADING=1", "READY=1"] * 2, site.states()
+    site.wait_clean(timeout=180)
+
+
 def nothing_restarts_while_another_node_is_down(site):
     site.end(3, signal.SIGKILL)
     site.notices.clear()
@@ -155,6 +187,7 @@ def main():
                 a_single_node_restarts_only_by_force,
                 nothing_restarts_if_a_node_would_not_start,
                 nodes_take_up_a_new_binary_one_at_a_time_under_load,
+                two_nodes_never_restart_together,
                 nothing_restarts_while_another_node_is_down,
             )
             run_steps(run, [(case.__name__.replace("_", " "), case, site) for case in cases])

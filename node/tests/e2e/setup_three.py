@@ -68,10 +68,11 @@ def bad_input_changes_nothing(site):
 def four_commands_deliver_the_first_mail(site):
     first = site.setup(1, "setup", "--domain", DOMAIN, "--name", "mx1")
     assert f"mx1.{DOMAIN} is 192.0.2.1, and its PTR record matches" in first.stderr, first.stderr
-    assert f"mx1.{DOMAIN} is an MX of {DOMAIN}" in first.stderr and " clock: " in first.stderr, first.stderr
+    assert f"an MX of {DOMAIN} leads to mx1." in first.stderr and " clock: " in first.stderr, first.stderr
     site.password = re.search(r"Password: +(\S+)", first.stdout)[1]
     second = site.setup(2, *join_line(first))
     assert "192.0.2.2 has no PTR record" in second.stderr, second.stderr
+    assert f"no MX of {DOMAIN} leads to mx2." in second.stderr, second.stderr
     site.used_line = join_line(second)
     third = site.setup(3, *site.used_line)
     assert f"mx3.{DOMAIN} has no address yet" in third.stderr, third.stderr
@@ -118,7 +119,8 @@ def main():
     run.parse()
     with run.site(Machines) as site:
         if site:
-            zone = ["example MX 10 mx1.example", "mx1.example A 192.0.2.1", "mx2.example A 192.0.2.2"]
+            zone = ["example MX 10 mail.example", "mail.example A 192.0.2.1"]
+            zone += ["mx1.example A 192.0.2.1", "mx2.example A 192.0.2.2"]
             site.servers.enter_context(NameServer(site, zone, {"192.0.2.1": f"mx1.{DOMAIN}"}))
             cases = (
                 bad_input_changes_nothing,

@@ -31,11 +31,11 @@ pub enum Install {
 /// `everpost setup`
 #[derive(Debug, Args)]
 pub struct Setup {
-    /// The mail domain of a new cluster.
+    /// The mail domain of a new cluster. With `--join`, it only completes a short host name and is checked in DNS.
     #[arg(long, required_unless_present = "join")]
     pub domain: Option<String>,
     /// Join a cluster, with the token that `setup` or `node add` printed; `-` reads it from standard input.
-    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["domain", "admin", "password_file", "name", "site", "mailbox_groups"])]
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["admin", "password_file", "name", "site", "mailbox_groups"])]
     pub join: Option<String>,
     /// The administrator's account, which also receives mail for postmaster (default: admin@DOMAIN).
     #[arg(long, value_name = "ADDRESS")]

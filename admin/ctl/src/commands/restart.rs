@@ -113,7 +113,7 @@ impl Session {
         self.wait_until_redundant(small, timeout).await?;
         for step in steps {
             output::note(&format!("node {}: restarting", step.node));
-            let version = self.restart_one(step, timeout).await?.version;
+            let version = self.restart_one(step, small, timeout).await?.version;
             step.restarted = true;
             output::note(&format!(
                 "node {}: serving, version {}",
@@ -126,7 +126,7 @@ impl Session {
     }
 
     /// Repeats the request until a new process answers it.
-    async fn restart_one(&self, step: &Step, timeout: Duration) -> Result<Process, Failure> {
+    async fn restart_one(&self, step: &Step, small: &[u32], timeout: Duration) -> Result<Process, Failure> {
         let (node, mut wait) = (step.node, Wait::new(timeout));
         let request = Request {
             boot: step.boot.clone(),
@@ -135,10 +135,15 @@ impl Session {
             let reason = match self.client.send(endpoints::RESTART_NODE.at(&node), &request).await {
                 Ok(process) if process.boot != step.boot => return Ok(process),
                 Ok(process) => installed(node, &process).map(|_| "it is still stopping".to_owned())?,
-                Err(failure) if matches!(failure.exit, Exit::Unreachable | Exit::TryAgain) => failure.message,
+                Err(failure) if failure.exit == Exit::Unreachable => failure.message,
+                // Another node has stopped since the last check.
+                Err(failure) if failure.exit == Exit::TryAgain => {
+                    self.wait_until_redundant(small, timeout).await?;
+                    failure.message
+                }
                 Err(failure) => return Err(failure),
             };
-            wait.pause(&format!("node {node} is not back ({reason})")).await?;
+            wait.pause(&format!("node {node} has not restarted ({reason})")).await?;
         }
     }
 
