@@ -50,6 +50,8 @@ pub fn main() -> ExitCode {
 async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
     if let Some(path) = cli.config_for_dir() {
         cli.dir = commands::load_config(path)?.data_dir;
+    } else if let Some(dir) = install::installed_data_dir(&cli) {
+        cli.dir = dir;
     }
     let Some(local) = ctl::run(cli).await? else {
         return Ok(());
