@@ -110,11 +110,8 @@ async fn a_stub_is_text_and_a_corrupt_one_does_not_count() {
     let (store, _, id, stub) = stubbed(&disk, &message(3000, 1)).await;
     store.evict(id, &stub, false).await.unwrap();
     let path = disk.paths().into_iter().find(|path| path.ends_with(".cold")).unwrap();
-    let body = "everpost-cold 1\n/cold\na/b\n3000\n";
-    assert_eq!(
-        file_bytes(&disk, &path),
-        format!("{body}{:08x}\n", crc32c::crc32c(body.as_bytes()))
-    );
+    fixtures::v5!().check_bytes("stub", "file", &file_bytes(&disk, &path));
+    assert_eq!(store.stub(id).await.unwrap(), Some(stub));
     disk.flip_bit(&path, 18, 1);
     assert_eq!(store.stub(id).await.unwrap(), None);
     assert!(!store.has(id).await.unwrap());

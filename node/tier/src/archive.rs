@@ -192,6 +192,14 @@ mod tests {
         }
     }
 
+    /// Only the marker's name counts, not its text.
+    #[test]
+    fn the_names_in_a_target_match_their_fixtures() {
+        let name = archive().name("cluster/1", "/mnt/cold", BlobId::of(b"mail"));
+        fixtures::v5!().check_bytes("target", "marker-name", MARKER.as_bytes());
+        fixtures::v5!().check_bytes("target", "object-name", name.as_bytes());
+    }
+
     #[tokio::test]
     async fn an_upload_into_a_folder_without_the_marker_fails() {
         let (archive, folder) = (archive(), tempfile::tempdir().unwrap());

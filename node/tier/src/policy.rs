@@ -186,6 +186,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_record_matches_its_fixture() {
+        let bytes = fixtures::v5!().bytes("policy", "record", Vec::new);
+        let record = Typed::<PolicyRecord>::decode("", Some((state::records::Version::default(), bytes.as_slice())));
+        let expected = StoragePolicy {
+            compression: false,
+            tier: Some("/mnt/cold".to_owned()),
+            after_seconds: 86_400,
+        };
+        assert_eq!((PolicyRecord::KIND, record.unwrap().value.0), ("storage", expected));
+    }
+
+    #[test]
     fn a_change_is_normalised_or_refused() {
         let change = |tier: &str, after_seconds| {
             let change = StorageChange {
