@@ -227,6 +227,8 @@ impl Importer<'_> {
             .zip(existing)
             .is_some_and(|(old, new)| old.uid_validity == new.uid_validity);
         count.keeps_uids = is_same || (numbers.is_some() && existing.is_none_or(|mailbox| mailbox.messages == 0));
+        let has_uids = entries.first().is_none_or(|entry| entry.uid.is_some());
+        count.keeps_uids &= has_uids;
         if let Some(existing) = existing {
             self.drop_present(existing, is_same, &mut entries).await?;
         }
@@ -259,7 +261,7 @@ impl Importer<'_> {
                 numbers,
             };
             let target = self.transfer.begin_load(&address, &mailbox).await?;
-            count.keeps_uids = target.keeps_uids || (numbers.is_none() && count.keeps_uids);
+            count.keeps_uids = (target.keeps_uids && has_uids) || (numbers.is_none() && count.keeps_uids);
             self.load(source, folder, &target, entries, count).await?;
             self.transfer.finish_load(&address, &target, numbers).await?;
             loaded = Some(target.mailbox);

@@ -268,7 +268,7 @@ def imap_import_keeps_clients_in_step(site, old, count):
                 peak = memory(process.pid, "VmHWM")
             time.sleep(0.05)
         assert process.returncode == 0, process.stderr.read()
-    rate, append = all_messages / (time.monotonic() - begin), append_rate(site, min(count, 2000))
+    rate, append = all_messages / (time.monotonic() - begin), append_rate(site, 2000 if count >= 2000 else 50)
     node = memory(site.node(1)["pid"], "VmHWM")
     print(f"        import {rate:.0f}/s, APPEND {append:.0f}/s; peak: command {peak:.0f} MiB, node {node:.0f} MiB")
     # In a small run, creating the mailboxes takes most of the time.
