@@ -212,10 +212,16 @@ def user_at(site, name):
 
 
 def erasure_waits_for_an_account_that_moves_in(site):
-    user, mover = user_at(site, "site-1"), site.user(user_at(site, "site-2"))
+    user, other = user_at(site, "site-1"), user_at(site, "site-2")
+    mover = site.user(other)
     secret, marker = secret_message("moving")
     site.deliver(1, [user], secret)
-    site.kill(2)
+    # The move stalls while one of the account's files is missing.
+    site.deliver(2, [other], message("missing"))
+    wait_for("the file", lambda: site.blob_files(2), 30, 1)
+    time.sleep(2)
+    (path,) = site.blob_files(2).values()
+    hidden = path.rename(site.dir / "hidden")
     site.ask(1, "account", "move", mover, "--site", "site-1", "--no-wait")
     site.ask(1, "purge", site.user(user), "--live", "--mailbox", "INBOX", "--yes", "--wait", "0")
 
@@ -232,7 +238,7 @@ def erasure_waits_for_an_account_that_moves_in(site):
     wait_for("the erasure", lambda: not state()["pending"], 150, 2)
     assert files_with(site, 1, marker) <= {"index"}
     assert compacted and segments() == compacted, "the retry has compacted the log again"
-    site.restart(2)
+    hidden.rename(path)
 
 
 def another_site_undeletes_and_its_mirror_is_purged(site):

@@ -85,7 +85,11 @@ impl Session {
         }
         output::line(&match plan.removed {
             Some(_) => format!("account {address} restored with {}", count(restored, "message")),
-            None => format!("{} restored", count(restored, "message")),
+            None if plan.folders.is_empty() => format!("{} restored", count(restored, "message")),
+            None => {
+                let folders = count(plan.folders.len() as u64, "folder");
+                format!("{folders} and {} restored", count(restored, "message"))
+            }
         });
         Ok(())
     }
