@@ -79,8 +79,12 @@ impl Archive {
         if let Some(target) = targets.get(location) {
             return Ok(target.clone());
         }
+        let store = Store::open(location).map_err(|error| match error.0.contains("AWS_") {
+            true => failed(format!("{error} (the node's environment counts, not a command's)")),
+            false => failed(error),
+        })?;
         let target = Target {
-            store: Store::open(location).map_err(failed)?,
+            store,
             threads: Arc::new(Semaphore::new(FOLDER_THREADS_MAX)),
         };
         targets.insert(location.to_owned(), target.clone());
