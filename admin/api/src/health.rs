@@ -157,7 +157,7 @@ health_codes! {
     /// cause: address in use, no interface, or missing capabilities. The node retries.
     FloatingUnusable = "FLOATING_UNUSABLE", Warning,
         "`listen.floating` must be an unused address on this machine's LAN, and the process needs CAP_NET_ADMIN and \
-         CAP_NET_RAW.";
+         CAP_NET_RAW. The systemd unit must also allow AF_PACKET.";
 
     /// A group has no quorum and runs in survivor mode, here or on the named node. The code stays until the changes are
     /// merged. See [Quorum lost](../operations/runbook-quorum-lost.md).
