@@ -58,8 +58,8 @@ def the_package_installs(args, root):
         run_program("cp", "-a", args.system, root, timeout=600)
     else:
         suite = run_program("sh", "-c", '. /etc/os-release && echo "$VERSION_CODENAME"').decode().strip()
-        options = ["--variant=minbase", "--include=ca-certificates,curl,procps", suite, root, *filter(None, [args.mirror])]
-        run_program(need("debootstrap"), *options, timeout=1200)
+        options = ["--variant=minbase", "--include=ca-certificates,curl,procps", suite, root]
+        run_program(need("debootstrap"), *options, *filter(None, [args.mirror]), timeout=1200)
     (root / "etc/resolv.conf").write_text("nameserver 127.0.0.1\noptions timeout:1 attempts:1\n")
     build = [SOURCE / "packaging/build-deb", "--binary", args.binary, "--output", root / "tmp"]
     run_program(*build, timeout=600, env={**os.environ, "DPKG_DEB_COMPRESSOR_TYPE": "none"})
