@@ -270,6 +270,14 @@ def the_schedule_reports_a_failure_and_then_backs_up_verifies_and_prunes(site):
     assert not checks(site)
     assert backup(site, "list")[-1]["exclusions"]["folders"] == ["A", "B"]
     site.ask(1, "setting", "set", "backup.interval", "never")
+    if os.geteuid() == 0:
+        admin_socket = Path(site.node(1)["dir"]) / "admin.sock"
+        os.chown(admin_socket, 12345, -1)
+        try:
+            refused(site, 77, "sudo -u '#12345'", "create")
+            backup(site, "create", "--to", site.dir / "not-scheduled")
+        finally:
+            os.chown(admin_socket, 0, -1)
 
 
 def a_message_that_the_node_cannot_read_makes_the_backup_incomplete(site):

@@ -1,11 +1,13 @@
 """A cluster under load is backed up, destroyed and restored, through a folder and through S3; and partial restores."""
 
 import contextlib
+import http.client
 import imaplib
 import json
 import os
 import re
 import shutil
+import socket
 import subprocess
 import tempfile
 import threading
@@ -22,6 +24,8 @@ EVE = "eve@other.test"
 PASSWORDS = {ANN: PASSWORD, BOB: "another one", EVE: "a third", BUSY: PASSWORD}
 # Larger than a record that is stored inline.
 SCRIPT = 'require "fileinto";\nif header :is "subject" "sorted" { fileinto "v1.2"; }\n' + "# padding\n" * 7000
+LIMIT = f"submission.recipients_per_5min.{ANN}"
+LONGEST_RECOVERY_JUMP = 32 << 22
 GTUBE = b"XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n"
 
 
@@ -91,8 +95,9 @@ def populate(site, messages):
         ok(client.copy("1", "Gone/Kept"))
         ok(client.xatom("SETMETADATA", "Work", '(/private/comment "mine")'))
     with site.login(1, BOB, PASSWORDS[BOB]) as client:
-        for number in range(messages):
-            append(client, "INBOX", f"bob-{number}")
+        for start in range(0, messages, 100):
+            texts = [message(f"bob-{number}", 600) for number in range(start, min(messages, start + 100))]
+            ok(client.xatom("APPEND", b"INBOX" + b"".join(b" {%d+}\r\n%s" % (len(text), text) for text in texts)))
     (site.dir / "script").write_text(SCRIPT)
     for command in (
         f"sieve put main {site.dir}/script --account {ANN} --activate",
@@ -103,6 +108,7 @@ def populate(site, messages):
         f"list add all@{DOMAIN} --owner {ANN} {BOB} {EVE}",
         f"domain set other.test --catch-all {EVE}",
         f"setting set postmaster {BUSY}",
+        f"setting set {LIMIT} 77",
         "route set routed.test smtp://relay.world.test",
         f"sender block spam.test --account {BOB}",
         "filter set hold 12",
@@ -117,6 +123,16 @@ def populate(site, messages):
     send(site, BOB, message("held") + GTUBE)
     site.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
     assert site.json("hold", "list")["total"] == 1
+
+
+def unset(site, name):
+    """As in a cluster that is older than the setting. `setting clear` refuses that."""
+    connection = http.client.HTTPConnection("localhost")
+    with socket.socket(socket.AF_UNIX) as connection.sock:
+        connection.sock.connect(f"{site.node(1)['dir']}/admin.sock")
+        connection.request("POST", "/v1/system/restore", json.dumps({"setting": [name, None]}))
+        response = connection.getresponse()
+        assert response.status == 200, response.read()
 
 
 def read_system(site):
@@ -199,6 +215,7 @@ def restore(site, target, *options, code=0):
 def whole_system(run, work, target, has_begun, nodes):
     with new_cluster(run, nodes) as old:
         populate(old, run.args.messages)
+        unset(old, "trash_and_junk.expire_after")
         files = mbsync(work / "mbsync", old.address(1, "imap"), ANN)
         before = read_system(old)
         with under_load(old) as acknowledged:
@@ -226,7 +243,7 @@ def whole_system(run, work, target, has_begun, nodes):
         after = read_system(new)
         old_next, new_next = take_uid_next(before), take_uid_next(after)
         assert_same(after, before, "system")
-        assert all(new_next[key] > old_next[key] for key in old_next)
+        assert all(new_next[key] > old_next[key] + LONGEST_RECOVERY_JUMP for key in old_next)
         assert len(after["queue"]) == len(after["held"]) == 1
         assert all(entry["held"] for entry in read_queue(new).values())
         loaded = ids_of(new.read_mail(nodes, BUSY, PASSWORD))
@@ -372,12 +389,39 @@ def bad_backups(run, work):
         assert "top" in found and "large" not in found
 
 
+def a_second_restore_and_a_lone_account(run, work):
+    with new_cluster(run) as site:
+        populate(site, 3)
+        for target in "first", "second":
+            site.everpost("backup", "create", "--to", work / target)
+        site.everpost("backup", "create", "--to", work / "ann", "--account", ANN)
+        before = ids_of(site.read_mail(1, ANN, PASSWORD))
+    with new_cluster(run) as site:
+        restore(site, work / "first", "--yes")
+        site.everpost("account", "remove", ANN, "--yes")
+        notes = restore(site, work / "ann", "--account", ANN, "--yes")["notes"]
+        assert ids_of(site.read_mail(1, ANN, PASSWORD)) == before
+        assert "top" in ids_of(site.read_mail(1, BOB, PASSWORDS[BOB]))
+        assert f"The account {ANN} is created, with its old password." in notes
+        assert LIMIT in site.everpost("setting", "list")
+        for address in PASSWORDS:
+            site.everpost("account", "remove", address, "--yes")
+        assert "start a new cluster" in restore(site, work / "second", "--yes", code=73)
+
+
 def main():
     run = Run(__doc__)
     run.parser.add_argument("--messages", type=int, default=600, help="the messages of the largest account")
     run.parser.add_argument("--nodes", type=int, default=3, help="the nodes of the clusters that use a folder")
     run.parse()
-    for case in through_a_folder, through_s3, two_sites_and_many_pages, parts, bad_backups:
+    for case in (
+        through_a_folder,
+        through_s3,
+        two_sites_and_many_pages,
+        parts,
+        bad_backups,
+        a_second_restore_and_a_lone_account,
+    ):
         with tempfile.TemporaryDirectory(prefix="everpost-e2e-") as work:
             run.case(case.__name__.replace("_", " "), case, run, Path(work))
     run.finish()
