@@ -157,9 +157,18 @@ fn unless_missing<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 pub(crate) fn failed(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Error {
-    move |error| Error(format!("cannot {verb} {}: {error}", path.display()))
+    move |error| {
+        let advice = match error.kind() {
+            ErrorKind::ReadOnlyFilesystem => CONFINED,
+            _ => "",
+        };
+        Error(format!("cannot {verb} {}: {error}{advice}", path.display()))
+    }
 }
 
+/// The packaged unit makes all but the data directory read-only.
+const CONFINED: &str =
+    "; if systemd runs the node, add the folder to ReadWritePaths with `systemctl edit everpost`, and restart it";
 /// The folder of files that are being written.
 const TEMPORARY: &str = ".tmp";
 /// Fewer files are synced one by one, because `syncfs` also writes out the data of other programs.

@@ -1,6 +1,8 @@
 """A cluster under load is backed up, destroyed and restored, through a folder and through S3; and partial restores."""
 
+import base64
 import contextlib
+import hashlib
 import http.client
 import imaplib
 import json
@@ -20,7 +22,7 @@ from seaweed import CREDENTIALS, Seaweed
 from testsite import DOMAIN, PASSWORD, Run, message, ok, wait_for
 
 ANN, BOB, BUSY = (f"{name}@{DOMAIN}" for name in ("ann", "bob", "busy"))
-EVE = "eve@other.test"
+EVE, IMPORTED = "eve@other.test", "imported@other.test"
 PASSWORDS = {ANN: PASSWORD, BOB: "another one", EVE: "a third", BUSY: PASSWORD}
 # Larger than a record that is stored inline.
 SCRIPT = 'require "fileinto";\nif header :is "subject" "sorted" { fileinto "v1.2"; }\n' + "# padding\n" * 7000
@@ -99,7 +101,10 @@ def populate(site, messages):
             texts = [message(f"bob-{number}", 600) for number in range(start, min(messages, start + 100))]
             ok(client.xatom("APPEND", b"INBOX" + b"".join(b" {%d+}\r\n%s" % (len(text), text) for text in texts)))
     (site.dir / "script").write_text(SCRIPT)
+    digest = base64.b64encode(hashlib.sha1(b"from Dovecot" + b"salt").digest() + b"salt").decode()
+    (site.dir / "passwd").write_text(f"{IMPORTED}:{{SSHA}}{digest}\n")
     for command in (
+        f"account import {site.dir}/passwd",
         f"sieve put main {site.dir}/script --account {ANN} --activate",
         f"share add {ANN} {BOB} --mailbox Work",
         f"account quota {ANN} 1GiB",
@@ -254,6 +259,7 @@ def whole_system(run, work, target, has_begun, nodes):
 
 
 def it_works_again(site, lost_uid):
+    site.login(1, IMPORTED, "from Dovecot").logout()
     send(site, ANN, message("new"))
     send(site, ANN, message("by-script", subject="sorted"))
     mail = site.read_mail(1, ANN, PASSWORD)

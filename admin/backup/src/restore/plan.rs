@@ -144,7 +144,7 @@ impl Plan {
             match self.existing.get(&state.id) {
                 Some(live) if live.id == state.id => continue,
                 Some(live) => self.notes.push(format!(
-                    "The empty account {} is replaced, with its password.",
+                    "The empty account {} is replaced, and gets the backup's password.",
                     live.address
                 )),
                 None => {}
