@@ -1,7 +1,7 @@
 """Compares the interpreter with Dovecot's sieve-test (Debian: dovecot-sieve) on typical and generated scripts.
 
-    cargo build -p sieve --example evaluate
-    python3 store/sieve/tests/differential.py --binary target/debug/examples/evaluate [--scripts N] [--seed N]
+    cargo build -p sieve --example interpret
+    python3 store/sieve/tests/differential.py --binary target/debug/examples/interpret [--scripts N] [--seed N]
 
 Both sides print their actions and send nothing. DIFFERENCES lists where they disagree, and why we are right. The
 generator avoids those cases.

@@ -1,4 +1,4 @@
-//! Prints what a script does with messages, for `tests/differential.py`: `evaluate SENDER SCRIPT MESSAGE...`.
+//! Prints what a script does with messages, for `tests/differential.py`: `interpret SENDER SCRIPT MESSAGE...`.
 //!
 //! Included scripts are read from the script's directory. No mailbox but INBOX exists, and no id has been seen.
 
@@ -13,7 +13,7 @@ use sieve::{Action, Location, Need, Outcome, Run, Script, ScriptName, Step};
 fn main() -> Result<(), Box<dyn Error>> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [sender, script, messages @ ..] = arguments.as_slice() else {
-        return Err("usage: evaluate SENDER SCRIPT MESSAGE...".into());
+        return Err("usage: interpret SENDER SCRIPT MESSAGE...".into());
     };
     let script = Path::new(script);
     for path in messages {
