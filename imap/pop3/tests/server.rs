@@ -2,161 +2,21 @@
 //! they end at a client.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs)]
 
+mod client;
+
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use core_types::limits::{POP3_IDLE_TIMEOUT, POP3_JUNK_COMMANDS_MAX, SESSIONS_PER_ACCOUNT_MAX, WRITE_TIMEOUT};
 use core_types::{GroupId, MailboxName};
-use listener::{BoxStream, Connection, Limiter, ServerTls, Shutdown};
+use listener::ServerTls;
 use mailstore::testing::TestStore;
 use pop3::{Context, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::task::JoinHandle;
+
+use crate::client::{Client, Setup, connection};
 
 const MESSAGE: &[u8] = b"From: a@example.org\r\nSubject: hello\r\n\r\none\r\ntwo\r\nthree\r\n";
-
-/// A connection's server side, as one test wants it.
-struct Setup {
-    plain_login: bool,
-    /// TLS has begun with the first octet.
-    secure: bool,
-    tls: Option<Arc<ServerTls>>,
-    shutdown: Shutdown,
-    /// Octets that fit between client and server.
-    room: usize,
-}
-
-impl Default for Setup {
-    fn default() -> Self {
-        Self {
-            plain_login: true,
-            secure: false,
-            tls: None,
-            shutdown: Shutdown::never(),
-            room: 4096,
-        }
-    }
-}
-
-struct Client {
-    stream: BoxStream,
-    pending: Vec<u8>,
-    server: JoinHandle<()>,
-}
-
-fn connection(setup: Setup, stream: BoxStream) -> Connection {
-    let peer = "192.0.2.1:4711".parse().unwrap();
-    Connection {
-        stream,
-        peer,
-        secure: setup.secure,
-        tls: setup.tls,
-        plain_login: setup.plain_login,
-        shutdown: setup.shutdown,
-        permit: Limiter::new(1000, 1000).admit(peer.ip()).unwrap(),
-    }
-}
-
-impl Client {
-    fn connect(context: &Context, setup: Setup) -> Self {
-        let (client, server) = tokio::io::duplex(setup.room);
-        let connection = connection(setup, Box::new(server));
-        Self {
-            stream: Box::new(client),
-            pending: Vec::new(),
-            server: tokio::spawn(serve(connection, context.clone())),
-        }
-    }
-
-    async fn greeted(context: &Context, setup: Setup) -> Self {
-        let mut client = Self::connect(context, setup);
-        assert_eq!(client.line().await, "+OK mail.example.test POP3 ready");
-        client
-    }
-
-    async fn logged_in(context: &Context, user: u32) -> Self {
-        let mut client = Self::greeted(context, Setup::default()).await;
-        client.log_in(user).await;
-        client
-    }
-
-    async fn log_in(&mut self, user: u32) {
-        assert_eq!(self.ask(&format!("USER user{user}@example.test")).await, "+OK");
-        let reply = self.ask("PASS secret").await;
-        assert!(reply.starts_with("+OK "), "{reply}");
-    }
-
-    async fn send(&mut self, bytes: &[u8]) {
-        self.stream.write_all(bytes).await.unwrap();
-    }
-
-    /// Sends a command and reads the first line of its answer.
-    async fn ask(&mut self, command: &str) -> String {
-        self.send(format!("{command}\r\n").as_bytes()).await;
-        self.line().await
-    }
-
-    /// The octets up to and with `end`.
-    async fn until(&mut self, end: &[u8]) -> Vec<u8> {
-        let mut searched = 0_usize;
-        loop {
-            let from = searched.saturating_sub(end.len());
-            if let Some(at) = self.pending[from..].windows(end.len()).position(|window| window == end) {
-                let rest = self.pending.split_off(from + at + end.len());
-                return std::mem::replace(&mut self.pending, rest);
-            }
-            searched = self.pending.len();
-            let count = self.stream.read_buf(&mut self.pending).await.unwrap();
-            assert!(count > 0, "closed after {:?}", String::from_utf8_lossy(&self.pending));
-        }
-    }
-
-    async fn line(&mut self) -> String {
-        let line = String::from_utf8(self.until(b"\r\n").await).unwrap();
-        line.trim_end().to_owned()
-    }
-
-    /// The lines of a listing, behind its first line.
-    async fn listing(&mut self) -> Vec<String> {
-        let mut lines = Vec::new();
-        loop {
-            match self.line().await.as_str() {
-                "." => return lines,
-                line => lines.push(line.to_owned()),
-            }
-        }
-    }
-
-    /// A message as the client has it in the end, behind the first line of the answer.
-    async fn message(&mut self) -> Vec<u8> {
-        // An empty message ends with the answer's own line end in front.
-        let sent = self.until(b"\r\n.\r\n").await;
-        let body = sent.strip_suffix(b".\r\n").unwrap();
-        let lines = body.split_inclusive(|byte| *byte == b'\n');
-        lines
-            .flat_map(|line| line.strip_prefix(b".").unwrap_or(line))
-            .copied()
-            .collect()
-    }
-
-    /// What comes until the server closes.
-    async fn rest(mut self) -> String {
-        let _ = self.stream.read_to_end(&mut self.pending).await;
-        self.server.await.unwrap();
-        String::from_utf8(self.pending).unwrap()
-    }
-
-    /// Goes away without a word.
-    async fn drop_connection(self) {
-        drop(self.stream);
-        self.server.await.unwrap();
-    }
-
-    async fn quit(mut self) -> String {
-        self.send(b"QUIT\r\n").await;
-        self.rest().await
-    }
-}
 
 async fn store(users: u32) -> (TestStore, Context) {
     let test = TestStore::new(users).await;

@@ -221,20 +221,27 @@ impl MailboxOp {
                 receipts: one(batch.blob.as_ref().map(|(_, receipts)| receipts)),
                 ..quorum
             },
-            Self::Relocate(step) => match &**step {
-                Step::Hold { .. } | Step::Send { .. } | Step::Clear { .. } => quorum,
-                Step::Release { .. } => island,
-                Step::Prepare { .. } | Step::Receive { .. } => Properties {
-                    brings_account: true,
-                    ..quorum
-                },
-                Step::Bring(brought) => Properties {
-                    brings_account: true,
-                    receipts: one((!brought.bytes.is_empty()).then_some(&brought.receipts)),
-                    ..quorum
-                },
-            },
+            Self::Relocate(step) => relocation(step),
         }
+    }
+}
+
+fn relocation(step: &Step) -> Properties<'_> {
+    match step {
+        Step::Hold { .. } | Step::Send { .. } | Step::Clear { .. } => PLAIN,
+        Step::Release { .. } => Properties {
+            allowed_on_island: true,
+            ..PLAIN
+        },
+        Step::Prepare { .. } | Step::Receive { .. } => Properties {
+            brings_account: true,
+            ..PLAIN
+        },
+        Step::Bring(brought) => Properties {
+            brings_account: true,
+            receipts: one((!brought.bytes.is_empty()).then_some(&brought.receipts)),
+            ..PLAIN
+        },
     }
 }
 
