@@ -342,6 +342,7 @@ def two_sites_and_many_pages(run, work):
         old.everpost("sieve", "put", "main", work / "script", "--account", ANN)
         with old.login(2, ANN, PASSWORD) as client:
             append(client, "INBOX", "far")
+        old.everpost("setting", "set", "submission.recipients_per_5min", 1000)
         # One entry for each domain, all in one group. The name server fails for these.
         recipients = [f"x@d{number}.broken.test" for number in range(210)]
         old.submit(1, recipients, message("wide").replace(b"sender@outside.test", old.user(1).encode()))
