@@ -124,6 +124,8 @@ def a_wiped_node_gets_stubs(site):
     run_program(site.binary, "recover", "mail", "--from-blobs", site.node(3)["dir"], "--to", site.recovered)
     assert set(ALL) <= {path.read_bytes() for path in site.recovered.rglob("cur/*")}
     shutil.rmtree(site.blob_dir(3))
+    # A start writes the files of the journal's last segment again, even those of cold messages.
+    shutil.rmtree(site.blob_dir(3).with_name("blobs.journal"))
     # While a node is down no pass can move anything, so these stubs come from repair.
     site.end(2, signal.SIGTERM)
     site.start(3)

@@ -227,7 +227,7 @@ def a_plain_node_is_replaced(site):
     site.config(3).write_text(config)
     add_node(site, f'encryption_key_file = "{site.key}"\n')
     site.everpost("node", "drain", 3, timeout=200)
-    site.everpost("node", "remove", 3, timeout=200)
+    site.everpost("node", "remove", 3, "--yes", timeout=200)
     site.wait_clean(timeout=120)
     assert site.children[3].wait(60) == 77
     assert_has_all(site, 4)
