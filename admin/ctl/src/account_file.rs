@@ -19,6 +19,8 @@ enum Column {
     /// With the unit that the heading names.
     Quota(&'static str),
     Site,
+    /// Whether the account may log in, if the cell says this.
+    Enabled(bool),
     Other,
 }
 
@@ -105,6 +107,8 @@ fn column(heading: &str) -> Column {
         "quotamib" => Column::Quota("MiB"),
         "quotagib" => Column::Quota("GiB"),
         "site" => Column::Site,
+        "active" | "enabled" => Column::Enabled(true),
+        "disabled" | "locked" | "suspended" => Column::Enabled(false),
         _ => Column::Other,
     }
 }
@@ -141,12 +145,24 @@ fn row(record: &csv::StringRecord, columns: &[Column], domain: Option<&str>) -> 
     match (cell(Column::Hash), cell(Column::Password)) {
         (Some(_), Some(_)) => return Err("it has both a password and a hash".to_owned()),
         (Some(hash), None) => set_hash(&mut account, hash),
-        (None, Some(hash)) if looks_hashed(hash) => set_hash(&mut account, hash),
+        (None, Some(hash)) if looks_hashed(hash.trim_start_matches(['!', '*'])) => set_hash(&mut account, hash),
+        // What databases, spreadsheets and shadow(5) write for no password.
+        (None, Some("NULL" | "\\N" | "#N/A" | "-" | "*" | "!" | "!!" | "!*" | "*LK*")) => {}
+        (None, Some(text)) if looks_like_digest(text) => {
+            return Err(
+                "the password looks like a hash: put {SHA256.HEX} or the like before it, or {PLAIN}".to_owned(),
+            );
+        }
         (None, password) => account.password = password.map(str::to_owned),
     }
     for column in columns {
         if let (Column::Quota(unit), Some(text)) = (column, cell(*column)) {
             account.quota_bytes = quota(text, unit)?;
+        }
+        if let (Column::Enabled(enabled), Some(text)) = (column, cell(*column))
+            && yes_or_no(text)? != *enabled
+        {
+            (account.password, account.password_hash) = (None, None);
         }
     }
     account.site = cell(Column::Site).map(str::to_owned);
@@ -159,6 +175,20 @@ fn looks_hashed(text: &str) -> bool {
     let prefix = text.strip_prefix('{').and_then(|rest| rest.split_once('}'));
     prefix.is_some_and(|(name, rest)| is_scheme(name) && !rest.is_empty())
         || (text.starts_with('$') && text.matches('$').count() > 1 && text.len() > 25)
+}
+
+/// MD5, SHA-1 or SHA-2 in hexadecimal, without the name of its scheme.
+fn looks_like_digest(text: &str) -> bool {
+    let digits = text.trim_start_matches('*');
+    [32, 40, 64, 128].contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+fn yes_or_no(text: &str) -> Result<bool, String> {
+    match text.to_lowercase().as_str() {
+        "1" | "y" | "yes" | "t" | "true" | "on" => Ok(true),
+        "0" | "n" | "no" | "f" | "false" | "off" => Ok(false),
+        _ => Err("the column that enables or disables the account must hold yes or no".to_owned()),
+    }
 }
 
 fn set_hash(account: &mut ImportedAccount, text: &str) {
@@ -278,6 +308,16 @@ mod tests {
             "5 joe@b.test None None None",
         ];
         assert_eq!(read(text), expected);
+    }
+
+    #[test]
+    fn no_placeholder_hash_or_inactive_account_gives_a_password() {
+        let hash = "5f4dcc3b5aa765d61d8327deb882cf99";
+        let lines = read(&format!(
+            "user,password,active\na,NULL,1\na,*,1\na,!$6$s${hash},1\na,p,0\na,{hash},1\n"
+        ));
+        assert!(lines[..4].iter().all(|line| line.ends_with("None None None")));
+        assert!(lines[4].starts_with("6 the password looks like a hash"), "{lines:?}");
     }
 
     #[test]

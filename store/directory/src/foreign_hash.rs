@@ -59,9 +59,11 @@ impl ForeignHash {
             }
             _ => return Err(HashError::Unsupported),
         };
-        let bytes = match encoding {
-            "HEX" => from_hex(value),
-            _ => STANDARD_NO_PAD.decode(value.trim_end_matches('=')).ok(),
+        // Dovecot tells the encoding of an unsalted hash by its length.
+        let is_hex = encoding == "HEX" || (!name.starts_with("SS") && value.len() == 2 * algorithm.output_len());
+        let bytes = match is_hex {
+            true => from_hex(value),
+            false => STANDARD_NO_PAD.decode(value.trim_end_matches('=')).ok(),
         };
         let lengths = algorithm.output_len()..=algorithm.output_len() + SALT_BYTES_MAX;
         let bytes = bytes.filter(|bytes| lengths.contains(&bytes.len()));
@@ -142,11 +144,12 @@ const ARGON2_PASSES_MAX: u32 = 16;
 mod tests {
     use super::*;
 
-    /// Hashes of `Grüße 1`, made by `doveadm pw`.
+    /// Hashes of `Grüße 1`, in the forms of `doveadm pw`.
     const HASHES: &[&str] = &[
         "{BLF-CRYPT}$2y$05$1Q/f9Ky.0pXDq.Opjx3fb.bpoCQgh4AQoJ7QkztjB44SYKP3dAIEK",
         "{SHA512-CRYPT}$6$2sLfRbhKhPyggOLF$A8B9.3cXO7U2xc2VKPAdPsnl7c35aZ89n5FVVZLNfS/ugs3Ultgn2g1m9Oy0MGSVEfxkOGLKBWa81brOWFHbS1",
         "{SHA256-CRYPT}$5$rounds=1000$JUd9oY9tLZxzVYcW$pXDqhumHC0oVOItWA4pUnfQBOJjvK4B0hJFpztJkzfD",
+        "{SHA256}8c0482015c7979e22f0cec9b70440bab664bc77418a45b6396faebdef8141547",
         "{SSHA}DvDALKDjF4DPHWLtaHSJiH8bwX3xbQ/H",
         "{SSHA256.HEX}2a88b39e4f3aa923a29173287f12b206e4431e038a1d57cc70a3e7e3523bf3b32281cf4f",
         "{SSHA512}tYTvSe5urDWMreZh9GgrnpkeGWhOIPtnfDAopLxfJZD+7E/0t0ExIhrpEclIdYKJ7WKZ9UZKamL21JajbAAgAEsJ144=",
