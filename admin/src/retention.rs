@@ -5,7 +5,6 @@ mod mail;
 use std::time::Duration;
 
 use admin_api::retention::{self as api, BatchDone, DeletedPage, DeletedSearch, NodePurge, Purge, PurgeJobs, Undelete};
-use admin_api::values::{parse_duration, trim};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{GroupId, NodeId};
@@ -220,26 +219,7 @@ pub(crate) async fn remove_hold(State(context): State<Context>, Path(address): P
     Ok(Json(()))
 }
 
-/// Checks a new retention time as it was typed. Other settings pass.
-pub(crate) async fn check_setting(store: &MailStore, name: &str, value: Option<&str>) -> Result<(), AdminError> {
-    let Some(text) = value.map(trim).filter(|_| name == api::KEEP_DELETED.name) else {
-        return Ok(());
-    };
-    // `90` may mean days and `6m` months. Taken literally, they drop nearly all deleted mail within a minute.
-    let is_ambiguous = text.ends_with(|last: char| last.is_ascii_digit() || last == 'm');
-    let seconds = parse_duration(text).ok().map(|time| time.as_secs());
-    if let Some(seconds) = seconds.filter(|seconds| is_ambiguous && (1..24 * 3600).contains(seconds)) {
-        let text = format!(
-            "{name}: {text} is only {seconds} seconds, and mail that was deleted earlier would be dropped for good: \
-             write days as in 90d, or {seconds}s if you mean it"
-        );
-        return Err(AdminError::new(Kind::Usage, text));
-    }
-    // A leader of an older version would prune after the default time.
-    check_level(store).await
-}
-
-async fn check_level(store: &MailStore) -> Result<(), AdminError> {
+pub(crate) async fn check_level(store: &MailStore) -> Result<(), AdminError> {
     let checked = store.groups().check_level(GroupId::DIRECTORY, Retention::LEVEL).await;
     checked
         .map_err(StoreError::from)?

@@ -2,7 +2,7 @@
 
 use admin_api as api;
 use admin_api::settings::{self, Definition, NEVER, OFF, ON, Scope, ValueType};
-use admin_api::values::{clean_address, parse_duration, trim};
+use admin_api::values::{clean_address, parse_duration, parse_retention, trim};
 use axum::Json;
 use axum::extract::State;
 use core_types::{Address, Domain};
@@ -27,6 +27,8 @@ const ENFORCED_BY_EVERY_NODE: [&str; 4] = [
     directory::TRUSTED_NETWORKS_SETTING,
 ];
 
+const RETENTION_TIMES: [&str; 2] = [api::retention::KEEP_DELETED.name, api::backup::KEEP.name];
+
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<api::Setting>> {
     let settings = context.store.directory().query(|reader| reader.settings()).await?;
     let setting = |(name, value): (String, String)| api::Setting {
@@ -40,7 +42,12 @@ pub(crate) async fn set(
     State(context): State<Context>,
     Body(api::Setting { name, value }): Body<api::Setting>,
 ) -> Answer<()> {
-    crate::retention::check_setting(&context.store, &name, value.as_deref()).await?;
+    if let Some(text) = &value
+        && RETENTION_TIMES.contains(&name.as_str())
+        && parse_duration(text).is_ok()
+    {
+        parse_retention(text).map_err(|error| AdminError::new(Kind::Usage, format!("{name}: {error}")))?;
+    }
     let value = value.map(|text| stored_form(&name, text));
     validate(&name, value.as_deref())?;
     if let (Some((setting, _)), Some(text)) = (settings::find(&name), &value)
@@ -55,6 +62,10 @@ pub(crate) async fn set(
     }
     if value.is_some() && ENFORCED_BY_EVERY_NODE.contains(&name.as_str()) {
         crate::access::check_level(&context).await?;
+    }
+    // A leader of an older version would prune after the default time.
+    if value.is_some() && name == api::retention::KEEP_DELETED.name {
+        crate::retention::check_level(&context.store).await?;
     }
     crate::routes::check_level(&context, &name, value.as_deref()).await?;
     let op = DirectoryOp::SetSetting {

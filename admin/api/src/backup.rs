@@ -54,7 +54,7 @@ pub const KEEP: Definition = setting(
     "backup.keep",
     ValueType::Seconds { min: 10 },
     Unset::Number(30 * DAY),
-    "The age at which the schedule prunes a backup. The newest one always stays.",
+    "The age at which the schedule prunes a backup. The newest one always stays. An age under a day needs a unit.",
 );
 
 /// How often they are verified.

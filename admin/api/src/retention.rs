@@ -12,7 +12,7 @@ pub const KEEP_DELETED: Definition = Definition {
     default: Unset::Number(30 * 24 * 3600),
     secret: false,
     help: "How long expunged messages, deleted folders and removed accounts can be undeleted. It also applies to mail \
-           that is deleted already.",
+           that is deleted already. A time under a day needs a unit.",
     guide: "guides/undelete-and-purge.md#retention-time",
 };
 

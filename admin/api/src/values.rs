@@ -67,6 +67,23 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// Parses an age beyond which data is dropped. `90` may mean days and `6m` months; taken literally, they would drop
+/// nearly everything.
+///
+/// # Errors
+/// As [`parse_duration`], and if a duration under a day has no unit or the unit `m`.
+pub fn parse_retention(text: &str) -> Result<Duration, String> {
+    let (time, text) = (parse_duration(text)?, trim(text));
+    let seconds = time.as_secs();
+    if (1..86_400).contains(&seconds) && text.ends_with(|last: char| last.is_ascii_digit() || last == 'm') {
+        return Err(format!(
+            "{text} is only {seconds} seconds, and anything older would be dropped: write days as in 90d, or \
+             {seconds}s if you mean it"
+        ));
+    }
+    Ok(time)
+}
+
 /// Splits text into a leading decimal number, the unit after it, and the rest.
 fn term(text: &str) -> Option<(&str, &str, &str)> {
     let text = text.strip_prefix('+').unwrap_or(text);

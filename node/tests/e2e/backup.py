@@ -257,8 +257,9 @@ def a_message_that_is_being_moved_is_in_each_backup_once(site):
 
 def the_schedule_reports_a_failure_and_then_backs_up_verifies_and_prunes(site):
     target = site.dir / "scheduled"
-    for name, value in ("target", "relative"), ("time", "25:00"):
+    for name, value in ("target", "relative"), ("time", "25:00"), ("keep", "30"):
         assert site.ask(1, "setting", "set", f"backup.{name}", value, check=False)[0] == 2
+    refused(site, 2, "only 360 seconds", "prune", "--from", target, "--keep", "6m", "--yes")
     for name, value in ("interval", "10s"), ("keep", "10s"), ("exclude_folders", "A, B"), ("target", f"{target}/"):
         site.ask(1, "setting", "set", f"backup.{name}", value)
     wait_for("the failure", lambda: checks(site) == {"BACKUP_FAILED", "BACKUP_OVERDUE"}, 60, 0.5)

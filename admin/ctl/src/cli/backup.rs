@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use admin_api::values::parse_duration;
+use admin_api::values::parse_retention;
 use clap::{Args, Subcommand};
 
 use super::{Consent, Restore};
@@ -53,7 +53,7 @@ pub struct BackupCreate {
     #[arg(long, value_name = "PATTERN")]
     pub exclude_account: Vec<String>,
     /// Leave out the messages that arrived longer ago than this, such as 730d.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_retention)]
     pub exclude_older_than: Option<Duration>,
     /// Write every file again. This repairs a target that failed its verification.
     #[arg(long)]
@@ -78,7 +78,7 @@ pub struct BackupPrune {
     #[command(flatten)]
     pub source: BackupSource,
     /// Keep the backups that are younger than this, such as 30d. The newest one always stays.
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_retention)]
     pub keep: Option<Duration>,
     /// Keep this many of the newest backups.
     #[arg(long, value_name = "COUNT")]
