@@ -1,0 +1,113 @@
+//! Calls the admin API within a node, with the same authorization and audit as a request from outside.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::{Caller, Endpoint, Failure, FailureDetail, Method};
+
+/// A request of an authenticated caller.
+#[derive(Clone, Debug)]
+pub struct Request {
+    /// The HTTP method.
+    pub method: Method,
+    /// The path, percent-encoded.
+    pub path: String,
+    /// The body; empty for none.
+    pub body: Vec<u8>,
+    /// The version that the object must still have (`If-Match`).
+    pub version: Option<String>,
+}
+
+/// The response to a [`Request`].
+#[derive(Clone, Debug)]
+pub struct Response {
+    /// The HTTP status.
+    pub status: u16,
+    /// The endpoint's response, or a [`Failure`].
+    pub body: Vec<u8>,
+}
+
+/// The server of the admin API.
+pub trait Service: Send + Sync + 'static {
+    /// Authorizes a request, carries it out and records it in the audit log.
+    fn handle(&self, caller: Caller, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
+}
+
+/// The admin API as one caller sees it.
+#[derive(Clone)]
+pub struct Client {
+    service: Arc<dyn Service>,
+    caller: Caller,
+    version: Option<String>,
+}
+
+impl Client {
+    /// A client that acts as `caller`.
+    #[must_use]
+    pub fn new(service: Arc<dyn Service>, caller: Caller) -> Self {
+        Self {
+            service,
+            caller,
+            version: None,
+        }
+    }
+
+    /// For whom it acts.
+    #[must_use]
+    pub fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    /// A client whose changes are refused unless their object has this version.
+    #[must_use]
+    pub fn if_version(&self, version: &str) -> Self {
+        Self {
+            version: Some(version.to_owned()),
+            ..self.clone()
+        }
+    }
+
+    /// Calls an endpoint that takes no request body.
+    pub async fn call<R: DeserializeOwned>(&self, endpoint: Endpoint<(), (), R>) -> Result<R, FailureDetail> {
+        decode(&self.exchange(endpoint.method, &endpoint.path, Vec::new()).await?)
+    }
+
+    /// Calls an endpoint with its request body.
+    pub async fn send<Q: Serialize, R: DeserializeOwned>(
+        &self,
+        endpoint: Endpoint<(), Q, R>,
+        request: &Q,
+    ) -> Result<R, FailureDetail> {
+        let body = serde_json::to_vec(request).map_err(failed)?;
+        decode(&self.exchange(endpoint.method, &endpoint.path, body).await?)
+    }
+
+    async fn exchange(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Vec<u8>, FailureDetail> {
+        let request = Request {
+            method,
+            path: path.to_owned(),
+            body,
+            version: self.version.clone(),
+        };
+        let response = self.service.handle(self.caller.clone(), request).await;
+        match response.status {
+            200..300 => Ok(response.body),
+            _ => Err(decode::<Failure>(&response.body)?.error),
+        }
+    }
+}
+
+fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, FailureDetail> {
+    serde_json::from_slice(body).map_err(failed)
+}
+
+fn failed(error: serde_json::Error) -> FailureDetail {
+    FailureDetail {
+        exit_code: 1,
+        kind: "failed".to_owned(),
+        message: format!("invalid JSON in a call of the admin API: {error}"),
+    }
+}

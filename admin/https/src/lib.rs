@@ -1,0 +1,1 @@
+//! The admin API over HTTPS: request checks, tokens and the OpenAPI description.

@@ -1,0 +1,1 @@
+//! Administrators, tenants, API tokens, web sessions and second factors.

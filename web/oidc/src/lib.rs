@@ -1,0 +1,1 @@
+//! The OpenID Connect client, and the validation of bearer tokens.

@@ -1,0 +1,1 @@
+//! Layout, components, forms, message catalogues and assets of the web pages.
