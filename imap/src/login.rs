@@ -121,6 +121,16 @@ impl Session {
                 let (login, server_final) = proven.map_err(|error| self.refuse_login(proof.name(), &error))?;
                 (server_final, Sasl::Completion(Box::new(login)))
             }
+            Step::Bearer(bearer) => {
+                let directory = self.context.mail.directory().clone();
+                match Box::pin(directory.log_in_by_token(&bearer, self.peer)).await {
+                    Ok(login) => return self.begin_session(&bearer.name, login),
+                    Err(error @ LoginError::Wrong) => self.count_failed_login(&bearer.name, error.outcome())?,
+                    Err(error) => return Err(self.refuse_login(&bearer.name, &error)),
+                }
+                let exchange = Exchange::token_refused(&bearer.name);
+                (exchange.challenge(), Sasl::Response(exchange))
+            }
         };
         self.client.say(|encoder| encoder.continuation(&challenge)).await?;
         self.client.flush().await?;
@@ -132,6 +142,7 @@ impl Session {
     fn refuse_exchange(&mut self, error: &sasl::Error) -> Failure {
         let (outcome, code) = match error.kind {
             ErrorKind::Syntax | ErrorKind::NulInPassword => return Answer::bad(error.kind.text()).into(),
+            ErrorKind::Token => return Answer::no(Code::AuthenticationFailed, error.kind.text()).into(),
             ErrorKind::Authorization => ("not_authorized", Code::AuthorizationFailed),
             ErrorKind::ChannelBinding => ("protocol_error", Code::AuthenticationFailed),
         };
@@ -204,6 +215,8 @@ fn capability(mechanism: Mechanism) -> &'static str {
         Mechanism::Login => "AUTH=LOGIN",
         Mechanism::Scram => "AUTH=SCRAM-SHA-256",
         Mechanism::ScramPlus => "AUTH=SCRAM-SHA-256-PLUS",
+        Mechanism::OAuthBearer => "AUTH=OAUTHBEARER",
+        Mechanism::XOAuth2 => "AUTH=XOAUTH2",
     }
 }
 

@@ -261,6 +261,7 @@ impl Session {
                 self.login(login, todo);
             }
             Action::VerifyProof(proof) => self.verify_proof(&proof, todo).await,
+            Action::VerifyToken(bearer) => Box::pin(self.verify_token(&bearer, todo)).await,
             Action::ProofCompleted => self.complete_proof(),
             Action::CheckSender { reverse_path, size } => {
                 self.recipients.clear();

@@ -31,3 +31,5 @@ mod submission;
 mod support;
 #[path = "stories/tls.rs"]
 mod tls;
+#[path = "stories/tokens.rs"]
+mod tokens;

@@ -5,6 +5,7 @@ use std::fmt;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
+use crate::bearer::{Bearer, parse_oauthbearer, parse_xoauth2};
 use crate::scram::{Challenged, Proof, Start};
 
 /// An exchange that waits for the client's next response.
@@ -16,6 +17,9 @@ pub(crate) enum State {
     LoginPassword { name: Vec<u8> },
     ScramFirst(Start),
     ScramFinal(Challenged),
+    OAuthBearer,
+    XOAuth2,
+    TokenRefused { name: Vec<u8> },
 }
 
 /// What follows a response.
@@ -27,6 +31,8 @@ pub enum Step {
     Password(Password),
     /// Check this proof. If it holds, the client gets [`Proof::server_final`].
     Proof(Box<Proof>),
+    /// Check this token. If it is invalid, go on with [`Exchange::token_refused`].
+    Bearer(Bearer),
 }
 
 /// A name and a password as the client sent them.
@@ -58,6 +64,8 @@ pub enum ErrorKind {
     Authorization,
     /// The client asks for a channel binding that is not offered, or was kept from seeing the offer.
     ChannelBinding,
+    /// The client has acknowledged that its token was refused.
+    Token,
 }
 
 impl ErrorKind {
@@ -68,6 +76,7 @@ impl ErrorKind {
             Self::Syntax | Self::NulInPassword => "Malformed SASL message",
             Self::Authorization => "Nobody acts for somebody else here",
             Self::ChannelBinding => "The channel binding does not match the mechanisms offered",
+            Self::Token => "Invalid token",
         }
     }
 
@@ -82,11 +91,18 @@ impl Exchange {
         Self(Box::new(state))
     }
 
+    /// RFC 7628 3.2.2: the refusal of a token is a challenge. Any response to it gives [`ErrorKind::Token`].
+    #[must_use]
+    pub fn token_refused(name: &str) -> Self {
+        Self::new(State::TokenRefused { name: name.into() })
+    }
+
     /// The challenge in base64. The first one is not sent if the client gave an initial response.
     #[must_use]
     pub fn challenge(&self) -> String {
         STANDARD.encode(match &*self.0 {
-            State::Plain | State::ScramFirst(_) => "",
+            State::Plain | State::ScramFirst(_) | State::OAuthBearer | State::XOAuth2 => "",
+            State::TokenRefused { .. } => r#"{"status":"invalid_token"}"#,
             State::LoginName => "Username:",
             State::LoginPassword { .. } => "Password:",
             State::ScramFinal(challenged) => challenged.server_first.as_str(),
@@ -97,8 +113,8 @@ impl Exchange {
     #[must_use]
     pub fn name(&self) -> &[u8] {
         match &*self.0 {
-            State::Plain | State::LoginName | State::ScramFirst(_) => &[],
-            State::LoginPassword { name } => name,
+            State::Plain | State::LoginName | State::ScramFirst(_) | State::OAuthBearer | State::XOAuth2 => &[],
+            State::LoginPassword { name } | State::TokenRefused { name } => name,
             State::ScramFinal(challenged) => challenged.name.as_bytes(),
         }
     }
@@ -120,6 +136,9 @@ impl Exchange {
             }),
             State::ScramFirst(start) => next(State::ScramFinal(start.take_first(response)?)),
             State::ScramFinal(challenged) => Step::Proof(Box::new(challenged.take_final(response)?)),
+            State::OAuthBearer => Step::Bearer(parse_oauthbearer(response).ok_or_else(|| ErrorKind::Syntax.of(b""))?),
+            State::XOAuth2 => Step::Bearer(parse_xoauth2(response).ok_or_else(|| ErrorKind::Syntax.of(b""))?),
+            State::TokenRefused { name } => return Err(ErrorKind::Token.of(&name)),
         })
     }
 }

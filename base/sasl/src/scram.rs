@@ -107,7 +107,7 @@ impl<'a> ClientFirst<'a> {
 }
 
 /// RFC 5802 5.1: `=2C` and `=3D` stand for `,` and `=`, and the name is prepared with SASLprep.
-fn parse_saslname(text: &str) -> Option<String> {
+pub(crate) fn parse_saslname(text: &str) -> Option<String> {
     let mut pieces = text.split('=');
     let mut name = pieces.next()?.to_owned();
     for piece in pieces {

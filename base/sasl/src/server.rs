@@ -23,6 +23,10 @@ pub enum Mechanism {
     Scram,
     /// The same with channel binding.
     ScramPlus,
+    /// RFC 7628.
+    OAuthBearer,
+    /// Its predecessor.
+    XOAuth2,
 }
 
 impl Mechanism {
@@ -34,6 +38,8 @@ impl Mechanism {
             Self::Login => "LOGIN",
             Self::Scram => "SCRAM-SHA-256",
             Self::ScramPlus => "SCRAM-SHA-256-PLUS",
+            Self::OAuthBearer => "OAUTHBEARER",
+            Self::XOAuth2 => "XOAUTH2",
         }
     }
 }
@@ -42,6 +48,7 @@ impl Mechanism {
 #[derive(Default)]
 pub struct Server {
     scram: Option<Box<Scram>>,
+    takes_tokens: bool,
 }
 
 struct Scram {
@@ -55,17 +62,31 @@ impl Server {
     #[must_use]
     pub fn with_scram(realm: Realm, seed: [u8; 32], bindings: ChannelBindings) -> Self {
         let scram = Some(Box::new(Scram { realm, seed, bindings }));
-        Self { scram }
+        Self {
+            scram,
+            takes_tokens: false,
+        }
+    }
+
+    /// Also offers OAUTHBEARER and XOAUTH2.
+    #[must_use]
+    pub fn with_tokens(mut self) -> Self {
+        self.takes_tokens = true;
+        self
     }
 
     /// What to advertise.
     #[must_use]
     pub fn mechanisms(&self) -> &'static [Mechanism] {
-        use Mechanism::{Login, Plain, Scram, ScramPlus};
-        match &self.scram {
-            None => &[Plain, Login],
-            Some(scram) if scram.bindings.is_empty() => &[Plain, Login, Scram],
-            Some(_) => &[Plain, Login, Scram, ScramPlus],
+        use Mechanism::{Login, OAuthBearer, Plain, Scram, ScramPlus, XOAuth2};
+        let has_bindings = self.scram.as_ref().map(|scram| !scram.bindings.is_empty());
+        match (has_bindings, self.takes_tokens) {
+            (None, false) => &[Plain, Login],
+            (None, true) => &[Plain, Login, OAuthBearer, XOAuth2],
+            (Some(false), false) => &[Plain, Login, Scram],
+            (Some(false), true) => &[Plain, Login, Scram, OAuthBearer, XOAuth2],
+            (Some(true), false) => &[Plain, Login, Scram, ScramPlus],
+            (Some(true), true) => &[Plain, Login, Scram, ScramPlus, OAuthBearer, XOAuth2],
         }
     }
 
@@ -82,6 +103,8 @@ impl Server {
         Some(Exchange::new(match mechanism {
             Mechanism::Plain => State::Plain,
             Mechanism::Login => State::LoginName,
+            Mechanism::OAuthBearer => State::OAuthBearer,
+            Mechanism::XOAuth2 => State::XOAuth2,
             Mechanism::Scram | Mechanism::ScramPlus => {
                 let scram = self.scram.as_mut()?;
                 scram.seed = hmac(&scram.seed, b"next");

@@ -209,6 +209,7 @@ impl Session {
             }
             Action::Authenticate { identity, password } => self.authenticate(&identity, &password).await,
             Action::VerifyProof(proof) => self.verify_proof(&proof).await,
+            Action::VerifyToken(bearer) => Box::pin(self.verify_token(&bearer)).await,
             Action::OpenMaildrop => self.open_maildrop().await,
             Action::Retrieve { index } | Action::Top { index, .. } => Step::verdict(self.open_message(index).await),
             Action::SendMessage { encoder, .. } => self.send_message(encoder).await?,
@@ -250,6 +251,20 @@ impl Session {
             login = directory.log_in_by_proof(proof, self.peer.ip()) => login,
         };
         self.take_login(proof.name(), login.map(|(login, last)| (login, Verdict::Proven(last))))
+    }
+
+    async fn verify_token(&mut self, bearer: &sasl::Bearer) -> Step {
+        let directory = self.context.store().directory();
+        let login = tokio::select! {
+            biased;
+            () = self.shutdown.stopped() => return Step::Answer(Input::Timeout),
+            login = directory.log_in_by_token(bearer, self.peer.ip()) => login,
+        };
+        if matches!(login, Err(LoginError::Wrong)) {
+            self.log_failed_login(&bearer.name, Refusal::Credentials);
+            return Step::verdict(Ok(Verdict::TokenRefused));
+        }
+        self.take_login(&bearer.name, login.map(|login| (login, Verdict::Accepted)))
     }
 
     fn take_login(&mut self, identity: &str, login: Result<(Login, Verdict), LoginError>) -> Step {

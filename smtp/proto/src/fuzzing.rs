@@ -117,6 +117,7 @@ impl Observer {
             Action::StartTls => return Some(Input::TlsDone),
             Action::Authenticate { .. }
             | Action::VerifyProof(_)
+            | Action::VerifyToken(_)
             | Action::CheckSender { .. }
             | Action::CheckRecipient { .. }
             | Action::CheckRoom { .. } => {

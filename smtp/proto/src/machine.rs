@@ -88,6 +88,8 @@ pub enum Input<'a> {
     Verdict(Verdict),
     /// The proof of [`Action::VerifyProof`] holds. With the server's final message in base64.
     Proven(String),
+    /// The account that the token of [`Action::VerifyToken`] belongs to; `None` if it is invalid.
+    TokenOwner(Option<String>),
     /// The client took too long.
     Timeout,
     /// The server goes down. While [`Action::EndOfData`] is open it is better to wait for its verdict: the client would
@@ -129,6 +131,8 @@ pub enum Action {
     },
     /// Question: does this SCRAM proof hold? The answer is [`Input::Proven`], or a [`Verdict::Refused`].
     VerifyProof(Box<::sasl::Proof>),
+    /// Question: whose is this bearer token? The answer is [`Input::TokenOwner`], or a [`Verdict::Refused`].
+    VerifyToken(::sasl::Bearer),
     /// The client whose proof held last has completed the exchange, and is logged in.
     ProofCompleted,
     /// Question: may this sender send here?
@@ -359,6 +363,7 @@ impl Machine {
                 self.resume(out);
             }
             (Input::Proven(server_final), _) => self.proven(server_final, out),
+            (Input::TokenOwner(owner), _) => self.token_owner(owner, out),
             (Input::TlsDone, State::StartTls) => {
                 // RFC 3207 4.2: all knowledge from before TLS is discarded; EHLO comes anew.
                 self.config.tls = Tls::Active;

@@ -1,4 +1,4 @@
-//! The session's part of SCRAM: the offer, and the check of a proof.
+//! The session's part of SASL: the offer, and the check of a SCRAM proof or a bearer token.
 
 use std::collections::VecDeque;
 
@@ -24,6 +24,20 @@ impl Session {
                 self.proven = Some(Box::new(login));
                 self.answer(Input::Proven(server_final), todo);
             }
+            Err(error) => self.login(Err(error), todo),
+        }
+    }
+
+    pub(super) async fn verify_token(&mut self, bearer: &sasl::Bearer, todo: &mut VecDeque<Action>) {
+        let login = self.context.store.directory().log_in_by_token(bearer, self.peer).await;
+        match login {
+            Ok(login) => {
+                log::logged_in(self.context.role, self.peer, &login.account);
+                let owner = login.account.address.to_string();
+                self.login = Some(login);
+                self.answer(Input::TokenOwner(Some(owner)), todo);
+            }
+            Err(directory::LoginError::Wrong) => self.answer(Input::TokenOwner(None), todo),
             Err(error) => self.login(Err(error), todo),
         }
     }

@@ -6,7 +6,9 @@
 //! Not here: mailboxes, protocols, the group's state machine (crate `state`).
 
 mod access;
+mod app_passwords;
 mod foreign_hash;
+mod hooks;
 mod host_names;
 mod imported;
 mod json;
@@ -21,9 +23,12 @@ mod scram;
 mod session_count;
 mod sessions;
 mod throttle;
+mod web_login;
 
 pub use access::{Access, CHECK_FROM_SETTING, SendAs};
+pub use app_passwords::AppPassword;
 pub use foreign_hash::{ForeignHash, HashError};
+pub use hooks::{BearerTokens, ExternalPasswords, is_external};
 pub use host_names::{HOSTNAME_SETTING, HostNames, is_reserved_name};
 pub use json::{JsonError, RecordType, Typed};
 pub use known::{KnownLogin, KnownLogins, LoginCursor};
@@ -37,6 +42,7 @@ pub use scram::SCRAM_SETTING;
 pub use session_count::{Admitted, SessionCount};
 pub use sessions::{Revocation, Revoked};
 pub use throttle::Ban;
+pub use web_login::{WebAccount, second_factor_change};
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -62,6 +68,7 @@ struct Inner {
     known: KnownLogins,
     sessions: sessions::Sessions,
     verifier_attempts: scram::Attempts,
+    hooks: hooks::Hooks,
 }
 
 /// What a [`Directory`] is made of.
@@ -108,6 +115,7 @@ impl Directory {
                 known,
                 sessions: sessions::Sessions::new(),
                 verifier_attempts: scram::Attempts::default(),
+                hooks: hooks::Hooks::default(),
             }),
         }
     }

@@ -10,13 +10,19 @@ use std::time::Duration;
 
 use core_types::limits::PASSWORD_BYTES_MAX;
 use core_types::{AccountId, Address, GroupId};
-use sasl::{Proof, Verifier};
+use sasl::{Bearer, Proof, Verifier};
+use state::ReadError;
+use state::directory::Reader;
 use state::records::Record;
 use state::rows::{Credential, DirectoryAccountRow};
 
+use crate::app_passwords::{self, AppPassword};
 use crate::scram::Slot;
-use crate::sessions::{Stamp, access_record};
-use crate::{ALLOWED_NETWORKS_SETTING, Access, ClientNetwork, Directory, Inner, LookupError, Revocation, records};
+use crate::sessions::{Method, Stamp, access_record};
+use crate::web_login::has_second_factor;
+use crate::{
+    ALLOWED_NETWORKS_SETTING, Access, ClientNetwork, Directory, Inner, LookupError, Revocation, is_external, records,
+};
 
 /// The setting that holds the domain of login names without one.
 pub const DEFAULT_DOMAIN_SETTING: &str = "login.default_domain";
@@ -43,25 +49,70 @@ pub struct Login {
     pub revocation: Revocation,
 }
 
-/// An account that a login names, with its [`Access`] record and its verifier, as of one moment.
+/// An account that a login names, with its [`Access`] record and its credentials, as of one moment.
 #[derive(PartialEq, Eq)]
-struct Candidate {
-    row: DirectoryAccountRow,
-    access: Option<Record>,
+pub(crate) struct Candidate {
+    pub(crate) row: DirectoryAccountRow,
+    pub(crate) access: Option<Record>,
+    pub(crate) second_factor: bool,
     scram: Option<Slot>,
+    /// Read only if the secret may be one.
+    app_passwords: Vec<AppPassword>,
 }
 
 impl Candidate {
-    fn verifier(&self) -> Option<&Verifier> {
-        self.scram.as_ref()?.usable()
+    pub(crate) fn read(
+        reader: &Reader<'_>,
+        row: Option<DirectoryAccountRow>,
+        with_app_passwords: bool,
+    ) -> Result<Option<Self>, ReadError> {
+        let Some(row) = row.filter(|row| row.active) else {
+            return Ok(None);
+        };
+        let app_passwords = with_app_passwords.then(|| app_passwords::read(reader, row.account));
+        Ok(Some(Self {
+            access: access_record(reader, row.account)?,
+            second_factor: has_second_factor(reader, row.account)?,
+            scram: Slot::read(reader, &row)?,
+            app_passwords: app_passwords.transpose()?.unwrap_or_default(),
+            row,
+        }))
     }
+
+    pub(crate) fn restrictions(&self) -> Result<Access, LookupError> {
+        let record = records::decode::<Access>("", self.access.as_ref());
+        Ok(record.map_err(|error| LookupError(error.to_string()))?.value)
+    }
+}
+
+/// A candidate whose secret was right.
+pub(crate) struct Accepted {
+    pub(crate) candidate: Candidate,
+    pub(crate) access: Access,
+    method: Method,
 }
 
 /// What a client shows.
 #[derive(Clone, Copy)]
-enum Secret<'a> {
+pub(crate) enum Secret<'a> {
+    /// An app password, or the main password of an account without a second factor.
     Password(&'a [u8]),
+    /// The same by SCRAM.
     Proof(&'a Proof),
+    /// The main password.
+    WebPassword(&'a [u8]),
+    /// A token that was found valid for the account.
+    VerifiedToken,
+}
+
+impl Secret<'_> {
+    fn may_be_app_password(self) -> bool {
+        match self {
+            Self::Password(password) => app_passwords::hash(password).is_some(),
+            Self::Proof(_) => true,
+            Self::WebPassword(_) | Self::VerifiedToken => false,
+        }
+    }
 }
 
 /// Why a login failed.
@@ -107,8 +158,9 @@ impl Directory {
     /// # Errors
     /// [`LoginError`].
     pub async fn log_in(&self, name: &str, password: &[u8], peer: IpAddr) -> Result<Login, LoginError> {
-        let (login, candidate) = self.admit(name, Secret::Password(password), peer).await?;
-        if let Some(slot) = &candidate.scram {
+        let accepted = self.admit(name, Secret::Password(password), peer).await?;
+        let login = self.open_session(&accepted).await?;
+        if let (Some(slot), Method::Password) = (&accepted.candidate.scram, accepted.method) {
             self.learn_verifier(slot, password);
         }
         Ok(login)
@@ -119,41 +171,73 @@ impl Directory {
     /// # Errors
     /// [`LoginError`]. An account without a verifier is like an unknown one.
     pub async fn log_in_by_proof(&self, proof: &Proof, peer: IpAddr) -> Result<(Login, String), LoginError> {
-        let (login, candidate) = self.admit(proof.name(), Secret::Proof(proof), peer).await?;
-        let verifier = candidate.verifier().ok_or(LoginError::Wrong)?;
-        Ok((login, proof.server_final(verifier)))
+        let accepted = self.admit(proof.name(), Secret::Proof(proof), peer).await?;
+        let (_, verifier) = prove(Some(&accepted.candidate), proof).ok_or(LoginError::Wrong)?;
+        Ok((self.open_session(&accepted).await?, proof.server_final(&verifier)))
     }
 
-    async fn admit(&self, name: &str, secret: Secret<'_>, peer: IpAddr) -> Result<(Login, Candidate), LoginError> {
+    /// [`Directory::log_in`] with an OAuth 2.0 access token.
+    ///
+    /// # Errors
+    /// [`LoginError`]. A token of another user than the one named is wrong.
+    pub async fn log_in_by_token(&self, bearer: &Bearer, peer: IpAddr) -> Result<Login, LoginError> {
+        let name = bearer.name.trim();
+        let named = self.login_address(name).await?;
+        self.pass_ban(named.as_ref(), peer).await?;
+        let owner = match self.inner.hooks.tokens.get() {
+            Some(hook) if !bearer.token.is_empty() => hook.verify(self, named.as_ref(), &bearer.token).await?,
+            _ => None,
+        };
+        let is_named = |owner: &Address| named.as_ref().is_some_and(|named| named.folded() == owner.folded());
+        let result = match owner.filter(|owner| name.is_empty() || is_named(owner)) {
+            Some(owner) => {
+                let tried = self.candidate(Some(&owner), false).await?;
+                self.check(Some(&owner), tried, Secret::VerifiedToken).await
+            }
+            None => Err(LoginError::Wrong),
+        };
+        self.open_session(&self.count(result, peer).await?).await
+    }
+
+    pub(crate) async fn admit(&self, name: &str, secret: Secret<'_>, peer: IpAddr) -> Result<Accepted, LoginError> {
         let address = self.login_address(name.trim()).await?;
         self.pass_ban(address.as_ref(), peer).await?;
-        let result = if matches!(secret, Secret::Password(password) if password.len() > PASSWORD_BYTES_MAX) {
+        let result = match secret {
             // Refused before it is hashed: length must not buy work.
-            Err(LoginError::Wrong)
-        } else {
-            let tried = self.candidate(address.as_ref()).await?;
-            self.check(address.as_ref(), tried, secret).await
-        };
-        let (candidate, access) = match result {
-            Ok(accepted) => accepted,
-            // Not a guess: the phone of somebody who has left must not get a network banned.
-            Err(LoginError::Disabled) => return Err(LoginError::Disabled),
-            // Also a "no" that nobody confirms tells who guesses what he wants to know.
-            Err(error) => {
-                tokio::time::sleep(self.inner.throttle.record_failure(peer)).await;
-                return Err(error);
+            Secret::Password(given) | Secret::WebPassword(given) if given.len() > PASSWORD_BYTES_MAX => {
+                Err(LoginError::Wrong)
+            }
+            _ => {
+                let tried = self.candidate(address.as_ref(), secret.may_be_app_password()).await?;
+                self.check(address.as_ref(), tried, secret).await
             }
         };
-        let row = &candidate.row;
-        if !peer.to_canonical().is_loopback() {
-            self.inner.known.record(row.account, ClientNetwork::of(peer));
+        self.count(result, peer).await
+    }
+
+    /// Tells the throttle how an attempt has ended.
+    async fn count(&self, result: Result<Accepted, LoginError>, peer: IpAddr) -> Result<Accepted, LoginError> {
+        match &result {
+            Ok(_) if peer.to_canonical().is_loopback() => {}
+            Ok(accepted) => {
+                let account = accepted.candidate.row.account;
+                self.inner.known.record(account, ClientNetwork::of(peer));
+            }
+            // Not a guess: the phone of somebody who has left must not get a network banned.
+            Err(LoginError::Disabled) => {}
+            // Also a "no" that nobody confirms tells who guesses what he wants to know.
+            Err(_) => self.count_failure(peer).await,
         }
-        let login = Login {
+        result
+    }
+
+    async fn open_session(&self, accepted: &Accepted) -> Result<Login, LoginError> {
+        let Candidate { row, access, .. } = &accepted.candidate;
+        Ok(Login {
             account: account_of(row),
-            access,
-            revocation: self.register(Stamp::of(row, candidate.access.as_ref())).await?,
-        };
-        Ok((login, candidate))
+            access: accepted.access,
+            revocation: self.register(Stamp::of(row, access.as_ref(), accepted.method)).await?,
+        })
     }
 
     /// [`Directory::log_in`] for a caller that keeps no session.
@@ -173,12 +257,15 @@ impl Directory {
     }
 
     /// A ban spares the allow list, and accounts that have logged in from the network before. Those wait for their turn.
-    async fn pass_ban(&self, address: Option<&Address>, peer: IpAddr) -> Result<(), LoginError> {
+    pub(crate) async fn pass_ban(&self, address: Option<&Address>, peer: IpAddr) -> Result<(), LoginError> {
         let Inner { throttle, known, .. } = &*self.inner;
         if !throttle.is_banned(peer) || self.networks(ALLOWED_NETWORKS_SETTING).await?.contains(peer) {
             return Ok(());
         }
-        let account = self.candidate(address).await?.map(|candidate| candidate.row.account);
+        let account = self
+            .candidate(address, false)
+            .await?
+            .map(|candidate| candidate.row.account);
         let account = account.filter(|account| known.contains(*account, ClientNetwork::of(peer)));
         let account = account.ok_or(LoginError::TooMany)?;
         tokio::time::sleep_until(throttle.take_turn(account, peer)).await;
@@ -191,71 +278,104 @@ impl Directory {
         address: Option<&Address>,
         tried: Option<Candidate>,
         secret: Secret<'_>,
-    ) -> Result<(Candidate, Access), LoginError> {
-        let mut is_right = self.verify(tried.as_ref(), secret).await;
-        if let Ok(access) = accept(tried.as_ref(), is_right) {
-            return Ok((tried.ok_or(LoginError::Wrong)?, access));
+    ) -> Result<Accepted, LoginError> {
+        let mut method = self.verify(tried.as_ref(), secret).await?;
+        if let Ok((access, method)) = accept(tried.as_ref(), method) {
+            let candidate = tried.ok_or(LoginError::Wrong)?;
+            return Ok(Accepted {
+                candidate,
+                access,
+                method,
+            });
         }
         self.confirm().await?;
-        let current = self.candidate(address).await?;
+        let current = self.candidate(address, secret.may_be_app_password()).await?;
         if current != tried {
-            is_right = self.verify(current.as_ref(), secret).await;
+            method = self.verify(current.as_ref(), secret).await?;
         }
-        let access = accept(current.as_ref(), is_right)?;
-        Ok((current.ok_or(LoginError::Wrong)?, access))
+        let (access, method) = accept(current.as_ref(), method)?;
+        let candidate = current.ok_or(LoginError::Wrong)?;
+        Ok(Accepted {
+            candidate,
+            access,
+            method,
+        })
     }
 
-    async fn candidate(&self, address: Option<&Address>) -> Result<Option<Candidate>, LookupError> {
+    pub(crate) async fn candidate(
+        &self,
+        address: Option<&Address>,
+        with_app_passwords: bool,
+    ) -> Result<Option<Candidate>, LookupError> {
         let Some(address) = address else { return Ok(None) };
-        let read = self.query(|reader| {
-            let Some(row) = reader.account_by_address(address)?.filter(|row| row.active) else {
-                return Ok(None);
-            };
-            let access = access_record(reader, row.account)?;
-            let scram = Slot::read(reader, &row)?;
-            Ok(Some(Candidate { row, access, scram }))
-        });
+        let read =
+            self.query(|reader| Candidate::read(reader, reader.account_by_address(address)?, with_app_passwords));
         read.await
     }
 
-    async fn verify(&self, candidate: Option<&Candidate>, secret: Secret<'_>) -> bool {
-        let password = match secret {
-            Secret::Password(password) => password,
-            Secret::Proof(proof) => return proof.holds(candidate.and_then(Candidate::verifier)),
+    /// Which credential the secret is, if any.
+    async fn verify(&self, candidate: Option<&Candidate>, secret: Secret<'_>) -> Result<Option<Method>, LookupError> {
+        let (candidate, password) = match secret {
+            Secret::VerifiedToken => return Ok(Some(Method::Token)),
+            Secret::Proof(proof) => return Ok(prove(candidate, proof).map(|(method, _)| method)),
+            Secret::WebPassword(password) => (candidate, password),
+            Secret::Password(password) => {
+                let entries = candidate.map(|candidate| candidate.app_passwords.as_slice());
+                if let Some(entry) = entries.unwrap_or_default().iter().find(|entry| entry.matches(password)) {
+                    return Ok(Some(Method::AppPassword(entry.id)));
+                }
+                // With a second factor the account is like an unknown one, so the main password cannot be guessed here.
+                (candidate.filter(|candidate| !candidate.second_factor), password)
+            }
         };
         let row = candidate.map(|candidate| &candidate.row);
+        Ok(self.verify_main(row, password).await?.then_some(Method::Password))
+    }
+
+    async fn verify_main(&self, row: Option<&DirectoryAccountRow>, password: &[u8]) -> Result<bool, LookupError> {
         if row.is_some_and(|row| self.inner.logins.knows(row, password)) {
-            return true;
+            return Ok(true);
         }
         let phc = row.and_then(|row| match &row.credential {
             Credential::Password(phc) => Some(phc.as_str()),
             Credential::None => None,
         });
-        let verified = match row.filter(|_| phc.is_some_and(crate::imported::is_marker)) {
-            Some(row) => self.verify_imported(row, password).await,
-            None => self.inner.passwords.verify(phc, password).await,
+        let verified = match row {
+            Some(row) if is_external(&row.credential) => self.verify_external(row, password).await?,
+            Some(row) if phc.is_some_and(crate::imported::is_marker) => self.verify_imported(row, password).await,
+            _ => self.inner.passwords.verify(phc, password).await,
         };
         if let (true, Some(row)) = (verified, row) {
             self.inner.logins.remember(row, password);
         }
-        verified
+        Ok(verified)
     }
+}
+
+/// The credential for which a proof holds.
+fn prove(candidate: Option<&Candidate>, proof: &Proof) -> Option<(Method, Verifier)> {
+    let main = candidate.filter(|candidate| !candidate.second_factor);
+    let main = main.and_then(|candidate| candidate.scram.as_ref()?.usable());
+    if proof.holds(main) {
+        return Some((Method::Password, main?.clone()));
+    }
+    candidate?.app_passwords.iter().find_map(|entry| {
+        let verifier = entry.verifiers().find(|verifier| proof.holds(Some(verifier)))?;
+        Some((Method::AppPassword(entry.id), verifier))
+    })
 }
 
 /// Only who has the password learns that an account is disabled.
-fn accept(candidate: Option<&Candidate>, is_password_right: bool) -> Result<Access, LoginError> {
-    let candidate = candidate.filter(|_| is_password_right).ok_or(LoginError::Wrong)?;
-    let record = records::decode::<Access>("", candidate.access.as_ref());
-    let access = record
-        .map_err(|error| LoginError::Unavailable(error.to_string()))?
-        .value;
+fn accept(candidate: Option<&Candidate>, method: Option<Method>) -> Result<(Access, Method), LoginError> {
+    let (candidate, method) = candidate.zip(method).ok_or(LoginError::Wrong)?;
+    let access = candidate.restrictions()?;
     if access.disabled {
         return Err(LoginError::Disabled);
     }
-    Ok(access)
+    Ok((access, method))
 }
 
-fn account_of(row: &DirectoryAccountRow) -> Account {
+pub(crate) fn account_of(row: &DirectoryAccountRow) -> Account {
     Account {
         id: row.account,
         address: row.address.clone(),
@@ -290,8 +410,13 @@ impl LoginCache {
             return false;
         };
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let time = if is_external(&row.credential) {
+            EXTERNAL_CACHE_TIME
+        } else {
+            CACHE_TIME
+        };
         match entries.by_hash.get(&hash) {
-            Some(since) if since.elapsed() < CACHE_TIME => true,
+            Some(since) if since.elapsed() < time => true,
             Some(_) => {
                 entries.by_hash.remove(&hash);
                 false
@@ -327,5 +452,7 @@ impl LoginCache {
 
 /// How long a successful login is remembered.
 const CACHE_TIME: Duration = Duration::from_secs(3600);
+/// The same for an external password, whose change this node does not see.
+const EXTERNAL_CACHE_TIME: Duration = Duration::from_secs(60);
 /// Logins that are remembered. Cost: some 64 octets each.
 const CACHE_ENTRIES_MAX: usize = 65_536;

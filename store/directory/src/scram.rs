@@ -53,6 +53,10 @@ pub(crate) struct Slot {
 impl Slot {
     /// `None` while the setting is off.
     pub(crate) fn read(reader: &Reader<'_>, row: &DirectoryAccountRow) -> Result<Option<Self>, ReadError> {
+        // A verifier would outlive a change of the password in the external directory.
+        if crate::is_external(&row.credential) {
+            return Ok(None);
+        }
         match reader.setting(SCRAM_SETTING)?.as_deref() {
             Some(mode @ ("prepare" | "on")) => Self::of(reader, row, mode == "on"),
             _ => Ok(None),
@@ -115,9 +119,13 @@ impl Directory {
             let is_on = reader.setting(SCRAM_SETTING)?.as_deref() == Some("on");
             is_on.then(|| realm(reader)).transpose()
         });
-        match read.await {
+        let server = match read.await {
             Ok(Some(realm)) => sasl::Server::with_scram(realm, self.inner.entropy.bytes(), bindings),
             Ok(None) | Err(_) => sasl::Server::default(),
+        };
+        match self.inner.hooks.tokens.get() {
+            Some(hook) if hook.is_offered(self).await => server.with_tokens(),
+            _ => server,
         }
     }
 
@@ -200,7 +208,7 @@ impl Directory {
     }
 }
 
-fn realm(reader: &Reader<'_>) -> Result<Realm, ReadError> {
+pub(crate) fn realm(reader: &Reader<'_>) -> Result<Realm, ReadError> {
     Ok(Realm {
         cluster: reader.cluster()?.map_or(0, |row| row.cluster),
         default_domain: reader.setting(DEFAULT_DOMAIN_SETTING)?,

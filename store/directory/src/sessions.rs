@@ -1,4 +1,4 @@
-//! Ends open sessions when their account's password or access changes.
+//! Ends open sessions when their account's password or access changes, or their credential is no longer accepted.
 //!
 //! A session is registered under the [`Stamp`] that its login saw. One task per node looks for a change of the directory,
 //! and then compares the stamps of the accounts that have sessions. Idle sessions cost no work.
@@ -17,7 +17,8 @@ use state::rows::{Credential, DirectoryAccountRow};
 use tokio::sync::broadcast::error::TryRecvError;
 use tokio::sync::watch;
 
-use crate::{Access, Directory, Inner, LookupError, RecordType};
+use crate::web_login::has_second_factor;
+use crate::{Access, Directory, Inner, LookupError, RecordType, app_passwords};
 
 /// Why a session has to end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +29,10 @@ pub enum Revoked {
     Access,
     /// The account was removed.
     Removed,
+    /// The session used the main password, and the account has a second factor now.
+    SecondFactor,
+    /// The session's app password was revoked.
+    AppPassword,
 }
 
 impl Revoked {
@@ -38,6 +43,8 @@ impl Revoked {
             Self::Password => "The password was changed, log in again",
             Self::Access => "The administrator ended this session",
             Self::Removed => "The account was removed",
+            Self::SecondFactor => "A second factor was turned on, log in with an app password",
+            Self::AppPassword => "The app password was revoked",
         }
     }
 }
@@ -66,16 +73,25 @@ impl Revocation {
     }
 }
 
+/// What a session has logged in with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Method {
+    Password,
+    AppPassword(u32),
+    Token,
+}
+
 /// The state of an account on which a login depends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Stamp {
     account: AccountId,
     password: Option<[u8; 32]>,
     access: Option<Version>,
+    method: Method,
 }
 
 impl Stamp {
-    pub(crate) fn of(row: &DirectoryAccountRow, access: Option<&Record>) -> Self {
+    pub(crate) fn of(row: &DirectoryAccountRow, access: Option<&Record>, method: Method) -> Self {
         Self {
             account: row.account,
             password: match &row.credential {
@@ -83,6 +99,7 @@ impl Stamp {
                 Credential::None => None,
             },
             access: access.map(|record| record.version),
+            method,
         }
     }
 
@@ -90,11 +107,20 @@ impl Stamp {
         let Some(row) = reader.account(self.account)? else {
             return Ok(Some(Revoked::Removed));
         };
-        let current = Self::of(&row, access_record(reader, self.account)?.as_ref());
+        let current = Self::of(&row, access_record(reader, self.account)?.as_ref(), self.method);
         Ok(if current.password != self.password {
             Some(Revoked::Password)
+        } else if current.access != self.access {
+            Some(Revoked::Access)
         } else {
-            (current.access != self.access).then_some(Revoked::Access)
+            match self.method {
+                Method::Password => has_second_factor(reader, self.account)?.then_some(Revoked::SecondFactor),
+                Method::AppPassword(id) => {
+                    let record = reader.record(&Scope::Account(self.account), &app_passwords::key(id))?;
+                    record.is_none().then_some(Revoked::AppPassword)
+                }
+                Method::Token => None,
+            }
         })
     }
 }

@@ -129,10 +129,19 @@ impl Session {
                 let login = login.map(|(login, last)| (login, success(last)));
                 (proof.name().to_owned(), login)
             }
+            Ok(Step::Bearer(bearer)) => {
+                let login = directory.log_in_by_token(&bearer, self.peer).await;
+                if let Err(error @ LoginError::Wrong) = &login {
+                    self.count_failure(&bearer.name, error.outcome())?;
+                    return self.challenge(Exchange::token_refused(&bearer.name)).await;
+                }
+                (bearer.name, login.map(|login| (login, Response::ok("Logged in"))))
+            }
             Err(error) => {
                 let response = Response::no(error.kind.text());
                 return match error.kind {
                     ErrorKind::Syntax | ErrorKind::NulInPassword => self.refuse(response).await,
+                    ErrorKind::Token => self.respond(response).await,
                     ErrorKind::Authorization => self.fail_login(&error.name, "not_authorized", response).await,
                     ErrorKind::ChannelBinding => self.fail_login(&error.name, "protocol_error", response).await,
                 };
@@ -180,12 +189,17 @@ impl Session {
     }
 
     async fn fail_login(&mut self, name: &str, outcome: &'static str, response: Response) -> Result<(), End> {
+        self.count_failure(name, outcome)?;
+        self.respond(response).await
+    }
+
+    fn count_failure(&mut self, name: &str, outcome: &'static str) -> Result<(), End> {
         self.log_failure(name, outcome);
         self.failed_logins += 1;
         if self.failed_logins >= IMAP_AUTH_FAILURES_MAX {
             return Err(End::After(Response::bye("Too many failed logins")));
         }
-        self.respond(response).await
+        Ok(())
     }
 
     /// The fields are those of IMAP's line, which fail2ban matches. The log quotes and escapes the client's text.

@@ -107,6 +107,7 @@ fn answer(action: &Action, random: &mut Random) -> Option<Input<'static>> {
             assert!(!password.expose().is_empty(), "an empty password is none");
             Verdict::Accepted
         }
+        Action::VerifyToken(_) => Verdict::TokenRefused,
         Action::VerifyProof(_) => Verdict::Proven(String::new()),
         Action::OpenMaildrop => {
             let count = if random.below(4) == 0 { 5000 } else { random.below(4) };

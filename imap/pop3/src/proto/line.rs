@@ -38,6 +38,12 @@ impl Lines {
         self.used < self.pending.len()
     }
 
+    /// Whether the next line begins with these octets, in any case.
+    pub(crate) fn starts_with(&self, prefix: &[u8]) -> bool {
+        let start = self.pending.get(self.used..).and_then(|rest| rest.get(..prefix.len()));
+        self.skipped == 0 && start.is_some_and(|start| start.eq_ignore_ascii_case(prefix))
+    }
+
     /// Forgets everything that was read.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();

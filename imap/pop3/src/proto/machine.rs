@@ -69,6 +69,8 @@ pub enum Verdict {
     Accepted,
     /// To [`Action::VerifyProof`]: it holds. With the server's final message in base64.
     Proven(String),
+    /// To [`Action::VerifyToken`]: it is invalid.
+    TokenRefused,
     /// No.
     Refused(Refusal),
     /// To [`Action::OpenMaildrop`]: the messages, in their order, as they are for the whole session.
@@ -144,6 +146,8 @@ pub enum Action {
     },
     /// Question: does this SCRAM proof hold?
     VerifyProof(Box<sasl::Proof>),
+    /// Question: is this bearer token valid?
+    VerifyToken(sasl::Bearer),
     /// Question: what is in the maildrop of the account whose credentials held last?
     OpenMaildrop,
     /// Question: can this message be read? RETR.
@@ -360,6 +364,9 @@ impl Machine {
             // RFC 5034 4: a response may be longer than a command.
             let (limit, close) = match self.state {
                 State::Sasl(_) => (SASL_BYTES_MAX, SASL_BYTES_MAX.saturating_mul(2)),
+                State::Authorization { .. } if self.is_token_next() => {
+                    (SASL_BYTES_MAX, SASL_BYTES_MAX.saturating_mul(2))
+                }
                 _ => (POP3_LINE_BYTES_MAX, POP3_LINE_CLOSE_BYTES),
             };
             match self.lines.next(limit, close) {

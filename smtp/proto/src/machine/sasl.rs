@@ -107,6 +107,11 @@ impl Machine {
                 self.state = State::AskAuth(proof.name().to_owned());
                 out.push(Action::VerifyProof(proof));
             }
+            Ok(Step::Bearer(bearer)) => {
+                self.subject.user = excerpt(&bearer.name);
+                self.state = State::AskAuth(bearer.name.clone());
+                out.push(Action::VerifyToken(bearer));
+            }
             Err(error) => {
                 self.subject.user = excerpt(&error.name);
                 let is_malformed = error.kind == ErrorKind::Syntax;
@@ -136,6 +141,17 @@ impl Machine {
             self.state = State::Sasl(Sasl::Completion { identity });
             self.resume(out);
         }
+    }
+
+    pub(super) fn token_owner(&mut self, owner: Option<String>, out: &mut Vec<Action>) {
+        let State::AskAuth(name) = &mut self.state else { return };
+        let name = std::mem::take(name);
+        self.state = State::Idle;
+        match owner {
+            Some(identity) => self.auth_verdict(identity, Verdict::Accepted, out),
+            None => self.challenge(Exchange::token_refused(&name), out),
+        }
+        self.resume(out);
     }
 
     pub(super) fn auth_verdict(&mut self, identity: String, verdict: Verdict, out: &mut Vec<Action>) {

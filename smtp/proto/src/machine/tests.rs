@@ -119,6 +119,7 @@ impl Talk {
             Action::StartTls => self.tls_started = true,
             Action::Delay(duration) => self.delays.push(duration),
             Action::Close => self.closed = true,
+            Action::VerifyToken(_) => panic!("tokens are not offered"),
             Action::VerifyProof(_) | Action::ProofCompleted => panic!("SCRAM is not offered"),
             Action::Authenticate { identity, password } => {
                 self.logins.push(identity);

@@ -109,6 +109,8 @@ impl Machine {
                 None => self.error(MALFORMED, actions),
             },
             Ok(Ok(Step::Proof(proof))) => self.ask(WaitsFor::Authenticate, Action::VerifyProof(proof), actions),
+            Ok(Ok(Step::Bearer(bearer))) => self.ask(WaitsFor::Authenticate, Action::VerifyToken(bearer), actions),
+            Ok(Err(error)) if error.kind == sasl::ErrorKind::Token => self.refuse_login(Refusal::Credentials, actions),
             Ok(Err(error)) if error.kind == sasl::ErrorKind::ChannelBinding => {
                 self.error(&format!("-ERR {error}"), actions);
             }
@@ -135,6 +137,11 @@ impl Machine {
             Verdict::Proven(server_final) => {
                 self.reply(&format!("+ {server_final}"));
                 self.state = State::Sasl(None);
+            }
+            Verdict::TokenRefused => {
+                let exchange = sasl::Exchange::token_refused("");
+                self.reply(&format!("+ {}", exchange.challenge()));
+                self.state = State::Sasl(Some(exchange));
             }
             other => self.refuse_login(refusal(other), actions),
         }
@@ -163,6 +170,12 @@ impl Machine {
         if is_barred || self.auth_failures >= POP3_AUTH_FAILURES_MAX || self.errors >= POP3_ERRORS_MAX {
             self.close(actions);
         }
+    }
+
+    /// Clients written for Gmail send the token on the command line, beyond the limit of RFC 5034 4.
+    pub(super) fn is_token_next(&self) -> bool {
+        self.sasl.mechanisms().contains(&Mechanism::XOAuth2)
+            && (self.lines.starts_with(b"AUTH XOAUTH2 ") || self.lines.starts_with(b"AUTH OAUTHBEARER "))
     }
 
     fn may_log_in(&self) -> bool {

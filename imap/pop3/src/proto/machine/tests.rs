@@ -88,7 +88,7 @@ impl Talk {
                     self.asked.push(format!("login {identity} {}", password.expose()));
                     self.login.clone()
                 }
-                Action::VerifyProof(_) => self.login.clone(),
+                Action::VerifyProof(_) | Action::VerifyToken(_) => self.login.clone(),
                 Action::OpenMaildrop => Verdict::Maildrop(self.maildrop.clone()),
                 Action::Retrieve { index } => {
                     self.asked.push(format!("retrieve {index}"));

@@ -1,0 +1,140 @@
+//! App passwords: generated passwords for mail clients, one record each.
+//!
+//! One has 96 random bits, so a fast hash protects it. Its SCRAM verifiers are always stored, because many clients
+//! choose SCRAM when it is offered and do not fall back.
+
+use core_types::limits::RECORDS_PER_PAGE_MAX;
+use core_types::{AccountId, Address};
+use sasl::{ITERATIONS, Verifier};
+use serde::{Deserialize, Serialize};
+use state::ReadError;
+use state::directory::Reader;
+use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope};
+
+use crate::{Directory, LookupError, RecordError, RecordType, Typed, records, scram};
+
+/// An app password as it is stored.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppPassword {
+    /// Unique within the account.
+    pub id: u32,
+    /// What the user calls it.
+    pub name: String,
+    /// When it was created, in milliseconds since 1970.
+    pub created: u64,
+    hash: [u8; 32],
+    /// The stored key and the server key, of the password with spaces and without.
+    scram: Vec<([u8; 32], [u8; 32])>,
+}
+
+impl RecordType for AppPassword {
+    const KIND: &'static str = "app-password";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl AppPassword {
+    pub(crate) fn matches(&self, password: &[u8]) -> bool {
+        // blake3 compares in constant time.
+        hash(password).is_some_and(|hash| hash == self.hash)
+    }
+
+    pub(crate) fn verifiers(&self) -> impl Iterator<Item = Verifier> {
+        self.scram
+            .iter()
+            .map(|&(stored_key, server_key)| Verifier { stored_key, server_key })
+    }
+}
+
+impl Directory {
+    /// An account's app passwords, oldest first.
+    pub async fn app_passwords(&self, account: AccountId) -> Result<Vec<AppPassword>, LookupError> {
+        let mut all = self.query(|reader| read(reader, account)).await?;
+        all.sort_by_key(|entry| entry.created);
+        Ok(all)
+    }
+
+    /// Creates an app password. Also returns the password itself, which is not stored.
+    pub async fn add_app_password(
+        &self,
+        account: AccountId,
+        address: &Address,
+        name: &str,
+    ) -> Result<(AppPassword, String), RecordError> {
+        let password = generate(self.inner.entropy.bytes());
+        let salt = self.query(scram::realm).await?.salt(&address.to_string());
+        let forms = [password.clone(), password.replace(' ', "")];
+        let derive = move || forms.map(|form| Verifier::derive(form.as_bytes(), &salt, ITERATIONS));
+        let verifiers = self.inner.passwords.run(derive).await;
+        let verifiers = verifiers.ok_or_else(|| LookupError("the node is stopping".to_owned()))?;
+        let entry = AppPassword {
+            id: u32::from_le_bytes(self.inner.entropy.bytes()),
+            name: name.to_owned(),
+            created: self.inner.clock.now().0,
+            hash: blake3::hash(password.replace(' ', "").as_bytes()).into(),
+            scram: verifiers
+                .map(|verifier| (verifier.stored_key, verifier.server_key))
+                .to_vec(),
+        };
+        let mut record = Typed::<AppPassword>::decode(&key(entry.id).name, None)?;
+        record.value = entry.clone();
+        self.save(&Scope::Account(account), record).await?;
+        Ok((entry, password))
+    }
+
+    /// Deletes app passwords, which ends their sessions on every node.
+    pub async fn revoke_app_passwords(&self, account: AccountId, ids: &[u32]) -> Result<(), RecordError> {
+        let changes = ids.iter().map(|id| DirectoryChange {
+            scope: Scope::Account(account),
+            key: key(*id),
+            expected: Expected::Any,
+            value: None,
+        });
+        let changes = Vec::from_iter(changes);
+        self.change_records(changes).await.map(drop)
+    }
+}
+
+pub(crate) fn read(reader: &Reader<'_>, account: AccountId) -> Result<Vec<AppPassword>, ReadError> {
+    let page = reader.records(
+        &Scope::Account(account),
+        AppPassword::KIND,
+        "",
+        None,
+        RECORDS_PER_PAGE_MAX,
+    )?;
+    let decoded = page
+        .records
+        .iter()
+        .map(|record| records::decode::<AppPassword>("", Some(record)));
+    Ok(decoded.flatten().map(|record| record.value).collect())
+}
+
+pub(crate) fn key(id: u32) -> RecordKey {
+    RecordKey::new(AppPassword::KIND, &format!("{id:08x}"))
+}
+
+/// `None` if the text cannot be an app password. Case and white space do not count.
+pub(crate) fn hash(password: &[u8]) -> Option<blake3::Hash> {
+    let text = str::from_utf8(password).ok().filter(|text| text.len() >= LETTERS)?;
+    let letters = String::from_iter(text.split_whitespace()).to_ascii_lowercase();
+    let has_form = letters.len() == LETTERS && letters.bytes().all(|letter| ALPHABET.contains(&letter));
+    has_form.then(|| blake3::hash(letters.as_bytes()))
+}
+
+/// Groups of four letters.
+fn generate(random: [u8; LETTERS]) -> String {
+    let letter = |octet: &u8| {
+        ALPHABET
+            .get(usize::from(*octet) % ALPHABET.len())
+            .copied()
+            .map(char::from)
+    };
+    let groups = random
+        .chunks(4)
+        .map(|group| String::from_iter(group.iter().filter_map(letter)));
+    Vec::from_iter(groups).join(" ")
+}
+
+/// Letters that are hard to confuse and spell no words.
+const ALPHABET: &[u8; 16] = b"bcdfghkmnprstwxz";
+const LETTERS: usize = 24;
