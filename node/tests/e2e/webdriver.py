@@ -14,8 +14,6 @@ OPTIONS = (
     "--window-size=1600,1000",
     "--disable-gpu",
     "--disable-dev-shm-usage",
-    # It reaches nothing but the test's own server.
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
     "--no-proxy-server",
     "--disable-background-networking",
     "--disable-component-update",
@@ -31,10 +29,14 @@ class BrowserError(Exception):
 class Browser(Program):
     """Elements are named by CSS selectors. An action waits until its element can be used."""
 
-    def __init__(self, directory, port):
+    def __init__(self, directory, port, hosts=()):
+        """`hosts` are patterns of names that lead to 127.0.0.1, with any certificate."""
         self.port, self.session = port, ""
         # Chromium does not start as root with its sandbox.
         options = [*OPTIONS, f"--user-data-dir={directory}/profile", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
+        # It reaches nothing but the test's own server.
+        rules = [*(f"MAP {host} 127.0.0.1" for host in hosts), "MAP * ~NOTFOUND", "EXCLUDE 127.0.0.1"]
+        options += [f"--host-resolver-rules={', '.join(rules)}", *(["--ignore-certificate-errors"] if hosts else [])]
         capabilities = {"alwaysMatch": {"goog:chromeOptions": {"binary": need("chromium"), "args": options}}}
         super().__init__(["env", f"HOME={directory}", need("chromedriver"), f"--port={port}"], directory / "driver.log")
         try:

@@ -1,1 +1,9 @@
 //! Administrators, tenants, API tokens, web sessions and second factors.
+
+pub mod administrators;
+pub mod factors;
+pub mod secrets;
+pub mod sessions;
+pub mod webauthn;
+pub mod tenants;
+pub mod tokens;

@@ -1,1 +1,108 @@
 //! The pages for logging in and for second factors, and the session check.
+//!
+//! There are two realms: administrators in the console, and mail users on the public listener. Browsers send a host's
+//! cookies to all of its ports, so each realm has its own cookie names, and signs them into its tokens.
+//!
+//! Not here: the records and the cryptography (crate `identity`).
+
+mod federated;
+mod guard;
+mod keys;
+mod link;
+mod log_in;
+mod security;
+mod session;
+mod throttle;
+mod visit;
+
+pub use security::security_routes;
+pub use session::Session;
+
+use std::sync::Arc;
+
+use admin_api::local::Service;
+use axum::Router;
+use axum::middleware::from_fn_with_state;
+use axum::routing::{get, post};
+use core_types::{Clock, Entropy};
+use directory::Directory;
+use identity::sessions::Sessions;
+
+use crate::throttle::Throttle;
+
+/// The message catalogue of these pages.
+pub const MESSAGES: &str = include_str!("../messages/login.toml");
+
+/// Who logs in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Realm {
+    /// Administrators, in the console.
+    Administrators,
+    /// Mail users, on the public listener.
+    Users,
+}
+
+/// What a [`Login`] is made of.
+#[derive(Clone)]
+pub struct Dependencies {
+    /// The directory.
+    pub directory: Directory,
+    /// The admin API that pages call.
+    pub service: Arc<dyn Service>,
+    /// The OpenID Connect client.
+    pub oidc: oidc::Oidc,
+    /// The audit log.
+    pub audit: audit::Log,
+    /// For expiry and TOTP.
+    pub clock: Arc<dyn Clock>,
+    /// For tokens and recovery codes.
+    pub entropy: Arc<dyn Entropy>,
+}
+
+/// The logins of one realm on this node. Clones share everything.
+#[derive(Clone)]
+pub struct Login {
+    realm: Realm,
+    node: Arc<Dependencies>,
+    sessions: Sessions,
+    /// By login name and client address, so that a stranger cannot lock anyone out.
+    strangers: Arc<Throttle>,
+    /// By person, for those who have passed a first factor. Strangers cannot crowd these out.
+    people: Arc<Throttle>,
+}
+
+impl Login {
+    /// The logins of a realm.
+    #[must_use]
+    pub fn new(realm: Realm, node: Dependencies) -> Self {
+        Self {
+            realm,
+            sessions: Sessions::new(
+                node.directory.clone(),
+                Arc::clone(&node.clock),
+                Arc::clone(&node.entropy),
+            ),
+            node: Arc::new(node),
+            strangers: Arc::default(),
+            people: Arc::default(),
+        }
+    }
+
+    /// Puts pages behind a login. They get a [`Session`], and a [`ui::Cx`] with API client, CSRF token and branding.
+    pub fn protect(&self, pages: Router) -> Router {
+        let mut open = Router::new()
+            .route("/login", get(log_in::ask_password).post(log_in::take_password))
+            .route("/login/verify", get(log_in::ask_factor).post(log_in::take_code))
+            .route("/login/key", post(log_in::take_key))
+            .route("/login/oidc", get(federated::begin))
+            .route("/login/oidc/callback", get(federated::finish));
+        if self.realm == Realm::Administrators {
+            open = open.route("/login/link", get(link::show).post(link::redeem));
+        }
+        pages
+            .route("/logout", post(log_in::log_out))
+            .route_layer(from_fn_with_state(self.clone(), guard::authenticated))
+            .merge(open.route_layer(from_fn_with_state(self.clone(), guard::anonymous)))
+            .route(keys::SCRIPT_PATH, get(keys::script))
+    }
+}

@@ -1,0 +1,317 @@
+//! Web sessions: signed tokens that every node checks against its own replica of the directory.
+//!
+//! The signature covers the person's current credentials, so changing them ends the sessions. The key is derived from
+//! the cluster's CA key, and a login writes nothing that it waits for: a spent code or a logout counts on this node at
+//! once, and is replicated in the background. If two nodes accept one code, the second write ends its own session.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use admin_api::Authority;
+use core_types::{AccountId, Clock, Entropy};
+use directory::{Directory, LookupError, RecordError, WebAccount};
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+
+use crate::administrators::{self, Administrator};
+use crate::factors::{self, Factors, Proof};
+use crate::secrets;
+
+/// Whom a session belongs to.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Subject {
+    /// The administrator of this name.
+    Administrator(String),
+    /// The user of this account.
+    User(AccountId),
+}
+
+/// Someone who may log in, as of one moment.
+#[derive(Clone)]
+pub struct Person {
+    /// The key of the person's records.
+    pub subject: Subject,
+    /// The login name.
+    pub name: String,
+    /// The person's rights.
+    pub authority: Authority,
+    /// Whether an LDAP server keeps the password.
+    pub is_external: bool,
+    /// The second factors.
+    pub factors: Factors,
+    /// Changes whenever sessions have to end.
+    stamp: String,
+}
+
+/// The signed content of a cookie.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    /// Whose it is.
+    pub subject: Subject,
+    /// Random.
+    pub id: String,
+    /// When it was issued, in milliseconds since 1970.
+    pub issued: u64,
+    /// Whether the first factor was an OpenID Connect provider.
+    pub is_federated: bool,
+}
+
+/// The key that all nodes sign with.
+#[derive(Clone)]
+pub struct SigningKey([u8; 32]);
+
+impl SigningKey {
+    /// The MAC of some texts, the first of which names the purpose.
+    #[must_use]
+    pub fn mac(&self, parts: &[&str]) -> [u8; 32] {
+        let mut hasher = blake3::Hasher::new_keyed(&self.0);
+        for part in parts {
+            hasher
+                .update(&(part.len() as u64).to_le_bytes())
+                .update(part.as_bytes());
+        }
+        hasher.finalize().into()
+    }
+
+    /// The MAC in base64url.
+    #[must_use]
+    pub fn sign(&self, parts: &[&str]) -> String {
+        secrets::encode(&self.mac(parts))
+    }
+
+    /// Checks a signature in constant time.
+    #[must_use]
+    pub fn verify(&self, parts: &[&str], signature: &str) -> bool {
+        secrets::decode(signature).is_some_and(|bytes| blake3::Hash::from(self.mac(parts)) == *bytes.as_slice())
+    }
+}
+
+/// Issues, checks and ends sessions on this node. Clones share everything.
+#[derive(Clone)]
+pub struct Sessions {
+    directory: Directory,
+    clock: Arc<dyn Clock>,
+    entropy: Arc<dyn Entropy>,
+    /// What the local replica may not have yet, oldest first.
+    pending: Arc<Mutex<BTreeMap<Subject, Vec<Change>>>>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+enum Change {
+    Logout(Token),
+    Login {
+        proof: Proof,
+        challenge: Token,
+        session: Token,
+    },
+}
+
+impl Change {
+    fn apply(&self, factors: &mut Factors) {
+        match self {
+            Self::Logout(session) => factors.end(session),
+            Self::Login {
+                proof,
+                challenge,
+                session,
+            } => {
+                if !factors.spend(proof, challenge, session) {
+                    factors.end(session);
+                }
+            }
+        }
+    }
+}
+
+impl Sessions {
+    /// The sessions as this node sees them.
+    #[must_use]
+    pub fn new(directory: Directory, clock: Arc<dyn Clock>, entropy: Arc<dyn Entropy>) -> Self {
+        Self {
+            directory,
+            clock,
+            entropy,
+            pending: Arc::default(),
+        }
+    }
+
+    /// The cluster's signing key.
+    pub async fn key(&self) -> Result<SigningKey, RecordError> {
+        let cluster = self.directory.query(|reader| reader.cluster()).await?;
+        let cluster = cluster.ok_or_else(|| LookupError("this node has not received the directory yet".to_owned()))?;
+        Ok(SigningKey(blake3::derive_key(
+            "everpost web sessions 1",
+            &cluster.ca_key,
+        )))
+    }
+
+    /// The person, unless removed or disabled.
+    pub async fn person(&self, subject: &Subject) -> Result<Option<Person>, RecordError> {
+        match subject {
+            Subject::Administrator(name) => match administrators::find(&self.directory, name).await? {
+                Some(found) if !found.disabled => self.administrator(name, &found).await.map(Some),
+                _ => Ok(None),
+            },
+            Subject::User(account) => match self.directory.web_account(*account).await? {
+                Some(found) => self.user(&found).await.map(Some),
+                None => Ok(None),
+            },
+        }
+    }
+
+    /// An administrator, with the credentials that the caller has checked.
+    pub async fn administrator(&self, name: &str, record: &Administrator) -> Result<Person, RecordError> {
+        let subject = Subject::Administrator(name.to_owned());
+        let factors = self.factors(&subject).await?;
+        let password = record.password.as_deref().unwrap_or_default();
+        Ok(Person {
+            stamp: format!("{} {} {} {password}", factors.generation, record.id, record.generation),
+            subject,
+            name: name.to_owned(),
+            authority: record.authority(),
+            is_external: false,
+            factors,
+        })
+    }
+
+    /// A user, with the credentials that the caller has checked.
+    pub async fn user(&self, account: &WebAccount) -> Result<Person, RecordError> {
+        let subject = Subject::User(account.account.id);
+        let factors = self.factors(&subject).await?;
+        Ok(Person {
+            stamp: format!("{} {}", factors.generation, secrets::encode(&account.stamp)),
+            subject,
+            name: account.account.address.to_string(),
+            authority: Authority::User,
+            is_external: account.is_external,
+            factors,
+        })
+    }
+
+    /// A new token.
+    #[must_use]
+    pub fn token(&self, person: &Person, is_federated: bool) -> Token {
+        Token {
+            subject: person.subject.clone(),
+            id: secrets::random(&*self.entropy),
+            issued: self.clock.now().0,
+            is_federated,
+        }
+    }
+
+    /// A token as the value of a cookie, valid for one purpose only.
+    pub async fn sign(&self, purpose: &str, person: &Person, token: &Token) -> Result<String, RecordError> {
+        let content = secrets::encode(&serde_json::to_vec(token).unwrap_or_default());
+        let signature = self.key().await?.sign(&[purpose, &content, &person.stamp]);
+        Ok(format!("{content}.{signature}"))
+    }
+
+    /// The owner and content of a signed token, unless it is forged, expired or ended.
+    pub async fn verify(&self, purpose: &str, signed: &str) -> Result<Option<(Person, Token)>, RecordError> {
+        let (content, signature) = signed.split_once('.').unwrap_or_default();
+        let token = secrets::decode(content).and_then(|bytes| serde_json::from_slice::<Token>(&bytes).ok());
+        let Some(token) = token.filter(|token| self.age(token) < Duration::from_millis(SESSION_MILLIS)) else {
+            return Ok(None);
+        };
+        let key = self.key().await?;
+        let is_signed = |person: &Person| key.verify(&[purpose, content, &person.stamp], signature);
+        let mut person = self.person(&token.subject).await?.filter(is_signed);
+        if person.is_none() {
+            self.catch_up().await;
+            person = self.person(&token.subject).await?.filter(is_signed);
+        }
+        let person = person.filter(|person| !person.factors.has_ended(&token));
+        Ok(person.map(|person| (person, token)))
+    }
+
+    /// The time since a token was issued.
+    #[must_use]
+    pub fn age(&self, token: &Token) -> Duration {
+        Duration::from_millis(self.clock.now().0.abs_diff(token.issued))
+    }
+
+    /// Gives the local replica a moment to catch up with the quorum, if there is one.
+    pub async fn catch_up(&self) {
+        let _ = timeout(QUORUM_WAIT, self.directory.confirm()).await;
+    }
+
+    /// Trades a second factor and its challenge for a session. `None` if either was used before.
+    #[must_use]
+    pub fn redeem(&self, person: &Person, challenge: Token, proof: Proof) -> Option<Token> {
+        let session = self.token(person, challenge.is_federated);
+        let mut factors = person.factors.clone();
+        let mut pending = self.pending();
+        let changes = pending.get(&person.subject).map_or(&[][..], Vec::as_slice);
+        changes.iter().for_each(|change| change.apply(&mut factors));
+        if changes.len() >= PENDING_MAX || !factors.spend(&proof, &challenge, &session) {
+            return None;
+        }
+        let change = Change::Login {
+            proof,
+            challenge,
+            session: session.clone(),
+        };
+        pending.entry(person.subject.clone()).or_default().push(change);
+        tokio::spawn(self.clone().replicate(person.subject.clone(), None));
+        Some(session)
+    }
+
+    /// Ends a session. Without a quorum, the other nodes learn of it later.
+    pub async fn log_out(&self, session: Token) {
+        let subject = session.subject.clone();
+        match self.pending().entry(subject.clone()).or_default() {
+            changes if changes.len() < 2 * PENDING_MAX => changes.push(Change::Logout(session)),
+            _ => return,
+        }
+        let (done, written) = oneshot::channel();
+        tokio::spawn(self.clone().replicate(subject, Some(done)));
+        let _ = timeout(QUORUM_WAIT, written).await;
+    }
+
+    /// Writes a person's pending changes, retrying until there is a quorum. Drops `done` then.
+    async fn replicate(self, subject: Subject, done: Option<oneshot::Sender<()>>) {
+        let written = loop {
+            let changes = self.pending().get(&subject).cloned().unwrap_or_default();
+            let edit = |factors: &mut Factors| changes.iter().for_each(|change| change.apply(factors));
+            match factors::update(&self.directory, &subject, &edit).await {
+                Err(error) if !matches!(self.person(&subject).await, Ok(None)) => {
+                    tracing::debug!(%error, "cannot replicate a login or logout yet");
+                    sleep(RETRY_DELAY).await;
+                }
+                _ => break changes,
+            }
+        };
+        drop(done);
+        // A request that is under way may have read the record before the write.
+        sleep(RETRY_DELAY).await;
+        let mut pending = self.pending();
+        let changes = pending.entry(subject.clone()).or_default();
+        changes.retain(|change| !written.contains(change));
+        if changes.is_empty() {
+            pending.remove(&subject);
+        }
+    }
+
+    async fn factors(&self, subject: &Subject) -> Result<Factors, RecordError> {
+        let mut factors = factors::load(&self.directory, subject).await?.value;
+        for change in self.pending().get(subject).into_iter().flatten() {
+            change.apply(&mut factors);
+        }
+        Ok(factors)
+    }
+
+    fn pending(&self) -> MutexGuard<'_, BTreeMap<Subject, Vec<Change>>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// How long a session lasts: a working day.
+pub(crate) const SESSION_MILLIS: u64 = 12 * 3600 * 1000;
+/// How long a request waits for a quorum that it can do without.
+const QUORUM_WAIT: Duration = Duration::from_secs(1);
+/// The time between tries of a background write.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Logins with a second factor, and logouts, of one person that wait for a quorum.
+pub(crate) const PENDING_MAX: usize = 100;

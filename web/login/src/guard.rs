@@ -1,0 +1,138 @@
+//! The middleware in front of every page: the session, the Origin field and the CSRF token.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use admin_api::local::Client;
+use admin_api::tenants::Branding;
+use axum::extract::{ConnectInfo, Request, State};
+use axum::http::uri::Authority;
+use axum::http::{Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::IntoResponse;
+use identity::{secrets, tenants};
+use ui::{Brand, Card, Cx, Error, Page, Reply};
+
+use crate::visit::{Cookie, Visit, unavailable};
+use crate::{Login, Session};
+
+pub(crate) async fn anonymous(
+    State(login): State<Login>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    cx: Cx,
+    mut request: Request,
+    next: Next,
+) -> Reply {
+    let visit = visit(login, cx, peer).await?;
+    visit
+        .cx
+        .set_brand(brand(tenants::branding_of_host(visit.directory(), &visit.host).await));
+    let known = visit.cookie(Cookie::Browser);
+    let fresh = known.is_empty().then(|| secrets::random(&*visit.login.node.entropy));
+    if !check_csrf(
+        &visit,
+        request.method(),
+        Cookie::Browser,
+        fresh.as_deref().unwrap_or(known),
+    ) {
+        return forged(&visit);
+    }
+    request.extensions_mut().insert(visit.clone());
+    let mut response = next.run(request).await;
+    if response.status() == StatusCode::TOO_MANY_REQUESTS {
+        response
+            .headers_mut()
+            .insert(header::RETRY_AFTER, crate::throttle::WINDOW.as_secs().into());
+    }
+    Ok(match fresh {
+        Some(value) => visit.set_cookie(response, Cookie::Browser, &value),
+        None => response,
+    })
+}
+
+pub(crate) async fn authenticated(
+    State(login): State<Login>,
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    cx: Cx,
+    mut request: Request,
+    next: Next,
+) -> Reply {
+    let visit = visit(login, cx, peer).await?;
+    let Some((person, token)) = visit.token(Cookie::Session).await? else {
+        return to_login(&visit, request.method());
+    };
+    if !check_csrf(&visit, request.method(), Cookie::Session, &token.id) {
+        return forged(&visit);
+    }
+    let caller = visit.caller(&person);
+    visit
+        .cx
+        .set_brand(brand(tenants::branding_of_caller(visit.directory(), &caller).await));
+    visit
+        .cx
+        .set_client(Client::new(Arc::clone(&visit.login.node.service), caller));
+    request.extensions_mut().insert(Session { visit, person, token });
+    Ok(next.run(request).await)
+}
+
+async fn visit(login: Login, cx: Cx, peer: SocketAddr) -> Result<Visit, Error> {
+    let authority = cx
+        .headers()
+        .get(header::HOST)
+        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let authority = authority.ok_or_else(|| Error::new("the Host field is missing or malformed"))?;
+    let host = authority.host().to_ascii_lowercase();
+    let origin = match authority.port_u16() {
+        None | Some(443) => format!("https://{host}"),
+        Some(port) => format!("https://{host}:{port}"),
+    };
+    let key = login.sessions.key().await.map_err(unavailable(&cx))?;
+    Ok(Visit {
+        login,
+        cx,
+        peer: peer.ip().to_canonical(),
+        host,
+        origin,
+        key,
+    })
+}
+
+/// Gives the page its CSRF token, which is bound to a cookie. Returns whether the request may go on.
+fn check_csrf(visit: &Visit, method: &Method, cookie: Cookie, binding: &str) -> bool {
+    let (cx, name) = (&visit.cx, visit.cookie_name(cookie));
+    let signed = ["csrf", name.as_str(), binding];
+    cx.set_csrf(visit.key.sign(&signed));
+    // Scripts send no Origin. They need the token all the same.
+    let is_own = cx
+        .headers()
+        .get_all(header::ORIGIN)
+        .iter()
+        .all(|origin| origin.as_bytes() == visit.origin.as_bytes());
+    method.is_safe() || (is_own && visit.key.verify(&signed, cx.value("_csrf")))
+}
+
+/// A page of its own: an [`Error`] would show the form again, filled in with the forger's values.
+fn forged(visit: &Visit) -> Reply {
+    let cx = &visit.cx;
+    let card = Card::plain()
+        .with(ui::paragraph(cx.t("login.forged")))
+        .with(ui::link_button(crate::log_in::home(cx), cx.t("login.continue")));
+    let page = Page::new(cx, cx.t("login.forged_title")).with(card).reply()?;
+    Ok((StatusCode::FORBIDDEN, page).into_response())
+}
+
+fn to_login(visit: &Visit, method: &Method) -> Reply {
+    let cx = &visit.cx;
+    let wanted = if method.is_safe() { cx.uri() } else { cx.value("_page") };
+    let url = ui::url(&visit.path("/login"), &[("next", crate::log_in::local_url(cx, wanted))]);
+    ui::redirect(&url)
+}
+
+fn brand(branding: Branding) -> Brand {
+    Brand {
+        name: branding.name,
+        logo: branding.logo,
+        color: branding.color,
+        header_color: branding.header_color,
+    }
+}

@@ -1,0 +1,214 @@
+//! One request to a realm: its cookies, password checks and audit events.
+
+use std::fmt::Display;
+use std::net::IpAddr;
+
+use admin_api::values::{clean_address, clean_password};
+use admin_api::{Authority, Caller, Source};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
+use core_types::Address;
+use directory::{Directory, LoginError};
+use identity::administrators;
+use identity::sessions::{Person, SigningKey, Token};
+use ui::{Cx, Error, Reply};
+
+use crate::throttle::{Key, Throttle};
+use crate::{Login, Realm};
+
+/// What the guard hands to the pages of this crate.
+#[derive(Clone)]
+pub(crate) struct Visit {
+    pub(crate) login: Login,
+    pub(crate) cx: Cx,
+    pub(crate) peer: IpAddr,
+    /// The host that the browser asked for, without the port.
+    pub(crate) host: String,
+    pub(crate) origin: String,
+    pub(crate) key: SigningKey,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Cookie {
+    Session,
+    /// The first factor has passed, and the second is due.
+    Challenge,
+    /// A random value for the CSRF token of pages without a session.
+    Browser,
+    Oidc,
+}
+
+impl Visit {
+    pub(crate) fn directory(&self) -> &Directory {
+        &self.login.node.directory
+    }
+
+    /// The full path of one of the realm's pages.
+    pub(crate) fn path(&self, relative: &str) -> String {
+        format!("{}{relative}", self.cx.base())
+    }
+
+    pub(crate) fn cookie_name(&self, cookie: Cookie) -> String {
+        let realm = match self.login.realm {
+            Realm::Administrators => "admin",
+            Realm::Users => "user",
+        };
+        let kind = match cookie {
+            Cookie::Session => "session",
+            Cookie::Challenge => "challenge",
+            Cookie::Browser => "browser",
+            Cookie::Oidc => "oidc",
+        };
+        format!("__Host-{realm}-{kind}")
+    }
+
+    pub(crate) fn cookie(&self, cookie: Cookie) -> &str {
+        self.cx.cookie(&self.cookie_name(cookie)).unwrap_or_default()
+    }
+
+    /// An empty value deletes the cookie. `Lax` lets a link, or the redirect from a provider, open a page.
+    pub(crate) fn set_cookie(&self, mut response: Response, cookie: Cookie, value: &str) -> Response {
+        let age = match cookie {
+            _ if value.is_empty() => "; Max-Age=0",
+            Cookie::Challenge | Cookie::Oidc => "; Max-Age=600",
+            Cookie::Session | Cookie::Browser => "",
+        };
+        let line = format!(
+            "{}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{age}",
+            self.cookie_name(cookie)
+        );
+        if let Ok(line) = HeaderValue::try_from(line) {
+            response.headers_mut().append(header::SET_COOKIE, line);
+        }
+        response
+    }
+
+    pub(crate) async fn token(&self, cookie: Cookie) -> Result<Option<(Person, Token)>, Error> {
+        let verified = self
+            .login
+            .sessions
+            .verify(&self.cookie_name(cookie), self.cookie(cookie))
+            .await;
+        verified.map_err(unavailable(&self.cx))
+    }
+
+    pub(crate) async fn set_token(&self, response: Response, cookie: Cookie, person: &Person, token: &Token) -> Reply {
+        let signed = self.login.sessions.sign(&self.cookie_name(cookie), person, token).await;
+        Ok(self.set_cookie(response, cookie, &signed.map_err(unavailable(&self.cx))?))
+    }
+
+    /// Counts an attempt, or refuses it with 429.
+    pub(crate) fn attempt(&self, throttle: &Throttle, name: &str, scope: &str) -> Result<Key, Error> {
+        let key = self.key.mac(&["throttle", name, scope]);
+        throttle.attempt(key).map(|()| key).map_err(|blocked| {
+            if blocked.is_new {
+                let event = audit::Event::anonymous(name, self.source(), Some(self.peer), "login.throttle");
+                self.login.node.audit.note(event.denied("too many failed attempts"));
+            }
+            self.refusal(&LoginError::TooMany)
+        })
+    }
+
+    /// Checks a password. Failures count against the client's network, as in the mail protocols.
+    pub(crate) async fn check_password(&self, name: &str, password: &str) -> Result<Person, LoginError> {
+        let (directory, sessions) = (self.directory(), &self.login.sessions);
+        let failed = |error: directory::RecordError| LoginError::Unavailable(error.to_string());
+        let password = clean_password(password);
+        if self.login.realm == Realm::Users {
+            let account = directory.log_in_web(name, password.as_bytes(), self.peer).await?;
+            return sessions.user(&account).await.map_err(failed);
+        }
+        directory.check_ban(self.peer).await?;
+        sessions.catch_up().await;
+        let found = administrators::find(directory, name)
+            .await
+            .map_err(failed)?
+            .unwrap_or_default();
+        if !directory
+            .verify_password(found.password.as_deref(), password.as_bytes())
+            .await
+        {
+            directory.count_failure(self.peer).await;
+            return Err(LoginError::Wrong);
+        }
+        if found.disabled {
+            return Err(LoginError::Disabled);
+        }
+        sessions.administrator(name, &found).await.map_err(failed)
+    }
+
+    /// The login name in the form, in the spelling that is looked up and throttled.
+    pub(crate) fn login_name(&self) -> String {
+        let name: String = self.cx.value("name").chars().take(NAME_CHARS_MAX).collect();
+        let name = clean_address(&name);
+        match self.login.realm {
+            Realm::Administrators => administrators::parse_name(&name).unwrap_or(name),
+            Realm::Users => {
+                Address::parse(&name).map_or_else(|_| name.to_lowercase(), |address| address.folded().to_string())
+            }
+        }
+    }
+
+    pub(crate) fn refusal(&self, error: &LoginError) -> Error {
+        let cx = &self.cx;
+        match error {
+            LoginError::Disabled => Error::new(cx.t("login.disabled")).status(StatusCode::FORBIDDEN),
+            LoginError::TooMany => Error::new(cx.t("login.too_many")).status(StatusCode::TOO_MANY_REQUESTS),
+            LoginError::Unavailable(reason) => unavailable(cx)(reason),
+            LoginError::Wrong => Error::new(cx.t("login.wrong")).status(StatusCode::FORBIDDEN),
+        }
+    }
+
+    pub(crate) fn caller(&self, person: &Person) -> Caller {
+        Caller {
+            name: person.name.clone(),
+            authority: person.authority.clone(),
+            source: self.source(),
+            address: Some(self.peer),
+            token: None,
+        }
+    }
+
+    pub(crate) async fn event(&self, person: &Person, action: &str) -> audit::Event {
+        let event = audit::Event::by(&self.caller(person), action).object(&person.name);
+        match (&person.authority, Address::parse(&person.name)) {
+            (Authority::User, Ok(address)) => {
+                let tenant = identity::tenants::of_domain(self.directory(), &address.domain).await;
+                event.tenant(tenant.unwrap_or_default())
+            }
+            _ => event,
+        }
+    }
+
+    /// Records a change that has been made. A failure must not keep the person from seeing its result.
+    pub(crate) async fn record(&self, person: &Person, action: &str, detail: &str) {
+        let event = self.event(person, action).await.detail(detail);
+        if let Err(error) = self.login.node.audit.record(event).await {
+            tracing::error!(%error, action, name = person.name.as_str(), "cannot write the audit log");
+        }
+    }
+
+    pub(crate) fn note_refusal(&self, name: &str, reason: &str) {
+        tracing::info!(client = %self.peer, name, reason, "web login refused");
+        let event = audit::Event::anonymous(name, self.source(), Some(self.peer), "login");
+        self.login.node.audit.note(event.denied(reason));
+    }
+
+    fn source(&self) -> Source {
+        match self.login.realm {
+            Realm::Administrators => Source::Console,
+            Realm::Users => Source::SelfService,
+        }
+    }
+}
+
+/// Turns a failure of the directory into a page's error. Its text is for the log only.
+pub(crate) fn unavailable<E: Display>(cx: &Cx) -> impl Fn(E) -> Error {
+    move |error| {
+        tracing::info!(%error, "cannot use the directory for a web login");
+        Error::new(cx.t("login.unavailable")).status(StatusCode::SERVICE_UNAVAILABLE)
+    }
+}
+
+/// What is read of a login name: more than any valid one has.
+const NAME_CHARS_MAX: usize = 400;
