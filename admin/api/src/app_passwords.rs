@@ -1,0 +1,38 @@
+//! App passwords: generated passwords for mail clients.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// An app password, without the password itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AppPassword {
+    /// Its name, unique within the account.
+    pub name: String,
+    /// When it was created, in milliseconds since 1970.
+    pub created: u64,
+}
+
+/// Asks for a new app password.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewAppPassword {
+    /// The device or program that will use it.
+    pub name: String,
+}
+
+/// A new app password. It cannot be shown again.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub struct CreatedAppPassword {
+    /// Its name.
+    pub name: String,
+    /// The password. Its spaces are optional.
+    pub password: String,
+}
+
+/// The app passwords to revoke.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AppPasswordNames {
+    /// Their names.
+    pub names: Vec<String>,
+}

@@ -1,0 +1,36 @@
+//! The grammar of `everpost app-password`.
+
+use clap::Subcommand;
+
+use super::Consent;
+
+/// `everpost app-password VERB`
+#[derive(Debug, Subcommand)]
+pub enum AppPassword {
+    /// Generate an app password and print it. It cannot be shown again.
+    Add {
+        /// The account.
+        address: String,
+        /// The device or program that will use it.
+        name: String,
+    },
+    /// List an account's app passwords.
+    List {
+        /// The account.
+        address: String,
+    },
+    /// Revoke app passwords and end their sessions.
+    Revoke {
+        /// The account.
+        address: String,
+        /// The name of the app password.
+        #[arg(required_unless_present = "all")]
+        name: Option<String>,
+        /// Revoke all of the account's app passwords.
+        #[arg(long, conflicts_with = "name")]
+        all: bool,
+        /// Confirmation.
+        #[command(flatten)]
+        consent: Consent,
+    },
+}

@@ -1,0 +1,174 @@
+"""App passwords, and what a second factor means for IMAP, POP3, submission and ManageSieve."""
+
+import contextlib
+import json
+import re
+import socket
+from base64 import b64encode
+
+from scram import SCRAM, gsasl, is_offered, set_scram
+from testsite import PASSWORD, Run, need, run_program, wait_for
+from webclient import WebClient
+
+PAGE = "/account/app-passwords"
+# The command that logs in, and the start of a positive reply.
+PROTOCOLS = {
+    "imap": ("a AUTHENTICATE {} {}", "a OK"),
+    "pop3": ("AUTH {} {}", "+OK"),
+    "submission": ("AUTH {} {}", "235"),
+    "managesieve": ('AUTHENTICATE "{}" "{}"', "OK"),
+}
+
+
+class Session(contextlib.AbstractContextManager):
+    """A connection to the last node that has sent an initial SASL response."""
+
+    def __init__(self, site, service, mechanism, response):
+        with socket.create_connection(site.address(site.count, service), timeout=30) as connection:
+            self.file = connection.makefile("rwb")
+        line = self.read()
+        if service == "submission":
+            line = self.say("EHLO client.test")
+        while line.startswith(('"', "250-")):
+            line = self.read()
+        command, success = PROTOCOLS[service]
+        self.reply = self.say(command.format(mechanism, b64encode(response.encode()).decode()))
+        self.is_accepted = self.reply.startswith(success)
+
+    def read(self):
+        return self.file.readline().decode().strip()
+
+    def say(self, line):
+        self.file.write(f"{line}\r\n".encode())
+        self.file.flush()
+        return self.read()
+
+    def __exit__(self, *_):
+        self.file.close()
+
+
+@contextlib.contextmanager
+def sessions(site, user, password, accepted=True):
+    """A session in each protocol."""
+    site.ask(1, "ban", "clear", "--all")
+    with contextlib.ExitStack() as stack:
+        opened = [stack.enter_context(Session(site, name, "PLAIN", f"\0{user}\0{password}")) for name in PROTOCOLS]
+        assert all(session.is_accepted == accepted for session in opened), [session.reply for session in opened]
+        yield opened
+
+
+def check(site, user, password, accepted):
+    with sessions(site, user, password, accepted):
+        pass
+
+
+def expect_end(opened, reason):
+    last_words = [session.file.read().decode() for session in opened]
+    assert reason in last_words[0], last_words
+
+
+def add(site, user, name):
+    return site.ask(1, "app-password", "add", user, name).strip()
+
+
+def self_service(site, user):
+    web = WebClient(site.address(1, "https")[1])
+    web.log_in(user, PASSWORD, "/account").expect()
+    return web
+
+
+def turn_on_totp(web):
+    """Returns the secret."""
+    web.get("/account/security")
+    secret = re.search(r"[A-Z2-7]{32}", web.follow("/account/security/totp").text)[0]
+    web.submit("/account/security/totp", code=totp(secret), current=PASSWORD).expect()
+    return secret
+
+
+def totp(secret, when="now"):
+    return run_program(need("oathtool"), "--totp", "--base32", "--now", when, secret).decode().strip()
+
+
+def it_works_however_it_is_typed_but_not_on_the_web(site):
+    user = site.user(1)
+    password = add(site, user, "Телефон")
+    for typed in password, password.replace(" ", ""), password.capitalize().replace(" ", "\xa0") + " ", PASSWORD:
+        check(site, user, typed, True)
+    check(site, user, password[::-1], False)
+    check(site, site.user(2), password, False)
+    assert WebClient(site.address(1, "https")[1]).log_in(user, password, "/account").status == 403
+    (listed,) = json.loads(site.ask(1, "--json", "app-password", "list", user))
+    assert listed.keys() == {"name", "created"} and listed["name"] == "Телефон", listed
+    for name, code in ("Телефон", 73), (" ", 2), ("x" * 65, 2), ("a\nb", 2):
+        assert site.ask(1, "app-password", "add", user, name, check=False)[0] == code, name
+    site.ask(site.count, "account", "disable", user)
+    check(site, user, password, False)
+
+
+def the_page_shows_it_once_and_revoking_ends_only_its_sessions(site):
+    user, name = site.user(2), "<b>Laptop</b>"
+    web = self_service(site, user)
+    web.get(PAGE)
+    web.submit(PAGE, name=name, current="wrong").expect(403)
+    password = re.search(r"(?m)^([a-z]{4} ){5}[a-z]{4}$", web.submit(PAGE, name=name, current=PASSWORD).expect().text)[
+        0
+    ]
+    assert password not in web.get(PAGE).expect(text=name).html
+    other = add(site, user, "Tablet")
+    with sessions(site, user, password) as opened, Session(site, "imap", "PLAIN", f"\0{user}\0{other}") as kept:
+        web.submit(f"{PAGE}/revoke", name=name).expect()
+        expect_end(opened, "app password was revoked")
+        assert kept.say("b CREATE Kept").startswith("b OK")
+        console = WebClient(site.address(1, "admin")[1])
+        console.use_link(json.loads(site.ask(1, "--json", "admin", "add", "anna"))["path"], "a long password")
+        console.get(f"/accounts/show?address={user}").expect(text="Tablet")
+        console.submit("/accounts/app-passwords/revoke").expect()
+        expect_end([kept], "app password was revoked")
+    check(site, user, password, False)
+
+
+def a_second_factor_locks_out_the_main_password(site):
+    user = site.user(3)
+    password = add(site, user, "Phone")
+    set_scram(site, "on")
+    wait_for("the offer", lambda: is_offered(site, site.count), 10)
+    # This login must not become the verifier of the main password.
+    with Session(site, "imap", "PLAIN", f"\0{user}\0{password}") as kept, sessions(site, user, PASSWORD) as opened:
+        wait_for("the verifier", lambda: user not in set_scram(site, "on"), 30, 0.3)
+        assert gsasl(site, 1, "imap", SCRAM, user, PASSWORD)
+        turn_on_totp(self_service(site, user))
+        expect_end(opened, "log in with an app password")
+        assert kept.say("b CREATE Kept").startswith("b OK")
+    check(site, user, PASSWORD, False)
+    check(site, user, password, True)
+    assert not gsasl(site, 1, "imap", SCRAM, user, PASSWORD)
+    assert gsasl(site, 1, "imap", SCRAM, user, password)
+    assert gsasl(site, 1, "submission", f"{SCRAM}-PLUS", user, password.replace(" ", ""))
+    site.ask(1, "app-password", "revoke", user, "--all", "--yes")
+    assert not gsasl(site, 1, "imap", SCRAM, user, password)
+    site.ask(1, "second-factor", "reset", user, "--yes")
+    check(site, user, PASSWORD, True)
+
+
+def an_account_has_at_most_25(site):
+    codes = [site.ask(1, "app-password", "add", site.user(4), number, check=False)[0] for number in range(26)]
+    assert codes == [0] * 25 + [73], codes
+
+
+def main():
+    run = Run(__doc__)
+    run.parser.add_argument("--nodes", type=int, default=3)
+    with run.site(nodes=run.parse().nodes) as site:
+        if site:
+            for case in (
+                it_works_however_it_is_typed_but_not_on_the_web,
+                the_page_shows_it_once_and_revoking_ends_only_its_sessions,
+                a_second_factor_locks_out_the_main_password,
+                an_account_has_at_most_25,
+            ):
+                run.case(case.__name__.replace("_", " "), case, site)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()

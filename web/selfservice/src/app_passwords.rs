@@ -1,0 +1,60 @@
+//! The page on which users generate and revoke app passwords.
+
+use admin_api::app_passwords::{AppPasswordNames, NewAppPassword};
+use admin_api::endpoints;
+use axum::routing::{get, post};
+use axum::{Extension, Router};
+use login::Session;
+use ui::{Button, Card, Cx, Facts, Field, Form, Page, Reply, Table, row};
+
+const PAGE: &str = "/account/app-passwords";
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/app-passwords", get(list).post(add))
+        .route("/app-passwords/revoke", post(revoke))
+}
+
+async fn list(cx: Cx, Extension(session): Extension<Session>) -> Reply {
+    let address = crate::address(&cx)?;
+    let headings = ["common.name", "app_passwords.created", "common.actions"].map(|key| cx.t(key));
+    let mut table = Table::new(&cx, &headings).empty(cx.t("app_passwords.none"));
+    for entry in cx.call(endpoints::APP_PASSWORDS.at(&address)).await? {
+        let revoke = Button::new(&cx, format!("{PAGE}/revoke"), cx.t("app_passwords.revoke"))
+            .hidden("name", &entry.name)
+            .confirm(cx.tf("app_passwords.confirm", &[("name", &entry.name)]));
+        table.push(row![&entry.name, ui::time(entry.created), revoke]);
+    }
+    let name = Field::text("name", cx.t("app_passwords.device")).autocomplete("off");
+    let form = Form::new(&cx, PAGE, cx.t("app_passwords.generate")).field(name.required());
+    Page::new(&cx, cx.t("app_passwords.title"))
+        .intro(cx.t("app_passwords.intro"))
+        .with(Card::plain().with(table))
+        .with(Card::new(cx.t("app_passwords.new")).with(session.ask_password(&cx, form)))
+        .reply()
+}
+
+async fn add(cx: Cx, Extension(session): Extension<Session>) -> Reply {
+    let (address, name) = (crate::address(&cx)?, cx.required("name")?);
+    session.confirm(&cx).await?;
+    let created = cx
+        .send(endpoints::ADD_APP_PASSWORD.at(&address), &NewAppPassword { name })
+        .await?;
+    let facts = Facts::new()
+        .fact(cx.t("common.account"), ui::copy(&cx, address))
+        .fact(cx.t("common.password"), ui::copy(&cx, created.password));
+    Page::new(&cx, cx.t("app_passwords.new"))
+        .back(PAGE, cx.t("app_passwords.title"))
+        .with(Card::new(created.name).intro(cx.t("app_passwords.once")).with(facts))
+        .reply()
+}
+
+async fn revoke(cx: Cx) -> Reply {
+    let (address, names) = (crate::address(&cx)?, vec![cx.required("name")?]);
+    cx.send(
+        endpoints::REVOKE_APP_PASSWORDS.at(&address),
+        &AppPasswordNames { names },
+    )
+    .await?;
+    cx.done(PAGE, "common.removed")
+}
