@@ -40,7 +40,8 @@ pub(super) async fn start(
     Ok(())
 }
 
-fn https_client(cluster: &Cluster) -> Result<https::Client, StartError> {
+/// A client for URLs that the cluster's owner names.
+pub(super) fn https_client(cluster: &Cluster) -> Result<https::Client, StartError> {
     let relay = &cluster.config.relay;
     let wrong = |key: &str, error: &dyn std::fmt::Display| StartError::Configuration(format!("relay.{key}: {error}"));
     let authorities = relay.ca.as_deref().map(read_file).transpose();

@@ -1,0 +1,43 @@
+//! Requests about OpenID Connect providers.
+
+use admin_api::oidc::OidcProvider;
+use axum::Json;
+use axum::extract::{Path, State};
+use oidc::{Error, Oidc};
+
+use crate::handlers::Answer;
+use crate::router::Body;
+use crate::server::Context;
+use crate::{AdminError, Kind};
+
+pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<OidcProvider>> {
+    Ok(Json(client(&context)?.providers().await?))
+}
+
+pub(crate) async fn set(State(context): State<Context>, Body(provider): Body<OidcProvider>) -> Answer<()> {
+    Ok(Json(client(&context)?.set(provider).await?))
+}
+
+pub(crate) async fn test(State(context): State<Context>, Path(name): Path<String>) -> Answer<()> {
+    Ok(Json(client(&context)?.test(&name).await?))
+}
+
+pub(crate) async fn remove(State(context): State<Context>, Path(name): Path<String>) -> Answer<()> {
+    Ok(Json(client(&context)?.remove(&name).await?))
+}
+
+fn client(context: &Context) -> Result<Oidc, AdminError> {
+    let missing = || AdminError::new(Kind::NotAllowed, "this node does not use OpenID Connect");
+    context.node.oidc().ok_or_else(missing)
+}
+
+impl From<Error> for AdminError {
+    fn from(error: Error) -> Self {
+        let kind = match error {
+            Error::Record(error) => return error.into(),
+            Error::Invalid(_) | Error::Unavailable(_) => Kind::Usage,
+            Error::NoSuchProvider(_) => Kind::NoSuchObject,
+        };
+        Self::new(kind, error.to_string())
+    }
+}

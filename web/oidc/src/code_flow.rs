@@ -1,0 +1,160 @@
+//! Web logins: the authorization code flow (OpenID Connect Core 3.1) with PKCE (RFC 7636).
+//!
+//! The browser keeps a random cookie, from which the state, the nonce and the code verifier derive.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use admin_api::oidc::OidcProvider;
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use core_types::Address;
+use ring::digest::{SHA256, digest};
+use url::form_urlencoded;
+
+use crate::claims::{audiences, is_issuer, text};
+use crate::client::{Client, https_url};
+use crate::{Error, Oidc, excerpt, invalid, providers, require};
+
+/// Who logs in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Realm {
+    /// The owners of mail accounts.
+    Users,
+    /// Administrators, to the console.
+    Administrators,
+}
+
+impl Realm {
+    fn uses(self, provider: &OidcProvider) -> bool {
+        match self {
+            Self::Users => provider.users,
+            Self::Administrators => provider.administrators,
+        }
+    }
+
+    fn derive(self, cookie: &str, purpose: &str) -> String {
+        sha256(&format!("{purpose} {} {cookie}", self as u8))
+    }
+}
+
+/// A provider on the login page.
+#[derive(Clone, Debug)]
+pub struct Choice {
+    /// Its name for [`Oidc::begin`].
+    pub name: String,
+    /// What the page calls it.
+    pub label: String,
+}
+
+/// A login that goes on at the provider.
+pub struct Begun {
+    /// Where the browser is sent.
+    pub url: String,
+    /// The secret for [`Oidc::finish`]. It belongs in a cookie that no other host can set.
+    pub cookie: String,
+}
+
+impl Oidc {
+    /// The providers of a realm.
+    pub async fn choices(&self, realm: Realm) -> Vec<Choice> {
+        let all = providers::all(&self.directory).await.unwrap_or_default();
+        let choice = |OidcProvider { name, label, .. }| Choice {
+            label: label.unwrap_or_else(|| name.clone()),
+            name,
+        };
+        all.into_iter()
+            .filter(|provider| realm.uses(provider))
+            .map(choice)
+            .collect()
+    }
+
+    /// Begins a login. The provider sends the browser back to `redirect_uri`, with `?provider=NAME` appended.
+    pub async fn begin(&self, provider: &str, realm: Realm, redirect_uri: &str) -> Result<Begun, Error> {
+        let client = self.client(provider, realm).await?;
+        let provider = &client.provider;
+        let mut url = https_url(&Box::pin(client.metadata()).await?.authorization_endpoint)?;
+        let cookie = format!(
+            "{}.{}",
+            provider.name,
+            URL_SAFE_NO_PAD.encode(self.entropy.bytes::<32>())
+        );
+        // `preferred_username` and `upn` come with the profile.
+        let scope = if provider.address_claim.is_some() {
+            "openid email profile"
+        } else {
+            "openid email"
+        };
+        url.query_pairs_mut()
+            .append_pair("response_type", "code")
+            .append_pair("client_id", &provider.client_id)
+            .append_pair("redirect_uri", &own_redirect_uri(redirect_uri, &provider.name))
+            .append_pair("scope", scope)
+            .append_pair("state", &realm.derive(&cookie, "state"))
+            .append_pair("nonce", &realm.derive(&cookie, "nonce"))
+            .append_pair("code_challenge", &sha256(&realm.derive(&cookie, "verifier")))
+            .append_pair("code_challenge_method", "S256");
+        Ok(Begun {
+            url: url.into(),
+            cookie,
+        })
+    }
+
+    /// Ends a login with the query that the browser came back with. Returns the verified address.
+    pub async fn finish(&self, realm: Realm, redirect_uri: &str, cookie: &str, query: &str) -> Result<Address, Error> {
+        let query = BTreeMap::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
+        let parameter = |name: &str| query.get(name).map(String::as_str);
+        let is_ours = parameter("state") == Some(realm.derive(cookie, "state").as_str());
+        let parts = cookie.split_once('.').filter(|_| is_ours);
+        let (name, _) =
+            parts.ok_or_else(|| invalid("this login has expired or began in another browser: try again"))?;
+        let client = self.client(name, realm).await?;
+        let is_same = parameter("provider") == Some(name)
+            && parameter("iss").is_none_or(|issuer| is_issuer(&client.provider, issuer));
+        require(is_same, "the response is from another provider")?;
+        let code = parameter("code").ok_or_else(|| {
+            let error = excerpt(parameter("error").unwrap_or_default());
+            Error::Invalid(format!("the provider refused the login: {error}"))
+        })?;
+        Box::pin(client.redeem(code, &own_redirect_uri(redirect_uri, name), realm, cookie)).await
+    }
+
+    async fn client(&self, name: &str, realm: Realm) -> Result<Arc<Client>, Error> {
+        let provider = self.find(name).await?;
+        if !realm.uses(&provider) {
+            return Err(Error::NoSuchProvider(provider.name));
+        }
+        self.clients.of(provider)
+    }
+}
+
+impl Client {
+    async fn redeem(&self, code: &str, redirect_uri: &str, realm: Realm, cookie: &str) -> Result<Address, Error> {
+        let (metadata, verifier) = (self.metadata().await?, realm.derive(cookie, "verifier"));
+        let fields = [
+            ("grant_type", "authorization_code"),
+            ("code", code),
+            ("redirect_uri", redirect_uri),
+            ("code_verifier", verifier.as_str()),
+        ];
+        let tokens = self.post(&metadata, &metadata.token_endpoint, &fields).await?;
+        let id_token = text(&tokens, "id_token").ok_or_else(|| invalid("the provider sent no ID token"))?;
+        // OpenID Connect Core 3.1.3.7.
+        let claims = self.verify_jwt(id_token).await?;
+        let id = self.provider.client_id.as_str();
+        let is_for_us = audiences(&claims).contains(&id) && text(&claims, "azp").is_none_or(|party| party == id);
+        require(is_for_us, "the ID token is for another client")?;
+        let is_fresh = text(&claims, "nonce") == Some(realm.derive(cookie, "nonce").as_str());
+        require(is_fresh, "the ID token is from another login")?;
+        self.address(&claims, text(&tokens, "access_token")).await
+    }
+}
+
+/// RFC 9700 4.4.2.2: with a URI for each provider, one cannot obtain the codes of another.
+fn own_redirect_uri(base: &str, provider: &str) -> String {
+    format!("{base}?provider={provider}")
+}
+
+fn sha256(text: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, text.as_bytes()))
+}
