@@ -1,14 +1,14 @@
 //! The commands `everpost backup VERB`.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use admin_api::backup::{BackupEvent, TARGET, target_name};
 use admin_api::endpoints;
 use admin_api::values::{clean_address, format_time, trim};
 use core_types::{Address, Domain};
 use ctl::cli::{Backup, BackupCreate, BackupPrune, BackupSource};
-use ctl::client::{Client, SOCKET};
+use ctl::client::{Client, Location, SOCKET};
 use ctl::output::{self, octets};
 use ctl::{Exit, Failure};
 
@@ -19,19 +19,19 @@ use crate::repository::{Repository, now};
 use crate::schedule::{Settings, ago, event_of, report};
 use crate::verify;
 
-/// Carries out a command. `dir` is the data directory of the node to ask.
-pub async fn run(dir: &Path, command: Backup, json: bool) -> Result<(), Failure> {
+/// Carries out a command.
+pub async fn run(node: &Location, command: Backup, json: bool) -> Result<(), Failure> {
     match command {
-        Backup::Create(options) => run_create(dir, options, json).await,
-        Backup::List(source) => run_list(&open(dir, source).await?.0, json).await,
-        Backup::Verify { source, id } => run_verify(dir, source, id, json).await,
-        Backup::Prune(options) => run_prune(dir, options, json).await,
-        Backup::Restore(options) => crate::restore::run(dir, options, json).await,
+        Backup::Create(options) => run_create(node, options, json).await,
+        Backup::List(source) => run_list(&open(node, source).await?.0, json).await,
+        Backup::Verify { source, id } => run_verify(node, source, id, json).await,
+        Backup::Prune(options) => run_prune(node, options, json).await,
+        Backup::Restore(options) => crate::restore::run(node, options, json).await,
     }
 }
 
 /// The target as the cluster remembers it, and the settings if it comes from them.
-async fn resolve(dir: &Path, target: Option<String>, flag: &str) -> Result<(String, Settings), Failure> {
+async fn resolve(node: &Location, target: Option<String>, flag: &str) -> Result<(String, Settings), Failure> {
     if let Some(target) = target {
         objects::Store::check(&target).map_err(|error| Failure::new(Exit::Usage, error.0))?;
         let target = match (target.split_once("://"), std::path::absolute(&target)) {
@@ -41,22 +41,27 @@ async fn resolve(dir: &Path, target: Option<String>, flag: &str) -> Result<(Stri
         };
         return Ok((target, Settings::default()));
     }
-    let settings = Settings::read(&Client::find(dir).await?).await?;
+    let client = node.client().await?;
+    let settings = Settings::read(&client).await?;
     let Some(target) = settings.text(&TARGET).map(String::from) else {
         let text = format!("give the target with {flag}, or set `{}`", TARGET.name);
         return Err(Failure::new(Exit::Usage, text));
     };
+    if client.is_remote() && !target.contains("://") {
+        let text = format!("{target} is a folder of the node: with --url, name a target of this machine with {flag}");
+        return Err(Failure::new(Exit::Usage, text));
+    }
     Ok((target, settings))
 }
 
-async fn open(dir: &Path, source: BackupSource) -> Result<(Repository, String), Failure> {
-    let (target, settings) = resolve(dir, source.from, "--from").await?;
+async fn open(node: &Location, source: BackupSource) -> Result<(Repository, String), Failure> {
+    let (target, settings) = resolve(node, source.from, "--from").await?;
     let key_file = source.key_file.or_else(|| settings.key_file());
     Ok((Repository::open(&target, key_file.as_deref()).await?, target))
 }
 
-async fn run_create(dir: &Path, args: BackupCreate, json: bool) -> Result<(), Failure> {
-    let (target, settings) = resolve(dir, args.to, "--to").await?;
+async fn run_create(node: &Location, args: BackupCreate, json: bool) -> Result<(), Failure> {
+    let (target, settings) = resolve(node, args.to, "--to").await?;
     let key_file: Option<PathBuf> = args.key_file.or_else(|| settings.key_file());
     let scope = match (args.domain, args.account) {
         (Some(text), _) => Some(Domain::parse(clean_address(&text).trim_start_matches('@')).map(|it| it.to_string())),
@@ -79,8 +84,8 @@ async fn run_create(dir: &Path, args: BackupCreate, json: bool) -> Result<(), Fa
         .extend(args.exclude_account.iter().map(|text| clean_address(text)));
     exclusions.before = args.exclude_older_than.map_or(exclusions.before, ago);
 
-    let client = Client::find(dir).await?;
-    check_user(dir, &client, &target).await?;
+    let client = node.client().await?;
+    check_user(node, &client, &target).await?;
     let system = create::read_scope(&client, options.scope.as_deref()).await?;
     let result = match Repository::open_or_create(&target, key_file.as_deref()).await {
         Ok(repository) => create::create(&client, &repository, system, &options).await,
@@ -105,7 +110,8 @@ async fn run_create(dir: &Path, args: BackupCreate, json: bool) -> Result<(), Fa
 }
 
 /// Files that root writes to the schedule's folder would be closed to the node, and stop its backups.
-async fn check_user(dir: &Path, client: &Client, target: &str) -> Result<(), Failure> {
+async fn check_user(node: &Location, client: &Client, target: &str) -> Result<(), Failure> {
+    let Location::Dir(dir) = node else { return Ok(()) };
     let node_user = std::fs::metadata(dir.join(SOCKET)).map_or(0, |socket| socket.uid());
     if node_user == 0 || !rustix::process::geteuid().is_root() || !target.starts_with('/') {
         return Ok(());
@@ -180,12 +186,12 @@ async fn readable(repository: &Repository) -> Result<(Vec<Snapshot>, Vec<String>
     Ok((snapshots, problems))
 }
 
-async fn run_verify(dir: &Path, source: BackupSource, id: Option<String>, json: bool) -> Result<(), Failure> {
-    let (repository, target) = open(dir, source).await?;
+async fn run_verify(node: &Location, source: BackupSource, id: Option<String>, json: bool) -> Result<(), Failure> {
+    let (repository, target) = open(node, source).await?;
     let verified = verify::verify(&repository, id.as_deref()).await?;
     // It works without a node too.
     if id.is_none()
-        && let Ok(client) = Client::find(dir).await
+        && let Ok(client) = node.client().await
         && let Ok(status) = client.call(endpoints::STATUS).await
         && (verified.clusters.contains(&status.cluster) || !verified.problems.is_empty())
     {
@@ -208,8 +214,8 @@ async fn run_verify(dir: &Path, source: BackupSource, id: Option<String>, json: 
     conclude(&verified.problems, advice, json)
 }
 
-async fn run_prune(dir: &Path, args: BackupPrune, json: bool) -> Result<(), Failure> {
-    let (repository, _) = open(dir, args.source).await?;
+async fn run_prune(node: &Location, args: BackupPrune, json: bool) -> Result<(), Failure> {
+    let (repository, _) = open(node, args.source).await?;
     let mut ids = args.remove;
     let all = repository.snapshot_ids().await?;
     if let Some(id) = ids.iter().find(|id| !all.contains(id)) {

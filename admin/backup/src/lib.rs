@@ -3,6 +3,7 @@
 pub mod catalog;
 pub mod commands;
 mod create;
+pub mod job;
 mod prune;
 pub mod recover;
 pub mod repository;

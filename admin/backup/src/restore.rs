@@ -10,11 +10,10 @@ mod numbers;
 mod plan;
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use admin_api::values::format_time;
 use ctl::cli::Restore;
-use ctl::client::Client;
+use ctl::client::{Client, Location};
 use ctl::output::{self, count, visible};
 use ctl::transfer::Transfer;
 use ctl::{Exit, Failure};
@@ -49,9 +48,9 @@ struct Report {
 }
 
 /// Runs the command.
-pub async fn run(dir: &Path, options: Restore, json: bool) -> Result<(), Failure> {
+pub async fn run(node: &Location, options: Restore, json: bool) -> Result<(), Failure> {
     let repository = Repository::open(&options.from, options.key_file.as_deref()).await?;
-    let client = Client::find(dir).await?;
+    let client = node.client().await?;
     let job = Job {
         repository,
         transfer: Transfer::new(client.clone()),

@@ -2,6 +2,7 @@
 //!
 //! A reader that has gone (`everpost status | head`) is no error.
 
+use std::cell::RefCell;
 use std::io::Write;
 
 use admin_api::values::is_invisible;
@@ -21,12 +22,32 @@ pub fn json(value: &(impl Serialize + ?Sized)) -> Result<(), Failure> {
 
 /// Prints a line.
 pub fn line(text: &str) {
-    let _ = writeln!(std::io::stdout().lock(), "{text}");
+    if !is_captured(text) {
+        let _ = writeln!(std::io::stdout().lock(), "{text}");
+    }
 }
 
 /// Prints a line to standard error: progress, warnings.
 pub fn note(text: &str) {
-    let _ = writeln!(std::io::stderr().lock(), "{text}");
+    if !is_captured(text) {
+        let _ = writeln!(std::io::stderr().lock(), "{text}");
+    }
+}
+
+/// Receives lines and notes in place of the terminal.
+pub type Sink = Box<dyn Fn(&str)>;
+
+thread_local! {
+    static SINK: RefCell<Option<Sink>> = const { RefCell::new(None) };
+}
+
+/// Sends all further output of this thread to `sink`. A node runs commands as jobs in this way.
+pub fn capture(sink: Sink) {
+    SINK.set(Some(sink));
+}
+
+fn is_captured(text: &str) -> bool {
+    SINK.with_borrow(|sink| sink.as_ref().inspect(|sink| sink(text)).is_some())
 }
 
 /// Prints a question to standard error, without a line end.

@@ -12,7 +12,7 @@ use admin_api::endpoints;
 use admin_api::transfer::{MailboxInfo, MessageInfo};
 use admin_api::values::clean_address;
 use ctl::cli::{Export, ExportOptions, MboxDialect};
-use ctl::client::Client;
+use ctl::client::{Client, Location};
 use ctl::transfer::Transfer;
 use ctl::{Exit, Failure};
 
@@ -21,12 +21,12 @@ use self::writer::{create_directory, write_subscriptions};
 use crate::report::{AccountReport, MailboxReport, Report};
 use crate::source::batches;
 
-pub(crate) async fn run(dir: &Path, command: Export) -> Result<Report, Failure> {
+pub(crate) async fn run(node: &Location, command: Export) -> Result<Report, Failure> {
     let (options, format) = match command {
         Export::Maildir(options) => (options, Format::Maildir),
         Export::Mbox { options, dialect } => (options, Format::Mbox(dialect)),
     };
-    let client = Client::find(dir).await?;
+    let client = node.client().await?;
     let addresses = addresses(&client, &options).await?;
     let transfer = Transfer::new(client);
     let mut report = Report::default();
@@ -38,6 +38,12 @@ pub(crate) async fn run(dir: &Path, command: Export) -> Result<Report, Failure> 
         report.accounts.push(account);
     }
     Ok(report)
+}
+
+/// The name of an account's directory in an export. A local part may hold a slash.
+#[must_use]
+pub fn directory_name(address: &str) -> String {
+    address.replace('%', "%25").replace('/', "%2F")
 }
 
 async fn addresses(client: &Client, options: &ExportOptions) -> Result<Vec<String>, Failure> {
@@ -70,8 +76,7 @@ async fn export_account(
     report: &mut AccountReport,
 ) -> Result<(), Failure> {
     let contents = transfer.contents(&report.address).await?;
-    // A local part may hold a slash.
-    let name = report.address.replace('%', "%25").replace('/', "%2F");
+    let name = directory_name(&report.address);
     let (target, partial) = (to.join(&name), to.join(format!(".{name}.partial")));
     if target.symlink_metadata().is_ok() {
         let text = format!("{} exists: remove it, or choose another directory", target.display());

@@ -13,7 +13,7 @@ use core_types::limits::{MAILBOXES_PER_ACCOUNT_MAX, MESSAGE_BYTES_MAX};
 use ctl::cli::ImportServer;
 
 use self::session::{Command, Session, Token};
-use crate::connection::{Server, connector};
+use crate::connection::Server;
 use crate::names::decode;
 use crate::pop3::Uidls;
 use crate::report::AccountReport;
@@ -35,7 +35,7 @@ pub(crate) struct Login {
 
 impl Servers {
     pub(crate) fn new(options: &ImportServer) -> Result<Self, String> {
-        let connector = connector(options.ca_file.as_deref())?;
+        let connector = ctl::tls::connector(options.ca_file.as_deref(), None)?;
         let imap = Server::new(&options.server, options.tls, [143, 993], connector.clone())?;
         let pop3 = options
             .pop3_server

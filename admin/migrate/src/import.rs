@@ -4,7 +4,6 @@
 //! what is missing. One batch is read while the previous one is stored.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use admin_api::transfer::{LoadMailbox, LoadMessage, LoadTarget, Loaded, MailboxInfo, MailboxNumbers};
 use admin_api::values::clean_address;
@@ -12,7 +11,7 @@ use bytes::Bytes;
 use core_types::limits::{KEYWORDS_PER_MAILBOX_MAX, MESSAGE_BYTES_MAX};
 use core_types::{Flags, Keyword, MailboxName, MessageGuid};
 use ctl::cli::{Import, ImportOptions};
-use ctl::client::Client;
+use ctl::client::Location;
 use ctl::transfer::Transfer;
 use ctl::{Exit, Failure};
 use tokio::task::JoinHandle;
@@ -25,14 +24,14 @@ use crate::names;
 use crate::report::{AccountReport, MailboxReport, Report};
 use crate::source::{Entry, Folder, Listing, Source, batches, format_uidl, identity, too_large};
 
-pub(crate) async fn run(dir: &Path, command: Import) -> Result<Report, Failure> {
+pub(crate) async fn run(node: &Location, command: Import) -> Result<Report, Failure> {
     let (Import::Imap { options, .. } | Import::Maildir { options, .. } | Import::Mbox { options, .. }) = &command;
     let jobs = jobs(&command, options)?;
     let servers = match &command {
         Import::Imap { server, .. } => Some(Servers::new(server).map_err(usage)?),
         _ => None,
     };
-    let transfer = Transfer::new(Client::find(dir).await?);
+    let transfer = Transfer::new(node.client().await?);
     let mut report = Report {
         dry_run: options.dry_run,
         accounts: Vec::new(),

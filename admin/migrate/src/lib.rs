@@ -1,6 +1,6 @@
 //! `everpost import` and `everpost export`: mail from IMAP servers, Maildirs and mbox files, and back into files.
 //!
-//! Both run in the command's process, as clients of a node's admin socket. A source is only ever read.
+//! Both are clients of a node's admin API, in the command's process or in a job. A source is only ever read.
 
 mod account_list;
 mod connection;
@@ -17,24 +17,25 @@ mod source;
 mod tests;
 mod tree;
 
-use std::path::PathBuf;
-
 use ctl::Failure;
 use ctl::cli::{Export, Import};
+use ctl::client::Location;
 use futures_util::future::LocalBoxFuture;
 
-/// Carries out `everpost import` through the node in `dir`.
+pub use export::directory_name;
+
+/// Carries out `everpost import`.
 ///
 /// # Errors
 /// After the report is printed, if an account failed or anything was skipped.
-pub fn import(dir: PathBuf, command: Import, json: bool) -> LocalBoxFuture<'static, Result<(), Failure>> {
-    Box::pin(async move { import::run(&dir, command).await?.print(json) })
+pub fn import(node: Location, command: Import, json: bool) -> LocalBoxFuture<'static, Result<(), Failure>> {
+    Box::pin(async move { import::run(&node, command).await?.print(json) })
 }
 
-/// Carries out `everpost export` through the node in `dir`.
+/// Carries out `everpost export`.
 ///
 /// # Errors
 /// After the report is printed, if an account failed or anything was skipped.
-pub fn export(dir: PathBuf, command: Export, json: bool) -> LocalBoxFuture<'static, Result<(), Failure>> {
-    Box::pin(async move { export::run(&dir, command).await?.print(json) })
+pub fn export(node: Location, command: Export, json: bool) -> LocalBoxFuture<'static, Result<(), Failure>> {
+    Box::pin(async move { export::run(&node, command).await?.print(json) })
 }

@@ -249,6 +249,7 @@ async fn a_message_that_ends_the_imap_session_costs_no_other() {
         ca_file: None,
         user: None,
         master_user: None,
+        password: None,
         password_file: None,
         pop3_server: None,
     };

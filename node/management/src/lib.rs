@@ -5,9 +5,11 @@
 mod backend;
 mod health;
 pub mod metrics;
+mod operations;
 mod report_errors;
 mod search;
 mod storage;
 mod trace;
 
 pub use backend::Backend;
+pub use operations::{Measure, Operations};

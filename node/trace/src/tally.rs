@@ -1,4 +1,4 @@
-//! The counts for the daily report, derived from the log lines of mail, refusals and logins.
+//! The counts for the daily report and the history, derived from the log lines of mail, refusals and logins.
 
 use std::sync::Mutex;
 
@@ -9,13 +9,22 @@ use crate::recorder::lock;
 
 /// What has happened since it was last taken.
 #[derive(Debug, Default)]
-pub struct Tally(Mutex<Counts>);
+pub struct Tally {
+    report: Mutex<Counts>,
+    history: Mutex<Counts>,
+}
 
 impl Tally {
     /// Returns the counts, and starts again at zero.
     #[must_use]
     pub fn take(&self) -> Counts {
-        std::mem::take(&mut *lock(&self.0))
+        std::mem::take(&mut *lock(&self.report))
+    }
+
+    /// Like [`Self::take`], for the history, which takes its counts at other times.
+    #[must_use]
+    pub fn take_for_history(&self) -> Counts {
+        std::mem::take(&mut *lock(&self.history))
     }
 
     pub(crate) fn count(&self, message: &str, event: &TraceEvent) {
@@ -24,7 +33,8 @@ impl Tally {
             .into_iter()
             .chain(is_virus.then_some(Counter::Viruses))
         {
-            *lock(&self.0).entry(counter).or_default() += 1;
+            *lock(&self.report).entry(counter).or_default() += 1;
+            *lock(&self.history).entry(counter).or_default() += 1;
         }
     }
 }

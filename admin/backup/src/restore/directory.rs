@@ -240,6 +240,9 @@ const LEFT_OUT: &[&str] = &[
     "daily-report",
     "expiry-clock",
     "hold-clock",
+    "job-targets",
+    // Without it, no sync creates accounts that are still to be restored.
+    "ldap-sync",
     "node-addresses",
     "parent-servers",
     // The load of their messages writes these again.

@@ -105,8 +105,23 @@ impl Plan {
             None => plan.select_whole(job, &cluster).await?,
             Some(part) => plan.select_part(job, part, &selection, &cluster).await?,
         }
+        if options.only_mail {
+            plan.keep_only_mail()?;
+        }
         plan.check_addresses(&cluster)?;
         Ok(plan)
+    }
+
+    /// Creating addresses would bypass a tenant's limits, and an earlier account of an address may be another tenant's.
+    fn keep_only_mail(&mut self) -> Result<(), Failure> {
+        let is_same = |id: &String| self.existing.get(id).is_some_and(|live| live.id == *id);
+        self.accounts.retain(|account| is_same(&account.state.id));
+        let text = "Only the mail of existing accounts is restored. The cluster's owner can restore the others.";
+        (self.state, self.notes) = (SystemState::default(), vec![text.to_owned()]);
+        match self.accounts.is_empty() {
+            true => Err(Failure::new(Exit::NotAllowed, text)),
+            false => Ok(()),
+        }
     }
 
     async fn select_whole(&mut self, job: &Job, cluster: &SystemState) -> Result<(), Failure> {

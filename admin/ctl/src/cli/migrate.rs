@@ -86,6 +86,9 @@ pub struct ImportServer {
     /// Log in as this administrator, with its password, on behalf of each user.
     #[arg(long, value_name = "USER")]
     pub master_user: Option<String>,
+    /// The password itself, which a job has.
+    #[arg(skip)]
+    pub password: Option<String>,
     /// A file whose first line is the password (default: standard input).
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
@@ -101,7 +104,7 @@ impl ImportServer {
     /// [`crate::Exit::Usage`] if there is none.
     pub fn read_password(&self) -> Result<String, Failure> {
         crate::password::read(Password {
-            password: None,
+            password: self.password.clone(),
             password_file: self.password_file.clone(),
         })
     }

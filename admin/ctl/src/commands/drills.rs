@@ -22,12 +22,7 @@ impl Session {
             return self.tell(&format!("uplink {uplink} of node {node} is used again"));
         }
         let nodes = self.client.call(endpoints::UPLINKS).await?;
-        let site = nodes
-            .iter()
-            .find(|known| known.node == node)
-            .map(|known| known.site.as_str());
-        let is_other = |other: u64, name: &str| other != node || name != uplink;
-        check_others(&nodes, site.unwrap_or_default(), is_other, force)?;
+        check_uplink_drain(&nodes, node, uplink, force)?;
         self.rest(node, uplink, time).await?;
         let seconds = time.as_secs();
         self.tell(&format!(
@@ -99,6 +94,13 @@ impl Session {
         };
         self.client.send(endpoints::DRAIN_UPLINK, &request).await
     }
+}
+
+/// Refuses to drain a node's uplink if its site has no other one that works, unless `force` is set.
+pub fn check_uplink_drain(nodes: &[api::NodeUplinks], node: u64, uplink: &str, force: bool) -> Result<(), Failure> {
+    let own = nodes.iter().find(|known| known.node == node);
+    let is_other = |other: u64, name: &str| other != node || name != uplink;
+    check_others(nodes, own.map_or("", |own| own.site.as_str()), is_other, force)
 }
 
 /// Refuses to take away the last uplink by which a site reaches others, unless that is wanted.

@@ -112,7 +112,7 @@ impl Session {
     async fn restart_all(&self, steps: &mut [Step], small: &[u32], timeout: Duration) -> Result<(), Failure> {
         self.wait_until_redundant(small, timeout).await?;
         for step in steps {
-            output::note(&format!("node {}: restarting", step.node));
+            output::note(&restarting(step.node));
             let version = self.restart_one(step, small, timeout).await?.version;
             step.restarted = true;
             output::note(&format!(
@@ -159,6 +159,12 @@ impl Session {
                 .await?;
         }
     }
+}
+
+/// The line that is printed before a node is told to restart.
+#[must_use]
+pub fn restarting(node: u64) -> String {
+    format!("node {node}: restarting")
 }
 
 /// The version that a restart would run.

@@ -1,0 +1,242 @@
+//! Runs the long commands of the command line within a node, as jobs.
+//!
+//! Not here: who may start a job (`admin`), and the list of jobs (`management`).
+
+use std::path::{Path, PathBuf};
+
+use admin_api::backup::target_name;
+use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup};
+use clap::ValueEnum;
+use ctl::cli::{
+    Backup, BackupCreate, BackupSource, Consent, Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls,
+    MboxDialect, Restore,
+};
+use ctl::client::{self, Client};
+use ctl::{Exit, Failure, output};
+use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use crate::commands;
+use crate::repository::Repository;
+
+/// The work of one job.
+pub struct Task {
+    /// The node's admin API, with all rights.
+    pub client: Client,
+    /// What to do.
+    pub request: NewJob,
+    /// Where.
+    pub location: Location,
+    /// A tenant asked for it: the output names no path or host, and a restore brings back only mail.
+    pub is_for_tenant: bool,
+}
+
+impl Task {
+    /// Carries it out, and returns whether it succeeded. Dropping the future cancels it.
+    ///
+    /// It gets a thread of its own, because the commands block on files.
+    pub async fn run(self, print: Box<dyn Fn(&str) + Send>) -> std::io::Result<bool> {
+        let (runtime, (mut sender, result)) = (Handle::current(), oneshot::channel());
+        let thread = std::thread::Builder::new().name("job".to_owned());
+        thread.stack_size(STACK_BYTES).spawn(move || {
+            let (hidden, name) = (self.hidden(), self.request.target.clone().unwrap_or_default());
+            output::capture(Box::new(move |line| {
+                print(
+                    &hidden
+                        .iter()
+                        .fold(line.to_owned(), |line, text| line.replace(text.as_str(), &name)),
+                );
+            }));
+            let outcome = runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    () = sender.closed() => Ok(()),
+                    outcome = Box::pin(self.carry_out()) => outcome,
+                }
+            });
+            if let Err(failure) = &outcome {
+                output::note(&failure.message);
+            }
+            let _ = sender.send(outcome.is_ok());
+        })?;
+        Ok(result.await.unwrap_or(false))
+    }
+
+    /// The paths and hosts that the target's name replaces in the output.
+    fn hidden(&self) -> Vec<String> {
+        let Location {
+            address,
+            key_file,
+            ca_file,
+            ..
+        } = &self.location;
+        let place = match (self.location.kind, address.rsplit_once(':')) {
+            (LocationKind::Imap, Some((host, _))) => host.trim_matches(['[', ']']),
+            _ => target_name(address),
+        };
+        let all = key_file.iter().chain(ca_file).cloned().chain([place.to_owned()]);
+        all.filter(|text| self.is_for_tenant && !text.is_empty()).collect()
+    }
+
+    async fn carry_out(&self) -> Result<(), Failure> {
+        match self.request.kind {
+            JobKind::Backup => self.back_up().await,
+            JobKind::Verify => {
+                let (from, key_file) = (Some(self.location.address.clone()), self.key_file());
+                let source = BackupSource { from, key_file };
+                output::note("Reading all backups in the target.");
+                commands::run(&self.node(), Backup::Verify { source, id: None }, false).await
+            }
+            JobKind::Restore => self.restore().await,
+            JobKind::Import => self.import().await,
+            JobKind::Export => self.export().await,
+            JobKind::Restart | JobKind::RemoveNode | JobKind::RemoveSite | JobKind::FailOver => {
+                ctl::maintain(self.client.clone(), self.request.clone()).await
+            }
+        }
+    }
+
+    async fn back_up(&self) -> Result<(), Failure> {
+        let (request, (account, domain)) = (&self.request, self.account_or_domain());
+        // Without `to`, the exclusions of the schedule apply.
+        let is_scheduled = request.target.is_none() && request.location.is_none();
+        let options = BackupCreate {
+            to: (!is_scheduled).then(|| self.location.address.clone()),
+            key_file: self.key_file(),
+            domain,
+            account,
+            exclude_folder: Vec::new(),
+            exclude_account: Vec::new(),
+            exclude_older_than: None,
+            full: request.force,
+        };
+        commands::run(&self.node(), Backup::Create(options), false).await
+    }
+
+    async fn restore(&self) -> Result<(), Failure> {
+        let (request, (account, domain)) = (&self.request, self.account_or_domain());
+        let options = Restore {
+            from: self.location.address.clone(),
+            key_file: self.key_file(),
+            domain,
+            account,
+            mailbox: request.mailbox.clone(),
+            into: request.into.clone(),
+            at: request.at.clone(),
+            skip_corrupt: request.force,
+            only_mail: self.is_for_tenant,
+            consent: Consent {
+                dry_run: request.dry_run,
+                yes: true,
+            },
+        };
+        crate::restore::run(&self.node(), options, false).await
+    }
+
+    async fn import(&self) -> Result<(), Failure> {
+        let (request, location) = (&self.request, &self.location);
+        let options = ImportOptions {
+            account: request.scope.clone(),
+            list: None,
+            exclude: Vec::new(),
+            dry_run: request.dry_run,
+        };
+        let mut path = PathBuf::from(&location.address);
+        if let (Some(_), Some(address)) = (&request.target, &request.scope) {
+            path.push(migrate::directory_name(address));
+        }
+        let (path, uidl_format) = (Some(path), None);
+        let command = match location.kind {
+            LocationKind::Imap => {
+                let server = ImportServer {
+                    server: location.address.clone(),
+                    tls: location
+                        .tls
+                        .as_ref()
+                        .and_then(|name| ImportTls::from_str(name, false).ok()),
+                    ca_file: location.ca_file.as_ref().map(PathBuf::from),
+                    user: request.user.clone(),
+                    master_user: None,
+                    password: Some(request.password.clone().unwrap_or_default()),
+                    password_file: None,
+                    pop3_server: None,
+                };
+                Import::Imap {
+                    options,
+                    server,
+                    uidl_format,
+                }
+            }
+            LocationKind::Mbox => Import::Mbox {
+                options,
+                path,
+                mailbox: None,
+                dialect: None,
+            },
+            LocationKind::Maildir | LocationKind::Backup => Import::Maildir {
+                options,
+                path,
+                uidl_format,
+            },
+        };
+        migrate::import(self.node(), command, false).await
+    }
+
+    async fn export(&self) -> Result<(), Failure> {
+        let ((account, domain), to) = (self.account_or_domain(), PathBuf::from(&self.location.address));
+        let (options, dialect) = (ExportOptions { account, domain, to }, MboxDialect::Mboxcl2);
+        let command = match self.location.kind {
+            LocationKind::Mbox => Export::Mbox { options, dialect },
+            _ => Export::Maildir(options),
+        };
+        migrate::export(self.node(), command, false).await
+    }
+
+    fn node(&self) -> client::Location {
+        client::Location::Client(self.client.clone())
+    }
+
+    fn key_file(&self) -> Option<PathBuf> {
+        self.location.key_file.as_ref().map(PathBuf::from)
+    }
+
+    fn account_or_domain(&self) -> (Option<String>, Option<String>) {
+        let mut domain = self.request.scope.clone();
+        (domain.take_if(|scope| scope.contains('@')), domain)
+    }
+}
+
+/// The backups in a location, the newest first.
+#[must_use]
+pub fn list(location: Location) -> BoxFuture<'static, Result<Vec<StoredBackup>, Failure>> {
+    Box::pin(async move {
+        let repository = match Repository::open(&location.address, location.key_file.as_deref().map(Path::new)).await {
+            Err(failure) if failure.exit == Exit::NoSuchObject => return Ok(Vec::new()),
+            opened => opened?,
+        };
+        let mut backups = Vec::new();
+        for id in repository.snapshot_ids().await?.into_iter().rev().take(LISTED_MAX) {
+            backups.push(match repository.snapshot(&id).await {
+                Ok(snapshot) => StoredBackup {
+                    id,
+                    time: Some(snapshot.time),
+                    scope: snapshot.scope,
+                    messages: Some(snapshot.messages),
+                    bytes: Some(snapshot.bytes),
+                    complete: snapshot.problems.is_empty(),
+                },
+                Err(_) => StoredBackup {
+                    id,
+                    ..StoredBackup::default()
+                },
+            });
+        }
+        Ok(backups)
+    })
+}
+
+/// Each listed backup costs one read of the target.
+const LISTED_MAX: usize = 200;
+/// That of a main thread, on which the commands run otherwise.
+const STACK_BYTES: usize = 8 << 20;

@@ -1,0 +1,224 @@
+//! `everpost job` and `everpost target`, and the commands that a node runs as maintenance jobs.
+
+use std::time::Duration;
+
+use admin_api::endpoints;
+use admin_api::jobs::{self as api, JobKind, JobState, NewJob};
+use admin_api::values::format_time;
+use futures_util::future::LocalBoxFuture;
+
+use super::{Session, confirmed};
+use crate::cli::{Consent, Job, JobStart, Password, Restart, Target};
+use crate::client::Client;
+use crate::output::{self, octets, visible};
+use crate::{Exit, Failure, password};
+
+/// Carries out a maintenance job with the plan and the checks of its command, without asking.
+#[must_use]
+pub fn maintain(client: Client, job: NewJob) -> LocalBoxFuture<'static, Result<(), Failure>> {
+    Box::pin(async move {
+        let NewJob {
+            kind,
+            scope,
+            force,
+            dry_run,
+            ..
+        } = job;
+        let (session, consent) = (Session { client, json: false }, Consent { dry_run, yes: true });
+        match (kind, scope) {
+            (JobKind::Restart, node) => {
+                let (node, timeout) = (node.into_iter().collect(), RESTART_TIMEOUT);
+                session
+                    .rolling_restart(Restart {
+                        node,
+                        timeout,
+                        force,
+                        consent,
+                    })
+                    .await
+            }
+            (JobKind::RemoveNode, Some(node)) => {
+                session.remove_node(session.node_id(&node).await?, force, consent).await
+            }
+            (JobKind::RemoveSite, Some(site)) => session.remove_site(&site, force, consent).await,
+            (JobKind::FailOver, Some(site)) => session.fail_over(&site, consent).await,
+            _ => Err(Failure::new(Exit::Usage, "this is no maintenance job")),
+        }
+    })
+}
+
+impl Session {
+    pub(super) async fn job(&self, command: Job) -> Result<(), Failure> {
+        match command {
+            Job::Start(options) => self.start_job(*options).await,
+            Job::Show { id } => self.print_job(&self.client.call(endpoints::JOB.at(&id)).await?),
+            Job::Cancel { id } => {
+                self.change(endpoints::CANCEL_JOB.at(&id), &(), "the job no longer runs")
+                    .await
+            }
+            Job::List => {
+                let all = self.client.call(endpoints::JOBS).await?;
+                if !all.complete {
+                    output::note("warning: some nodes did not answer, and their jobs are missing");
+                }
+                if self.json {
+                    return output::json(&all);
+                }
+                let row = |job: api::Job| {
+                    let plan = if job.request.dry_run { " (dry run)" } else { "" };
+                    vec![
+                        job.id,
+                        format!("{}{plan}", job.request.kind.as_str()),
+                        job.request.scope.unwrap_or_default(),
+                        format_time(job.started),
+                        job.started_by,
+                        job.state.as_str().to_owned(),
+                    ]
+                };
+                let rows: Vec<_> = all.jobs.into_iter().map(row).collect();
+                output::table(&["ID", "KIND", "SCOPE", "STARTED", "BY", "STATE"], &rows, "no jobs");
+                Ok(())
+            }
+        }
+    }
+
+    async fn start_job(&self, options: JobStart) -> Result<(), Failure> {
+        let read = |file| {
+            password::read(Password {
+                password: None,
+                password_file: Some(file),
+            })
+        };
+        let (kind, consent) = (options.kind, options.consent);
+        let mut request = NewJob {
+            kind,
+            target: options.target,
+            location: None,
+            scope: options.scope,
+            at: options.at,
+            mailbox: options.mailbox,
+            into: options.into,
+            user: options.user,
+            password: options.password_file.map(read).transpose()?,
+            force: options.force,
+            dry_run: true,
+        };
+        if (kind.is_maintenance() || kind == JobKind::Restore) && !consent.yes && !consent.dry_run {
+            let plan = self
+                .follow_job(self.client.send(endpoints::START_JOB, &request).await?)
+                .await?;
+            plan.output.iter().for_each(|line| output::note(&visible(line)));
+            if plan.state != JobState::Done || !confirmed("Type yes to continue: ", "yes")? {
+                return Err(Failure::new(Exit::NotAllowed, "nothing was done"));
+            }
+        }
+        request.dry_run = consent.dry_run;
+        let mut job = self.client.send(endpoints::START_JOB, &request).await?;
+        if !options.no_wait {
+            job = self.follow_job(job).await?;
+        }
+        self.print_job(&job)?;
+        match job.state {
+            JobState::Running | JobState::Done => Ok(()),
+            _ => Err(Failure::new(Exit::Failed, "")),
+        }
+    }
+
+    /// Shows the latest line until the job ends. Its node may restart meanwhile.
+    async fn follow_job(&self, mut job: api::Job) -> Result<api::Job, Failure> {
+        let (mut shown, mut failures) = (None, 0);
+        while job.state == JobState::Running {
+            if let Some(line) = job.output.pop().filter(|line| shown.as_ref() != Some(line)) {
+                output::note(&visible(&line));
+                shown = Some(line);
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            match self.client.call(endpoints::JOB.at(&job.id)).await {
+                Ok(current) => (job, failures) = (current, 0),
+                Err(failure)
+                    if matches!(failure.exit, Exit::Unreachable | Exit::TryAgain) && failures < FAILURES_MAX =>
+                {
+                    job.output.clear();
+                    failures += 1;
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(job)
+    }
+
+    fn print_job(&self, job: &api::Job) -> Result<(), Failure> {
+        if self.json {
+            return output::json(job);
+        }
+        job.output.iter().for_each(|line| output::line(&visible(line)));
+        output::line(&format!("job {}: {}", job.id, job.state.as_str()));
+        Ok(())
+    }
+
+    pub(super) async fn target(&self, command: Target) -> Result<(), Failure> {
+        match command {
+            Target::Set(options) => {
+                let target = api::JobTarget {
+                    name: options.name,
+                    tenants: options.tenant,
+                    location: api::Location {
+                        kind: options.kind,
+                        address: options.address,
+                        node: options.node,
+                        key_file: options.key_file,
+                        tls: options.tls,
+                        ca_file: options.ca_file,
+                    },
+                };
+                self.change(endpoints::SET_TARGET, &target, "target set").await
+            }
+            Target::Remove { name } => {
+                self.change(endpoints::REMOVE_TARGET.at(&name), &(), "target removed")
+                    .await
+            }
+            Target::List => {
+                let targets = self.client.call(endpoints::TARGETS).await?;
+                if self.json {
+                    return output::json(&targets);
+                }
+                let row = |api::JobTarget {
+                               name,
+                               location,
+                               tenants,
+                           }| {
+                    let (kind, node) = (location.kind.as_str().to_owned(), location.node.unwrap_or_default());
+                    vec![name, kind, location.address, node, tenants.join(" ")]
+                };
+                let rows: Vec<_> = targets.into_iter().map(row).collect();
+                output::table(&["NAME", "KIND", "ADDRESS", "NODE", "TENANTS"], &rows, "no targets");
+                Ok(())
+            }
+            Target::Backups { name } => {
+                let search = api::BackupSearch { target: name };
+                let backups = self.client.send(endpoints::SEARCH_BACKUPS, &search).await?;
+                if self.json {
+                    return output::json(&backups);
+                }
+                let row = |backup: api::StoredBackup| {
+                    vec![
+                        backup.id,
+                        backup.time.map_or_else(|| "unreadable".to_owned(), format_time),
+                        backup.scope.unwrap_or_else(|| "everything".to_owned()),
+                        backup.bytes.map(octets).unwrap_or_default(),
+                        if backup.complete { "yes" } else { "no" }.to_owned(),
+                    ]
+                };
+                let rows: Vec<_> = backups.into_iter().map(row).collect();
+                output::table(&["ID", "TIME", "SCOPE", "SIZE", "COMPLETE"], &rows, "no backups");
+                Ok(())
+            }
+        }
+    }
+}
+
+/// The default of `cluster restart --timeout`.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Five minutes of polling.
+const FAILURES_MAX: u32 = 600;

@@ -1,0 +1,173 @@
+//! The handlers of jobs. A job runs with all rights, so what a tenant may ask for is decided here.
+
+pub(crate) mod targets;
+
+use admin_api::jobs::{BackupSearch, Job, JobKind, Jobs, Location, LocationKind, NewJob, StoredBackup};
+use admin_api::tenants::contains;
+use admin_api::values::{clean_address, trim};
+use axum::Json;
+use axum::extract::{Path, State};
+use core_types::NodeId;
+
+use crate::handlers::{Answer, find_account, parse_address, parse_domain};
+use crate::operations::{ApprovedJob, operations};
+use crate::router::Body;
+use crate::server::Context;
+use crate::{AdminError, Kind};
+
+pub(crate) async fn list(State(context): State<Context>) -> Answer<Jobs> {
+    let mut all = operations(&context)?.jobs().await?;
+    all.jobs.retain(|job| is_visible(&context, job));
+    Ok(Json(all))
+}
+
+pub(crate) async fn show(State(context): State<Context>, Path(id): Path<String>) -> Answer<Job> {
+    Ok(Json(find(&context, &id).await?.1))
+}
+
+pub(crate) async fn cancel(State(context): State<Context>, Path(id): Path<String>) -> Answer<()> {
+    let (node, job) = find(&context, &id).await?;
+    operations(&context)?.cancel(node, job.id).await.map(Json)
+}
+
+pub(crate) async fn start(State(context): State<Context>, Body(mut request): Body<NewJob>) -> Answer<Job> {
+    check_size(&request)?;
+    let kind = request.kind;
+    request.scope = request.scope.map(|text| parse_scope(kind, &text)).transpose()?;
+    authorize(&context, &request)?;
+    let location = match (&request.location, &request.target) {
+        (None, None) if kind.is_maintenance() => Location::default(),
+        _ if kind.is_maintenance() => return Err(usage("this kind of job takes no target or location")),
+        (Some(_), Some(_)) => return Err(usage("give either a target or a location")),
+        (Some(location), None) => targets::check_location(location.clone())?,
+        (None, None) if !kind.uses(LocationKind::Backup) => return Err(usage("give a target or a location")),
+        (None, name) => targets::find(&context, name.as_deref()).await?,
+    };
+    check_options(&request, location.kind)?;
+    if let (JobKind::Import, Some(address)) = (kind, &request.scope) {
+        let account = find_account(&context, &parse_address(address)?).await?;
+        request.scope = Some(account.address.to_string());
+    }
+    let node = targets::node_of(&context, &location).await?;
+    let job = ApprovedJob {
+        request,
+        location,
+        caller: context.caller.clone(),
+        tenant: context.reach.tenant().map(String::from),
+    };
+    operations(&context)?.start(node, job).await.map(Json)
+}
+
+pub(crate) async fn backups(
+    State(context): State<Context>,
+    Body(search): Body<BackupSearch>,
+) -> Answer<Vec<StoredBackup>> {
+    let location = targets::find(&context, search.target.as_deref()).await?;
+    if location.kind != LocationKind::Backup {
+        return Err(usage("this target is not for backups"));
+    }
+    let node = targets::node_of(&context, &location).await?;
+    let backups = operations(&context)?.backups(node, location).await;
+    if context.reach.is_cluster() {
+        return backups.map(Json);
+    }
+    let hide = |error: AdminError| AdminError::new(error.kind, "cannot read the target: ask the cluster's owner");
+    let mut backups = backups.map_err(hide)?;
+    backups.retain(|backup| match (backup.time, &backup.scope) {
+        (Some(time), Some(scope)) => was_within_reach(&context, scope, time),
+        (time, _) => time.is_some(),
+    });
+    for whole in backups.iter_mut().filter(|backup| backup.scope.is_none()) {
+        (whole.messages, whole.bytes) = (None, None);
+    }
+    Ok(Json(backups))
+}
+
+fn authorize(context: &Context, request: &NewJob) -> Result<(), AdminError> {
+    let refusal = if context.reach.is_cluster() {
+        return Ok(());
+    } else if request.kind.is_maintenance() || request.kind == JobKind::Verify {
+        "only the cluster's owner may start this kind of job"
+    } else if request.location.is_some() || request.target.is_none() {
+        "only the cluster's owner names paths and hosts: choose one of your targets"
+    } else if !request
+        .scope
+        .as_deref()
+        .is_some_and(|scope| is_within_reach(context, scope))
+    {
+        "name one of your own domains or accounts"
+    } else {
+        return Ok(());
+    };
+    Err(AdminError::new(Kind::NotAllowed, refusal))
+}
+
+fn check_options(request: &NewJob, location: LocationKind) -> Result<(), AdminError> {
+    let (kind, is_whole) = (request.kind, request.scope.is_none());
+    Err(usage(match kind {
+        _ if !kind.is_maintenance() && !kind.uses(location) => "this kind of job cannot use this kind of target",
+        JobKind::Backup | JobKind::Verify | JobKind::Export if request.dry_run => "this kind of job has no dry run",
+        JobKind::Verify if !is_whole => "a verification reads the whole target, and takes no scope",
+        JobKind::Restore if is_whole && (request.mailbox.is_some() || request.into.is_some()) => {
+            "name the account or domain whose mailbox is restored"
+        }
+        JobKind::Import if is_whole => "name the account that gets the mail",
+        JobKind::Import if location == LocationKind::Imap && request.password.is_none() => {
+            "give the password on the IMAP server"
+        }
+        JobKind::Export if is_whole => "name the account or domain to export",
+        JobKind::RemoveNode if is_whole => "name the node",
+        JobKind::RemoveSite | JobKind::FailOver if is_whole => "name the site",
+        _ => return Ok(()),
+    }))
+}
+
+fn parse_scope(kind: JobKind, text: &str) -> Result<String, AdminError> {
+    let cleaned = clean_address(text);
+    Ok(match cleaned.trim_start_matches('@') {
+        _ if kind.is_maintenance() => trim(text).to_owned(),
+        address if address.contains('@') => parse_address(address)?.to_string(),
+        domain => parse_domain(domain)?.to_string(),
+    })
+}
+
+async fn find(context: &Context, id: &str) -> Result<(NodeId, Job), AdminError> {
+    let missing = || AdminError::new(Kind::NoSuchObject, "there is no such job: see `everpost job list`");
+    let node = id.split_once('-').and_then(|(node, _)| node.parse().ok());
+    let node = NodeId(node.ok_or_else(missing)?);
+    let member = context.store.directory().query(|reader| reader.node(node)).await?;
+    member.ok_or_else(missing)?;
+    let job = operations(context)?.job(node, id.to_owned()).await?;
+    Ok((node, job.filter(|job| is_visible(context, job)).ok_or_else(missing)?))
+}
+
+fn is_visible(context: &Context, job: &Job) -> bool {
+    let scope = job.request.scope.as_deref().unwrap_or_default();
+    contains(context.reach.tenant(), job.tenant.as_deref()) && was_within_reach(context, scope, job.started)
+}
+
+/// A domain may have belonged to another tenant at that time.
+fn was_within_reach(context: &Context, scope: &str, time: u64) -> bool {
+    context.reach.had(scope.rsplit('@').next().unwrap_or(scope), time)
+}
+
+fn is_within_reach(context: &Context, scope: &str) -> bool {
+    match scope.contains('@') {
+        true => context.reach.has_address(scope),
+        false => context.reach.has_domain(scope),
+    }
+}
+
+fn check_size(request: &impl serde::Serialize) -> Result<(), AdminError> {
+    match serde_json::to_vec(request) {
+        Ok(json) if json.len() <= REQUEST_BYTES_MAX => Ok(()),
+        _ => Err(usage(format!("the request is longer than {REQUEST_BYTES_MAX} bytes"))),
+    }
+}
+
+fn usage(message: impl Into<String>) -> AdminError {
+    AdminError::new(Kind::Usage, message)
+}
+
+/// The JSON of a job's request or of a target. Both are stored.
+const REQUEST_BYTES_MAX: usize = 16 * 1024;

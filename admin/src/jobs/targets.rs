@@ -1,0 +1,204 @@
+//! The targets of jobs: the locations that the cluster's owner has named, and the tenants that may use each.
+
+use admin_api::backup;
+use admin_api::jobs::{JobTarget, Location, LocationKind};
+use admin_api::tenants::contains;
+use admin_api::values::trim;
+use axum::Json;
+use axum::extract::{Path, State};
+use core_types::NodeId;
+use directory::{RecordError, RecordType};
+use serde::{Deserialize, Serialize};
+use state::Refusal;
+use state::records::{MergePolicy, Scope};
+use state::rows::NodeDuty;
+
+use super::{check_size, usage};
+use crate::handlers::Answer;
+use crate::operations::operations;
+use crate::router::Body;
+use crate::server::Context;
+use crate::{AdminError, Kind};
+
+/// All targets, ordered by name.
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct Targets {
+    targets: Vec<JobTarget>,
+}
+
+impl RecordType for Targets {
+    const KIND: &'static str = "job-targets";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<JobTarget>> {
+    let mut targets = usable(&context).await?;
+    for target in targets.iter_mut().filter(|_| !context.reach.is_cluster()) {
+        target.location = Location {
+            kind: target.location.kind,
+            ..Location::default()
+        };
+    }
+    Ok(Json(targets))
+}
+
+pub(crate) async fn set(State(context): State<Context>, Body(mut target): Body<JobTarget>) -> Answer<()> {
+    check_size(&target)?;
+    target.name = trim(&target.name).to_owned();
+    if !(1..=NAME_CHARS_MAX).contains(&target.name.chars().count()) || target.name.contains(char::is_control) {
+        return Err(usage(format!(
+            "a target's name has 1 to {NAME_CHARS_MAX} visible characters"
+        )));
+    }
+    target.location = check_location(target.location)?;
+    // Another node may have another file under the same path.
+    let Location {
+        address,
+        node,
+        key_file,
+        ca_file,
+        ..
+    } = &target.location;
+    if address.starts_with('/') || node.is_some() || key_file.is_some() || ca_file.is_some() {
+        target.location.node = Some(node_of(&context, &target.location).await?.0.to_string());
+    }
+    for name in std::mem::take(&mut target.tenants) {
+        target
+            .tenants
+            .extend(crate::tenants::choose(&context, Some(name.as_str())).await?);
+    }
+    let replace = |targets: &mut Vec<JobTarget>| {
+        targets.retain(|other| other.name != target.name);
+        targets.push(target.clone());
+        targets.sort_by(|one, other| one.name.cmp(&other.name));
+    };
+    change(&context, &replace).await?;
+    Ok(Json(()))
+}
+
+pub(crate) async fn remove(State(context): State<Context>, Path(name): Path<String>) -> Answer<()> {
+    let remove = |targets: &mut Vec<JobTarget>| targets.retain(|target| target.name != trim(&name));
+    change(&context, &remove).await?.then_some(Json(())).ok_or_else(missing)
+}
+
+/// Takes all targets from a tenant that is removed, so that a new tenant of that name does not get them.
+pub(crate) async fn revoke(context: &Context, tenant: &str) -> Result<(), AdminError> {
+    let revoke = |targets: &mut Vec<JobTarget>| {
+        for target in targets {
+            target.tenants.retain(|name| name != tenant);
+        }
+    };
+    change(context, &revoke).await.map(drop)
+}
+
+/// The location of a target that the caller may use. Without a name, that of the scheduled backups.
+pub(super) async fn find(context: &Context, name: Option<&str>) -> Result<Location, AdminError> {
+    if name.is_none() && context.reach.is_cluster() {
+        return scheduled(context).await;
+    }
+    let mut targets = usable(context).await?.into_iter();
+    let found = targets.find(|target| Some(target.name.as_str()) == name.map(trim));
+    Ok(found.ok_or_else(missing)?.location)
+}
+
+/// The node that uses a location.
+pub(super) async fn node_of(context: &Context, location: &Location) -> Result<NodeId, AdminError> {
+    let Some(name) = location.node.as_deref().map(trim) else {
+        return Ok(operations(context)?.node());
+    };
+    let nodes = context.store.directory().query(|reader| reader.nodes()).await?;
+    let found = nodes.iter().find(|row| match name.parse::<u64>() {
+        Ok(id) => row.node.0 == id,
+        Err(_) => row.name.eq_ignore_ascii_case(name),
+    });
+    let missing = || AdminError::new(Kind::NoSuchObject, format!("there is no node {name:?}"));
+    Ok(found.ok_or_else(missing)?.node)
+}
+
+pub(super) fn check_location(mut location: Location) -> Result<Location, AdminError> {
+    location.address = trim(&location.address).to_owned();
+    let is_path = |text: &String| text.starts_with('/') && !text.contains(char::is_control);
+    let is_host = |c: char| c.is_ascii_alphanumeric() || ".-_:[]".contains(c);
+    let address = &location.address;
+    Err(usage(match location.kind {
+        LocationKind::Backup if !backup::is_valid(&backup::TARGET, address) => {
+            "backups need an absolute path, or s3://BUCKET/PREFIX"
+        }
+        LocationKind::Imap if address.is_empty() || !address.chars().all(is_host) => {
+            "give the IMAP server as HOST or HOST:PORT"
+        }
+        LocationKind::Maildir | LocationKind::Mbox if !is_path(address) => "give an absolute path",
+        _ if !location.key_file.iter().chain(&location.ca_file).all(is_path) => "give the file's absolute path",
+        _ if !matches!(location.tls.as_deref(), None | Some("implicit" | "starttls" | "none")) => {
+            "tls is implicit, starttls or none"
+        }
+        _ => return Ok(location),
+    }))
+}
+
+async fn scheduled(context: &Context) -> Result<Location, AdminError> {
+    let read = context.store.directory().query(|reader| {
+        let mut active = Vec::new();
+        for row in reader.nodes()? {
+            active.extend((reader.duty(row.node)? == NodeDuty::Active).then_some(row.node));
+        }
+        let (target, key_file) = (
+            reader.setting(backup::TARGET.name)?,
+            reader.setting(backup::KEY_FILE.name)?,
+        );
+        Ok((target, key_file, reader.setting(backup::NODE.name)?, active))
+    });
+    let (address, key_file, node, mut active) = read.await?;
+    let address = address.ok_or_else(|| usage("no backups are scheduled: choose a target, or set `backup.target`"))?;
+    // The same choice as the schedule's.
+    active.retain(|node| address.starts_with('/') || context.node.unreachable_for(*node).is_none());
+    Ok(Location {
+        node: node.or_else(|| active.iter().min().map(|node| node.0.to_string())),
+        address,
+        key_file,
+        ..Location::default()
+    })
+}
+
+/// The targets of the tenants within the caller's reach, without the names of other tenants.
+async fn usable(context: &Context) -> Result<Vec<JobTarget>, AdminError> {
+    let record = context.store.directory().load::<Targets>(&Scope::Cluster, NAME).await?;
+    let (mut targets, reach) = (record.value.targets, &context.reach);
+    targets.retain_mut(|target| {
+        target
+            .tenants
+            .retain(|name| contains(reach.tenant(), Some(name.as_str())));
+        reach.is_cluster() || !target.tenants.is_empty()
+    });
+    Ok(targets)
+}
+
+/// Returns whether the edit changed anything.
+async fn change(context: &Context, edit: &(dyn Fn(&mut Vec<JobTarget>) + Sync)) -> Result<bool, AdminError> {
+    let (directory, mut attempts) = (context.store.directory(), 0);
+    loop {
+        directory.confirm().await?;
+        let mut record = directory.load::<Targets>(&Scope::Cluster, NAME).await?;
+        let before = record.value.targets.clone();
+        edit(&mut record.value.targets);
+        if record.value.targets == before {
+            return Ok(false);
+        }
+        match directory.save(&Scope::Cluster, record).await {
+            Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts < ATTEMPTS_MAX => attempts += 1,
+            result => return Ok(result.map(|()| true)?),
+        }
+    }
+}
+
+fn missing() -> AdminError {
+    AdminError::new(
+        Kind::NoSuchObject,
+        "there is no such target: see `everpost target list`",
+    )
+}
+
+const NAME: &str = "all";
+/// A name fits a menu.
+const NAME_CHARS_MAX: usize = 64;
+const ATTEMPTS_MAX: u32 = 5;
