@@ -171,6 +171,10 @@ def users(site):
 
     web.log_in(name, PASSWORD, base)
     enrol(web, PASSWORD, base)
+    site.ask(1, "account", "remove", name, "--yes")
+    assert not is_logged_in(web, base)
+    site.ask(1, "undelete", name, "--yes")
+    assert "/login/verify" in web.log_in(name, PASSWORD, base).path
     console.get(f"/accounts/show?address={name}")
     console.submit("/accounts/reset-second-factor").expect()
     web.log_in(name, PASSWORD, base)

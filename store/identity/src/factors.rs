@@ -60,7 +60,8 @@ impl Factors {
     #[must_use]
     pub fn check_code(&self, code: &str, now: UnixMillis) -> Option<Proof> {
         let step = self.totp.as_ref().and_then(|secret| check_totp(secret, code, now));
-        let code = clean_code(code);
+        // Base32 has no 0 or 1: they are misread letters.
+        let code = clean_code(code).replace('0', "o").replace('1', "l");
         let recovery = self.recovery.iter().find(|hash| secrets::matches(hash, &code));
         step.map(Proof::Totp).or_else(|| recovery.cloned().map(Proof::Recovery))
     }

@@ -158,7 +158,7 @@ async fn the_password_alone_gives_no_session_and_few_guesses() {
 #[tokio::test(start_paused = true)]
 async fn a_code_works_once() {
     let world = with_factors().await;
-    for code in [RFC_CODE, "FIR-ST"] {
+    for code in [RFC_CODE, "FIR-ST", "10st"] {
         let mut browser = world.browser();
         assert_eq!(browser.log_in_with(code).await, 303);
         assert_eq!(browser.clone().log_in_with(code).await, 403);
@@ -198,7 +198,7 @@ async fn with_factors() -> World {
     world.test.clock.advance(RFC_SECONDS * 1000 - world.test.clock.now().0);
     let enrol = |factors: &mut Factors| {
         factors.totp = Some(RFC_SECRET.to_owned());
-        factors.set_recovery_codes(&["first".to_owned()]);
+        factors.set_recovery_codes(&["first".to_owned(), "lost".to_owned()]);
     };
     factors::change(world.directory(), &Subject::Administrator("anna".into()), &enrol)
         .await
