@@ -1,1 +1,54 @@
 //! An LDAP directory as the source of users, passwords, aliases, groups and quotas.
+//!
+//! The directory group's leader copies each source into ordinary accounts, aliases and lists, so delivery never asks
+//! LDAP. Only passwords are checked there, by the node that takes the login.
+//!
+//! Not here: writing to LDAP, and removing accounts or mail.
+
+mod apply;
+mod connection;
+mod passwords;
+mod plan;
+mod records;
+mod schema;
+mod snapshot;
+pub mod sources;
+mod sync;
+
+pub use passwords::Passwords;
+pub use records::Link;
+pub use sync::Synchronizer;
+
+use directory::{JsonError, LookupError, RecordError};
+
+/// Why an operation on a source failed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The configuration is not valid.
+    #[error("{0}")]
+    Invalid(String),
+    /// No source has this name.
+    #[error("there is no LDAP source {0:?}: see `everpost ldap list`")]
+    Unknown(String),
+    /// The name or a domain is taken.
+    #[error("{0}")]
+    Exists(String),
+    /// The LDAP server gave no complete answer.
+    #[error("{0}")]
+    Server(String),
+    /// A record was not read or written.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+impl From<LookupError> for Error {
+    fn from(error: LookupError) -> Self {
+        Self::Record(error.into())
+    }
+}
+
+impl From<JsonError> for Error {
+    fn from(error: JsonError) -> Self {
+        Self::Record(error.into())
+    }
+}

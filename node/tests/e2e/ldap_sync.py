@@ -1,0 +1,358 @@
+"""LDAP sources, against Debian's slapd (packages slapd and ldap-utils) and an imitation of other servers.
+
+The cases build on each other.
+"""
+
+import base64
+import imaplib
+import json
+import signal
+from contextlib import closing
+
+from ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Imitation, Proxy, Slapd, ldif, make_certificates
+from testsite import DOMAIN, PASSWORD, Run, Site, find_message, message, wait_for
+from webclient import WebClient
+
+ODD_DN = f"cn=Дорж\\, (Бат)*,{BASE}"
+
+
+def dn(name):
+    return f"cn={name},{BASE}"
+
+
+def at(name):
+    return name if "@" in name else f"{name}@{DOMAIN}"
+
+
+def person(name, entry=None, **more):
+    attributes = {"cn": name, "sn": name, "uid": name, "mail": at(name), "userPassword": f"pw-{name}", **more}
+    return ldif(entry or dn(name), objectClass=["inetOrgPerson", "extensibleObject"], **attributes)
+
+
+def group(name, kind="groupOfNames", **attributes):
+    return ldif(dn(name), objectClass=[kind, "extensibleObject"], cn=name, **attributes)
+
+
+def entries(count):
+    return "".join(
+        [
+            *(person(f"p{number}") for number in range(count)),
+            person(
+                "ann",
+                mail=["ann@elsewhere.test", at("Ann"), at("a1")],
+                mailLocalAddress=[at("a2"), at("a3")],
+                mailQuota="2000000",
+            ),
+            person("odd", ODD_DN, cn="Дорж, (Бат)*", userPassword="нууц *)(", mailQuota="plenty"),
+            person("user1"),
+            person("broken", mail="<b>not an address</b>"),
+            group("staff", mail=at("staff"), member=[dn("ANN"), dn("inner"), dn("missing")]),
+            group("inner", member=[ODD_DN, dn("p1"), dn("staff")]),
+            group("unix", "posixGroup", gidNumber="7", mail=at("unix"), memberUid=["p1", "p2"]),
+        ]
+    )
+
+
+class LdapSite(Site):
+    def json(self, *arguments, code=0):
+        """Asks the last node, which usually does not lead."""
+        status, out, err = self.ask(self.count, "--json", *arguments, check=False, timeout=1200)
+        assert status == code, f"{arguments}: exit {status}\n{out[-2000:]}{err}"
+        return json.loads(out or err)
+
+    def add(
+        self, *arguments, name="office", preset="openldap", domain=DOMAIN, password=SERVICE_PASSWORD, ca=None, code=0
+    ):
+        options = [
+            "--preset",
+            preset,
+            "--domain",
+            domain,
+            "--base-dn",
+            BASE,
+            "--bind-dn",
+            SERVICE,
+            "--password",
+            password,
+        ]
+        options += ["--server-ca", ca or self.slapd.dir / "ca.pem", "--interval", "1h"]
+        return self.json("ldap", "add", name, *arguments, *options, code=code)
+
+    def sync(self, *options, name="office", code=0):
+        return self.json("ldap", "sync", name, *options, code=code)
+
+    def listing(self, noun, field):
+        return {row["address"]: row[field] for row in self.json(noun, "list")}
+
+    def objects(self):
+        return self.listing("account", "state"), self.listing("alias", "targets"), self.listing("list", "members")
+
+    def codes(self):
+        return {check["code"] for check in self.status(self.count)["checks"]}
+
+    def login(self, name, password=None, node=1):
+        """`OK`, or the response code of the refusal."""
+        password = f"pw-{name}" if password is None else password
+        with imaplib.IMAP4(*self.address(node, "imap"), timeout=60) as client:
+            plain = base64.b64encode(f"\0{at(name)}\0{password}".encode())
+            client.send(b"a AUTHENTICATE PLAIN " + plain + b"\r\n")
+            while not (line := client.readline().decode()).startswith("a "):
+                assert line, "the connection was closed"
+        return line.split()[2].strip("[]") if line.startswith("a NO") else line.split()[1]
+
+    def send(self, to, ident):
+        with closing(self.smtp(1, "submission")) as client:
+            client.login(self.user(2), PASSWORD)
+            client.sendmail(self.user(2), [at(to)], message(ident))
+
+    def expect_mail(self, name, ident, password=None):
+        with imaplib.IMAP4(*self.address(1, "imap"), timeout=60) as client:
+            client.login(at(name), password or f"pw-{name}")
+            wait_for(ident, lambda: client.select() and client.search(None, "HEADER", "X-E2E-Id", ident)[1][0], 60, 0.2)
+            find_message(client, ident)
+
+
+def changes(report):
+    return {(change["action"], change["address"].split("@")[0]) for change in report["changes"]}
+
+
+def mistakes_are_explained(site):
+    url, starttls = site.proxy.url, f"ldap://127.0.0.1:{site.slapd.port}"
+    for arguments, options, text in [
+        ([url], {"ca": site.ca}, "unknown authority"),
+        ([starttls], {"ca": site.ca}, "unknown authority"),
+        ([starttls.replace("127.0.0.1", "localhost")], {}, "not valid for name"),
+        ([url], {"ca": site.slapd.config}, "PEM"),
+        ([url], {"password": "wrong"}, "refused the service account"),
+        ([url], {"domain": "other.test"}, "not local"),
+        (["ldap:"], {}, "ldaps://HOST"),
+        ([url, "--user-filter", "(cn=a"], {}, "not an LDAP filter"),
+        ([url, "--user-filter", "(!" * 9000], {}, "at most 64"),
+        ([url, "--group-base-dn", dn("nothing")], {}, "no such entry"),
+    ]:
+        error = site.add(*arguments, **options, code=2)["error"]["message"]
+        assert text in error, error
+    assert ("add_account", "ann") in changes(site.add(starttls, "--dry-run"))
+    assert site.json("ldap", "list") == [] and at("ann") not in site.listing("account", "state")
+
+
+def first_sync(site, count):
+    report = site.add(site.proxy.url)
+    assert (report["users"], report["groups"], report["skipped_count"]) == (count + 3, 2, 3), report
+    accounts, aliases, lists = site.objects()
+    assert all(accounts[at(f"p{number}")] == "active" for number in range(count))
+    assert aliases[at("a1")] == aliases[at("a2")] == [at("ann")], aliases
+    assert lists == {at("staff"): [at("ann"), at("odd"), at("p1")], at("unix"): [at("p1"), at("p2")]}, lists
+    assert site.listing("account", "quota_bytes")[at("ann")] == 2000000
+    assert site.sync()["change_count"] == 0
+    for address, reader in ("a2", "ann"), ("staff", "p1"):
+        site.send(address, f"to-{address}")
+        site.expect_mail(reader, f"to-{address}")
+    site.add(site.proxy.url, name="second", code=73)
+
+
+def passwords(site):
+    assert site.login("odd", "нууц *)(") == site.login("user1", PASSWORD) == "OK"
+    assert site.login("p2", "wrong") == site.login("user1") == "AUTHENTICATIONFAILED"
+    # This slapd accepts a bind with an empty password.
+    assert site.login("p2", "") != "OK"
+    site.json("account", "passwd", at("p2"), "--password", "local", code=77)
+    site.slapd.modify(f"dn: {dn('p3')}\nchangetype: modrdn\nnewrdn: cn=moved\ndeleteoldrdn: 1\n")
+    assert site.login("p3") == "OK"
+    site.send("user1", "before-adoption")
+    assert changes(site.add(site.proxy.url, "--replace", "--adopt")) == {
+        ("adopt_account", "user1"),
+        ("update_account", "p3"),
+    }
+    site.expect_mail("user1", "before-adoption")
+
+
+def changes_follow(site):
+    site.ask(1, "account", "disable", at("p5"))
+    site.ask(1, "alias", "set", at("manual"), at("ann"))
+    site.slapd.replace(dn("ann"), "mailLocalAddress", at("a3"), at("a4"))
+    site.slapd.replace(dn("ann"), "mailQuota", "3000000")
+    site.slapd.replace(dn("p4"), "mail", at("married"))
+    site.slapd.delete(dn("p1"))
+    expected = {("remove_alias", "a2"), ("set_alias", "a4"), ("update_account", "ann"), ("set_alias", "married")}
+    expected |= {("disable_account", "p1"), ("change_list", "staff"), ("change_list", "unix")}
+    assert changes(site.sync("--dry-run")) == expected
+    assert changes(site.sync()) == expected
+    accounts, aliases, lists = site.objects()
+    assert accounts[at("p1")] == accounts[at("p5")] == "disabled"
+    assert aliases[at("married")] == [at("p4")] and at("a2") not in aliases and at("manual") in aliases
+    assert lists[at("unix")] == [at("p2")]
+    assert site.listing("account", "quota_bytes")[at("ann")] == 3000000
+
+    site.slapd.modify(person("p1", userPassword="namesake"))
+    assert any("earlier entry" in line for line in site.sync()["skipped"])
+    assert site.login("p1", "namesake") != "OK"
+    assert ("enable_account", "p1") in changes(site.sync("--relink", "--yes"))
+    site.expect_mail("p1", "to-staff", "namesake")
+
+
+def stopped_in_the_middle(site):
+    before = site.objects()
+    site.proxy.kill_after = site.proxy.largest * 0.9
+    try:
+        report = site.sync("--force", "--yes", code=1)
+        assert "did not finish" in report["error"] and site.slapd.process.poll() is not None, report
+        assert site.objects() == before and "LDAP_SYNC_FAILED" in site.codes()
+        site.json("ldap", "test", code=1)
+    finally:
+        site.slapd.restart()
+    assert site.sync()["change_count"] == 0 and "LDAP_SYNC_FAILED" not in site.codes()
+
+
+def short_answers_remove_nothing(site, count):
+    before = site.objects()
+    site.slapd.restart(total=count - 1)
+    assert "limit" in site.sync(code=1)["error"]
+    for hidden, missing in [
+        (f'dn.children="{BASE}"', "users"),
+        ("filter=(|(uid=*1)(uid=*2))", "users"),
+        ("attrs=mail", "users"),
+        ("attrs=member,memberUid", "group members"),
+        ("filter=(|(cn=staff)(cn=unix))", "groups"),
+    ]:
+        site.slapd.restart(access=f"access to {hidden} by * auth")
+        report = site.sync(code=1)
+        assert f"{missing} are missing" in report["withheld"] and report["change_count"] == 0, report
+    assert site.objects() == before and "LDAP_REMOVALS_WITHHELD" in site.codes()
+    site.sync("--force", code=2)
+    assert changes(site.sync("--force", "--yes")) == {("remove_list", "staff"), ("remove_list", "unix")}
+    assert site.listing("list", "members") == {} and "LDAP_REMOVALS_WITHHELD" not in site.codes()
+    site.slapd.restart()
+    site.sync()
+
+
+def restart_last_node(site):
+    """It forgets its logins, so that only the replicated hashes are left."""
+    site.sync()
+    site.kill(site.count)
+    site.restart(site.count)
+
+
+def outage(site):
+    node = site.count
+    assert site.login("p6") == site.login("p7") == site.login("p8") == "OK"
+    restart_last_node(site)
+    site.slapd.replace(dn("p8"), "userPassword", "changed")
+    assert site.login("p8", node=node) == "AUTHENTICATIONFAILED"
+    try:
+        site.slapd.process.send_signal(signal.SIGSTOP)
+        assert site.login("p6", node=node) == "OK"
+        assert "LDAP_UNREACHABLE" in site.codes()
+        site.slapd.close()
+        assert (
+            site.login("p7", "wrong", node)
+            == site.login("p8", node=node)
+            == site.login("p9", node=node)
+            == "UNAVAILABLE"
+        )
+        assert site.login("p7", node=node) == "OK"
+        site.send("a1", "in-outage")
+        site.expect_mail("ann", "in-outage")
+    finally:
+        site.slapd.restart()
+    assert site.login("p9", node=node) == "OK" and "LDAP_UNREACHABLE" not in site.codes()
+
+
+def active_directory(site):
+    users = {dn(f"w{n}"): {"mail": f"w{n}@ad.test", "objectGUID": bytes([0xFF, n]), "password": "pw"} for n in range(5)}
+    proxies = ["smtp:old@ad.test", "SMTP:W0@ad.test", "sip:phone@ad.test", "X500:/o=Example"]
+    users[dn("w0")].update(mail=[], proxyAddresses=proxies, mDBOverHardQuotaLimit="1024", userAccountControl="66048")
+    users[dn("w1")].update(userAccountControl="514")
+    site.ask(1, "domain", "add", "ad.test")
+    with closing(
+        Imitation(site.slapd.dir, users, {dn("all"): {"mail": "all@ad.test", "member": list(users)}})
+    ) as server:
+        assert site.add(server.url, name="ad", preset="active-directory", domain="ad.test")["skipped"] == []
+        accounts, aliases, lists = site.objects()
+        assert accounts["w1@ad.test"] == "disabled" and len(lists["all@ad.test"]) == 5
+        assert aliases["old@ad.test"] == ["w0@ad.test"] and "phone@ad.test" not in aliases
+        assert site.listing("account", "quota_bytes")["w0@ad.test"] == 1024 * 1024
+        assert site.login("w0@ad.test", "pw", site.count) == "OK"
+        users[dn("w0")].update(password="new", pwdLastSet="2")
+        users[dn("w1")].update(userAccountControl="512")
+        assert changes(site.sync(name="ad")) == {("update_account", "w0"), ("enable_account", "w1")}
+        assert site.login("w0@ad.test", "pw", site.count) == "AUTHENTICATIONFAILED"
+        server.drops_ranges = True
+        assert "only a part" in site.sync(name="ad", code=1)["error"]
+        assert not server.was_referral_followed()
+        site.ask(1, "ldap", "remove", "ad", "--yes")
+    site.ask(1, "account", "passwd", "w1@ad.test", "--password", "local")
+    assert site.login("w1@ad.test", "local") == "OK"
+
+
+def console_and_schedule(site):
+    web = WebClient(site.address(1, "admin")[1])
+    web.use_link(site.json("admin", "add", "olga", "--role", "owner")["path"], "correct horse").expect()
+    web.get("/ldap/show?name=office").expect(200, "<b>not an address</b>")
+    site.ask(1, "domain", "add", "ipa.test")
+    users = {dn("i"): {"mail": "i@ipa.test", "ipaUniqueID": "1", "password": "pw"}}
+    with (
+        closing(Imitation(site.slapd.dir, users, {})) as spare,
+        closing(Imitation(site.slapd.dir, users, {})) as server,
+    ):
+        web.get("/ldap/edit")
+        fields = {"name": "ipa", "preset": "freeipa", "urls": f"{server.url}, {spare.url}", "domains": "ipa.test"}
+        fields |= {"base_dn": BASE, "bind_dn": SERVICE, "ca_certificate": (site.slapd.dir / "ca.pem").read_text()}
+        web.submit("/ldap/edit", **fields, bind_password="wrong").expect(400, "refused the service account")
+        web.submit("/ldap/edit", bind_password=SERVICE_PASSWORD).expect()
+        assert SERVICE_PASSWORD not in web.follow("/ldap/edit").html
+        web.submit("/ldap/edit", interval="10").expect()
+        wait_for("the sync", lambda: "In sync" in web.get("/ldap/show?name=ipa").text, 60, 0.3)
+        web.submit("/ldap/test").expect(200, "Every server answered")
+        web.submit("/ldap/preview").expect(200, "No changes")
+        server.serve = lambda client: client.sendall(b"not LDAP\r\n")
+        assert site.login("i@ipa.test", "pw") == "OK"
+        users[dn("i")]["nsAccountLock"] = "TRUE"
+        wait_for("a scheduled sync", lambda: "Disable account: i@" in web.get("/ldap/show?name=ipa").text, 60, 0.5)
+        assert site.listing("account", "state")["i@ipa.test"] == "disabled"
+        assert "ipa.test" not in web.submit("/ldap/remove").expect().text
+    audit = site.ask(1, "--json", "audit", "ldap")
+    assert "system:ldap" in audit and "ldap.add" in audit
+    assert SERVICE_PASSWORD not in audit + site.ask(1, "--json", "ldap", "list") + (site.dir / "node-1.log").read_text()
+
+
+def without_quorum(site):
+    site.kill(1)
+    site.slapd.modify(person("late"))
+    wait_for("a sync without node 1", lambda: site.ask(3, "ldap", "sync", check=False)[0] == 0, 120, 1)
+    site.kill(2)
+    assert site.login("late", node=3) == "OK"
+    site.slapd.close()
+    assert site.login("odd", "нууц *)(", 3) == "OK"
+
+
+def main():
+    run = Run(__doc__)
+    run.parser.add_argument("--users", type=int, default=5000, help="at least 600, for two pages")
+    run.parser.add_argument("--nodes", type=int, choices=(1, 3), default=3)
+    args = run.parse()
+    with run.site(LdapSite, nodes=args.nodes, users=2) as site:
+        if site:
+            directory = site.dir / "slapd"
+            directory.mkdir()
+            make_certificates(directory)
+            with (
+                closing(Slapd(directory, site.base + 1388, entries(args.users))) as site.slapd,
+                closing(Proxy(site.slapd)) as site.proxy,
+            ):
+                run.case("certificates are verified, and mistakes are explained", mistakes_are_explained, site)
+                run.case(f"the first sync of {args.users} users", first_sync, site, args.users)
+                run.case("passwords, a moved entry, and adoption", passwords, site)
+                run.case("changes follow, and a departed user keeps the mail", changes_follow, site)
+                run.case("slapd is killed in a paged search", stopped_in_the_middle, site)
+                run.case("empty and short answers remove nothing", short_answers_remove_nothing, site, args.users)
+                run.case("logins while slapd hangs or is down", outage, site)
+                run.case("Active Directory", active_directory, site)
+                run.case("FreeIPA from the console, on schedule and with a spare server", console_and_schedule, site)
+                if site.count == 3:
+                    run.case("a sync without one node, and logins without two", without_quorum, site)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,307 @@
+//! Compares the two sides of a sync, and withholds removals if the answer looks incomplete.
+
+mod wanted;
+
+use std::collections::BTreeSet;
+
+use admin_api::ldap::{LdapChange, LdapLink, LdapReport, LdapSync};
+use core_types::Address;
+use directory::Directory;
+
+use self::wanted::Wanted;
+use crate::Error;
+use crate::records::Source;
+use crate::snapshot::{Local, Remote};
+
+/// The steps of a sync in the order of their phases, and the report without them.
+pub(crate) struct Plan {
+    pub(crate) steps: Vec<Step>,
+    pub(crate) report: LdapReport,
+}
+
+pub(crate) struct Step {
+    pub(crate) address: Address,
+    pub(crate) action: Action,
+}
+
+pub(crate) enum Action {
+    RemoveAlias,
+    RemoveList,
+    Account {
+        /// The name of the change in reports.
+        label: &'static str,
+        link: LdapLink,
+        set_quota: bool,
+        set_disabled: Option<bool>,
+    },
+    AddList(Vec<String>),
+    ChangeList {
+        add: Vec<String>,
+        remove: Vec<String>,
+    },
+    SetAlias(Vec<String>),
+}
+
+impl Plan {
+    /// Reads both sides, and changes nothing.
+    pub(crate) async fn make(directory: &Directory, source: &Source, options: LdapSync) -> Result<Self, Error> {
+        let remote = Remote::read(source).await?;
+        let local = Local::read(directory, &source.config).await?;
+        let wanted = Wanted::of(&source.config, &remote, &local, options.relink);
+        let report = LdapReport {
+            users: wanted.user_count,
+            groups: wanted.group_count,
+            skipped_count: wanted.skipped.len() as u64,
+            withheld: suspicion(&wanted, &local).filter(|_| !options.force),
+            ..LdapReport::default()
+        };
+        let mut plan = Self {
+            steps: Vec::new(),
+            report,
+        };
+        if plan.report.withheld.is_none() {
+            plan.removals(&wanted, &local);
+        }
+        plan.accounts(&wanted, &local);
+        plan.aliases_and_lists(&wanted, &local);
+        plan.steps.sort_by_key(Step::phase);
+        plan.report.skipped = wanted.skipped;
+        Ok(plan)
+    }
+
+    /// The report of a dry run.
+    pub(crate) fn preview(self) -> LdapReport {
+        LdapReport {
+            change_count: self.steps.len() as u64,
+            changes: self.steps.iter().map(Step::change).collect(),
+            ..self.report
+        }
+    }
+
+    fn removals(&mut self, wanted: &Wanted, local: &Local) {
+        for (address, link) in departed(wanted, local) {
+            let link = LdapLink {
+                disabled: true,
+                ..link.clone()
+            };
+            self.push(
+                address,
+                Action::Account {
+                    label: "disable_account",
+                    link,
+                    set_quota: false,
+                    set_disabled: Some(true),
+                },
+            );
+        }
+        let claimed = wanted
+            .accounts
+            .keys()
+            .chain(wanted.lists.keys())
+            .chain(wanted.aliases.keys());
+        let claimed: BTreeSet<&Address> = claimed.collect();
+        for address in &claimed | &local.managed.iter().collect::<BTreeSet<_>>() {
+            let is_claimed = claimed.contains(address);
+            if local.lists.contains_key(address) {
+                if !wanted.lists.contains_key(address) {
+                    self.push(address, Action::RemoveList);
+                }
+            } else if let Some(targets) = local.aliases.get(address) {
+                // The account of a departed user still receives mail, under its aliases too.
+                let has_left =
+                    |target: &Address| local.accounts.contains_key(target) && !wanted.accounts.contains_key(target);
+                if !wanted.aliases.contains_key(address) && (is_claimed || !targets.iter().all(has_left)) {
+                    self.push(address, Action::RemoveAlias);
+                }
+            } else if !is_claimed {
+                // Only the mark is left.
+                self.push(address, Action::RemoveAlias);
+            }
+        }
+    }
+
+    fn accounts(&mut self, wanted: &Wanted, local: &Local) {
+        for (address, link) in &wanted.accounts {
+            let (account, old) = (local.accounts.get(address), local.link(address));
+            let is_disabled = account.is_some_and(|account| account.disabled);
+            // What an administrator has disabled here is not enabled by LDAP.
+            let is_overridden = is_disabled && !old.is_some_and(|old| old.disabled);
+            let link = LdapLink {
+                disabled: link.disabled && !is_overridden,
+                ..link.clone()
+            };
+            let set_disabled = (!is_overridden && link.disabled != is_disabled).then_some(link.disabled);
+            let label = match (old, set_disabled) {
+                _ if account.is_none() => "add_account",
+                (None, _) => "adopt_account",
+                (_, Some(true)) => "disable_account",
+                (_, Some(false)) => "enable_account",
+                (Some(old), None) if *old == link => continue,
+                _ => "update_account",
+            };
+            let set_quota = account.is_some() && old.and_then(|old| old.quota_bytes) != link.quota_bytes;
+            self.push(
+                address,
+                Action::Account {
+                    label,
+                    link,
+                    set_quota,
+                    set_disabled,
+                },
+            );
+        }
+    }
+
+    fn aliases_and_lists(&mut self, wanted: &Wanted, local: &Local) {
+        let only_adds = self.report.withheld.is_some();
+        for (address, members) in &wanted.lists {
+            let Some(current) = local.lists.get(address) else {
+                self.push(address, Action::AddList(texts(members)));
+                continue;
+            };
+            let add = texts(&(members - current));
+            let remove = if only_adds {
+                Vec::new()
+            } else {
+                texts(&(current - members))
+            };
+            if !add.is_empty() || !remove.is_empty() || !local.managed.contains(address) {
+                self.push(address, Action::ChangeList { add, remove });
+            }
+        }
+        for (address, targets) in &wanted.aliases {
+            let current = local.aliases.get(address);
+            let targets = current
+                .filter(|_| only_adds)
+                .map_or_else(|| targets.clone(), |current| current | targets);
+            if current != Some(&targets) || !local.managed.contains(address) {
+                self.push(address, Action::SetAlias(texts(&targets)));
+            }
+        }
+    }
+
+    fn push(&mut self, address: &Address, action: Action) {
+        self.steps.push(Step {
+            address: address.clone(),
+            action,
+        });
+    }
+}
+
+impl Step {
+    /// Steps of one phase are independent. Removals free addresses, and lists and aliases need their targets.
+    pub(crate) fn phase(&self) -> u8 {
+        match self.action {
+            Action::RemoveAlias | Action::RemoveList => 0,
+            Action::Account { .. } => 1,
+            Action::AddList(_) | Action::ChangeList { .. } => 2,
+            Action::SetAlias(_) => 3,
+        }
+    }
+
+    pub(crate) fn change(&self) -> LdapChange {
+        let action = match self.action {
+            Action::RemoveAlias => "remove_alias",
+            Action::RemoveList => "remove_list",
+            Action::Account { label, .. } => label,
+            Action::AddList(_) => "add_list",
+            Action::ChangeList { .. } => "change_list",
+            Action::SetAlias(_) => "set_alias",
+        };
+        LdapChange {
+            action: action.to_owned(),
+            address: self.address.to_string(),
+        }
+    }
+}
+
+/// The linked accounts that are not disabled.
+fn enabled(local: &Local) -> impl Iterator<Item = (&Address, &LdapLink)> {
+    local
+        .links()
+        .filter(move |(address, _)| local.accounts.get(*address).is_some_and(|account| !account.disabled))
+}
+
+fn departed<'a>(wanted: &Wanted, local: &'a Local) -> Vec<(&'a Address, &'a LdapLink)> {
+    enabled(local)
+        .filter(|(address, _)| !wanted.accounts.contains_key(*address))
+        .collect()
+}
+
+/// Why the answer looks incomplete. A server that hides entries or attributes from the service account reports success.
+fn suspicion(wanted: &Wanted, local: &Local) -> Option<String> {
+    let is_present = |address: &Address| wanted.accounts.contains_key(address);
+    let (mut aliases, mut lists, mut members) = (Loss::default(), Loss::default(), Loss::default());
+    for address in &local.managed {
+        if local
+            .aliases
+            .get(address)
+            .is_some_and(|targets| targets.iter().any(is_present))
+        {
+            aliases.count(wanted.aliases.contains_key(address));
+        }
+        let Some(current) = local.lists.get(address) else {
+            continue;
+        };
+        lists.count(wanted.lists.contains_key(address));
+        if let Some(new) = wanted.lists.get(address) {
+            for member in current.iter().filter(|member| is_present(member)) {
+                members.count(new.contains(member));
+            }
+        }
+    }
+    let users = Loss {
+        lost: departed(wanted, local).len(),
+        total: enabled(local).count(),
+    };
+    let verdicts = [
+        (
+            "users",
+            users,
+            users.exceeds(USER_LOSS_PERCENT) || users.lost > USER_LOSS_MAX || users.is_all(),
+        ),
+        (
+            "groups",
+            lists,
+            lists.exceeds(OTHER_LOSS_PERCENT) || (lists.is_all() && wanted.group_count == 0),
+        ),
+        ("aliases", aliases, aliases.exceeds(OTHER_LOSS_PERCENT)),
+        ("group members", members, members.exceeds(OTHER_LOSS_PERCENT)),
+    ];
+    let (what, Loss { lost, total }, _) = verdicts.into_iter().find(|(_, _, is_suspect)| *is_suspect)?;
+    Some(format!("{lost} of {total} {what} are missing from the answer"))
+}
+
+#[derive(Clone, Copy, Default)]
+struct Loss {
+    lost: usize,
+    total: usize,
+}
+
+impl Loss {
+    fn count(&mut self, is_kept: bool) {
+        self.total += 1;
+        self.lost += usize::from(!is_kept);
+    }
+
+    fn exceeds(self, percent: usize) -> bool {
+        self.lost > ORDINARY_LOSS && self.lost * 100 > self.total * percent
+    }
+
+    fn is_all(self) -> bool {
+        self.lost > 0 && self.lost == self.total
+    }
+}
+
+fn texts(addresses: &BTreeSet<Address>) -> Vec<String> {
+    addresses.iter().map(ToString::to_string).collect()
+}
+
+/// So many may go at once, however small the office.
+const ORDINARY_LOSS: usize = 2;
+/// The share of users that one sync may disable for being absent.
+const USER_LOSS_PERCENT: usize = 10;
+/// Their number, however large the directory.
+const USER_LOSS_MAX: usize = 100;
+/// The share of aliases, lists or list members that one sync may remove.
+const OTHER_LOSS_PERCENT: usize = 25;

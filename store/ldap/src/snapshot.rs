@@ -1,0 +1,134 @@
+//! The two sides of a sync: what the LDAP server has, and what the cluster has in the source's domains.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use admin_api::ldap::{LdapLink, LdapSource};
+use core_types::{Address, Domain};
+use directory::{Access, Directory};
+use state::records::Scope;
+
+use crate::connection::{Connection, Entry};
+use crate::records::{self, Managed, Source};
+use crate::schema::Schema;
+use crate::{Error, Link};
+
+/// The complete answer of one server.
+pub(crate) struct Remote {
+    pub(crate) users: Vec<Entry>,
+    pub(crate) groups: Vec<Entry>,
+}
+
+impl Remote {
+    /// Asks the servers in turn.
+    pub(crate) async fn read(source: &Source) -> Result<Self, Error> {
+        let mut failures = Vec::new();
+        for url in &source.config.urls {
+            match Self::read_from(source, url).await {
+                Ok(remote) => return Ok(remote),
+                Err(error) => failures.push(error.to_string()),
+            }
+        }
+        Err(Error::Server(failures.join("; ")))
+    }
+
+    pub(crate) async fn read_from(source: &Source, url: &str) -> Result<Self, Error> {
+        let (config, schema) = (&source.config, Schema::of(&source.config));
+        let group_base = config.group_base_dn.as_ref().unwrap_or(&config.base_dn);
+        let reading = async {
+            let mut connection = Connection::open_for_search(source, url).await?;
+            let users = connection
+                .search(&config.base_dn, schema.user_filter, &schema.user_attributes())
+                .await?;
+            let groups = connection
+                .search(group_base, schema.group_filter, &schema.group_attributes())
+                .await?;
+            Ok(Self { users, groups })
+        };
+        let late = |_| {
+            Error::Server(format!(
+                "{url}: the search did not finish within {} s",
+                READ_TIMEOUT.as_secs()
+            ))
+        };
+        tokio::time::timeout(READ_TIMEOUT, reading).await.map_err(late)?
+    }
+}
+
+/// The cluster's side. All addresses are folded.
+#[derive(Default)]
+pub(crate) struct Local {
+    pub(crate) accounts: BTreeMap<Address, Account>,
+    pub(crate) aliases: BTreeMap<Address, BTreeSet<Address>>,
+    pub(crate) lists: BTreeMap<Address, BTreeSet<Address>>,
+    /// The aliases and lists that belong to the sync.
+    pub(crate) managed: BTreeSet<Address>,
+}
+
+pub(crate) struct Account {
+    /// `None` for an account with a password of its own.
+    pub(crate) link: Option<LdapLink>,
+    pub(crate) disabled: bool,
+}
+
+impl Local {
+    pub(crate) async fn read(directory: &Directory, source: &LdapSource) -> Result<Self, Error> {
+        directory.confirm().await?;
+        let domains: BTreeSet<Domain> = source
+            .domains
+            .iter()
+            .filter_map(|name| Domain::parse(name).ok())
+            .collect();
+        let read =
+            directory.query(|reader| Ok((reader.accounts(None, usize::MAX)?, reader.aliases()?, reader.lists()?)));
+        let (accounts, aliases, lists) = read.await?;
+        let mut local = Self::default();
+        for row in accounts {
+            if !row.active || !domains.contains(&row.address.domain) {
+                continue;
+            }
+            let scope = Scope::Account(row.account);
+            let Link(link) = directory.load::<Link>(&scope, "").await?.value;
+            let account = Account {
+                link: directory::is_external(&row.credential).then_some(link),
+                disabled: directory.load::<Access>(&scope, "").await?.value.disabled,
+            };
+            local.accounts.insert(row.address.folded(), account);
+            tokio::task::consume_budget().await;
+        }
+        for row in aliases {
+            local
+                .aliases
+                .insert(row.address.folded(), row.targets.iter().map(Address::folded).collect());
+        }
+        for row in lists {
+            local
+                .lists
+                .insert(row.address.folded(), row.members.iter().map(Address::folded).collect());
+        }
+        for domain in domains {
+            let marks = records::all::<Managed>(directory, &Scope::Domain(domain)).await?;
+            local
+                .managed
+                .extend(marks.iter().filter_map(|(name, _)| Address::parse(name).ok()));
+        }
+        Ok(local)
+    }
+
+    pub(crate) fn link(&self, address: &Address) -> Option<&LdapLink> {
+        self.accounts.get(address)?.link.as_ref()
+    }
+
+    pub(crate) fn links(&self) -> impl Iterator<Item = (&Address, &LdapLink)> {
+        self.accounts
+            .iter()
+            .filter_map(|(address, account)| Some((address, account.link.as_ref()?)))
+    }
+
+    pub(crate) fn is_alias_or_list(&self, address: &Address) -> bool {
+        self.aliases.contains_key(address) || self.lists.contains_key(address)
+    }
+}
+
+/// The time for all searches on one server.
+const READ_TIMEOUT: Duration = Duration::from_secs(600);

@@ -1,0 +1,272 @@
+//! Adds, lists, tests and removes sources. A domain has at most one.
+
+use admin_api::ldap::{LdapReport, LdapServerTest, LdapSource, LdapStatus, LdapSync, NewLdapSource};
+use admin_api::values::{clean_address, trim};
+use core_types::Domain;
+use directory::{Directory, RecordType};
+use state::records::Scope;
+use url::Url;
+
+use crate::plan::Plan;
+use crate::records::{self, Progress, Source, deletion};
+use crate::snapshot::Remote;
+use crate::{Error, connection};
+
+/// The sources and their last syncs.
+pub async fn list(directory: &Directory) -> Result<Vec<LdapStatus>, Error> {
+    let mut statuses = Vec::new();
+    for Source { config: source, .. } in all(directory).await? {
+        let mut progress = directory.load::<Progress>(&Scope::Cluster, &source.name).await?.value;
+        if progress.synced.is_none() && !progress.is_pending() {
+            progress.report.error = Some("syncing is paused, as after a restore: sync it once".to_owned());
+        }
+        statuses.push(LdapStatus {
+            source,
+            pending: progress.is_pending(),
+            synced: progress.synced,
+            report: progress.report,
+        });
+    }
+    Ok(statuses)
+}
+
+/// Stores a source if it can be searched, and asks for a sync. Returns what that will do.
+pub async fn set(directory: &Directory, request: NewLdapSource) -> Result<LdapReport, Error> {
+    let config = normalized(request.source)?;
+    let name = config.name.clone();
+    directory.confirm().await?;
+    let mut record = directory.load::<Source>(&Scope::Cluster, &name).await?;
+    if record.version().is_some() && !request.replace {
+        return Err(Error::Exists(format!(
+            "LDAP source {name} exists already: use --replace, or another name"
+        )));
+    }
+    check_domains(directory, &config).await?;
+    // The stored password goes only to the servers for which it was given.
+    let has_same_servers = config.urls.iter().all(|url| record.value.config.urls.contains(url));
+    let stored = has_same_servers.then(|| record.value.bind_password.clone());
+    let bind_password = request
+        .bind_password
+        .or(stored)
+        .filter(|_| config.bind_dn.is_some())
+        .unwrap_or_default();
+    if config.bind_dn.is_some() && bind_password.is_empty() {
+        return Err(invalid("give the password of the service account"));
+    }
+    record.value = Source { config, bind_password };
+    let report = Plan::make(directory, &record.value, LdapSync::default())
+        .await?
+        .preview();
+    if !request.dry_run {
+        // Another source may have been added during the search.
+        check_domains(directory, &record.value.config).await?;
+        directory.save(&Scope::Cluster, record).await?;
+        request_sync(directory, &name, LdapSync::default()).await?;
+    }
+    Ok(report)
+}
+
+/// Searches each server of a source.
+pub async fn test(directory: &Directory, name: &str) -> Result<Vec<LdapServerTest>, Error> {
+    let source = find(directory, name).await?;
+    let mut tests = Vec::new();
+    for url in &source.config.urls {
+        let (users, error) = match Remote::read_from(&source, url).await {
+            Ok(remote) => (remote.users.len() as u64, None),
+            Err(error) => (0, Some(error.to_string())),
+        };
+        tests.push(LdapServerTest {
+            url: url.clone(),
+            users,
+            error,
+        });
+    }
+    Ok(tests)
+}
+
+/// What a sync would do.
+pub async fn preview(directory: &Directory, name: &str, options: LdapSync) -> Result<LdapReport, Error> {
+    Ok(Plan::make(directory, &find(directory, name).await?, options)
+        .await?
+        .preview())
+}
+
+/// Asks the leader for a sync.
+pub async fn request_sync(directory: &Directory, name: &str, options: LdapSync) -> Result<(), Error> {
+    directory.confirm().await?;
+    let name = find(directory, name).await?.config.name;
+    let ask = |progress: &mut Progress| {
+        progress.requested += 1;
+        progress.options = options;
+    };
+    Progress::update(directory, &name, &ask).await?;
+    // The next listing on this node must show the request.
+    Ok(directory.confirm().await?)
+}
+
+/// Removes a source. Its accounts, aliases and lists stay.
+pub async fn remove(directory: &Directory, name: &str) -> Result<(), Error> {
+    directory.confirm().await?;
+    let name = find(directory, name).await?.config.name;
+    let changes = [Source::KIND, Progress::KIND].map(|kind| deletion(Scope::Cluster, kind, &name));
+    directory.change_records(changes.to_vec()).await?;
+    Ok(())
+}
+
+/// The name of the source that supplies a domain.
+pub async fn supplier(directory: &Directory, domain: &Domain) -> Result<Option<String>, Error> {
+    Ok(of_domain(directory, domain).await?.map(|source| source.config.name))
+}
+
+pub(crate) async fn all(directory: &Directory) -> Result<Vec<Source>, Error> {
+    let records = records::all::<Source>(directory, &Scope::Cluster).await?;
+    Ok(records.into_iter().map(|(_, source)| source).collect())
+}
+
+pub(crate) async fn find(directory: &Directory, name: &str) -> Result<Source, Error> {
+    let found = all(directory)
+        .await?
+        .into_iter()
+        .find(|source| source.config.name.eq_ignore_ascii_case(name));
+    found.ok_or_else(|| Error::Unknown(name.to_owned()))
+}
+
+pub(crate) async fn of_domain(directory: &Directory, domain: &Domain) -> Result<Option<Source>, Error> {
+    let domain = domain.as_str().to_owned();
+    Ok(all(directory)
+        .await?
+        .into_iter()
+        .find(|source| source.config.domains.contains(&domain)))
+}
+
+async fn check_domains(directory: &Directory, config: &LdapSource) -> Result<(), Error> {
+    for name in &config.domains {
+        let domain = parse_domain(name)?;
+        if !directory.is_local(&domain).await? {
+            return Err(invalid(format!(
+                "domain {name} is not local: add it with `everpost domain add {name}`"
+            )));
+        }
+        if let Some(other) = supplier(directory, &domain)
+            .await?
+            .filter(|other| *other != config.name)
+        {
+            return Err(Error::Exists(format!(
+                "domain {name} belongs to the LDAP source {other}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn normalized(source: LdapSource) -> Result<LdapSource, Error> {
+    let given = |text: Option<String>| text.map(|text| trim(&text).to_owned()).filter(|text| !text.is_empty());
+    let domains = source
+        .domains
+        .iter()
+        .map(|name| parse_domain(name).map(|domain| domain.as_str().to_owned()));
+    let source = LdapSource {
+        name: trim(&source.name).to_ascii_lowercase(),
+        urls: source
+            .urls
+            .iter()
+            .map(|url| parse_url(trim(url)))
+            .collect::<Result<_, _>>()?,
+        ca_certificate: given(source.ca_certificate),
+        bind_dn: given(source.bind_dn),
+        base_dn: trim(&source.base_dn).to_owned(),
+        group_base_dn: given(source.group_base_dn),
+        domains: domains.collect::<Result<_, _>>()?,
+        user_filter: given(source.user_filter).map(parse_filter).transpose()?,
+        group_filter: given(source.group_filter).map(parse_filter).transpose()?,
+        mail_attribute: given(source.mail_attribute),
+        alias_attribute: given(source.alias_attribute),
+        quota_attribute: given(source.quota_attribute),
+        ..source
+    };
+    let attributes = [&source.mail_attribute, &source.alias_attribute, &source.quota_attribute];
+    if let Some(name) = attributes
+        .into_iter()
+        .flatten()
+        .chain([&source.name])
+        .find(|name| !is_name(name))
+    {
+        return Err(invalid(format!(
+            "{name:?} is not a name: use up to {NAME_BYTES_MAX} letters, digits, dots and hyphens"
+        )));
+    }
+    if !(1..=SERVERS_MAX).contains(&source.urls.len()) {
+        return Err(invalid(format!("give 1 to {SERVERS_MAX} servers")));
+    }
+    if source.domains.is_empty() {
+        return Err(invalid("give the domains that the source supplies"));
+    }
+    if !source.base_dn.contains('=') {
+        return Err(invalid("give a base DN such as dc=example,dc=org"));
+    }
+    if source
+        .interval_seconds
+        .is_some_and(|seconds| seconds < INTERVAL_SECONDS_MIN)
+    {
+        return Err(invalid(format!(
+            "the interval must be at least {INTERVAL_SECONDS_MIN} seconds"
+        )));
+    }
+    connection::tls(&source)?;
+    Ok(source)
+}
+
+fn is_name(text: &str) -> bool {
+    text.len() <= NAME_BYTES_MAX
+        && text.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c))
+}
+
+fn parse_domain(text: &str) -> Result<Domain, Error> {
+    Domain::parse(&clean_address(text))
+        .map_err(|_| invalid(format!("{text:?} is not a domain name such as example.org")))
+}
+
+fn parse_url(text: &str) -> Result<String, Error> {
+    let is_server = |url: &Url| {
+        matches!(url.scheme(), "ldap" | "ldaps")
+            && url.host_str().is_some_and(|host| !host.is_empty())
+            && !url.authority().contains('@')
+            && matches!(url.path(), "" | "/")
+    };
+    let url = Url::parse(text).ok().filter(is_server);
+    let url =
+        url.ok_or_else(|| invalid("write each server as ldaps://HOST[:PORT], or ldap://HOST[:PORT] for StartTLS"))?;
+    Ok(format!("{}://{}", url.scheme(), url.authority()))
+}
+
+/// The outer parentheses are optional, as for ldapsearch.
+fn parse_filter(text: String) -> Result<String, Error> {
+    let filter = if text.starts_with('(') {
+        text
+    } else {
+        format!("({text})")
+    };
+    if filter.matches('(').count() > FILTER_TERMS_MAX {
+        return Err(invalid(format!("a filter has at most {FILTER_TERMS_MAX} terms")));
+    }
+    match ldap3::parse_filter(&filter) {
+        Ok(_) => Ok(filter),
+        Err(()) => Err(invalid(format!(
+            "{filter:?} is not an LDAP filter such as (objectClass=person)"
+        ))),
+    }
+}
+
+fn invalid(text: impl Into<String>) -> Error {
+    Error::Invalid(text.into())
+}
+
+/// The length of the name of a source or attribute.
+const NAME_BYTES_MAX: usize = 64;
+/// The servers of a source. A login may wait for each.
+const SERVERS_MAX: usize = 4;
+/// The terms of a filter. It bounds the recursion of ldap3's parser.
+const FILTER_TERMS_MAX: usize = 64;
+/// The least time between two syncs, each of which reads the whole source.
+const INTERVAL_SECONDS_MIN: u64 = 10;
