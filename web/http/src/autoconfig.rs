@@ -10,7 +10,6 @@ use axum::Router;
 use axum::http::{HeaderMap, Uri};
 use axum::routing::get;
 use core_types::{Address, Domain};
-use directory::HOSTNAME_SETTING;
 use percent_encoding::percent_decode_str;
 
 use crate::{Context, Refusal, host, local_domain};
@@ -84,12 +83,7 @@ impl Settings {
     }
 
     async fn new(context: &Context, domain: Domain, address: Option<Address>) -> Result<Self, Refusal> {
-        let directory = &context.directory;
-        let chosen = directory.query(|reader| reader.setting(HOSTNAME_SETTING)).await?;
-        let host = match directory.host_names().await? {
-            _ if context.is_localhost && chosen.is_none() => "localhost".to_owned(),
-            hosts => hosts.ok_or(Refusal::NoSuchDomain)?.client.to_string(),
-        };
+        let host = context.client_host().await?.ok_or(Refusal::NoSuchDomain)?;
         let services = [
             ("imaps", Protocol::Imap, true),
             ("imap", Protocol::Imap, false),

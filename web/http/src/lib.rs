@@ -25,7 +25,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use core_types::Domain;
-use directory::{Directory, LookupError, RecordError};
+use directory::{Directory, HOSTNAME_SETTING, LookupError, RecordError};
 
 /// What the handlers work with.
 #[derive(Clone)]
@@ -56,6 +56,15 @@ pub fn http_router(context: Context) -> Router {
 }
 
 impl Context {
+    /// The host name that mail clients connect to; `None` if the cluster has no domain.
+    pub async fn client_host(&self) -> Result<Option<String>, RecordError> {
+        let chosen = self.directory.query(|reader| reader.setting(HOSTNAME_SETTING)).await?;
+        Ok(match self.directory.host_names().await? {
+            _ if self.is_localhost && chosen.is_none() => Some("localhost".to_owned()),
+            hosts => hosts.map(|hosts| hosts.client.to_string()),
+        })
+    }
+
     /// The HTTPS URL of a path on a host; `None` if the node has no HTTPS listener.
     fn https_url(&self, host: &str, path: &str) -> Option<String> {
         Some(match self.ports.get("https")? {

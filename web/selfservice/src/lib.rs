@@ -1,1 +1,102 @@
 //! The pages on which users manage their own account.
+//!
+//! They call the admin API as the user, which confines them to that account. Not here: logging in, the password and
+//! the second factor (crate `login`).
+
+mod app_passwords;
+mod clients;
+mod forwarding;
+mod held;
+mod overview;
+mod rules;
+mod senders;
+mod undelete;
+mod vacation;
+
+use admin_api::values::parse_time;
+use axum::extract::Request;
+use axum::middleware::{self, Next};
+use axum::response::Response;
+use axum::{Extension, Router};
+use login::Login;
+use ui::{Cx, Error, NavGroup, NavItem};
+
+/// The pages under `/account`, with their login.
+pub fn router(login: Login, context: web::Context) -> Router {
+    let pages = login::security_routes()
+        .merge(app_passwords::routes())
+        .merge(clients::routes().layer(Extension(context)))
+        .merge(forwarding::routes())
+        .merge(held::routes())
+        .merge(overview::routes())
+        .merge(rules::routes())
+        .merge(senders::routes())
+        .merge(undelete::routes())
+        .merge(vacation::routes())
+        .layer(middleware::from_fn(navigation));
+    let catalogues = [
+        login::MESSAGES,
+        include_str!("../messages/app_passwords.toml"),
+        include_str!("../messages/pages.toml"),
+    ];
+    ui::serve("/account", &catalogues, login.protect(pages))
+}
+
+async fn navigation(cx: Cx, request: Request, next: Next) -> Response {
+    let item = |path: &str, label: String, icon: &'static str| NavItem {
+        url: format!("/account/{path}"),
+        label,
+        icon,
+    };
+    let start = vec![item("", cx.t("my.overview"), "home")];
+    let mail = vec![
+        item("vacation", cx.t("my_vacation.title"), "clock"),
+        item("forwarding", cx.t("my_forwarding.title"), "send"),
+        item("rules", cx.t("my_rules.title"), "filter"),
+        item("senders", cx.t("my_senders.title"), "list"),
+        item("held", cx.t("my_held.title"), "pause"),
+        item("undelete", cx.t("my_undelete.title"), "undo"),
+    ];
+    let access = vec![
+        item("clients", cx.t("my_clients.title"), "phone"),
+        item("app-passwords", cx.t("app_passwords.title"), "key"),
+        item("security", cx.t("my.security"), "shield"),
+    ];
+    let groups = [
+        (String::new(), start),
+        (cx.t("my.mail"), mail),
+        (cx.t("my.access"), access),
+    ];
+    cx.set_navigation(groups.map(|(label, items)| NavGroup { label, items }).into());
+    next.run(request).await
+}
+
+/// The address of the user who is logged in.
+fn address(cx: &Cx) -> Result<String, Error> {
+    Ok(cx.api()?.caller().name.clone())
+}
+
+/// The start of the day in a date field, in UTC.
+fn date(cx: &Cx, name: &str) -> Result<Option<u64>, Error> {
+    let time = cx.optional(name).map(|day| parse_time(&format!("{day} 00:00"), 0));
+    time.transpose().map_err(|_| Error::field(name, cx.t("my.bad_date")))
+}
+
+/// The rows that are ticked in a table.
+fn selection(cx: &Cx) -> Result<Vec<String>, Error> {
+    let ids = cx.values("id");
+    if ids.is_empty() {
+        Err(Error::new(cx.t("common.nothing_selected")))
+    } else {
+        Ok(ids)
+    }
+}
+
+/// A message's subject, or a stand-in.
+fn subject(cx: &Cx, subject: &str) -> String {
+    if subject.trim().is_empty() {
+        cx.t("my.no_subject")
+    } else {
+        subject.to_owned()
+    }
+}

@@ -1,0 +1,67 @@
+//! The settings for mail clients, and a QR code that leads a phone to its profile.
+
+use axum::http::{StatusCode, header};
+use axum::routing::get;
+use axum::{Extension, Router};
+use ui::{Card, Cx, Error, Facts, Page, Reply, Table, row};
+
+/// A key of `[listen]`, its protocol and its encryption, in the order of preference (RFC 8314 3).
+const SERVICES: [(&str, &str, &str); 7] = [
+    ("imaps", "IMAP", "SSL/TLS"),
+    ("submissions", "SMTP", "SSL/TLS"),
+    ("imap", "IMAP", "STARTTLS"),
+    ("submission", "SMTP", "STARTTLS"),
+    ("pop3s", "POP3", "SSL/TLS"),
+    ("pop3", "POP3", "STARTTLS"),
+    ("managesieve", "ManageSieve", "STARTTLS"),
+];
+
+pub(crate) fn routes() -> Router {
+    Router::new().route("/clients", get(show))
+}
+
+async fn show(cx: Cx, Extension(context): Extension<web::Context>) -> Reply {
+    let address = crate::address(&cx)?;
+    let host = context
+        .client_host()
+        .await
+        .map_err(|error| Error::new(error.to_string()).status(StatusCode::SERVICE_UNAVAILABLE))?;
+    let facts = Facts::new()
+        .fact(cx.t("my_clients.server"), host.map(|host| ui::copy(&cx, host)))
+        .fact(cx.t("my_clients.user"), ui::copy(&cx, &address))
+        .fact(
+            cx.t("common.password"),
+            ui::link("/account/app-passwords", cx.t("my_clients.password")),
+        );
+    let mut ports = Table::new(
+        &cx,
+        &[
+            cx.t("my_clients.protocol"),
+            cx.t("my_clients.port"),
+            cx.t("my_clients.encryption"),
+        ],
+    );
+    for (service, protocol, encryption) in SERVICES {
+        if let Some(port) = context.ports.get(service) {
+            ports.push(row![protocol, port.to_string(), encryption]);
+        }
+    }
+    // The name by which this browser came is one that works from the user's network.
+    let authority = cx
+        .headers()
+        .get(header::HOST)
+        .and_then(|value| value.to_str().ok())
+        .unwrap_or_default();
+    let profile = ui::url("/mail/apple.mobileconfig", &[("emailaddress", &address)]);
+    let apple = Card::new(cx.t("my_clients.apple"))
+        .intro(cx.t("my_clients.apple_intro"))
+        .with(ui::qr(&format!("https://{authority}{profile}"), cx.t("my_clients.qr")))
+        .with(ui::paragraph(ui::link_button(profile, cx.t("my_clients.profile"))));
+    Page::new(&cx, cx.t("my_clients.title"))
+        .intro(cx.t("my_clients.intro"))
+        .with(ui::columns(row![
+            Card::new(cx.t("my_clients.manual")).with(facts).with(ports),
+            apple
+        ]))
+        .reply()
+}

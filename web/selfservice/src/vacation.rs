@@ -1,0 +1,93 @@
+//! The out-of-office reply.
+
+use admin_api::endpoints;
+use admin_api::objects::ObjectKind;
+use admin_api::sieve::Vacation;
+use admin_api::values::format_time;
+use axum::Router;
+use axum::routing::{get, post};
+use ui::{Button, Card, Cx, Field, Form, Page, Reply, Tone};
+
+const PATH: &str = "/account/vacation";
+const DAY_MILLIS: u64 = 86_400_000;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/vacation", get(show).post(save))
+        .route("/vacation/off", post(end))
+}
+
+/// When the reply is sent.
+pub(crate) fn summary(cx: &Cx, vacation: &Vacation) -> String {
+    match days(vacation) {
+        (None, None) => cx.t("common.on"),
+        (first, last) => format!(
+            "{} – {}",
+            first.as_deref().unwrap_or("…"),
+            last.as_deref().unwrap_or("…")
+        ),
+    }
+}
+
+async fn show(cx: Cx) -> Reply {
+    let address = crate::address(&cx)?;
+    let version = cx.api()?.version(ObjectKind::Vacation, &address).await?;
+    let current = cx.call(endpoints::VACATION.at(&address)).await?;
+    let (state, submit) = match &current {
+        Some(vacation) => (ui::badge(Tone::Good, summary(&cx, vacation)), cx.t("common.save")),
+        None => (
+            ui::badge(Tone::Neutral, cx.t("common.off")),
+            cx.t("my_vacation.turn_on"),
+        ),
+    };
+    let off = Button::new(&cx, "/account/vacation/off", cx.t("my_vacation.turn_off")).when(current.is_some());
+    let (first, last) = current.as_ref().map(days).unwrap_or_default();
+    let (subject, text) = current
+        .map(|vacation| (vacation.subject, vacation.text))
+        .unwrap_or_default();
+    let form = Form::new(&cx, PATH, submit)
+        .version(version)
+        .field(Field::text("subject", cx.t("my.subject")).value(subject.unwrap_or_default()))
+        .field(Field::textarea("text", cx.t("my_vacation.text")).required().value(text))
+        .field(Field::date("from", cx.t("my_vacation.first_day")).value(first.unwrap_or_default()))
+        .field(
+            Field::date("until", cx.t("my_vacation.last_day"))
+                .hint(cx.t("my_vacation.days_hint"))
+                .value(last.unwrap_or_default()),
+        );
+    Page::new(&cx, cx.t("my_vacation.title"))
+        .intro(cx.t("my_vacation.intro"))
+        .action(off)
+        .with(Card::new(cx.t("my_vacation.reply")).action(state).with(form))
+        .reply()
+}
+
+async fn save(cx: Cx) -> Reply {
+    let address = crate::address(&cx)?;
+    let current = cx.call(endpoints::VACATION.at(&address)).await?;
+    let vacation = Vacation {
+        text: cx.required("text")?,
+        subject: cx.optional("subject"),
+        from: crate::date(&cx, "from")?,
+        until: crate::date(&cx, "until")?.map(|start| start.saturating_add(DAY_MILLIS)),
+        days: current.and_then(|vacation| vacation.days),
+    };
+    cx.versioned()?
+        .send(endpoints::SET_VACATION.at(&address), &vacation)
+        .await?;
+    cx.done(PATH, "common.saved")
+}
+
+async fn end(cx: Cx) -> Reply {
+    cx.call(endpoints::END_VACATION.at(&crate::address(&cx)?)).await?;
+    cx.done(PATH, "common.saved")
+}
+
+/// The first and the last day with replies.
+fn days(vacation: &Vacation) -> (Option<String>, Option<String>) {
+    let day = |millis: u64| format_time(millis).split(' ').next().unwrap_or_default().to_owned();
+    (
+        vacation.from.map(day),
+        vacation.until.map(|end| day(end.saturating_sub(1))),
+    )
+}
