@@ -18,7 +18,7 @@ use crate::{AdminError, Kind};
 pub(crate) async fn show(State(context): State<Context>, Path(address): Path<String>) -> Answer<api::Access> {
     let directory = context.store.directory();
     // Without a quorum, this node's replica is still worth showing.
-    let _ = directory.confirm().await;
+    crate::replica::catch_up(&context.store).await;
     let scope = scope_of(&context, &address).await?;
     let access = directory.load::<Access>(&scope, "").await?.value;
     let send_as = directory.load::<SendAs>(&scope, "").await?.value;
@@ -94,7 +94,7 @@ pub(crate) async fn clear_bans(State(context): State<Context>, Body(request): Bo
 }
 
 /// An address or `@DOMAIN`, as [`SendAs`] holds it.
-fn sender(text: &str) -> Result<String, AdminError> {
+pub(crate) fn sender(text: &str) -> Result<String, AdminError> {
     let whole_domain = trim(text).strip_prefix('*').unwrap_or_else(|| trim(text));
     match whole_domain.strip_prefix('@') {
         Some(domain) => Ok(format!("@{}", parse_domain(domain)?)),

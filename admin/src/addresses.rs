@@ -46,7 +46,8 @@ pub(crate) async fn set_catch_all(
 }
 
 pub(crate) async fn list_lists(State(context): State<Context>) -> Answer<Vec<api::List>> {
-    let rows = context.store.directory().query(|reader| reader.lists()).await?;
+    let mut rows = context.store.directory().query(|reader| reader.lists()).await?;
+    rows.retain(|row| context.reach.owns(&row.address.domain));
     let list = |row: ListRow| api::List {
         address: row.address.to_string(),
         owner: row.owner.to_string(),
@@ -146,7 +147,13 @@ pub(crate) async fn references(State(context): State<Context>, Path(address): Pa
         }
         Ok(found)
     });
-    Ok(Json(read.await?))
+    let (mut found, reach) = (read.await?, &context.reach);
+    for addresses in [&mut found.aliases, &mut found.lists, &mut found.forwarded_from] {
+        addresses.retain(|address| reach.has_address(address));
+    }
+    found.catch_all_of.retain(|domain| reach.has_domain(domain));
+    found.settings.retain(|_| reach.is_cluster());
+    Ok(Json(found))
 }
 
 fn posting(posting: api::Posting) -> Posting {
@@ -163,7 +170,7 @@ async fn reachable(context: &Context, texts: &[String]) -> Result<Vec<Address>, 
     for text in texts {
         let address = parse_address(text)?;
         let found = context.store.directory().recipient(&address).await?;
-        if matches!(found, Recipient::Unknown | Recipient::Unattended) {
+        if context.reach.knows(&address.domain) && matches!(found, Recipient::Unknown | Recipient::Unattended) {
             return Err(nobody(&address));
         }
         addresses.push(address);

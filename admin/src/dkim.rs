@@ -18,7 +18,9 @@ pub(crate) async fn list_all(State(context): State<Context>) -> Answer<Vec<DkimK
     let _ = directory.confirm().await;
     let mut keys = Vec::new();
     for row in directory.domains().await? {
-        keys.extend(keyring.list(&row.domain).await?);
+        if context.reach.owns(&row.domain) {
+            keys.extend(keyring.list(&row.domain).await?);
+        }
     }
     Ok(Json(keys))
 }

@@ -26,6 +26,7 @@ pub(crate) async fn status(State(context): State<Context>) -> Answer<api::Status
 }
 
 pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<api::Domain>> {
+    let owners = identity::tenants::domains(context.store.directory(), context.reach.tenant()).await?;
     let read = context.store.directory().query(|reader| {
         let sites = reader.sites()?;
         let domain = |row: state::rows::DomainRow| {
@@ -33,6 +34,7 @@ pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<a
             Ok(api::Domain {
                 domain: row.domain.to_string(),
                 addresses: row.address_count,
+                tenant: owners.get(&row.domain).and_then(|owner| owner.tenant.clone()),
                 catch_all: reader.catch_all(&row.domain)?.as_ref().map(ToString::to_string),
                 site: sites
                     .iter()
@@ -40,13 +42,19 @@ pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<a
                     .map(|row| row.name.clone()),
             })
         };
-        reader.domains()?.into_iter().map(domain).collect()
+        let rows = reader.domains()?.into_iter();
+        rows.filter(|row| owners.contains_key(&row.domain))
+            .map(domain)
+            .collect()
     });
     Ok(Json(read.await?))
 }
 
 pub(crate) async fn add_domain(State(context): State<Context>, Body(request): Body<api::NewDomain>) -> Answer<()> {
     let domain = parse_domain(&request.domain)?;
+    if let Some(tenant) = context.reach.tenant() {
+        return crate::tenants::domains::add(&context, domain, tenant).await;
+    }
     let added = change(&context, DirectoryOp::AddDomain { domain: domain.clone() }).await?;
     if !directory::is_reserved_name(domain.as_str()) {
         // Before another domain is added. If it fails, the directory's leader does it later.
@@ -61,12 +69,31 @@ pub(crate) async fn remove_domain(State(context): State<Context>, Path(domain): 
     if let Some(dns) = context.node.dns() {
         dns.check_removal(&domain).await?;
     }
-    change(&context, DirectoryOp::RemoveDomain { domain }).await
+    let tenant = identity::tenants::of_domain(context.store.directory(), &domain).await?;
+    let Json(()) = change(&context, DirectoryOp::RemoveDomain { domain: domain.clone() }).await?;
+    crate::tenants::domains::revoke_rights(&context, &domain, tenant.as_deref(), None)
+        .await
+        .map(Json)
 }
 
 pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<api::Account>> {
+    let described = describe_accounts(&context, |reader| {
+        let mut rows = reader.accounts(None, usize::MAX)?;
+        rows.retain(|row| context.reach.owns(&row.address.domain));
+        Ok(rows)
+    });
+    let mut accounts = described.await?;
+    accounts.sort_by(|one, other| one.address.cmp(&other.address));
+    Ok(Json(accounts))
+}
+
+/// The selected accounts with their sizes, in the order of the selection.
+pub(crate) async fn describe_accounts(
+    context: &Context,
+    select: impl FnOnce(&state::directory::Reader<'_>) -> Result<Vec<DirectoryAccountRow>, ReadError> + Send,
+) -> Result<Vec<api::Account>, AdminError> {
     let read = context.store.directory().query(|reader| {
-        let rows = reader.accounts(None, usize::MAX)?.into_iter();
+        let rows = select(reader)?.into_iter();
         let rows = rows.map(|row| Ok((reader.forwarding(row.account)?, row)));
         let rows = rows.collect::<Result<Vec<_>, ReadError>>()?;
         Ok((rows, reader.groups()?, reader.sites()?))
@@ -105,15 +132,14 @@ pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<
             quota_bytes: quota.map_or(row.quota_bytes, |quota| quota.limit_bytes),
             used_bytes: quota.map_or(0, |quota| quota.used_bytes),
             messages: quota.map_or(0, |quota| quota.message_count),
-            state: crate::access::state_of(&context, &row).await.to_owned(),
+            state: crate::access::state_of(context, &row).await.to_owned(),
             forwarding: forwarding.map(|forwarding| api::Forwarding {
                 to: forwarding.targets.iter().map(ToString::to_string).collect(),
                 keep_copy: forwarding.keep_copy,
             }),
         });
     }
-    accounts.sort_by(|one, other| one.address.cmp(&other.address));
-    Ok(Json(accounts))
+    Ok(accounts)
 }
 
 /// Three steps, each of which can be repeated: the entry, the mailboxes, the entry's activation. A command that failed
@@ -129,6 +155,7 @@ pub(crate) async fn set_password(
         .await?;
     directory.confirm().await?;
     let row = find_account(&context, &stored_address(&context, &address).await?).await?;
+    crate::ldap::check_local_password(&context, &row).await?;
     let op = DirectoryOp::SetCredential {
         account: row.account,
         credential: Credential::Password(phc.clone()),
@@ -227,6 +254,7 @@ pub(crate) async fn list_aliases(State(context): State<Context>) -> Answer<Vec<a
             .aliases()
             .await?
             .into_iter()
+            .filter(|row| context.reach.owns(&row.address.domain))
             .map(alias)
             .collect(),
     ))

@@ -9,6 +9,7 @@ use axum::extract::{Path, State};
 use axum::routing::post;
 use axum::serve::Listener;
 use axum::{Json, Router};
+use core_types::GroupId;
 use filter::daily_report::DailyReport;
 use filter::hold::{Error, Holds};
 use mailstore::MailStore;
@@ -35,7 +36,7 @@ where
         .route(&endpoints::SEARCH_HELD.path, post(search_without_content))
         .fallback(not_allowed)
         .method_not_allowed_fallback(not_allowed)
-        .with_state(Context { store, node });
+        .with_state(Context::new(store, node));
     axum::serve(listener, router).with_graceful_shutdown(until).await
 }
 
@@ -50,7 +51,9 @@ async fn not_allowed() -> AdminError {
 }
 
 pub(crate) async fn search(State(context): State<Context>, Body(search): Body<HoldSearch>) -> Answer<HoldPage> {
-    Ok(Json(holds(&context)?.search(&search, true).await?))
+    Ok(Json(
+        holds(&context)?.search(&search, context.reach.reads_mail()).await?,
+    ))
 }
 
 pub(crate) async fn show(State(context): State<Context>, Path(id): Path<String>) -> Answer<HeldContent> {
@@ -58,7 +61,29 @@ pub(crate) async fn show(State(context): State<Context>, Path(id): Path<String>)
 }
 
 pub(crate) async fn control(State(context): State<Context>, Body(batch): Body<HoldControl>) -> Answer<HoldControlled> {
-    Ok(Json(holds(&context)?.control(&batch).await?))
+    let group = GroupId(batch.group);
+    if context
+        .store
+        .directory()
+        .query(|reader| reader.group(group))
+        .await?
+        .is_none()
+    {
+        return Err(AdminError::new(
+            Kind::NoSuchObject,
+            format!("there is no group {group}"),
+        ));
+    }
+    let (holds, mut batch) = (holds(&context)?, batch);
+    let mut controlled = holds.control(&batch).await?;
+    // A cursor is the id of anybody's entry, so a tenant gets none.
+    while controlled.next.is_some() && !context.reach.is_cluster() {
+        batch.after = controlled.next;
+        let done = controlled.done;
+        controlled = holds.control(&batch).await?;
+        controlled.done += done;
+    }
+    Ok(Json(controlled))
 }
 
 pub(crate) async fn show_report(State(context): State<Context>, Body(day): Body<ReportDay>) -> Answer<Report> {
@@ -70,7 +95,8 @@ pub(crate) async fn send_report(State(context): State<Context>, Body(day): Body<
 }
 
 fn holds(context: &Context) -> Result<Holds, AdminError> {
-    context.node.holds().ok_or_else(starting)
+    let holds = context.node.holds().ok_or_else(starting)?;
+    Ok(holds.within(context.reach.viewer()))
 }
 
 fn daily_report(context: &Context) -> Result<Arc<DailyReport>, AdminError> {
@@ -102,7 +128,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_list_only_socket_refuses_every_other_endpoint() {
-        let (_test, Context { store, node }, _) = site().await;
+        let (_test, Context { store, node, .. }, _) = site().await;
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("admin.sock");
         let listener = UnixListener::bind(&socket).unwrap();

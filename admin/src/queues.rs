@@ -63,10 +63,14 @@ pub(crate) async fn search(
         damaged: 0,
         damaged_entries: Vec::new(),
     };
-    let mut unconfirmed_groups = Vec::new();
+    let (mut unconfirmed_groups, viewer) = (Vec::new(), context.reach.viewer());
     for (group, confirmed) in asked.into_iter().zip(confirmed) {
         let ids = page.filter.ids;
-        let mut visit = |seen: Seen<'_>| page.visit(group, seen);
+        let mut visit = |seen: Seen<'_>| match (&viewer, &seen) {
+            (Some(viewer), Seen::Entry(entry, _)) if !viewer.sees(entry) => {}
+            (Some(_), Seen::Damaged(_)) => {}
+            _ => page.visit(group, seen),
+        };
         let read = queue::for_each_entry(groups.as_ref(), group, ids, READ_TIMEOUT, &mut visit).await;
         if confirmed.is_err() || !matches!(read, Ok(true)) {
             unconfirmed_groups.push(group.0);
@@ -76,6 +80,12 @@ pub(crate) async fn search(
     let mut entries = page.entries;
     while entries.len() > limit {
         entries.pop_last();
+    }
+    if !context.reach.reads_mail() {
+        // What follows the filter's reason can quote the message.
+        for reason in entries.values_mut().filter_map(|entry| entry.held.as_mut()) {
+            reason.truncate(reason.find(": ").unwrap_or(reason.len()));
+        }
     }
     let next = entries
         .last_key_value()
@@ -171,12 +181,18 @@ pub(crate) async fn control(
         }
         None => true,
     });
+    let viewer = &context.reach.viewer();
     let told = entries.into_iter().map(|(group, entry)| {
         let store = context.store.clone();
         async move {
             let read = store.groups().query(group, |view| Reader::new(view).queue_entry(entry));
             // To apply anything to it would close the replica.
             let read = read.await;
+            if let Some(viewer) = viewer
+                && !matches!(&read, Ok(Some(found)) if viewer.sees(found))
+            {
+                return (entry, Ok(false));
+            }
             if let Err(QueryError::State(error @ ReadError::Corrupt(_))) = &read {
                 let error = StoreError::Internal(format!("the entry is corrupt: {error}"));
                 return (entry, Err(AdminError::from(error)));

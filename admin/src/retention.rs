@@ -90,7 +90,15 @@ impl Handler<RetentionProtocol> for RetentionService {
 transport::impl_service!(RetentionService, RetentionProtocol);
 
 pub(crate) async fn search(State(context): State<Context>, Body(search): Body<DeletedSearch>) -> Answer<DeletedPage> {
-    answer(&context, Request::Search(search)).await
+    let address = search.address.clone();
+    let Json(mut page) = answer::<DeletedPage>(&context, Request::Search(search)).await?;
+    if !context.reach.is_cluster() {
+        let former = crate::authorize::former_accounts(&context, &address).await?;
+        page.other_accounts
+            .retain(|id| former.iter().any(|row| row.account.to_string() == *id));
+        page.legal_hold = false;
+    }
+    Ok(Json(page))
 }
 
 pub(crate) async fn undelete(State(context): State<Context>, Body(batch): Body<Undelete>) -> Answer<BatchDone> {

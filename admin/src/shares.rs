@@ -41,6 +41,7 @@ pub(crate) async fn list(State(context): State<Context>, Body(search): Body<Shar
             break;
         }
     }
+    owners.retain(|owner| context.reach.owns(&owner.address.domain));
     owners.sort_by(|one, other| one.address.cmp(&other.address));
     describe(&context, &owners, user.as_ref()).await.map(Json)
 }

@@ -42,7 +42,7 @@ pub(crate) async fn apply(State(context): State<Context>, Body(request): Body<St
     Ok(Json(storage(&context)?.apply(request)))
 }
 
-fn storage(context: &Context) -> Result<Arc<dyn Storage>, AdminError> {
+pub(crate) fn storage(context: &Context) -> Result<Arc<dyn Storage>, AdminError> {
     let storage = context.node.storage();
     storage.ok_or_else(|| AdminError::new(Kind::Failed, "this node does not support storage policies"))
 }

@@ -208,7 +208,7 @@ pub(crate) async fn subscribe(
     Ok(Json(()))
 }
 
-async fn mail_of(context: &Context, address: &str) -> Result<AccountMail, AdminError> {
+pub(crate) async fn mail_of(context: &Context, address: &str) -> Result<AccountMail, AdminError> {
     let address = stored_address(context, address).await?;
     let row = find_account(context, &address).await?;
     Ok(context.store.account(&login_of(&row)))
@@ -343,4 +343,4 @@ const PAGE_MESSAGES: usize = 4000;
 /// Blobs that one request reads concurrently.
 const READS_TOGETHER: usize = 16;
 /// The largest message, with room for its metadata.
-const LOAD_BODY_BYTES_MAX: usize = BLOB_BYTES_MAX as usize + 1024 * 1024;
+pub(crate) const LOAD_BODY_BYTES_MAX: usize = BLOB_BYTES_MAX as usize + 1024 * 1024;

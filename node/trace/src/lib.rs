@@ -14,6 +14,7 @@ mod recorder;
 mod search;
 mod store;
 mod tally;
+mod tenant;
 #[cfg(test)]
 mod tests;
 
@@ -23,3 +24,4 @@ pub use recorder::Recorder;
 pub use search::{Member, search};
 pub use store::Store;
 pub use tally::Tally;
+pub use tenant::TenantView;

@@ -44,6 +44,17 @@ impl Query {
         })
     }
 
+    /// Queries for the mail from and to each domain, if this one has no criterion but the time.
+    pub(crate) fn for_domains<'a>(&self, domains: impl Iterator<Item = &'a String>) -> Option<Vec<Self>> {
+        let keys = [&self.from, &self.to, &self.message_id, &self.id];
+        let both = |domain: &String| {
+            let (from, to) = (Some(format!("@{domain}")), Some(format!("@{domain}")));
+            [Self { from, ..self.clone() }, Self { to, ..self.clone() }]
+        };
+        let is_open = keys.into_iter().all(Option::is_none);
+        is_open.then(|| domains.flat_map(both).collect())
+    }
+
     /// A test of stored lines that is much cheaper than parsing them. It passes every line whose event matches.
     pub(crate) fn prefilter(&self) -> impl Fn(&str) -> bool + '_ {
         let keys = [&self.from, &self.to, &self.message_id, &self.id].into_iter().flatten();

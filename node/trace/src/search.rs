@@ -16,9 +16,9 @@ use crate::store::{Request, SCAN_TIME_MAX, TraceProtocol, decode};
 use crate::{Query, Store};
 
 /// Messages in a result, unless the search gives a limit.
-const MESSAGES_DEFAULT: usize = 20;
+pub(crate) const MESSAGES_DEFAULT: usize = 20;
 /// Messages in a result at most.
-const MESSAGES_MAX: usize = 1000;
+pub(crate) const MESSAGES_MAX: usize = 1000;
 /// Rounds that fetch events: a report, its message, and that message's other reports take three.
 const FETCH_ROUNDS_MAX: usize = 4;
 /// How long a node may take to answer. All rounds together stay below the command line's timeout.

@@ -11,6 +11,7 @@ mod search;
 mod selection;
 #[cfg(test)]
 mod tests;
+mod viewer;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use tokio::sync::Mutex;
 use transport::Rpc;
 
 pub use peers::SERVICE;
+pub use viewer::Viewer;
 
 /// Why a message is held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +65,7 @@ pub struct Holds {
     leaders: Leaders,
     /// Locked from reading that entries are held until the decision about them is committed.
     deciding: Arc<Mutex<()>>,
+    viewer: Option<Viewer>,
 }
 
 impl Holds {
@@ -74,7 +77,18 @@ impl Holds {
             rpc,
             leaders,
             deciding: Arc::default(),
+            viewer: None,
         }
+    }
+
+    /// Limits searches and changes to what a viewer sees.
+    #[must_use]
+    pub fn within(self, viewer: Option<Viewer>) -> Self {
+        Self { viewer, ..self }
+    }
+
+    fn sees(&self, entry: &state::rows::QueueEntry) -> bool {
+        self.viewer.as_ref().is_none_or(|viewer| viewer.sees(entry))
     }
 
     /// Waits until this node's replica has everything that the group has committed.

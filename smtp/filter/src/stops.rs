@@ -11,6 +11,7 @@ use admin_api::filter::StoppedAccount;
 use admin_api::{Check, HealthCode};
 use core_types::{AccountId, Address};
 use directory::{Account, LookupError, Recipient, RecordError, RecordType};
+use identity::tenants::cluster_domains;
 use mailstore::{DeliverTo, EnvelopeFrom, MailStore, StoreError};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
@@ -233,12 +234,12 @@ impl Stops {
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 
-    /// `techadmin` of the account's domain or of another one, else `postmaster`. A catch-all does not count as
+    /// `techadmin` of the account's domain or of one without a tenant, else `postmaster`. A catch-all does not count as
     /// `techadmin`.
     async fn administrator(&self, account: &Account) -> Result<Option<DeliverTo>, LookupError> {
         let directory = self.store.directory();
         let found = directory.query(|reader| {
-            let others = reader.domains()?.into_iter().map(|row| row.domain);
+            let others = cluster_domains(reader)?.into_iter().map(|row| row.domain);
             for domain in std::iter::once(account.address.domain.clone()).chain(others) {
                 if let Ok(address) = Address::parse(&format!("techadmin@{domain}"))
                     && reader.is_taken(&address)?

@@ -173,7 +173,7 @@ fn find_recipient(reader: &Reader<'_>) -> Result<Option<DeliverTo>, ReadError> {
     if let Some(address) = reader.setting(TO.name)?.and_then(|text| Address::parse(&text).ok()) {
         return resolve(reader, address, true);
     }
-    let mut domains = reader.domains()?;
+    let mut domains = identity::tenants::cluster_domains(reader)?;
     domains.sort_by_key(|row| Reverse(row.address_count));
     for role in ["techadmin", "postmaster"] {
         let addresses = domains

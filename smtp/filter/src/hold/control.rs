@@ -71,7 +71,8 @@ impl Holds {
     async fn decide(&self, batch: &Batch) -> Result<HoldControlled, Error> {
         self.confirm(batch.group).await?;
         let read = (self.store.groups()).query(batch.group, |view| read_batch(&Reader::new(view), batch));
-        let (entries, next) = read.await.map_err(StoreError::from)?;
+        let (mut entries, next) = read.await.map_err(StoreError::from)?;
+        entries.retain(|entry| self.sees(entry));
         let mut controlled = HoldControlled::default();
         for chunk in entries.chunks(OPS_AT_ONCE) {
             for result in join_all(chunk.iter().map(|entry| self.commit(batch, entry))).await {

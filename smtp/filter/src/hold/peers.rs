@@ -13,7 +13,7 @@ use transport::{CallError, Class, Handler, Protocol, Refused, RequestError, Serv
 
 use super::control::Batch;
 use super::search::Found;
-use super::{Error, Holds};
+use super::{Error, Holds, Viewer};
 
 /// The id under which [`Holds`] is registered.
 pub const SERVICE: ServiceId = ServiceId(27);
@@ -36,6 +36,13 @@ pub(super) enum Request {
     Subjects(Vec<String>),
     Read(String),
     Control(HoldControl),
+}
+
+/// A request with its viewer. A version that knows no viewers cannot parse it, and so does not answer with too much.
+#[derive(Serialize, Deserialize)]
+struct Within<V, R> {
+    viewer: V,
+    request: R,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -65,7 +72,11 @@ impl Holds {
         }
         let is_change = matches!(request, Request::Control(_));
         let deadline = Instant::now() + if is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
-        let json = serde_json::to_string(request).map_err(|error| Error::Usage(error.to_string()))?;
+        let json = match &self.viewer {
+            Some(viewer) => serde_json::to_string(&Within { viewer, request }),
+            None => serde_json::to_string(request),
+        };
+        let json = json.map_err(|error| Error::Usage(error.to_string()))?;
         let (encoded, mut problem) = ((group.0, json), "it has no leader".to_owned());
         for _ in 0..NODES_ASKED_MAX {
             let Some(node) = nodes.pop_front() else { break };
@@ -126,8 +137,12 @@ fn may_be_done(error: &RequestError) -> bool {
 
 impl Handler<HoldProtocol> for Holds {
     async fn handle(&self, _: NodeId, (group, json): (u32, String)) -> Result<String, Refused> {
-        let request: Request = serde_json::from_str(&json).map_err(Refused::because)?;
-        serde_json::to_string(&self.answer(GroupId(group), &request).await).map_err(Refused::because)
+        let (viewer, request) = match serde_json::from_str::<Within<Viewer, Request>>(&json) {
+            Ok(within) => (Some(within.viewer), within.request),
+            Err(_) => (None, serde_json::from_str(&json).map_err(Refused::because)?),
+        };
+        let holds = self.clone().within(viewer);
+        serde_json::to_string(&holds.answer(GroupId(group), &request).await).map_err(Refused::because)
     }
 }
 

@@ -113,7 +113,7 @@ impl Holds {
         let is_confirmed = self.confirm(group).await.is_ok();
         let (mut total, mut newest) = (0, BTreeMap::<Position, HeldMessage>::new());
         let mut visit = |seen: Seen<'_>| match seen {
-            Seen::Entry(entry, _) if selection.matches(entry) => {
+            Seen::Entry(entry, _) if selection.matches(entry) && self.sees(entry) => {
                 total += 1;
                 let position = (entry.created.0, entry.id);
                 let is_too_old = newest.len() > size && newest.keys().next().is_some_and(|oldest| position < *oldest);
