@@ -1,1 +1,34 @@
 //! Layout, components, forms, message catalogues and assets of the web pages.
+//!
+//! [`serve`] wraps the routes of a site. A handler takes a [`Cx`], builds a [`Page`] from components and returns a
+//! [`Reply`]. Strings are escaped when they become [`Html`]. If a form's handler fails, the form's page is shown again
+//! with the error and the input.
+//!
+//! Not here: sessions and the CSRF check (`login`), and authorization (the admin API).
+
+mod assets;
+mod brand;
+mod catalogue;
+mod chart;
+mod context;
+mod elements;
+mod field;
+mod form;
+mod html;
+mod input;
+mod page;
+mod reply;
+mod site;
+mod table;
+
+pub use brand::Brand;
+pub use chart::Chart;
+pub use context::Cx;
+pub use elements::*;
+pub use field::Field;
+pub use form::{Button, Form};
+pub use html::Html;
+pub use page::{Card, Facts, NavGroup, NavItem, Page};
+pub use reply::{Error, Reply, csv, download, redirect, url};
+pub use site::serve;
+pub use table::Table;
