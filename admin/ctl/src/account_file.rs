@@ -1,4 +1,8 @@
-//! Reads accounts from CSV as spreadsheets save it, or from a Dovecot passwd-file.
+//! Reads accounts from CSV as spreadsheets save it, from an Excel workbook, or from a Dovecot passwd-file.
+
+mod workbook;
+
+use std::collections::BTreeMap;
 
 use admin_api::account_import::ImportedAccount;
 use admin_api::values::{clean_address, decode_text, parse_size, trim};
@@ -6,7 +10,10 @@ use admin_api::values::{clean_address, decode_text, parse_size, trim};
 use crate::output::visible;
 
 /// A line number, with its account or with what is wrong there.
-pub(crate) type Line = (u64, Result<ImportedAccount, String>);
+pub type Line = (u64, Result<ImportedAccount, String>);
+
+/// The rows of a table, each with its line number.
+type Rows = Vec<(u64, csv::StringRecord)>;
 
 /// The columns of a table.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -24,8 +31,81 @@ enum Column {
     Other,
 }
 
+/// Parses an uploaded file of up to `lines_max` lines on another thread, one file at a time.
+///
+/// # Errors
+/// A sentence that says what is wrong with the file as a whole.
+pub async fn parse_upload(
+    bytes: Vec<u8>,
+    domain: Option<String>,
+    encoding: Option<String>,
+    lines_max: usize,
+) -> Result<Vec<Line>, String> {
+    static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+    let turn = TURN.acquire().await;
+    let parsing = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        parse_within(&bytes, domain.as_deref(), encoding.as_deref(), lines_max).map(refuse_duplicates)
+    });
+    parsing.await.map_err(|_| "it is corrupt".to_owned())?
+}
+
 /// Parses a file. `domain` completes names without one; `encoding` is a label such as `windows-1252`.
 pub(crate) fn parse(bytes: &[u8], domain: Option<&str>, encoding: Option<&str>) -> Result<Vec<Line>, String> {
+    parse_within(bytes, domain, encoding, usize::MAX)
+}
+
+/// Turns each line that repeats an address into an error.
+pub(crate) fn refuse_duplicates(mut lines: Vec<Line>) -> Vec<Line> {
+    let mut seen = BTreeMap::new();
+    for (line, entry) in &mut lines {
+        if let Ok(account) = entry
+            && let Some(first) = seen.insert(account.address.to_lowercase(), *line)
+        {
+            *entry = Err(format!("{} is also on line {first}", account.address));
+        }
+    }
+    lines
+}
+
+fn parse_within(
+    bytes: &[u8],
+    domain: Option<&str>,
+    encoding: Option<&str>,
+    lines_max: usize,
+) -> Result<Vec<Line>, String> {
+    let lines = match bytes {
+        [b'P', b'K', 3, 4, ..] => parse_sheets(workbook::sheets(bytes, lines_max)?, domain)?,
+        [0xd0, 0xcf, 0x11, 0xe0, ..] => {
+            return Err("it is an old or encrypted workbook: save it as .xlsx without a password".to_owned());
+        }
+        _ => parse_text(bytes, domain, encoding, lines_max)?,
+    };
+    if lines.is_empty() {
+        return Err("it lists no account".to_owned());
+    }
+    Ok(lines)
+}
+
+fn parse_sheets(sheets: Vec<Rows>, domain: Option<&str>) -> Result<Vec<Line>, String> {
+    let mut headed = sheets.into_iter().filter_map(|rows| Some((heading(&rows)?, rows)));
+    let ((at, columns), mut rows) = headed.next().ok_or(NO_HEADINGS)?;
+    if headed.next().is_some() {
+        return Err("several sheets list accounts: hide or delete all but one".to_owned());
+    }
+    // Here, a cell beyond the headings is a note and no sign of a stray delimiter.
+    for (_, record) in &mut rows {
+        record.truncate(columns.len());
+    }
+    Ok(table(rows.get(at + 1..).unwrap_or_default(), &columns, domain))
+}
+
+fn parse_text(
+    bytes: &[u8],
+    domain: Option<&str>,
+    encoding: Option<&str>,
+    lines_max: usize,
+) -> Result<Vec<Line>, String> {
     let text = match encoding {
         None => decode_text(bytes).map_err(|why| format!("{why}, or name its encoding, as in --encoding windows-1252")),
         Some(label) => {
@@ -37,36 +117,46 @@ pub(crate) fn parse(bytes: &[u8], domain: Option<&str>, encoding: Option<&str>) 
             decode_text(text.as_bytes())
         }
     }?;
+    if text.split(['\r', '\n']).filter(|line| !line.is_empty()).count() > lines_max {
+        return Err(too_many_lines(lines_max));
+    }
     // An export that was opened and saved may have any of these, so the one that finds most columns wins.
     let tables = [b',', b';', b'\t', b'|'].map(|delimiter| rows(&text, delimiter));
     let headed = tables.iter().filter_map(|rows| Some((rows, heading(rows)?)));
     let known = |columns: &[Column]| columns.iter().filter(|column| **column != Column::Other).count();
     let best = headed.rev().max_by_key(|(_, (_, columns))| known(columns));
-    let lines = match best {
-        Some((rows, (at, columns))) => table(rows.get(at + 1..).unwrap_or_default(), &columns, domain),
-        None if is_passwd(&text) => passwd(&text, domain),
-        None => return Err("it has no row of headings: begin it with \"address,password,quota\"".to_owned()),
-    };
-    if lines.is_empty() {
-        return Err("it lists no account".to_owned());
+    match best {
+        Some((rows, (at, columns))) => Ok(table(rows.get(at + 1..).unwrap_or_default(), &columns, domain)),
+        None if is_passwd(&text) => Ok(passwd(&text, domain)),
+        None => Err(NO_HEADINGS.to_owned()),
     }
-    Ok(lines)
+}
+
+fn too_many_lines(lines_max: usize) -> String {
+    format!("it has more than {lines_max} lines: split it")
 }
 
 /// The rows that are not empty, each with its line number.
-fn rows(text: &str, delimiter: u8) -> Vec<(u64, csv::StringRecord)> {
+fn rows(text: &str, delimiter: u8) -> Rows {
     let mut builder = csv::ReaderBuilder::new();
     builder.delimiter(delimiter).has_headers(false).flexible(true);
-    let records = builder.from_reader(text.as_bytes()).into_records().flatten();
-    let filled = records.filter(|record| record.iter().any(|cell| !trim(cell).is_empty()));
+    let mut reader = builder.from_reader(text.as_bytes());
     // A record's position lies before the empty lines that precede it.
     let line = |at: &csv::Position| {
         let rest = text.bytes().skip(at.byte() as usize);
         at.line() + rest.take_while(|byte| *byte == b'\n').count() as u64
     };
-    filled
-        .map(|record| (record.position().map_or(0, line), record))
-        .collect()
+    let (mut record, mut rows) = (csv::StringRecord::new(), Rows::new());
+    while reader.read_record(&mut record).unwrap_or(false) {
+        if record.iter().any(|cell| !trim(cell).is_empty()) {
+            // A clone would have the capacity of the widest row so far.
+            rows.push((
+                record.position().map_or(0, line),
+                record.iter().take(COLUMNS_MAX).collect(),
+            ));
+        }
+    }
+    rows
 }
 
 /// The position and columns of the row of headings, which may follow some title rows.
@@ -109,7 +199,28 @@ fn column(heading: &str) -> Column {
         "site" => Column::Site,
         "active" | "enabled" => Column::Enabled(true),
         "disabled" | "locked" | "suspended" => Column::Enabled(false),
-        _ => Column::Other,
+        _ => cyrillic_column(heading),
+    }
+}
+
+/// The headings of a Russian or Mongolian spreadsheet.
+fn cyrillic_column(heading: &str) -> Column {
+    let word = heading.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
+    match word.as_str() {
+        "почта" | "элпочта" | "электроннаяпочта" | "адресэлектроннойпочты" => {
+            Column::Address
+        }
+        "имэйл" | "имэйлхаяг" | "цахимшуудан" => Column::Address,
+        // Beside one of those, an "address" is a street address.
+        "адрес" | "хаяг" | "логин" | "нэвтрэхнэр" => Column::User,
+        "домен" | "домэйн" => Column::Domain,
+        "пароль" | "нууцүг" => Column::Password,
+        _ => match word.strip_prefix("квот").map(|unit| unit.trim_start_matches('а')) {
+            Some("") => Column::Quota(""),
+            Some("мб" | "mb") => Column::Quota("MB"),
+            Some("гб" | "gb") => Column::Quota("GB"),
+            _ => Column::Other,
+        },
     }
 }
 
@@ -133,6 +244,13 @@ fn row(record: &csv::StringRecord, columns: &[Column], domain: Option<&str>) -> 
         .any(|(cell, column)| *column != Column::Other && trim(cell).contains('\n'))
     {
         return Err("a cell spans several lines: a closing quote may be missing".to_owned());
+    }
+    if record
+        .iter()
+        .zip(columns)
+        .any(|(cell, column)| *column != Column::Other && cell == workbook::NOT_TEXT)
+    {
+        return Err("a cell holds a date or a formula's error: format it as text and type it again".to_owned());
     }
     let cell = |wanted: Column| {
         let cell = record.get(columns.iter().position(|column| *column == wanted)?);
@@ -221,7 +339,14 @@ fn quota(text: &str, unit: &str) -> Result<Option<u64>, String> {
         return Ok(None);
     }
     let is_bare = !text.chars().any(char::is_alphabetic);
-    let bytes = parse_size(&format!("{text}{}", if is_bare { unit } else { "" }));
+    let mut latin = text.to_lowercase().replace("мб", "MB").replace("гб", "GB");
+    // A comma before three digits may separate thousands, and stays an error.
+    if let Some((whole, rest)) = latin.split_once(',')
+        && matches!(rest.bytes().take_while(u8::is_ascii_digit).count(), 1 | 2)
+    {
+        latin = format!("{whole}.{rest}");
+    }
+    let bytes = parse_size(&format!("{latin}{}", if is_bare { unit } else { "" }));
     match bytes.map_err(|why| format!("quota \"{}\": {why}", visible(text)))? {
         0 => Ok(None),
         // Other servers count in KB or MB, and as bytes this would fill the account at once.
@@ -266,6 +391,10 @@ fn passwd(text: &str, domain: Option<&str>) -> Vec<Line> {
     };
     passwd_lines(text).map(|(number, line)| (number, parse(line))).collect()
 }
+
+const NO_HEADINGS: &str = "it has no row of headings: begin it with \"address,password,quota\"";
+/// The width of an Excel sheet. Cells beyond it are ignored.
+const COLUMNS_MAX: usize = 16_384;
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,5 @@
 //! `everpost account import`
 
-use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::PathBuf;
 
@@ -19,7 +18,7 @@ const PROBLEMS_SHOWN: usize = 50;
 /// The options of `everpost account import`.
 #[derive(Debug, Args)]
 pub struct AccountImport {
-    /// A CSV file with the headings address, password and quota, or a Dovecot passwd-file.
+    /// A CSV or .xlsx file with the headings address, password and quota, or a Dovecot passwd-file.
     file: PathBuf,
     /// The domain of names that have none.
     #[arg(long)]
@@ -106,8 +105,8 @@ async fn check(
         return Err(unreadable("it has 64 MiB or more: split it".to_owned()));
     }
     let lines = account_file::parse(&bytes, options.domain.as_deref(), options.encoding.as_deref());
-    let (mut seen, mut new, mut problems) = (BTreeMap::new(), Vec::new(), Vec::new());
-    for (line, account) in lines.map_err(unreadable)? {
+    let (mut new, mut problems) = (Vec::new(), Vec::new());
+    for (line, account) in account_file::refuse_duplicates(lines.map_err(unreadable)?) {
         let mut problem = |why: &str| problems.push(format!("line {line}: {}", visible(why)));
         let account = match account {
             Ok(account) => account,
@@ -116,10 +115,6 @@ async fn check(
                 continue;
             }
         };
-        if let Some(first) = seen.insert(account.address.to_lowercase(), line) {
-            problem(&format!("{} is also on line {first}", account.address));
-            continue;
-        }
         let trial = ImportedAccount {
             dry_run: true,
             ..account.clone()
