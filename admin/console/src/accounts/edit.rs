@@ -1,0 +1,217 @@
+//! One account: quota, password, forwarding, access and removal.
+
+use admin_api::access::{AccessChange, Restrictions, SendAsChange};
+use admin_api::objects::ObjectKind;
+use admin_api::{Forwarding, NewPassword, NewQuota, endpoints};
+use axum::Router;
+use axum::routing::{get, post};
+use ui::{Button, Card, Cx, Error, Facts, Field, Form, Page, Reply, Tone, row};
+
+use crate::lists::missing_from;
+use crate::may;
+
+pub(super) fn routes() -> Router {
+    Router::new()
+        .route("/accounts/show", get(show))
+        .route("/accounts/quota", post(set_quota))
+        .route("/accounts/password", post(set_password))
+        .route("/accounts/forwarding", post(set_forwarding))
+        .route("/accounts/access", get(access).post(set_access))
+        .route("/accounts/send-as", post(set_send_as))
+        .route("/accounts/resume", post(resume))
+        .route("/accounts/test", post(send_test))
+        .route("/accounts/remove", post(remove))
+}
+
+fn page(cx: &Cx, address: &str) -> Page {
+    let test = button(cx, "/accounts/test", cx.t("accounts.send_test"));
+    let remove = button(cx, "/accounts/remove", cx.t("common.remove"))
+        .confirm(cx.tf("accounts.confirm_remove", &[("address", address)]));
+    Page::new(cx, address)
+        .back("/accounts", cx.t("nav.accounts"))
+        .action(test.when(may(cx, &endpoints::SEND_TEST_MESSAGE)))
+        .action(remove.when(may(cx, &endpoints::REMOVE_ACCOUNT)))
+        .tab(super::url(address), cx.t("common.account"))
+        .tab(
+            ui::url("/accounts/access", &[("address", address)]),
+            cx.t("accounts.access"),
+        )
+}
+
+fn button(cx: &Cx, action: &str, label: String) -> Button {
+    Button::new(cx, action, label).hidden("address", cx.value("address"))
+}
+
+/// A form with the object's version, which has to be read before its values.
+async fn form(cx: &Cx, action: &str, kind: ObjectKind) -> Result<Form, Error> {
+    let address = cx.value("address");
+    let version = cx.api()?.version(kind, address).await?;
+    Ok(Form::new(cx, action, cx.t("common.save"))
+        .hidden("address", address)
+        .version(version))
+}
+
+async fn show(cx: Cx) -> Reply {
+    let address = cx.required("address")?;
+    let quota = form(&cx, "/accounts/quota", ObjectKind::Quota).await?;
+    let forwarding = form(&cx, "/accounts/forwarding", ObjectKind::Forwarding).await?;
+    let account = cx.call(endpoints::ACCOUNT.at(&address)).await?;
+    let is_disabled = cx
+        .call(endpoints::ACCESS.at(&address))
+        .await
+        .is_ok_and(|access| access.disabled);
+    let facts = Facts::new()
+        .fact(cx.t("accounts.storage"), super::storage(&account))
+        .fact(cx.t("accounts.messages"), account.messages)
+        .fact(cx.t("accounts.site"), &account.site);
+    let links = ui::inline(vec![
+        ui::link_button(ui::url("/trace", &[("to", &address)]), cx.t("nav.trace")),
+        ui::link_button(ui::url("/undelete", &[("account", &address)]), cx.t("nav.undelete")),
+    ]);
+    let size = account.quota_bytes.map(ui::exact_size).unwrap_or_default();
+    let quota = quota
+        .field(super::quota_field(&cx).value(size).hint(cx.t("accounts.quota_hint")))
+        .enabled(may(&cx, &endpoints::SET_QUOTA));
+    let current = account.forwarding.unwrap_or_default();
+    let forwarding = forwarding
+        .field(
+            Field::textarea("to", cx.t("accounts.forward_to"))
+                .value(current.to.join("\n"))
+                .hint(cx.t("aliases.one_per_line")),
+        )
+        .field(Field::checkbox(
+            "keep_copy",
+            cx.t("accounts.keep_copy"),
+            current.keep_copy || current.to.is_empty(),
+        ))
+        .enabled(may(&cx, &endpoints::SET_FORWARDING));
+    let password = Form::new(&cx, "/accounts/password", cx.t("common.save"))
+        .hidden("address", &address)
+        .field(Field::password("password", cx.t("accounts.new_password")).required())
+        .when(may(&cx, &endpoints::SET_PASSWORD));
+    page(&cx, &account.address)
+        .with(is_disabled.then(|| ui::notice(Tone::Warning, cx.t("accounts.disabled"))))
+        .with(ui::columns(row![
+            Card::new(cx.t("accounts.mailbox")).with(facts).with(links),
+            Card::new(cx.t("common.password")).with(password)
+        ]))
+        .with(ui::columns(row![
+            Card::new(cx.t("accounts.storage")).with(quota),
+            Card::new(cx.t("accounts.forwarding")).with(forwarding)
+        ]))
+        .with(crate::administrators::second_factor_card(&cx, &address).await)
+        .with(crate::app_passwords::card(&cx, &address).await)
+        .reply()
+}
+
+async fn access(cx: Cx) -> Reply {
+    let address = cx.required("address")?;
+    let limits = form(&cx, "/accounts/access", ObjectKind::Access).await?;
+    let send_as = form(&cx, "/accounts/send-as", ObjectKind::Access).await?;
+    let access = cx.call(endpoints::ACCESS.at(&address)).await?;
+    let Restrictions {
+        read_only,
+        no_send,
+        no_delete,
+    } = access.restrictions;
+    let limits = limits
+        .field(Field::checkbox("disabled", cx.t("accounts.disabled"), access.disabled))
+        .field(Field::checkbox("no_send", cx.t("accounts.no_send"), no_send))
+        .field(Field::checkbox("no_delete", cx.t("accounts.no_delete"), no_delete))
+        .field(Field::checkbox("read_only", cx.t("accounts.read_only"), read_only))
+        .enabled(may(&cx, &endpoints::CHANGE_ACCESS));
+    let send_as = send_as
+        .field(
+            Field::textarea("send_as", cx.t("nav.group_addresses"))
+                .value(access.send_as.join("\n"))
+                .hint(cx.t("accounts.send_as_hint")),
+        )
+        .enabled(may(&cx, &endpoints::CHANGE_SEND_AS));
+    let resume = Card::new(cx.t("accounts.stopped"))
+        .intro(cx.t("accounts.stopped_intro"))
+        .action(button(&cx, "/accounts/resume", cx.t("accounts.resume")))
+        .when(may(&cx, &endpoints::RESUME_ACCOUNT));
+    let limits = Card::new(cx.t("accounts.restrictions"))
+        .intro(cx.t("accounts.restrictions_intro"))
+        .with(limits);
+    page(&cx, &address)
+        .with(ui::columns(row![
+            limits,
+            Card::new(cx.t("accounts.send_as")).with(send_as)
+        ]))
+        .with(resume)
+        .reply()
+}
+
+async fn set_quota(cx: Cx) -> Reply {
+    let (address, quota_bytes) = (cx.required("address")?, super::entered_quota(&cx)?);
+    cx.versioned()?
+        .send(endpoints::SET_QUOTA.at(&address), &NewQuota { quota_bytes })
+        .await?;
+    cx.back("common.saved")
+}
+
+async fn set_password(cx: Cx) -> Reply {
+    let (address, password) = (cx.required("address")?, cx.raw("password").to_owned());
+    cx.send(endpoints::SET_PASSWORD.at(&address), &NewPassword { password })
+        .await?;
+    cx.back("common.saved")
+}
+
+async fn set_forwarding(cx: Cx) -> Reply {
+    let (address, to) = (cx.required("address")?, cx.list("to"));
+    let keep_copy = cx.checked("keep_copy") && !to.is_empty();
+    cx.versioned()?
+        .send(endpoints::SET_FORWARDING.at(&address), &Forwarding { to, keep_copy })
+        .await?;
+    cx.back("common.saved")
+}
+
+async fn set_access(cx: Cx) -> Reply {
+    let change = AccessChange {
+        disabled: Some(cx.checked("disabled")),
+        restrictions: Some(Restrictions {
+            read_only: cx.checked("read_only"),
+            no_send: cx.checked("no_send"),
+            no_delete: cx.checked("no_delete"),
+        }),
+    };
+    cx.versioned()?
+        .send(endpoints::CHANGE_ACCESS.at(&cx.required("address")?), &change)
+        .await?;
+    cx.back("common.saved")
+}
+
+async fn set_send_as(cx: Cx) -> Reply {
+    let (address, wanted) = (cx.required("address")?, cx.list("send_as"));
+    let current = cx.call(endpoints::ACCESS.at(&address)).await?.send_as;
+    let change = SendAsChange {
+        grant: missing_from(&current, &wanted),
+        revoke: missing_from(&wanted, &current),
+    };
+    cx.versioned()?
+        .send(endpoints::CHANGE_SEND_AS.at(&address), &change)
+        .await?;
+    cx.back("common.saved")
+}
+
+async fn resume(cx: Cx) -> Reply {
+    cx.call(endpoints::RESUME_ACCOUNT.at(&cx.required("address")?)).await?;
+    cx.back("common.done")
+}
+
+async fn send_test(cx: Cx) -> Reply {
+    let sent = cx
+        .call(endpoints::SEND_TEST_MESSAGE.at(&cx.required("address")?))
+        .await?;
+    cx.back(if sent.delivered {
+        "setup.delivered"
+    } else {
+        "accounts.test_queued"
+    })
+}
+
+async fn remove(cx: Cx) -> Reply {
+    cx.call(endpoints::REMOVE_ACCOUNT.at(&cx.required("address")?)).await?;
+    cx.done("/accounts", "common.removed")
+}

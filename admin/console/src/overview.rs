@@ -1,0 +1,192 @@
+//! The first page: whether mail works, what is wrong, and figures. A tenant's administrator sees only the tenant's.
+
+mod problems;
+mod recent;
+mod topology;
+
+use std::sync::Arc;
+
+use admin_api::statistics::{History, HistoryPoint, NodeResources};
+use admin_api::tenants::TenantChoice;
+use admin_api::{Domain, Health, HealthCode, NodeUplinks, Status, endpoints};
+use askama::Template;
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use ui::{Card, Chart, Cx, Error, Html, Page, Reply, Table, Tone, row};
+
+use self::recent::Recent;
+use crate::may;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/", get(show))
+        .with_state(Arc::new(Surveys::default()))
+}
+
+/// What takes a request to every node.
+#[derive(Default)]
+struct Surveys {
+    uplinks: Recent<Vec<NodeUplinks>>,
+    resources: Recent<Vec<NodeResources>>,
+    history: Recent<History>,
+}
+
+#[derive(Template)]
+#[template(path = "verdict.html")]
+struct Verdict {
+    tone: Tone,
+    icon: Html,
+    title: String,
+    text: String,
+}
+
+/// A large statement of how things stand.
+pub(crate) fn verdict(cx: &Cx, tone: Tone, title: String, text: String) -> Html {
+    let icon = ui::icon(cx, if tone == Tone::Good { "check" } else { "alert" });
+    Html::render(&Verdict {
+        tone,
+        icon,
+        title,
+        text,
+    })
+}
+
+async fn show(State(surveys): State<Arc<Surveys>>, cx: Cx) -> Reply {
+    let domains = cx.call(endpoints::DOMAINS).await.ok();
+    let content = if may(&cx, &endpoints::STATUS) {
+        cluster(&cx, &surveys, domains.as_deref()).await
+    } else {
+        tenant(&cx).await
+    };
+    // The page keeps refreshing through a failure.
+    let content = content.unwrap_or_else(|error| vec![error.notice(&cx)]);
+    Page::new(&cx, cx.t("nav.overview"))
+        .with(domains.map(|domains| crate::setup::offer(&cx, &domains)))
+        .with(ui::poll(&cx, "overview", REFRESH_SECONDS, content))
+        .reply()
+}
+
+async fn cluster(cx: &Cx, surveys: &Surveys, domains: Option<&[Domain]>) -> Result<Vec<Html>, Error> {
+    let (status, sites, uplinks, resources, history) = tokio::join!(
+        cx.call(endpoints::STATUS),
+        cx.call(endpoints::SITES),
+        surveys.uplinks.fetch(cx, endpoints::UPLINKS),
+        surveys.resources.fetch(cx, endpoints::RESOURCES),
+        surveys.history.fetch(cx, endpoints::HISTORY),
+    );
+    let status = status?;
+    let accounts = sites
+        .ok()
+        .map(|sites| sites.iter().map(|site| site.accounts).sum::<u64>());
+    let figures = row![
+        domains.map(|domains| ui::stat(cx.t("nav.domains"), ui::link("/domains", domains.len() as u64))),
+        accounts.map(|accounts| ui::stat(cx.t("nav.accounts"), ui::link("/accounts", accounts))),
+        ui::stat(cx.t("overview.queued"), ui::link("/queue", status.queue)),
+        ui::stat(cx.t("nav.hold"), ui::link("/hold", status.queue_status.filter_held)),
+    ];
+    Ok(row![
+        judge(cx, &status, domains.is_some_and(<[Domain]>::is_empty)),
+        problems::card(cx, &status.checks),
+        ui::columns(figures),
+        Card::new(cx.t("overview.topology")).with(topology::picture(cx, &status, &uplinks, &resources)),
+        charts(cx, &history),
+    ])
+}
+
+fn judge(cx: &Cx, status: &Status, has_no_domain: bool) -> Html {
+    let is_alone = status
+        .checks
+        .iter()
+        .any(|check| check.code == HealthCode::GroupAlone.entry().code);
+    let (tone, title, text) = match status.health {
+        // Without a quorum the directory reports an error, but mail does not need it.
+        _ if is_alone && !problems::stop_mail(status) => {
+            (Tone::Warning, cx.t("overview.survivor"), cx.t("overview.survivor_text"))
+        }
+        Health::Error => (Tone::Bad, cx.t("overview.error"), cx.t("overview.see_below")),
+        _ if has_no_domain => (Tone::Info, cx.t("overview.no_domain"), cx.t("domains.none")),
+        Health::Warning => (Tone::Warning, cx.t("overview.warning"), cx.t("overview.see_below")),
+        Health::Ok => (Tone::Good, cx.t("overview.ok"), cx.t("overview.ok_text")),
+    };
+    verdict(cx, tone, title, text)
+}
+
+fn charts(cx: &Cx, history: &History) -> Card {
+    let (points, title, other) = match cx.value("period") {
+        "month" => (
+            &history.days,
+            cx.t("overview.month"),
+            ui::link("/", cx.t("overview.day")),
+        ),
+        _ => (
+            &history.hours,
+            cx.t("overview.day"),
+            ui::link("/?period=month", cx.t("overview.month")),
+        ),
+    };
+    let values = |value: fn(&HistoryPoint) -> u64| points.iter().map(value).collect::<Vec<_>>();
+    let chart = |title: String| Chart::new(cx, title, values(|point| point.time));
+    let mail = chart(cx.t("nav.group_mail"))
+        .series(cx.t("overview.received"), values(|point| point.received))
+        .series(cx.t("overview.sent"), values(|point| point.sent))
+        .series(cx.t("overview.bounced"), values(|point| point.bounced));
+    let spam = chart(cx.t("overview.spam"))
+        .series(cx.t("overview.junk"), values(|point| point.junk))
+        .series(cx.t("overview.held"), values(|point| point.held))
+        .series(cx.t("overview.refused"), values(|point| point.refused));
+    let storage = chart(cx.t("accounts.storage"))
+        .series(cx.t("overview.stored"), values(|point| point.stored_bytes))
+        .bytes();
+    let missing = history.missing_nodes.join(", ");
+    let missing = (!missing.is_empty()).then(|| ui::muted(cx.tf("overview.missing", &[("nodes", &missing)])));
+    Card::new(title)
+        .action(other)
+        .with(ui::columns(row![mail, spam, storage]))
+        .with(missing)
+}
+
+async fn tenant(cx: &Cx) -> Result<Vec<Html>, Error> {
+    let usage = cx.send(endpoints::USAGE, &TenantChoice::default()).await?.rows;
+    let total = usage.first().cloned().unwrap_or_default();
+    let figure = |label: String, used: u64, limit: Option<u64>, show: fn(u64) -> String| {
+        let meter = limit.map(|limit| ui::meter(used, limit, cx.tf("overview.limit", &[("limit", &show(limit))])));
+        ui::stat(label, row![show(used), meter])
+    };
+    let figures = vec![
+        figure(cx.t("nav.domains"), total.domains, total.quota.domains, |count| {
+            count.to_string()
+        }),
+        figure(cx.t("nav.accounts"), total.accounts, total.quota.accounts, |count| {
+            count.to_string()
+        }),
+        ui::stat(cx.t("accounts.messages"), total.messages),
+        figure(
+            cx.t("accounts.storage"),
+            total.used_bytes,
+            total.quota.storage_bytes,
+            ui::size,
+        ),
+    ];
+    let headings = [cx.t("common.domain"), cx.t("nav.accounts"), cx.t("accounts.storage")];
+    let mut table = Table::new(cx, &headings).empty(cx.t("domains.none")).paged();
+    for entry in &usage {
+        if let Some(domain) = &entry.domain {
+            table.push(row![
+                ui::link(crate::domains::url(domain), domain),
+                entry.accounts,
+                ui::size(entry.used_bytes)
+            ]);
+        }
+    }
+    let places =
+        ["trace", "queue", "hold"].map(|page| ui::link_button(format!("/{page}"), cx.t(&format!("nav.{page}"))));
+    Ok(row![
+        (total.unmeasured_accounts > 0).then(|| ui::notice(Tone::Warning, cx.t("overview.unmeasured"))),
+        ui::columns(figures),
+        Card::new(cx.t("nav.domains")).with(table),
+        Card::new(cx.t("overview.missing_message")).with(ui::inline(places.to_vec())),
+    ])
+}
+
+const REFRESH_SECONDS: u32 = 5;
