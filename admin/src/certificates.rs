@@ -15,7 +15,7 @@ use crate::{AdminError, Kind};
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Certificates> {
     let store = &context.store;
     // Without a quorum, the local replica still shows what this node serves.
-    let _ = store.directory().confirm().await;
+    crate::replica::catch_up(&context.store).await;
     Ok(Json(acme::list(store.directory(), store.clock().now()).await?))
 }
 

@@ -69,6 +69,7 @@ impl Operations {
         let (worker, mut saved) = (backend.cluster.workers.register("statistics"), Hours::default());
         for round in 1u64.. {
             *lock(&self.resources) = measure();
+            self.jobs.expire_plans(backend.cluster.clock.now().0);
             let stopped = tokio::time::timeout(MEASURE_INTERVAL, backend.cluster.shutdown.stopped()).await;
             let (run, hours) = (worker.start(), self.count(backend));
             if (stopped.is_ok() || round % ROUNDS_PER_SAVE == 0) && hours != saved {

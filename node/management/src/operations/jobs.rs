@@ -58,6 +58,13 @@ impl JobList {
         lock(&self.jobs).iter().find(|job| job.id == id).cloned()
     }
 
+    /// Forgets the plans of maintenance that are too old to be confirmed.
+    pub(super) fn expire_plans(&self, now: u64) {
+        let is_old = |ended: u64| now.saturating_sub(ended) > PLAN_LIFETIME_MILLIS;
+        let is_plan = |job: &Job| job.request.dry_run && job.request.kind.is_maintenance();
+        lock(&self.jobs).retain(|job| !(is_plan(job) && job.ended.is_some_and(is_old)));
+    }
+
     /// Returns whether the job was running.
     pub(super) fn cancel(&self, id: &str) -> bool {
         lock(&self.running).remove(id).is_some()
@@ -185,6 +192,8 @@ fn print(job: &mut Job, text: &str) {
     }
 }
 
+/// What a removal or failover would lose changes with the state of the cluster.
+const PLAN_LIFETIME_MILLIS: u64 = 15 * 60 * 1000;
 /// The running jobs of each share. A job takes a thread, and memory for a few batches of messages.
 const RUNNING_MAX: usize = 4;
 /// Together these keep the output of all jobs below 6 MB.

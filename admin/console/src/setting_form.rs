@@ -1,0 +1,60 @@
+//! A form for several settings. Only those that were edited are saved, each unless someone else has changed it.
+
+use admin_api::objects::ObjectKind;
+use admin_api::settings::{Definition, Unset, ValueType};
+use admin_api::{Setting, endpoints};
+use futures_util::future::try_join_all;
+use ui::{Cx, Error, Field, Form};
+
+/// A setting, and the message keys of its label and its hint.
+pub(crate) type Entry = (Definition, &'static str, &'static str);
+
+pub(crate) async fn form(cx: &Cx, action: &str, entries: &[Entry]) -> Result<Form, Error> {
+    let mut form = Form::new(cx, action, cx.t("common.save")).enabled(crate::may(cx, &endpoints::SET_SETTING));
+    // At once, because each may wait for a directory that has no quorum.
+    let mut versions = Vec::new();
+    for (setting, ..) in entries {
+        versions.push(cx.api()?.version(ObjectKind::Setting, setting.name));
+    }
+    let versions = try_join_all(versions).await?;
+    for ((setting, ..), version) in entries.iter().zip(versions) {
+        form = form.hidden(&format!("version.{}", setting.name), version);
+    }
+    let stored = cx.call(endpoints::SETTINGS).await?;
+    for (setting, label, hint) in entries {
+        let found = stored.iter().find(|stored| stored.name == setting.name);
+        let mut value = found.and_then(|stored| stored.value.clone()).unwrap_or_default();
+        let mut field = Field::text(setting.name, cx.t(label)).hint(cx.t(hint));
+        if let (ValueType::Seconds { .. }, Unset::Number(default)) = (&setting.value, &setting.default) {
+            field = field.placeholder(with_unit(*default));
+            value = value.parse().map_or(value, with_unit);
+        }
+        form = form
+            .hidden(&format!("old.{}", setting.name), &value)
+            .field(field.value(value));
+    }
+    Ok(form)
+}
+
+/// Saves the first setting last, because it switches its feature on.
+pub(crate) async fn save(cx: &Cx, entries: &[Entry]) -> Result<(), Error> {
+    for (Definition { name, .. }, ..) in entries.iter().rev() {
+        if cx.value(name) != cx.value(&format!("old.{name}")) {
+            let setting = Setting {
+                name: (*name).to_owned(),
+                value: cx.optional(name),
+            };
+            let client = cx.api()?.if_version(cx.value(&format!("version.{name}")));
+            client.send(endpoints::SET_SETTING, &setting).await?;
+        }
+    }
+    Ok(())
+}
+
+fn with_unit(seconds: u64) -> String {
+    let mut units = [(86_400, 'd'), (3600, 'h'), (60, 'm')].into_iter();
+    let (size, unit) = units
+        .find(|(size, _)| seconds.is_multiple_of(*size))
+        .unwrap_or((1, 's'));
+    format!("{}{unit}", seconds / size)
+}

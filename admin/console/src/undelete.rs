@@ -1,0 +1,223 @@
+//! Bringing back deleted mail and removed accounts, and legal holds.
+
+use admin_api::endpoints;
+use admin_api::retention::{BATCH_MESSAGES, DeletedPage, DeletedSearch, LegalHold, Undelete};
+use admin_api::values::{clean_address, parse_time};
+use axum::Router;
+use axum::routing::{get, post};
+use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
+
+use crate::may;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/undelete", get(search))
+        .route("/undelete/selected", post(restore_selected))
+        .route("/undelete/all", post(restore_all))
+        .route("/undelete/holds", get(holds).post(add_hold))
+        .route("/undelete/holds/remove", post(remove_hold))
+}
+
+fn page(cx: &Cx, intro: &str) -> Page {
+    Page::new(cx, cx.t("nav.undelete"))
+        .intro(cx.t(intro))
+        .tab("/undelete", cx.t("job_kind.restore"))
+        .tab("/undelete/holds", cx.t("legal_holds.title"))
+}
+
+async fn search(cx: Cx) -> Reply {
+    let found = match cx.optional("account") {
+        Some(_) => results(&cx).await.unwrap_or_else(|error| error.notice(&cx)),
+        None => Html::default(),
+    };
+    let form = Form::search(&cx)
+        .field(Field::email("account", cx.t("common.account")).required())
+        .field(Field::text("mailbox", cx.t("undelete.folder")))
+        .field(Field::date("since", cx.t("undelete.since")));
+    page(&cx, "undelete.intro")
+        .with(Card::plain().with(form))
+        .with(found)
+        .reply()
+}
+
+async fn results(cx: &Cx) -> Result<Html, Error> {
+    let search = DeletedSearch {
+        headers: true,
+        after: cx.optional("after"),
+        ..search_of(cx)?
+    };
+    let found = find(cx, search, 1).await?;
+    let button = |action: &str, label: &str| {
+        let button = Button::new(cx, action, cx.t(label)).hidden("account_id", &found.account_id);
+        let button = SEARCH_FIELDS
+            .iter()
+            .fold(button, |button, name| button.hidden(name, cx.value(name)));
+        button.when(may(cx, &endpoints::UNDELETE))
+    };
+    let link = |name: &str, value: &str, label: &str| {
+        let mut query = vec![(name, value), ("account_id", found.account_id.as_str())];
+        query.extend(SEARCH_FIELDS.map(|name| (name, cx.value(name))));
+        ui::link_button(ui::url("/undelete", &query), cx.t(label))
+    };
+    let headings = [
+        "undelete.deleted",
+        "undelete.folder",
+        "undelete.from",
+        "undelete.subject",
+        "common.size",
+    ];
+    let mut table = Table::new(cx, &headings.map(|key| cx.t(key)))
+        .empty(cx.t("undelete.none"))
+        .paged();
+    let mut card = Card::new(cx.value("account"));
+    let is_selectable = found.removed.is_none() && may(cx, &endpoints::UNDELETE);
+    if found.removed.is_some() {
+        let restore = button("/undelete/all", "undelete.restore_account").primary();
+        card = card
+            .action(restore)
+            .with(ui::notice(Tone::Info, cx.t("undelete.removed")));
+    } else if is_selectable && !(found.messages.is_empty() && found.folders.is_empty()) {
+        card = card.action(button("/undelete/all", "undelete.restore_all").confirm(cx.t("undelete.confirm_all")));
+        table = table.bulk(button("/undelete/selected", "undelete.restore_selected"));
+    }
+    for message in &found.messages {
+        let (deleted, size) = (message.deleted.map(ui::time), ui::size(message.size));
+        let cells = row![deleted, &message.mailbox, &message.from, &message.subject, size];
+        match is_selectable {
+            true => table.push_selectable(&message.id, format!("{} {}", message.mailbox, message.subject), cells),
+            false => table.push(cells),
+        }
+    }
+    let more = found.next.iter().map(|after| link("after", after, "undelete.more"));
+    let others = found
+        .other_accounts
+        .iter()
+        .map(|id| link("account_id", id, "undelete.other_account"));
+    Ok(card.with(table).with(more.chain(others).collect::<Vec<_>>()).into())
+}
+
+async fn restore_selected(cx: Cx) -> Reply {
+    let ids = cx.values("id");
+    if ids.is_empty() {
+        return Err(Error::new(cx.t("common.nothing_selected")));
+    }
+    let mut found = find(&cx, search_of(&cx)?, usize::MAX).await?;
+    found.messages.retain(|message| ids.contains(&message.id));
+    (found.folders, found.removed) = (Vec::new(), None);
+    restore(&cx, found).await?;
+    cx.back("undelete.restored")
+}
+
+async fn restore_all(cx: Cx) -> Reply {
+    let (found, own) = (find(&cx, search_of(&cx)?, usize::MAX).await?, cx.clone());
+    // In a task of its own, so that closing the page does not leave an account half restored.
+    let task = tokio::spawn(async move { restore(&own, found).await });
+    task.await.map_err(|error| Error::new(error.to_string()))??;
+    cx.back("undelete.restored")
+}
+
+async fn restore(cx: &Cx, mut found: DeletedPage) -> Result<(), Error> {
+    found
+        .messages
+        .sort_by(|one, other| (&one.mailbox, one.uid).cmp(&(&other.mailbox, other.uid)));
+    let batch = |folders: &[String], messages: Vec<String>, finish: bool| Undelete {
+        address: clean_address(cx.value("account")),
+        account_id: found.account_id.clone(),
+        folders: folders.to_vec(),
+        messages,
+        finish,
+    };
+    let mut batches = Vec::new();
+    for folders in found.folders.chunks(BATCH_FOLDERS) {
+        batches.push(batch(folders, Vec::new(), false));
+    }
+    for folder in found.messages.chunk_by(|one, other| one.mailbox == other.mailbox) {
+        for messages in folder.chunks(BATCH_MESSAGES) {
+            batches.push(batch(
+                &[],
+                messages.iter().map(|message| message.id.clone()).collect(),
+                false,
+            ));
+        }
+    }
+    batches.extend(found.removed.map(|_| batch(&[], Vec::new(), true)));
+    for batch in batches {
+        cx.send(endpoints::UNDELETE, &batch).await?;
+    }
+    Ok(())
+}
+
+fn search_of(cx: &Cx) -> Result<DeletedSearch, Error> {
+    let since = cx.optional("since").map(|date| parse_time(&date, 0)).transpose();
+    Ok(DeletedSearch {
+        address: clean_address(&cx.required("account")?),
+        account_id: cx.optional("account_id"),
+        mailbox: cx.optional("mailbox"),
+        since: since.map_err(Error::new)?,
+        restorable: true,
+        ..DeletedSearch::default()
+    })
+}
+
+/// Reads pages until they hold `wanted` messages. A page may be empty although more follow.
+async fn find(cx: &Cx, mut search: DeletedSearch, wanted: usize) -> Result<DeletedPage, Error> {
+    let mut found = cx.send(endpoints::SEARCH_DELETED, &search).await?;
+    search.account_id = Some(found.account_id.clone());
+    while found.next.is_some() && found.messages.len() < wanted {
+        search.after = found.next.take();
+        let page = cx.send(endpoints::SEARCH_DELETED, &search).await?;
+        found.messages.extend(page.messages);
+        found.next = page.next;
+    }
+    Ok(found)
+}
+
+async fn holds(cx: Cx) -> Reply {
+    let headings = [
+        "common.account",
+        "legal_holds.since",
+        "legal_holds.reason",
+        "common.actions",
+    ];
+    let mut table = Table::new(&cx, &headings.map(|key| cx.t(key)))
+        .empty(cx.t("legal_holds.none"))
+        .paged();
+    for hold in cx.call(endpoints::LEGAL_HOLDS).await? {
+        let lift = Button::new(&cx, "/undelete/holds/remove", cx.t("legal_holds.lift"))
+            .hidden("account", &hold.address)
+            .confirm(cx.tf("legal_holds.confirm_lift", &[("name", &hold.address)]))
+            .when(may(&cx, &endpoints::REMOVE_LEGAL_HOLD));
+        table.push(row![hold.address, ui::time(hold.since), hold.reason, lift]);
+    }
+    let form = Form::new(&cx, "/undelete/holds", cx.t("common.add"))
+        .field(Field::email("account", cx.t("common.account")).required())
+        .field(Field::text("reason", cx.t("legal_holds.reason")));
+    page(&cx, "legal_holds.intro")
+        .with(Card::plain().with(table))
+        .with(
+            Card::new(cx.t("legal_holds.add"))
+                .with(form)
+                .when(may(&cx, &endpoints::ADD_LEGAL_HOLD)),
+        )
+        .reply()
+}
+
+async fn add_hold(cx: Cx) -> Reply {
+    let hold = LegalHold {
+        address: clean_address(&cx.required("account")?),
+        reason: cx.value("reason").to_owned(),
+        since: 0,
+    };
+    cx.send(endpoints::ADD_LEGAL_HOLD, &hold).await?;
+    cx.back("common.added")
+}
+
+async fn remove_hold(cx: Cx) -> Reply {
+    cx.call(endpoints::REMOVE_LEGAL_HOLD.at(&cx.required("account")?))
+        .await?;
+    cx.back("common.removed")
+}
+
+const SEARCH_FIELDS: [&str; 3] = ["account", "mailbox", "since"];
+/// Creating a folder takes two ops.
+const BATCH_FOLDERS: usize = 50;
