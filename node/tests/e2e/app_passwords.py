@@ -150,6 +150,17 @@ def a_second_factor_locks_out_the_main_password(site):
     check(site, user, PASSWORD, True)
 
 
+def an_undeleted_account_keeps_its_protection(site):
+    user = site.user(5)
+    password = add(site, user, "Phone")
+    turn_on_totp(self_service(site, user))
+    site.ask(site.count, "account", "remove", user, "--yes")
+    check(site, user, password, False)
+    site.ask(site.count, "undelete", user, "--yes")
+    check(site, user, password, True)
+    check(site, user, PASSWORD, False)
+
+
 def an_account_has_at_most_25(site):
     codes = [site.ask(1, "app-password", "add", site.user(4), number, check=False)[0] for number in range(26)]
     assert codes == [0] * 25 + [73], codes
@@ -158,12 +169,13 @@ def an_account_has_at_most_25(site):
 def main():
     run = Run(__doc__)
     run.parser.add_argument("--nodes", type=int, default=3)
-    with run.site(nodes=run.parse().nodes) as site:
+    with run.site(nodes=run.parse().nodes, users=5) as site:
         if site:
             for case in (
                 it_works_however_it_is_typed_but_not_on_the_web,
                 the_page_shows_it_once_and_revoking_ends_only_its_sessions,
                 a_second_factor_locks_out_the_main_password,
+                an_undeleted_account_keeps_its_protection,
                 an_account_has_at_most_25,
             ):
                 run.case(case.__name__.replace("_", " "), case, site)
