@@ -92,7 +92,7 @@ fn shown(saved: &SavedRoute) -> api::Route {
 }
 
 /// The name of the setting that is a domain's route.
-fn setting_of(domain: &str) -> Result<String, AdminError> {
+pub(crate) fn setting_of(domain: &str) -> Result<String, AdminError> {
     if domain == ALL_DOMAINS {
         return Ok(format!("{ROUTE_PREFIX}{ALL_DOMAINS}"));
     }

@@ -14,7 +14,7 @@ use crate::{AdminError, Kind};
 pub(crate) async fn list(State(context): State<Context>, Body(scope): Body<SenderScope>) -> Answer<Senders> {
     let directory = context.store.directory();
     // Without a quorum, this node's replica is still worth showing.
-    let _ = directory.confirm().await;
+    crate::replica::catch_up(&context.store).await;
     let scope = find_scope(&context, &scope).await?;
     Ok(Json(lists::list(directory, &scope).await?))
 }

@@ -105,7 +105,7 @@ fn stored_form(name: &str, text: String) -> String {
     }
 }
 
-fn without_secret(name: &str, value: String) -> String {
+pub(crate) fn without_secret(name: &str, value: String) -> String {
     match settings::find(name).filter(|(setting, _)| setting.secret) {
         None => value,
         Some((setting, _)) => match (setting.value, parse_route(&value)) {

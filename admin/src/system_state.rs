@@ -17,6 +17,7 @@ use state::directory::Reader;
 use state::records::{DirectoryChange, Scope};
 use state::rows::{Credential, DirectoryAccountRow, Posting, QueueEntry};
 
+use crate::auditing::versions::LEASE_KIND;
 use crate::handlers::{Answer, find_account, login_of, stored_address};
 use crate::router::Body;
 use crate::server::Context;
@@ -122,7 +123,7 @@ fn account(reader: &Reader<'_>, row: &DirectoryAccountRow) -> Result<AccountStat
     })
 }
 
-fn site_name(reader: &Reader<'_>, site: Option<SiteId>) -> Result<Option<String>, ReadError> {
+pub(crate) fn site_name(reader: &Reader<'_>, site: Option<SiteId>) -> Result<Option<String>, ReadError> {
     let found = reader.sites()?.into_iter().find(|row| Some(row.site) == site);
     Ok(found.map(|row| row.name))
 }
@@ -133,10 +134,13 @@ fn records(reader: &Reader<'_>, scope: &Scope) -> Result<Vec<StoredRecord>, Read
         name: change.key.name,
         value: RecordValue::new(change.value.unwrap_or_default()),
     };
-    Ok(reader.export_records(scope)?.into_iter().map(stored).collect())
+    let mut records = reader.export_records(scope)?;
+    // The audit log would outweigh the rest in every backup. It has an export of its own.
+    records.retain(|record| ![audit::RECORD_KIND, LEASE_KIND].contains(&record.key.kind.as_str()));
+    Ok(records.into_iter().map(stored).collect())
 }
 
-fn texts(addresses: &[Address]) -> Vec<String> {
+pub(crate) fn texts(addresses: &[Address]) -> Vec<String> {
     addresses.iter().map(ToString::to_string).collect()
 }
 

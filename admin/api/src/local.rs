@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::objects::{ObjectKind, ObjectName};
 use crate::{Caller, Endpoint, Failure, FailureDetail, Method};
 
 /// A request of an authenticated caller.
@@ -59,6 +60,13 @@ impl Client {
     #[must_use]
     pub fn caller(&self) -> &Caller {
         &self.caller
+    }
+
+    /// The current version of an object. Ask for it before reading the values that a form shows.
+    pub async fn version(&self, kind: ObjectKind, name: &str) -> Result<String, FailureDetail> {
+        let name = name.to_owned();
+        let object = ObjectName { kind, name };
+        Ok(self.send(crate::endpoints::OBJECT_VERSION, &object).await?.version)
     }
 
     /// A client whose changes are refused unless their object has this version.

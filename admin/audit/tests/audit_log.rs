@@ -1,0 +1,219 @@
+//! The audit log on a disk that loses power and a directory that loses its quorum.
+
+#![allow(clippy::unwrap_used, clippy::indexing_slicing)]
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use admin_api::audit::{AuditEntry, AuditSearch};
+use admin_api::{Caller, Source};
+use audit::{Event, Log, Parts};
+use core_types::{GroupId, NodeId};
+use mailstore::testing::TestStore;
+use platform::{FaultyDisk, InlinePool, SeededEntropy};
+use serde_json::{Value, json};
+
+const DAY: u64 = 86_400_000;
+
+fn node(test: &TestStore, disk: &FaultyDisk, seed: u64) -> Log {
+    Log::new(Parts {
+        directory: test.store.directory().clone(),
+        disk: Arc::new(disk.clone()),
+        pool: Arc::new(InlinePool),
+        clock: test.clock.clone(),
+        entropy: Arc::new(SeededEntropy::new(seed)),
+        node: NodeId(seed),
+    })
+}
+
+/// Two nodes, and the disk of the first.
+async fn cluster() -> (TestStore, FaultyDisk, Log, Log) {
+    let (test, disk) = (TestStore::new(1).await, FaultyDisk::new());
+    let (one, other) = (node(&test, &disk, 1), node(&test, &FaultyDisk::new(), 2));
+    (test, disk, one, other)
+}
+
+fn act(object: &str) -> Event {
+    let caller = Caller {
+        name: "anna".to_owned(),
+        ..Caller::system("")
+    };
+    Event::by(&caller, "account.add").object(object)
+}
+
+async fn entries(log: &Log, search: Value) -> Vec<AuditEntry> {
+    let mut search: AuditSearch = serde_json::from_value(search).unwrap();
+    let mut found = Vec::new();
+    loop {
+        let page = log.search(search.clone(), None, 0).await.unwrap();
+        found.extend(page.entries);
+        search.after = page.next;
+        if search.after.is_none() {
+            return found;
+        }
+    }
+}
+
+async fn objects(log: &Log, search: Value) -> Vec<String> {
+    entries(log, search).await.into_iter().map(|it| it.object).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_act_without_a_quorum_survives_a_power_loss_and_is_replicated_once() {
+    let (test, disk, one, other) = cluster().await;
+    one.record(act("a")).await.unwrap();
+    one.replicate().await.unwrap();
+    test.groups.fall_silent(GroupId::DIRECTORY);
+    let start = tokio::time::Instant::now();
+    one.record(act("b")).await.unwrap();
+    assert_eq!(start.elapsed(), Duration::ZERO);
+    disk.crash_strictly();
+    let one = node(&test, &disk, 3);
+    one.replicate().await.unwrap_err();
+    assert_eq!(objects(&one, json!({})).await, ["b", "a"]);
+    assert_eq!(objects(&other, json!({})).await, ["a"]);
+    test.groups.set_available(GroupId::DIRECTORY, true);
+    one.replicate().await.unwrap();
+    assert_eq!(objects(&other, json!({})).await, ["b", "a"]);
+    assert!(!disk.paths().iter().any(|path| path.starts_with("audit/")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_wait_for_feature_level_2() {
+    let (test, _, one, other) = cluster().await;
+    test.groups.set_level(1);
+    tokio::spawn(one.clone().run(worker::Workers::default().register("audit")));
+    one.record(act("a")).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(objects(&other, json!({})).await.is_empty());
+    test.groups.set_level(2);
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(objects(&other, json!({})).await, ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_torn_or_older_journal_takes_nothing_from_the_log() {
+    let (test, disk, one, other) = cluster().await;
+    one.record(act("a")).await.unwrap();
+    one.replicate().await.unwrap();
+    disk.truncate_at_rest(disk.paths().last().unwrap(), 100);
+    let one = node(&test, &disk, 3);
+    assert_eq!(objects(&one, json!({})).await, ["a"]);
+    one.replicate().await.unwrap();
+    assert_eq!(objects(&other, json!({})).await, ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn with_a_full_disk_an_act_goes_to_the_directory_or_is_an_error() {
+    let (test, disk, one, other) = cluster().await;
+    disk.set_capacity(Some(0));
+    one.record(act("a")).await.unwrap();
+    assert_eq!(objects(&other, json!({})).await, ["a"]);
+    test.groups.set_available(GroupId::DIRECTORY, false);
+    one.record(act("b")).await.unwrap_err();
+}
+
+#[tokio::test(start_paused = true)]
+async fn pages_join_nodes_and_days_in_order() {
+    let (test, _, one, other) = cluster().await;
+    for number in 0..900 {
+        test.clock.advance(if number < 500 { 1 } else { DAY / 5 });
+        let tenant = ["acme", "acme/sales", "acme2"][number % 3].to_owned();
+        let event = act(&format!("Сүх\"{number}")).tenant(Some(tenant));
+        [&one, &other][number % 2].record(event).await.unwrap();
+    }
+    one.replicate().await.unwrap();
+    other.replicate().await.unwrap();
+    let expected =
+        |keep: fn(&usize) -> bool| Vec::from_iter((0..900).rev().filter(keep).map(|it| format!("Сүх\"{it}")));
+    assert_eq!(objects(&one, json!({"limit": 37})).await, expected(|_| true));
+    assert_eq!(
+        objects(&one, json!({"tenant": "acme"})).await,
+        expected(|it| it % 3 != 2)
+    );
+    assert_eq!(
+        objects(&one, json!({"text": "СҮХ\"123"})).await,
+        expected(|it| *it == 123)
+    );
+    assert_eq!(
+        objects(&one, json!({"since": "2d", "before": "1d"})).await,
+        expected(|it| (889..894).contains(it))
+    );
+    assert!(objects(&one, json!({"actor": "acme"})).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn floods_are_counted_and_a_bulk_job_names_every_object() {
+    let (_test, _, one, _) = cluster().await;
+    for number in 0..5000_u32 {
+        let address = Some(number.to_be_bytes().into());
+        let guess = Event::anonymous(&format!("guess{number}"), Source::Console, address, "login");
+        one.note(guess.denied("wrong password"));
+        one.record(act(&number.to_string()).bulk()).await.unwrap();
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for action in ["login", "account"] {
+        let found = entries(&one, json!({ "action": action })).await;
+        assert!(found.len() < 130, "{action}: {}", found.len());
+        assert_eq!(found.iter().map(|it| it.count).sum::<u64>(), 5000);
+    }
+    let named = objects(&one, json!({"action": "account"})).await.join(", ");
+    assert_eq!(named.split(", ").count(), 5000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_ban_is_recorded_once() {
+    let (test, _, one, _) = cluster().await;
+    tokio::spawn(one.clone().run(worker::Workers::default().register("audit")));
+    for _ in 0..150 {
+        let directory = test.store.directory().clone();
+        tokio::spawn(async move {
+            directory
+                .log_in("a@example.test", b"wrong", [192, 0, 2, 7].into())
+                .await
+                .is_ok()
+        });
+    }
+    tokio::time::sleep(Duration::from_secs(60)).await;
+    assert_eq!(objects(&one, json!({"action": "ban.add"})).await, ["192.0.2.0/24"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_entries_go_one_day_at_a_time() {
+    let (test, _, one, _) = cluster().await;
+    for (object, days) in [("a", 1), ("b", 2), ("c", 399)] {
+        one.record(act(object)).await.unwrap();
+        test.clock.advance(days * DAY);
+    }
+    one.replicate().await.unwrap();
+    for expected in [&["c", "b"][..], &["c"], &["c"]] {
+        one.prune().await.unwrap();
+        assert_eq!(objects(&one, json!({})).await, expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_stream_loses_its_oldest_entries_and_spares_the_others() {
+    let (test, _, one, _) = cluster().await;
+    one.record(act("kept")).await.unwrap();
+    let user = Caller {
+        authority: admin_api::Authority::User,
+        ..Caller::system("")
+    };
+    let entropy: &dyn core_types::Entropy = &SeededEntropy::new(9);
+    let noise = || {
+        Value::from(String::from_iter(
+            entropy.bytes::<9000>().map(|it| char::from(35 + it % 57)),
+        ))
+    };
+    for number in 0..400 {
+        test.clock.advance(1);
+        let event = Event::by(&user, "sieve.put").object(&format!("<{number}>"));
+        one.record(event.values(noise(), noise())).await.unwrap();
+    }
+    one.replicate().await.unwrap();
+    one.prune().await.unwrap();
+    let left = objects(&one, json!({"limit": 1000})).await;
+    assert!((300..400).contains(&left.len()), "{}", left.len());
+    assert_eq!([&left[0], &left[left.len() - 1]], ["<399>", "kept"]);
+}
