@@ -1,7 +1,7 @@
 //! `trace`: what happened to messages.
 
 use admin_api::endpoints;
-use admin_api::trace::{TraceEvent, TraceSearch, TracedMessage};
+use admin_api::trace::{TraceEvent, TraceSearch, TracedMessage, detail};
 use admin_api::values::format_time;
 
 use super::Session;
@@ -91,82 +91,6 @@ fn heading(message: &TracedMessage) -> String {
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }
-
-/// The fields of an event in words. Those of a kind that this version does not know are listed as they are.
-fn detail(event: &TraceEvent) -> String {
-    let phrases: &[(&str, &str)] = match event.event.as_str() {
-        "accepted" => &[CLIENT, PROTOCOL, USER, ("id", ", ID {}")],
-        "refused" => &[("command", "{} "), CLIENT, PROTOCOL, USER, REPLY, ("error", ": {}")],
-        "checked" => &[
-            ("spf", "SPF {}"),
-            ("dkim", "; DKIM {}"),
-            ("arc", "; ARC {}"),
-            ("iprev", "; iprev {}"),
-            ("dmarc", "; DMARC {}"),
-            ("applied", ", policy applied: {}"),
-        ],
-        "filtered" => &[
-            ("action", "{}"),
-            ("targets", " for {}"),
-            ("cause", " ({})"),
-            ("reason", ": {}"),
-            ("score", "; score {}"),
-            ("rules", " from {}"),
-            ("unscanned", "; not scanned by {}"),
-        ],
-        "discarded" => &[("account", "for the mailbox of {}")],
-        "redirected" => &[("account", "by {}"), ("queue_id", ", queue ID {}")],
-        "replied" => &[("kind", "{}"), ("account", " by {}"), ("queue_id", ", queue ID {}")],
-        "sieve" => &[
-            ("account", "for {}"),
-            ("error", ": kept after an error: {}"),
-            ("note", ": {}"),
-        ],
-        "misfiled" => &[
-            ("account", "for {}"),
-            ("mailbox", ": there is no mailbox {}; using INBOX"),
-        ],
-        "tagged" => &[],
-        "signed" => &[("domain", "by {}"), ("destination", " for {}")],
-        "rewritten" => &[("reverse_path", "sender {}"), ("destination", " for {}")],
-        "expanded" => &[("targets", "to {}"), ("owner", " (a list owned by {})")],
-        "queued" | "spooled" | "unspooled" => &[("queue_id", "as {}")],
-        "delivered" => &[("account", "to the mailbox of {}")],
-        "relayed" => &[("remote", "to {}"), TLS, ("tls_problem", " ({})"), REPLY],
-        "deferred" | "bounced" | "expired" => &[
-            ("attempt", "attempt {}"),
-            ("account", " for the mailbox of {}"),
-            ("remote", " at {}"),
-            TLS,
-            REPLY,
-            ("reason", "not tried, since its destination is unreachable: {}"),
-        ],
-        "created" => &[("action", "says: {}")],
-        "held" | "released" | "dropped" | "unreported" => &[("reason", "{}"), ("queue_id", ", queue ID {}")],
-        _ => {
-            let fields = event.fields.iter().filter(|(name, _)| *name != "blob");
-            let fields: Vec<_> = fields.map(|(name, value)| format!("{name}={value:?}")).collect();
-            return fields.join(" ");
-        }
-    };
-    let said = phrases.iter().filter_map(|(name, phrase)| {
-        let value = match (*name, event.field(name)?) {
-            // The reason for spam is its score, which follows.
-            ("reason", _) if event.field("cause") == Some("spam") && event.event == "filtered" => return None,
-            ("tls", "yes") => "with",
-            ("tls", "no") => "without",
-            (_, value) => value,
-        };
-        Some(phrase.replace("{}", value))
-    });
-    said.collect::<String>().trim_start_matches([':', ' ']).to_owned()
-}
-
-const CLIENT: (&str, &str) = ("client", "from {}");
-const PROTOCOL: (&str, &str) = ("protocol", " by {}");
-const USER: (&str, &str) = ("user", ", logged in as {}");
-const TLS: (&str, &str) = ("tls", " {} TLS");
-const REPLY: (&str, &str) = ("reply", ": {}");
 
 #[cfg(test)]
 mod tests {

@@ -1,0 +1,145 @@
+//! The queue of outgoing mail.
+
+use admin_api::{QueueControl, QueueEntry, QueueFilter, QueueSearch, QueueState, endpoints};
+use axum::Router;
+use axum::routing::{get, post};
+use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
+
+use crate::choices::{chosen, name_of, select};
+use crate::may;
+use crate::trace::sender;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/queue", get(list))
+        .route("/queue/control", post(control))
+}
+
+/// The frame that the queue shares with the outbound routes.
+pub(crate) fn page(cx: &Cx) -> Page {
+    let page = Page::new(cx, cx.t("nav.queue"));
+    match may(cx, &endpoints::ROUTES) {
+        true => page
+            .tab("/queue", cx.t("queue.tab"))
+            .tab("/queue/routes", cx.t("routes.tab")),
+        false => page,
+    }
+}
+
+async fn list(cx: Cx) -> Reply {
+    let states = ["", "waiting", "deferred", "under_way", "held", "damaged"];
+    let form = Form::search(&cx)
+        .field(Field::text("sender", cx.t("mail.sender")))
+        .field(Field::text("recipient", cx.t("mail.recipient")))
+        .field(select(&cx, "state", cx.t("common.state"), "queue_state", &states));
+    let results = results(&cx).await.unwrap_or_else(|error| error.notice(&cx));
+    page(&cx)
+        .intro(cx.t("queue.intro"))
+        .with(Card::plain().with(form).with(results))
+        .reply()
+}
+
+async fn results(cx: &Cx) -> Result<Html, Error> {
+    // The API wants `@` before a domain.
+    let pattern = |name| {
+        cx.optional(name)
+            .map(|it| if it.contains(['@', '<']) { it } else { format!("@{it}") })
+    };
+    let filter = QueueFilter {
+        sender: pattern("sender"),
+        recipient: pattern("recipient"),
+        state: chosen(cx, "state").ok(),
+        ..QueueFilter::default()
+    };
+    let search = QueueSearch {
+        filter,
+        limit: None,
+        after: cx.optional("after"),
+    };
+    let found = cx.send(endpoints::SEARCH_QUEUE, &search).await?;
+    let button = |action: &str, label: String| {
+        Button::new(cx, "/queue/control", label)
+            .hidden("act", action)
+            .when(may(cx, &endpoints::CONTROL_QUEUE))
+    };
+    let headings = ["mail.received", "mail.sender", "mail.recipient", "common.state"];
+    let mut table = Table::new(cx, &headings.map(|key| cx.t(key)))
+        .empty(cx.t("queue.none"))
+        .next(found.next.as_ref().map(|next| cx.url_with("after", next)))
+        .bulk(button("retry", cx.t("queue.retry")))
+        .bulk(button("hold", cx.t("queue.hold")))
+        .bulk(button("release", cx.t("queue.release")))
+        .bulk(button("drop", cx.t("common.delete")).confirm(cx.t("mail.confirm_delete")));
+    for entry in found.damaged_entries.iter().chain(&found.entries) {
+        let label = format!("{} → {}", entry.from, entry.destination);
+        table.push_selectable(format!("{} {}", entry.group, entry.id), label, cells(cx, entry));
+    }
+    Ok(row![summary(cx, found.total, &found.unconfirmed_groups), table].into())
+}
+
+/// The number of matches, and a warning if there may be more.
+pub(crate) fn summary(cx: &Cx, total: u64, unconfirmed_groups: &[u32]) -> Html {
+    let warning = unconfirmed_groups
+        .first()
+        .map(|_| ui::notice(Tone::Warning, cx.t("mail.unconfirmed")));
+    let count = cx.tf("mail.count", &[("count", &total.to_string())]);
+    row![warning, (total > 0).then(|| ui::paragraph(ui::muted(count)))].into()
+}
+
+fn cells(cx: &Cx, entry: &QueueEntry) -> Vec<Html> {
+    let tone = match entry.state {
+        QueueState::Waiting | QueueState::UnderWay => Tone::Info,
+        QueueState::Deferred | QueueState::Held => Tone::Warning,
+        QueueState::Damaged => Tone::Bad,
+    };
+    let mut state = row![ui::badge(tone, cx.t(&format!("queue_state.{}", name_of(&entry.state))))];
+    if entry.state == QueueState::Deferred {
+        state.push(ui::muted(row![
+            cx.t("queue.next_attempt"),
+            " ",
+            ui::time(entry.next_attempt)
+        ]));
+    }
+    let mut recipients = Vec::new();
+    for recipient in entry.recipients.iter().filter(|it| it.state == "waiting") {
+        recipients.push(Html::from(&recipient.address));
+        recipients.extend(recipient.reply.as_ref().map(ui::muted));
+    }
+    let trace = ui::link(ui::url("/trace", &[("id", &entry.id)]), cx.t("nav.trace"));
+    row![
+        ui::lines(row![ui::time(entry.created), trace]),
+        ui::lines(row![sender(cx, &entry.from), ui::muted(ui::size(entry.size))]),
+        ui::lines(recipients),
+        ui::lines(state),
+    ]
+}
+
+/// The selected rows, whose ids are a group, a space and the rest.
+pub(crate) fn selection(cx: &Cx) -> Result<Vec<(u32, String)>, Error> {
+    let parse = |id: &String| {
+        let (group, rest) = id.split_once(' ')?;
+        Some((group.parse().ok()?, rest.to_owned()))
+    };
+    let selected: Vec<_> = cx.values("id").iter().filter_map(parse).collect();
+    match selected.is_empty() {
+        true => Err(Error::new(cx.t("common.nothing_selected"))),
+        false => Ok(selected),
+    }
+}
+
+async fn control(cx: Cx) -> Reply {
+    let request = QueueControl {
+        action: chosen(&cx, "act")?,
+        entries: selection(&cx)?,
+    };
+    let result = cx.send(endpoints::CONTROL_QUEUE, &request).await?;
+    match result.failed.first() {
+        Some((_, failure)) => Err(partly_done(&cx, result.done, &failure.message)),
+        None if result.done == 0 => Err(Error::new(cx.t("mail.gone"))),
+        None => cx.back("common.done"),
+    }
+}
+
+pub(crate) fn partly_done(cx: &Cx, done: u64, error: &str) -> Error {
+    Error::new(cx.tf("mail.partly_done", &[("count", &done.to_string()), ("error", error)]))
+}

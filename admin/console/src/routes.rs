@@ -1,0 +1,151 @@
+//! Outbound routes: which smart host takes the mail for which domain.
+
+use admin_api::objects::ObjectKind;
+use admin_api::{Route, RouteTest, endpoints};
+use axum::Router;
+use axum::routing::{get, post};
+use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
+
+use crate::may;
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route(LIST, get(list).post(save))
+        .route("/queue/routes/edit", get(edit))
+        .route("/queue/routes/remove", post(remove))
+        .route("/queue/routes/test", post(test))
+}
+
+async fn list(cx: Cx) -> Reply {
+    let may_change = may(&cx, &endpoints::SET_ROUTE);
+    let headings = ["routes.domain", "routes.route", "common.actions"];
+    let mut table = Table::new(&cx, &headings.map(|key| cx.t(key)))
+        .empty(cx.t("routes.none"))
+        .paged();
+    for route in cx.call(endpoints::ROUTES).await? {
+        let name = title(&cx, &route.domain);
+        let remove = Button::new(&cx, "/queue/routes/remove", cx.t("common.remove"))
+            .hidden("domain", &route.domain)
+            .confirm(cx.tf("common.confirm_remove", &[("name", &name)]))
+            .when(may_change);
+        let link = ui::link(ui::url("/queue/routes/edit", &[("domain", &route.domain)]), name);
+        let problem = route.problem.map(|text| ui::notice(Tone::Bad, text));
+        table.push(row![link, row![ui::code(route.route), problem], remove]);
+    }
+    // Every route that does not exist has this version, so the form cannot replace one.
+    let absent = cx.api()?.version(ObjectKind::Route, "").await?;
+    let domain = Field::text("domain", cx.t("routes.domain")).hint(cx.t("routes.domain_hint"));
+    let add = Form::new(&cx, LIST, cx.t("common.add"))
+        .version(absent)
+        .hidden("new", "on")
+        .field(domain);
+    let test = Form::new(&cx, "/queue/routes/test", cx.t("scanners.test"))
+        .field(Field::email("to", cx.t("mail.recipient")).required())
+        .field(Field::email("from", cx.t("mail.sender")));
+    let cards = row![
+        Card::new(cx.t("routes.add")).with(fields(&cx, add, "smtp+starttls://")),
+        Card::new(cx.t("routes.test"))
+            .intro(cx.t("routes.test_intro"))
+            .with(test),
+    ];
+    crate::queue::page(&cx)
+        .intro(cx.t("routes.intro"))
+        .with(Card::plain().with(table))
+        .with(may_change.then(|| ui::columns(cards)))
+        .reply()
+}
+
+async fn edit(cx: Cx) -> Reply {
+    let domain = cx.required("domain")?;
+    let version = cx.api()?.version(ObjectKind::Route, &domain).await?;
+    let found = cx
+        .call(endpoints::ROUTES)
+        .await?
+        .into_iter()
+        .find(|it| it.domain == domain);
+    let form = Form::new(&cx, LIST, cx.t("common.save"))
+        .version(version)
+        .hidden("domain", &domain)
+        .enabled(may(&cx, &endpoints::SET_ROUTE));
+    let form = fields(&cx, form, &found.map(|it| it.route).unwrap_or_default());
+    Page::new(&cx, title(&cx, &domain))
+        .back(LIST, cx.t("routes.tab"))
+        .with(Card::plain().with(form))
+        .reply()
+}
+
+/// Adds the parts of a route's URL.
+fn fields(cx: &Cx, form: Form, route: &str) -> Form {
+    let (scheme, rest) = route.split_once("://").unwrap_or(("mx", ""));
+    let (login, host) = rest.rsplit_once('@').unwrap_or(("", rest));
+    let user = percent_decode_str(login.split(':').next().unwrap_or_default()).decode_utf8_lossy();
+    let schemes = Field::select("scheme", cx.t("routes.scheme"))
+        .option("smtp+starttls", cx.t("routes.starttls"))
+        .option("smtps", cx.t("routes.tls"))
+        .option("smtp", cx.t("routes.plain"))
+        .option("mx", cx.t("routes.mx"));
+    form.field(schemes.value(scheme))
+        .field(
+            Field::text("host", cx.t("routes.host"))
+                .value(host)
+                .placeholder("smtp.example.net:587"),
+        )
+        .field(Field::text("user", cx.t("routes.user")).value(user).autocomplete("off"))
+        .field(Field::password("password", cx.t("common.password")).autocomplete("new-password"))
+}
+
+async fn save(cx: Cx) -> Reply {
+    let route = match (cx.value("scheme"), cx.value("user")) {
+        ("mx", _) => "mx:".to_owned(),
+        (scheme, "") => format!("{scheme}://{}", cx.required("host")?),
+        (scheme, user) => {
+            cx.required("password")?;
+            let [user, password] = [user, cx.raw("password")].map(|it| utf8_percent_encode(it, NON_ALPHANUMERIC));
+            format!("{scheme}://{user}:{password}@{}", cx.required("host")?)
+        }
+    };
+    let domain = cx.optional("domain").unwrap_or_else(|| "*".to_owned());
+    let route = Route {
+        domain,
+        route,
+        problem: None,
+    };
+    match cx.versioned()?.send(endpoints::SET_ROUTE, &route).await {
+        Ok(()) => cx.done(LIST, "common.saved"),
+        Err(error) if error.kind == "conflict" && cx.checked("new") => {
+            Err(Error::field("domain", cx.t("routes.exists")))
+        }
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn remove(cx: Cx) -> Reply {
+    cx.call(endpoints::REMOVE_ROUTE.at(&cx.required("domain")?)).await?;
+    cx.done(LIST, "common.removed")
+}
+
+async fn test(cx: Cx) -> Reply {
+    let request = RouteTest {
+        to: cx.required("to")?,
+        from: cx.optional("from"),
+    };
+    let tested = cx.send(endpoints::TEST_ROUTE, &request).await?;
+    match tested.taken {
+        true => cx.back("routes.works"),
+        false => Err(Error::new(format!(
+            "{}: {}",
+            tested.remote.unwrap_or(tested.route),
+            tested.reply.unwrap_or_default()
+        ))),
+    }
+}
+
+fn title(cx: &Cx, domain: &str) -> String {
+    match domain {
+        "*" => cx.t("routes.all_domains"),
+        domain => domain.to_owned(),
+    }
+}
+
+pub(crate) const LIST: &str = "/queue/routes";

@@ -1,0 +1,125 @@
+//! The allow and block list of the cluster, a domain or an account, and the switches of its sender checks.
+
+use admin_api::endpoints;
+use admin_api::filter::FilterScope;
+use admin_api::objects::ObjectKind;
+use admin_api::senders::{Action, DNS_LISTS, GREYLIST, SenderChange, SenderScope, Senders};
+use axum::Router;
+use axum::routing::{get, post};
+use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Reply, Table, Tone, row};
+
+use crate::choices::{chosen, select};
+use crate::filter::{Scope, page};
+use crate::{may, settings};
+
+pub(crate) fn routes() -> Router {
+    Router::new()
+        .route("/filter/senders", get(show))
+        .route("/filter/senders/add", post(add))
+        .route("/filter/senders/remove", post(remove))
+        .route("/filter/senders/checks", post(set_checks))
+}
+
+async fn show(cx: Cx) -> Reply {
+    let content = list(&cx).await.unwrap_or_else(|error| error.notice(&cx));
+    page(&cx)
+        .intro(cx.t("filter_senders.intro"))
+        .with(Scope::chooser(&cx))
+        .with(content)
+        .reply()
+}
+
+async fn list(cx: &Cx) -> Result<Html, Error> {
+    let scope = Scope::of(cx).await?;
+    let version = cx.api()?.version(ObjectKind::Senders, &scope.0).await?;
+    let senders = cx.send(endpoints::SENDERS, &no_change(&scope).scope).await?;
+    let may_change = may(cx, &endpoints::CHANGE_SENDERS);
+    let remove = Button::new(cx, "/filter/senders/remove", cx.t("common.remove")).hidden("scope", &scope.0);
+    let mut table = Table::new(cx, &[cx.t("mail.sender"), cx.t("filter_senders.rule")])
+        .empty(cx.t("filter_senders.none"))
+        .bulk(remove.when(may_change));
+    for entry in senders
+        .entries
+        .get(table.page_of(senders.entries.len()))
+        .unwrap_or_default()
+    {
+        let badge = match entry.action {
+            Action::Allow => ui::badge(Tone::Good, cx.t("filter_senders.allow")),
+            Action::Block => ui::badge(Tone::Bad, cx.t("filter_senders.block")),
+        };
+        table.push_selectable(&entry.sender, &entry.sender, row![&entry.sender, badge]);
+    }
+    let form = Form::new(cx, "/filter/senders/add", cx.t("common.add"))
+        .hidden("scope", &scope.0)
+        .field(Field::textarea("senders", cx.t("filter_senders.senders")).required())
+        .field(select(
+            cx,
+            "rule",
+            cx.t("filter_senders.rule"),
+            "filter_senders",
+            &["block", "allow"],
+        ));
+    let cards = row![
+        Card::new(cx.t("filter_senders.add")).with(form).when(may_change),
+        Card::new(cx.t("filter_senders.checks")).with(checks(cx, &scope, &senders, version)),
+    ];
+    Ok(row![Card::new(scope.title(cx)).with(table), ui::columns(cards)].into())
+}
+
+fn checks(cx: &Cx, scope: &Scope, senders: &Senders, version: String) -> Html {
+    let (greylist, dns_lists) = (cx.t("filter_senders.greylist"), cx.t("filter_senders.dns_lists"));
+    if scope.0.is_empty() {
+        return Facts::new()
+            .fact(greylist, settings::link(GREYLIST.name))
+            .fact(dns_lists, settings::link(DNS_LISTS.name))
+            .into();
+    }
+    let switch = |name, label, value: Option<bool>| {
+        let value = value.map_or("default", |is_on| if is_on { "on" } else { "off" });
+        select(cx, name, label, "common", &["default", "on", "off"]).value(value)
+    };
+    Form::new(cx, "/filter/senders/checks", cx.t("common.save"))
+        .hidden("scope", &scope.0)
+        .version(version)
+        .field(switch("greylist", greylist, senders.greylist))
+        .field(switch("dns_lists", dns_lists, senders.dns_lists))
+        .enabled(may(cx, &endpoints::CHANGE_SENDERS))
+        .into()
+}
+
+async fn add(cx: Cx) -> Reply {
+    cx.required("senders")?;
+    let mut change = no_change(&Scope::of(&cx).await?);
+    match chosen::<Action>(&cx, "rule")? {
+        Action::Allow => change.allow = cx.list("senders"),
+        Action::Block => change.block = cx.list("senders"),
+    }
+    cx.send(endpoints::CHANGE_SENDERS, &change).await?;
+    cx.back("common.added")
+}
+
+async fn remove(cx: Cx) -> Reply {
+    let mut change = no_change(&Scope::of(&cx).await?);
+    change.remove = cx.values("id");
+    if change.remove.is_empty() {
+        return Err(Error::new(cx.t("common.nothing_selected")));
+    }
+    cx.send(endpoints::CHANGE_SENDERS, &change).await?;
+    cx.back("common.removed")
+}
+
+async fn set_checks(cx: Cx) -> Reply {
+    let mut change = no_change(&Scope::of(&cx).await?);
+    change.greylist = Some(chosen(&cx, "greylist")?);
+    change.dns_lists = Some(chosen(&cx, "dns_lists")?);
+    cx.versioned()?.send(endpoints::CHANGE_SENDERS, &change).await?;
+    cx.back("common.saved")
+}
+
+fn no_change(scope: &Scope) -> SenderChange {
+    let FilterScope { domain, account } = scope.request();
+    SenderChange {
+        scope: SenderScope { domain, account },
+        ..SenderChange::default()
+    }
+}

@@ -1,0 +1,97 @@
+//! The message trace.
+
+use admin_api::endpoints;
+use admin_api::trace::{TraceSearch, TracedMessage, detail};
+use axum::Router;
+use axum::routing::get;
+use ui::{Card, Cx, Field, Form, Html, Page, Reply, Table, Tone, row};
+
+pub(crate) fn routes() -> Router {
+    Router::new().route("/trace", get(list))
+}
+
+async fn list(cx: Cx) -> Reply {
+    let form = Form::search(&cx)
+        .field(Field::text("from", cx.t("mail.sender")))
+        .field(Field::text("to", cx.t("mail.recipient")))
+        .field(Field::text("id", cx.t("trace.id")))
+        .field(Field::date("since", cx.t("mail.since")));
+    let mut page = Page::new(&cx, cx.t("nav.trace"))
+        .intro(cx.t("trace.intro"))
+        .with(Card::plain().with(form));
+    let is_queue_id = cx.value("id").chars().all(|c| c.is_ascii_hexdigit());
+    let search = TraceSearch {
+        from: cx.optional("from"),
+        to: cx.optional("to"),
+        message_id: cx.optional("id").filter(|_| !is_queue_id),
+        queue_id: cx.optional("id").filter(|_| is_queue_id),
+        since: cx.optional("since"),
+        limit: Some(if cx.checked("more") {
+            MORE_MESSAGES
+        } else {
+            FIRST_MESSAGES
+        }),
+    };
+    let trace = match cx.send(endpoints::TRACE, &search).await {
+        Ok(trace) => trace,
+        Err(error) => return page.with(error.notice(&cx)).reply(),
+    };
+    for node in &trace.incomplete {
+        let text = cx.tf("trace.incomplete", &[("node", &node.node), ("reason", &node.reason)]);
+        page = page.with(ui::notice(Tone::Warning, text));
+    }
+    for message in &trace.messages {
+        let title = match &message.sender {
+            Some(address) => sender(&cx, address),
+            None => cx.t("common.unknown"),
+        };
+        let id = message.message_id.clone().unwrap_or_default();
+        page = page.with(Card::new(title).intro(id).with(events(&cx, message)));
+    }
+    let end = match trace.truncated {
+        true if cx.checked("more") => ui::notice(Tone::Info, cx.t("mail.truncated")),
+        true => ui::paragraph(ui::link_button(cx.url_with("more", "on"), cx.t("trace.more"))),
+        false if trace.messages.is_empty() => ui::notice(Tone::Info, cx.t("trace.none")),
+        false => Html::default(),
+    };
+    page.with(end).reply()
+}
+
+/// A message's events, then those of the messages that it caused.
+fn events(cx: &Cx, message: &TracedMessage) -> Html {
+    let headings = ["common.time", "trace.event", "mail.recipient", "common.details"];
+    let mut table = Table::new(cx, &headings.map(|key| cx.t(key)));
+    for event in &message.events {
+        let tone = match event.event.as_str() {
+            "delivered" | "relayed" | "released" => Tone::Good,
+            "deferred" | "held" | "spooled" | "misfiled" => Tone::Warning,
+            "refused" | "bounced" | "expired" | "dropped" | "discarded" => Tone::Bad,
+            _ => Tone::Neutral,
+        };
+        table.push(row![
+            ui::lines(row![ui::time(event.time), ui::muted(&event.node)]),
+            ui::badge(tone, cx.t_or(&format!("trace_event.{}", event.event), &event.event)),
+            event.field("recipient").unwrap_or_default(),
+            detail(event),
+        ]);
+    }
+    let mut parts = row![table];
+    parts.extend(
+        message
+            .derived
+            .iter()
+            .map(|it| ui::details(cx.t("trace.derived"), events(cx, it))),
+    );
+    parts.into()
+}
+
+/// An envelope sender, with words for the null sender.
+pub(crate) fn sender(cx: &Cx, address: &str) -> String {
+    match address {
+        "" => cx.t("mail.null_sender"),
+        address => address.to_owned(),
+    }
+}
+
+const FIRST_MESSAGES: usize = 20;
+const MORE_MESSAGES: usize = 200;

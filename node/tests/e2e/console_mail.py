@@ -1,0 +1,171 @@
+"""The console's pages for mail, the filter and settings, on one node and without a browser."""
+
+import html
+import json
+import re
+import socketserver
+import threading
+from email.message import EmailMessage
+
+from held_mail import Clamd, copies, held, send
+from tenant_site import TenantSite
+from testsite import DOMAIN, Run, wait_for
+from webadmin import console
+
+MARKUP = "<img src=x> Offer"
+REPORT = f"""<feedback><report_metadata><org_name>{html.escape(MARKUP)}</org_name></report_metadata>
+<policy_published><domain>{DOMAIN}</domain></policy_published><record><row><source_ip>192.0.2.9</source_ip><count>7</count>
+<policy_evaluated><dkim>fail</dkim><spf>fail</spf></policy_evaluated></row></record></feedback>"""
+
+
+def ask(site, *command):
+    return json.loads(site.ask(1, "--json", *command))
+
+
+def rows(page):
+    return [html.unescape(value) for value in re.findall(r'name="id"[^>]* value="([^"]+)"', page.html)]
+
+
+def policy_and_stale_form(site, web):
+    def values(*scope):
+        return {
+            it["key"]: it["values"] for it in ask(site, "filter", "show", *scope)["values"] if it["source"] != "default"
+        }
+
+    web.get("/filter")
+    web.submit("/filter/save", hold="high").expect(400, "high")
+    web.submit("/filter/save", hold="100", tag="4,5").expect()
+    assert values() == {"hold": ["100"], "tag": ["4.5"]}, values()
+    site.ask(1, "filter", "set", "tag", "3")
+    assert 'value="3"' in web.submit("/filter/save", junk="6").expect(409).html and "junk" not in values()
+    web.get(f"/filter?scope={DOMAIN}")
+    web.submit("/filter/save", scope=DOMAIN, hold="", junk="7").expect()
+    assert values("--domain", DOMAIN)["junk"] == ["7"] and "junk" not in values()
+
+
+def held_mail_and_trace(site, web):
+    for number in range(6):
+        send(site, 1, f"seller@{'a' if number < 4 else 'b'}.test", 1, f"m{number}", MARKUP)
+    assert MARKUP not in web.get("/hold").expect(200, MARKUP).html
+    assert MARKUP not in web.follow("/hold/show").expect(200, "GTUBE").html
+    web.submit("/hold/selected", act="delete").expect(200, "Deleted")
+    assert [it["object"] for it in ask(site, "audit", "--action", "hold.")] == [site.user(1)] * 2
+    web.submit("/hold/selected", act="release").expect(400)
+    web.submit("/hold/selected", act="release", id=rows(web.page)[-2:]).expect(200, "Released")
+    wait_for("delivery", lambda: copies(site, 1, 1, "m0") == copies(site, 1, 1, "m1") == 1, 30, 0.3)
+    web.get("/hold?sender=a.test")
+    send(site, 1, "late@a.test", 1, "late")
+    web.submit("/hold/all", act="delete").expect(200, "Deleted")
+    assert [it["sender"] for it in held(site, 1)["messages"]] == ["late@a.test", "seller@b.test"]
+    wait_for("the trace", lambda: "Delivered" in web.get("/trace?id=m0@outside.test").text, 30, 0.3)
+    web.get("/trace?from=nobody.test").expect(200, "No message matches")
+
+
+def queue(site, web):
+    for name in "ann", "bob":
+        site.send(site.user(1), [f"{name}@remote.test"], f"From: {site.user(1)}\r\n\r\nHello {name}\r\n", login=True)
+    wait_for("two attempts", lambda: len(rows(web.get("/queue?recipient=remote.test&state=deferred"))) == 2, 60, 0.3)
+    first, second = rows(web.page)
+    web.submit("/queue/control", act="hold", id=first).expect()
+    assert rows(web.get("/queue?state=held")) == [first]
+    web.submit("/queue/control", act="drop", id=first).expect()
+    assert rows(web.get("/queue")) == [second]
+    web.follow("/trace?").expect(200, "bob@remote.test")
+
+
+def senders(site, web):
+    web.get(f"/filter/senders?scope={DOMAIN}")
+    web.submit("/filter/senders/add", senders="a@enemy.test\r\n192.0.2.0/24, enemy.test").expect()
+    web.submit("/filter/senders/remove", id=["enemy.test", "192.0.2.0/24"]).expect()
+    web.submit("/filter/senders/checks", greylist="off").expect()
+    expected = {"entries": [{"sender": "a@enemy.test", "action": "block"}], "greylist": False, "dns_lists": None}
+    assert ask(site, "sender", "list", "--domain", DOMAIN) == expected
+
+
+def scanners(site, web):
+    edit = "/filter/scanners/edit"
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Clamd) as clamd:
+        threading.Thread(target=clamd.serve_forever, daemon=True).start()
+        web.get(f"{edit}?protocol=clamd")
+        web.submit(edit, address=str(site.dir / "none.sock")).expect(400, "nothing was saved")
+        web.submit(edit, address=f"127.0.0.1:{clamd.server_address[1]}", force="on").expect()
+        form = web.follow(f"{edit}?name=")
+        web.submit(edit, timeout="7", force="on").expect()
+        web.submit("/filter/scanners/test").expect(200, "Node")
+        web.page = form
+        web.submit(edit, timeout="8", force="on").expect(409)
+        assert [it["timeout_seconds"] for it in ask(site, "scanner", "list")] == [7]
+        web.get("/filter/scanners")
+        web.submit("/filter/scanners/remove").expect(200, "No scanners")
+        clamd.shutdown()
+
+
+def routes(site, web):
+    web.get("/queue/routes")
+    page = web.submit("/queue/routes", domain="a.test", host="relay.test", user="me@a.test", password="hunter2 @:%")
+    assert "hunter2" not in page.expect(200, "***@relay.test").html
+    web.submit("/queue/routes", domain="a.test", host="other.test").expect(400, "exists already")
+    web.submit("/queue/routes/test", to="x@nowhere.test").expect(400, "nowhere.test")
+    assert 'value="me@a.test"' in web.follow("/queue/routes/edit").html
+    web.submit("/queue/routes", scheme="mx").expect()
+    assert [it["route"] for it in ask(site, "route", "list")] == ["mx:"]
+    web.submit("/queue/routes/remove").expect(200, "No routes")
+
+
+def reports(site, web):
+    web.get("/reports")
+    web.follow("/settings/edit")
+    web.submit("/settings/edit", value=site.user(2)).expect()
+    report = EmailMessage()
+    report["From"], report["Subject"] = "reporter@outside.test", "Report"
+    report.add_attachment(REPORT.encode(), "application", "xml", filename="report.xml")
+    site.send("reporter@outside.test", [site.user(2)], report.as_bytes().replace(b"\n", b"\r\n"))
+    assert MARKUP not in web.get("/reports").expect(200, "Failed: 7").expect(200, MARKUP).html
+    web.follow("/reports/show").expect(200, "192.0.2.9")
+
+
+def settings(site, web):
+    before = ask(site, "setting", "list")
+    tabs = ["/settings"] + [link for link in web.get("/settings").links if link.startswith("/settings?section")]
+    links = {link for tab in tabs for link in web.get(tab).links if link.startswith("/settings/edit")}
+    assert len(links) > 50, links
+    for link in links:
+        web.get(link).expect()
+        web.submit("/settings/edit").expect(200, "Saved")
+    assert ask(site, "setting", "list") == before
+    web.get("/settings/edit?name=pace.*&for=Slow.test")
+    web.submit("/settings/edit", value="fast").expect(400, "pace.slow.test")
+    web.submit("/settings/edit", value="5").expect(200, "pace.slow.test")
+
+
+def other_roles(site, _):
+    site.ask(1, "tenant", "add", "acme")
+    assert site.root.request("PUT", f"/v1/domains/{DOMAIN}/tenant", {"tenant": "acme"})[0] == 200
+    send(site, 1, "seller@c.test", 1, "private", "Private matter")
+    reader, postmaster = console(site, "rita", "read-only"), console(site, "paul", "mail-admin", "acme")
+    for path in "/trace", "/queue", "/filter", "/filter/senders", "/reports", "/hold":
+        for web in reader, postmaster:
+            assert "Private matter" not in web.get(path).expect().text
+    assert rows(postmaster.page) and not rows(reader.page)
+    postmaster.submit("/hold/selected", act="release", id=rows(postmaster.page)[0]).expect(200, "Released")
+    for path in "/settings", "/filter/scanners", "/filter/bans", "/queue/routes":
+        reader.get(path).expect()
+        postmaster.get(path).expect(403)
+
+
+CASES = [policy_and_stale_form, held_mail_and_trace, queue, senders, scanners, routes, reports, settings, other_roles]
+
+
+def main():
+    run = Run(__doc__)
+    run.parse()
+    with run.site(TenantSite, nodes=1, users=2) as site:
+        if site:
+            web = console(site, "anna")
+            for case in CASES:
+                run.case(case.__name__.replace("_", " "), case, site, web)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
