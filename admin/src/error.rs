@@ -31,10 +31,14 @@ pub enum Kind {
     Unreachable,
     /// The object exists already, or a quota would be passed.
     Exists,
+    /// The object is not in the state that the request expects.
+    Conflict,
     /// The outcome is not known, or it may work later.
     TryAgain,
     /// It is not allowed as things stand.
     NotAllowed,
+    /// A server, target or feature that the request names cannot be used.
+    Unusable,
     /// The node failed.
     Failed,
 }
@@ -46,8 +50,10 @@ impl Kind {
             Self::NoSuchObject => (StatusCode::NOT_FOUND, 67, "no_such_object"),
             Self::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, 69, "unreachable"),
             Self::Exists => (StatusCode::CONFLICT, 73, "exists"),
+            Self::Conflict => (StatusCode::CONFLICT, 75, "conflict"),
             Self::TryAgain => (StatusCode::SERVICE_UNAVAILABLE, 75, "try_again"),
             Self::NotAllowed => (StatusCode::FORBIDDEN, 77, "not_allowed"),
+            Self::Unusable => (StatusCode::UNPROCESSABLE_ENTITY, 1, "failed"),
             Self::Failed => (StatusCode::INTERNAL_SERVER_ERROR, 1, "failed"),
         }
     }
@@ -86,6 +92,15 @@ impl AdminError {
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
         (self.kind.row().0, Json(self.failure())).into_response()
+    }
+}
+
+impl From<AdminError> for admin_api::local::Response {
+    fn from(error: AdminError) -> Self {
+        Self {
+            status: error.kind.row().0.as_u16(),
+            body: serde_json::to_vec(&error.failure()).unwrap_or_default(),
+        }
     }
 }
 

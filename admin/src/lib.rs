@@ -1,13 +1,17 @@
-//! The admin API: what the command line asks a node, over HTTP on the unix socket in its data directory.
+//! The server of the admin API, whose types are in [`admin_api`].
 //!
-//! The socket's permissions are the authority: whoever may open it is the node's administrator. Every answer is JSON; its
-//! shapes ([`admin_api`]) are documented and tested. Health is a list of coded checks, each with one sentence that says what to
-//! do.
+//! Requests from the admin socket, HTTPS, the pages and background jobs all go through [`Api`]. Whoever may open the
+//! socket acts as the cluster's owner.
 //!
-//! Not here: a way around `mailstore` and `directory`; HTTPS and tokens for remote administration.
+//! Not here: a way around `mailstore` and `directory`; the HTTPS listener (`admin_https`).
 
 mod access;
+mod account_search;
 mod addresses;
+mod administrators;
+mod app_passwords;
+mod auditing;
+mod authorize;
 mod backups;
 mod certificates;
 mod classifier;
@@ -17,12 +21,19 @@ mod error;
 mod filter;
 mod handlers;
 mod hold;
+mod http;
+mod jobs;
+mod ldap;
 mod mirrors;
 mod new_account;
 mod nodes;
+mod oidc_providers;
+mod operations;
+mod pipeline;
 mod queues;
 mod refusals;
 mod relocations;
+mod replica;
 mod reports;
 mod restart;
 mod restore;
@@ -40,8 +51,11 @@ mod sieve;
 mod sites;
 mod storage;
 mod system_state;
+mod tenants;
 #[cfg(test)]
 mod testing;
+mod tokens;
+mod test_message;
 mod trace;
 mod transfer;
 mod upgrade;
@@ -50,6 +64,9 @@ pub use backups::backup_health;
 pub use dns::DomainDns;
 pub use error::{AdminError, Kind};
 pub use hold::serve_hold_list;
+pub use http::{forward, serve_socket};
+pub use operations::{ApprovedJob, Operations};
+pub use pipeline::Api;
 pub use retention::RetentionService;
 pub use server::{Node, serve};
 pub use storage::Storage;

@@ -21,7 +21,7 @@ use crate::{AdminError, Kind, scram, sites};
 const IMPORTED_HASH_LEVEL: u32 = 5;
 
 pub(crate) async fn add(State(context): State<Context>, Body(request): Body<api::NewAccount>) -> Answer<()> {
-    let address = new_address(&request.address)?;
+    let address = requested_address(&context, &request.address)?;
     let password = clean_password(&request.password);
     let phc = context.store.directory().hash_password(password.as_bytes()).await?;
     let credential = Credential::Password(phc.clone());
@@ -41,7 +41,10 @@ pub(crate) async fn import(
     State(context): State<Context>,
     Body(request): Body<ImportedAccount>,
 ) -> Answer<AccountImported> {
-    let (address, directory) = (new_address(&request.address)?, context.store.directory());
+    let (address, directory) = (
+        requested_address(&context, &request.address)?,
+        context.store.directory(),
+    );
     directory.confirm().await?;
     if directory.account(&address).await?.is_some_and(|row| row.active) {
         return Ok(Json(AccountImported { existed: true }));
@@ -118,7 +121,7 @@ async fn check(
         .map_or(Ok(Some(hash)), |refusal| Err(refusal.into()))
 }
 
-fn new_address(text: &str) -> Result<Address, AdminError> {
+pub(crate) fn new_address(text: &str) -> Result<Address, AdminError> {
     let address = parse_address(text)?;
     if address.local_part.as_str().len() > ACCOUNT_LOCAL_PART_BYTES_MAX {
         let text = format!("{address}: the local part must not exceed {ACCOUNT_LOCAL_PART_BYTES_MAX} bytes");
@@ -127,8 +130,20 @@ fn new_address(text: &str) -> Result<Address, AdminError> {
     Ok(address)
 }
 
+/// `%{` is valid in a local part, but other mail software expands it. Only the admin socket accepts it.
+fn requested_address(context: &Context, text: &str) -> Result<Address, AdminError> {
+    let address = new_address(text)?;
+    if context.caller.address.is_some() && address.local_part.as_str().contains("%{") {
+        return Err(AdminError::new(
+            Kind::Usage,
+            format!("{address}: an account's name must not contain %{{"),
+        ));
+    }
+    Ok(address)
+}
+
 /// Enters the account in the directory, inactive.
-async fn begin(
+pub(crate) async fn begin(
     context: &Context,
     address: &Address,
     credential: Credential,
@@ -182,7 +197,7 @@ async fn begin(
 }
 
 /// Creates its mailboxes and activates it.
-async fn finish(context: &Context, row: &DirectoryAccountRow) -> Answer<()> {
+pub(crate) async fn finish(context: &Context, row: &DirectoryAccountRow) -> Answer<()> {
     context
         .store
         .create_account_mail(&login_of(row), row.quota_bytes)

@@ -110,7 +110,33 @@ pub(crate) async fn remains(State(context): State<Context>) -> Answer<Vec<api::R
 }
 
 pub(crate) async fn recover(State(context): State<Context>, Path(group): Path<String>) -> Answer<api::Recovered> {
-    context.node.recover(group_id(&group)?).await.map(Json)
+    let group = group_id(&group)?;
+    if context.caller.source == api::Source::Api {
+        let path = api::endpoints::CONFIRM_RECOVERY.at(&group.0).path;
+        let text = format!("a recovery needs the cluster's id and the lost nodes: send them to {path}");
+        return Err(AdminError::new(Kind::Conflict, text));
+    }
+    context.node.recover(group).await.map(Json)
+}
+
+pub(crate) async fn confirm_recovery(
+    State(context): State<Context>,
+    Path(group): Path<String>,
+    Body(lost): Body<api::LostNodes>,
+) -> Answer<api::Recovered> {
+    let group = group_id(&group)?;
+    if lost.cluster != context.node.status().await?.cluster {
+        return Err(AdminError::new(Kind::Conflict, "this node belongs to another cluster"));
+    }
+    let remains = context.node.remains().await?;
+    if let Some(mut left) = remains.into_iter().find(|left| left.group == group.0) {
+        left.voters.retain(|node| !left.answering.contains(node));
+        if left.voters.iter().any(|node| !lost.nodes.contains(node)) {
+            let text = format!("nodes {:?} do not answer: name each as lost, or start it", left.voters);
+            return Err(AdminError::new(Kind::Conflict, text));
+        }
+    }
+    context.node.recover(group).await.map(Json)
 }
 
 pub(crate) async fn check(State(context): State<Context>) -> Answer<api::Agreement> {

@@ -12,6 +12,9 @@ use axum::Json;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
 use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId};
+use directory::RecordType;
+use identity::administrators::Administrator;
+use identity::factors::Factors;
 use mailstore::StoreError;
 use state::command::SiteOp;
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordChange, RecordKey, Scope, Value};
@@ -25,7 +28,8 @@ use crate::system_state::POSTINGS;
 use crate::{AdminError, Kind, sites};
 
 /// The size of a request: the largest message in hexadecimal, and its queue entry.
-pub(crate) const BODY_LIMIT: DefaultBodyLimit = DefaultBodyLimit::max(128 * 1024 * 1024);
+pub(crate) const BODY_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub(crate) const BODY_LIMIT: DefaultBodyLimit = DefaultBodyLimit::max(BODY_BYTES_MAX);
 
 pub(crate) async fn step(State(context): State<Context>, Body(step): Body<RestoreStep>) -> Answer<Option<String>> {
     let context = &context;
@@ -196,6 +200,14 @@ async fn write_records(context: &Context, owner: RecordOwner, records: Vec<Store
         RecordOwner::Account(text) => Scope::Account(find_account(context, &address(&text)?).await?.account),
         RecordOwner::Mail(text) => return write_mail_records(context, &text, values).await,
     };
+    // Whoever restores keeps their login, or their token would be revoked half way.
+    if scope == Scope::Cluster {
+        let own = [Administrator::KIND, Factors::KIND].map(|kind| RecordKey::new(kind, &context.caller.name));
+        values.retain(|(key, _)| !own.contains(key));
+    }
+    if values.is_empty() {
+        return Ok(());
+    }
     let changes = values.into_iter().map(|(key, value)| DirectoryChange {
         scope: scope.clone(),
         key,

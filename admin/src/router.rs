@@ -1,6 +1,7 @@
 //! Connects each endpoint of the registry to its handler, whose types must be those of the declaration.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
 use admin_api::{Endpoint, Method, endpoints};
 use axum::Router;
@@ -9,6 +10,7 @@ use axum::extract::{FromRequest, Path, Request, State};
 use axum::handler::Handler;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, on};
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
 use crate::handlers::Answer;
@@ -19,7 +21,7 @@ use crate::{
 };
 
 pub(crate) fn router(context: Context) -> Router {
-    scanner_routes(dns_routes(hold_routes(sieve_routes(node_routes(transfer_routes())))))
+    scanner_routes(dns_routes(hold_routes(sieve_routes(node_routes(tenant_routes(credential_routes(administrator_routes(ldap_routes(job_routes(transfer_routes()))))))))))
         .serve(endpoints::STATUS, handlers::status)
         .serve(endpoints::CHECK, nodes::check)
         .serve(endpoints::VERSIONS, upgrade::versions)
@@ -95,6 +97,7 @@ pub(crate) fn router(context: Context) -> Router {
         .serve(endpoints::SEARCH_QUEUE, queues::search)
         .serve(endpoints::CONTROL_QUEUE, queues::control)
         .serve(endpoints::TRACE, trace::search)
+        .serve(endpoints::SEND_TEST_MESSAGE, crate::test_message::send)
         .serve(endpoints::REPORTS, crate::reports::search)
         .serve(endpoints::SEND_REPORTS, crate::reports::send)
         .serve(endpoints::ROUTES, routes::list)
@@ -120,6 +123,12 @@ fn node_routes(routes: Routes) -> Routes {
         .serve(endpoints::MOVE_VOTER, nodes::move_voter)
         .serve(endpoints::PIN_GROUP, nodes::pin)
         .serve(endpoints::RECOVER_GROUP, nodes::recover)
+        .serve(endpoints::SEARCH_AUDIT, crate::auditing::search)
+        .serve(endpoints::OBJECT_VERSION, crate::auditing::versions::show)
+        .serve(endpoints::CONFIRM_RECOVERY, nodes::confirm_recovery)
+        .serve(endpoints::TOKENS, crate::tokens::list)
+        .serve(endpoints::ADD_TOKEN, crate::tokens::add)
+        .serve(endpoints::REMOVE_TOKEN, crate::tokens::remove)
         .serve(endpoints::BACKUPS, crate::backups::list)
         .serve(endpoints::RECORD_BACKUP, crate::backups::record)
 }
@@ -133,6 +142,21 @@ fn system_routes() -> Router<Context> {
         .serve(endpoints::RESTORE, crate::restore::step)
         .0
         .layer(crate::restore::BODY_LIMIT)
+}
+
+fn tenant_routes(routes: Routes) -> Routes {
+    routes
+        .serve(endpoints::TENANTS, crate::tenants::list)
+        .serve(endpoints::ADD_TENANT, crate::tenants::add)
+        .serve(endpoints::TENANT, crate::tenants::show)
+        .serve(endpoints::REMOVE_TENANT, crate::tenants::remove)
+        .serve(endpoints::SET_TENANT_QUOTA, crate::tenants::set_quota)
+        .serve(endpoints::SET_DOMAIN_TENANT, crate::tenants::domains::assign)
+        .serve(endpoints::BRANDING, crate::tenants::branding)
+        .serve(endpoints::SET_BRANDING, crate::tenants::set_branding)
+        .serve(endpoints::USAGE, crate::tenants::usage::report)
+        .serve(endpoints::SEARCH_ACCOUNTS, crate::account_search::search)
+        .serve(endpoints::ACCOUNT, crate::account_search::show)
 }
 
 fn dns_routes(routes: Routes) -> Routes {
@@ -174,12 +198,61 @@ fn hold_routes(routes: Routes) -> Routes {
         .serve(endpoints::SEND_DAILY_REPORT, crate::hold::send_report)
 }
 
+fn ldap_routes(routes: Routes) -> Routes {
+    routes
+        .serve(endpoints::LDAP_SOURCES, crate::ldap::list)
+        .serve(endpoints::SET_LDAP_SOURCE, crate::ldap::set)
+        .serve(endpoints::TEST_LDAP_SOURCE, crate::ldap::test)
+        .serve(endpoints::PREVIEW_LDAP_SYNC, crate::ldap::preview)
+        .serve(endpoints::SYNC_LDAP_SOURCE, crate::ldap::sync)
+        .serve(endpoints::REMOVE_LDAP_SOURCE, crate::ldap::remove)
+        .serve(endpoints::LINK_LDAP_ACCOUNT, crate::ldap::link)
+}
+
+fn credential_routes(routes: Routes) -> Routes {
+    routes
+        .serve(endpoints::APP_PASSWORDS, crate::app_passwords::list)
+        .serve(endpoints::ADD_APP_PASSWORD, crate::app_passwords::add)
+        .serve(endpoints::REVOKE_APP_PASSWORDS, crate::app_passwords::revoke)
+        .serve(endpoints::OIDC_PROVIDERS, crate::oidc_providers::list)
+        .serve(endpoints::SET_OIDC_PROVIDER, crate::oidc_providers::set)
+        .serve(endpoints::TEST_OIDC_PROVIDER, crate::oidc_providers::test)
+        .serve(endpoints::REMOVE_OIDC_PROVIDER, crate::oidc_providers::remove)
+}
+
 fn scanner_routes(routes: Routes) -> Routes {
     routes
         .serve(endpoints::SCANNERS, crate::scanners::list)
         .serve(endpoints::ADD_SCANNER, crate::scanners::add)
         .serve(endpoints::TEST_SCANNER, crate::scanners::test)
         .serve(endpoints::REMOVE_SCANNER, crate::scanners::remove)
+}
+
+fn job_routes(routes: Routes) -> Routes {
+    routes
+        .serve(endpoints::RESOURCES, crate::operations::resources)
+        .serve(endpoints::HISTORY, crate::operations::history)
+        .serve(endpoints::JOBS, crate::jobs::list)
+        .serve(endpoints::START_JOB, crate::jobs::start)
+        .serve(endpoints::JOB, crate::jobs::show)
+        .serve(endpoints::CANCEL_JOB, crate::jobs::cancel)
+        .serve(endpoints::SEARCH_BACKUPS, crate::jobs::backups)
+        .serve(endpoints::TARGETS, crate::jobs::targets::list)
+        .serve(endpoints::SET_TARGET, crate::jobs::targets::set)
+        .serve(endpoints::REMOVE_TARGET, crate::jobs::targets::remove)
+}
+
+fn administrator_routes(routes: Routes) -> Routes {
+    use crate::administrators;
+    routes
+        .serve(endpoints::ADMINISTRATORS, administrators::list)
+        .serve(endpoints::ADD_ADMINISTRATOR, administrators::add)
+        .serve(endpoints::ADMINISTRATOR, administrators::show)
+        .serve(endpoints::CHANGE_ADMINISTRATOR, administrators::change)
+        .serve(endpoints::RESET_ADMINISTRATOR, administrators::reset)
+        .serve(endpoints::REMOVE_ADMINISTRATOR, administrators::remove)
+        .serve(endpoints::SECOND_FACTORS, administrators::show_factors)
+        .serve(endpoints::RESET_SECOND_FACTORS, administrators::reset_factors)
 }
 
 fn sieve_routes(routes: Routes) -> Routes {
@@ -193,6 +266,8 @@ fn sieve_routes(routes: Routes) -> Routes {
         .serve(endpoints::END_VACATION, crate::sieve::end_vacation)
 }
 
+type BoxHandler = Arc<dyn Fn(Request, Context) -> BoxFuture<'static, Response> + Send + Sync>;
+
 struct Routes(Router<Context>);
 
 impl Routes {
@@ -201,13 +276,23 @@ impl Routes {
         endpoint: Endpoint<P, Q, R>,
         handler: impl Handler<T, Context> + Serves<P, Q, R, Arguments>,
     ) -> Self {
-        let method = match endpoint.method {
+        let handler: BoxHandler = Arc::new(move |request, context| Box::pin(handler.clone().call(request, context)));
+        self.route(endpoint.method, &endpoint.path, handler)
+    }
+
+    fn route(self, method: Method, path: &str, handler: BoxHandler) -> Self {
+        // A request that came through `Api` brings a context with its caller.
+        let handler = move |State(context): State<Context>, mut request: Request| {
+            let context = request.extensions_mut().remove::<Context>().unwrap_or(context);
+            handler(request, context)
+        };
+        let method = match method {
             Method::Get => MethodFilter::GET,
             Method::Post => MethodFilter::POST,
             Method::Put => MethodFilter::PUT,
             Method::Delete => MethodFilter::DELETE,
         };
-        Self(self.0.route(&endpoint.path, on(method, handler)))
+        Self(self.0.route(path, on(method, handler)))
     }
 }
 
@@ -273,7 +358,7 @@ mod tests {
 
     #[tokio::test]
     async fn every_declared_endpoint_is_routed() {
-        let (_test, Context { store, node }, _) = site().await;
+        let (_test, Context { store, node, .. }, _) = site().await;
         let directory = tempfile::tempdir().unwrap();
         let socket = directory.path().join("admin.sock");
         let listener = UnixListener::bind(&socket).unwrap();

@@ -15,7 +15,7 @@ pub(crate) async fn status(State(context): State<Context>) -> Answer<SearchStatu
 pub(crate) async fn rebuild(State(context): State<Context>) -> Answer<()> {
     if !context.node.rebuild_search() {
         let text = "this node has no search index: it needs `search_index = true` and the role `front`";
-        return Err(AdminError::new(Kind::Failed, text));
+        return Err(AdminError::new(Kind::Unusable, text));
     }
     tracing::info!("rebuilding the search index");
     Ok(Json(()))

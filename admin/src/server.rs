@@ -146,6 +146,15 @@ pub trait Node: Send + Sync + 'static {
     /// [`AdminError`].
     async fn trace(&self, search: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError>;
 
+    /// The same for a tenant with these domains.
+    async fn trace_within(
+        &self,
+        _: api::trace::TraceSearch,
+        _: api::tenants::Holdings,
+    ) -> Result<api::trace::Trace, AdminError> {
+        Err(crate::authorize::denied("this node has no trace for tenants"))
+    }
+
     /// The state of the full-text index.
     async fn search_status(&self) -> api::search::SearchStatus {
         api::search::SearchStatus::default()
@@ -161,8 +170,18 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// The URL of this node's console, without a final slash.
+    fn console_url(&self) -> Option<String> {
+        None
+    }
+
     /// The spam classifier.
     fn classifier(&self) -> Option<filter::training::Classifier> {
+        None
+    }
+
+    /// The audit log.
+    fn audit(&self) -> Option<audit::Log> {
         None
     }
 
@@ -171,8 +190,18 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// The OpenID Connect providers.
+    fn oidc(&self) -> Option<oidc::Oidc> {
+        None
+    }
+
     /// The external scanners.
     fn scanners(&self) -> Option<scanners::Manager> {
+        None
+    }
+
+    /// Jobs and statistics.
+    fn operations(&self) -> Option<Arc<dyn crate::Operations>> {
         None
     }
 
@@ -223,9 +252,26 @@ pub trait Node: Send + Sync + 'static {
 pub(crate) struct Context {
     pub(crate) store: MailStore,
     pub(crate) node: Arc<dyn Node>,
+    pub(crate) caller: api::Caller,
+    pub(crate) reach: Arc<crate::authorize::Reach>,
+    pub(crate) tenancy: Arc<crate::tenants::Tenancy>,
 }
 
-/// Answers requests on the socket until `until` is ready. Whoever can connect to it is the node's administrator.
+impl Context {
+    /// A context with the rights of the cluster's owner.
+    pub(crate) fn new(store: MailStore, node: Arc<dyn Node>) -> Self {
+        let caller = api::Caller::system("node");
+        Self {
+            store,
+            node,
+            caller,
+            reach: Arc::new(crate::authorize::Reach::EVERYTHING),
+            tenancy: Arc::default(),
+        }
+    }
+}
+
+/// Serves the handlers without authorization or audit until `until` is ready, for the simulation.
 ///
 /// # Errors
 /// When the socket fails.
@@ -238,7 +284,7 @@ pub async fn serve<L>(
 where
     L: Listener<Addr: std::fmt::Debug>,
 {
-    axum::serve(listener, router(Context { store, node }))
+    axum::serve(listener, router(Context::new(store, node)))
         .with_graceful_shutdown(until)
         .await
 }

@@ -132,7 +132,10 @@ pub(crate) async fn set_vacation(
         days: request.days.unwrap_or(VACATION_DAYS_DEFAULT),
     };
     let start = vacation.from.unwrap_or_default().max(context.store.clock().now());
-    if vacation.text.trim().is_empty() {
+    let subject = vacation.subject.as_deref().unwrap_or_default();
+    if context.caller.address.is_some() && subject.trim().contains(['\r', '\n']) {
+        return Err(usage("the subject must be one line"));
+    } else if vacation.text.trim().is_empty() {
         return Err(usage("the reply has no text"));
     } else if !vacation.applies_at(start) {
         return Err(usage("the end must be in the future, and after the start"));

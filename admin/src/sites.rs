@@ -84,6 +84,13 @@ pub(crate) async fn rest_uplink(
         );
         return Err(AdminError::new(Kind::Usage, text));
     }
+    let member = context
+        .store
+        .directory()
+        .query(|reader| reader.node(core_types::NodeId(node)));
+    if member.await?.is_none() {
+        return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
+    }
     context.node.rest_uplink(node, uplink, time).await.map(Json)
 }
 

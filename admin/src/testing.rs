@@ -101,10 +101,7 @@ pub(crate) async fn site() -> (TestStore, Context, Arc<FakeRelay>) {
         "no.example" => refused(domain),
         _ => sent(domain, false),
     }));
-    let context = Context {
-        store: test.store.clone(),
-        node: Arc::new(OnlyRelay(Arc::clone(&relay))),
-    };
+    let context = Context::new(test.store.clone(), Arc::new(OnlyRelay(Arc::clone(&relay))));
     (test, context, relay)
 }
 

@@ -1,5 +1,6 @@
 //! Requests and responses about who may log in and what an account may do.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, OFF, ON, Scope, Unset, ValueType};
@@ -16,7 +17,7 @@ pub const SCRAM: Definition = Definition {
 };
 
 /// What an account may do.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Access {
     /// It cannot log in. It still receives mail.
     pub disabled: bool,
@@ -27,7 +28,7 @@ pub struct Access {
 }
 
 /// What an account may not do.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Restrictions {
     /// Change its messages or mailboxes.
@@ -39,7 +40,7 @@ pub struct Restrictions {
 }
 
 /// A change of access. What is `null` stays as it is; the account's sessions end in any case.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccessChange {
     /// Disables or enables the account.
     pub disabled: Option<bool>,
@@ -48,7 +49,7 @@ pub struct AccessChange {
 }
 
 /// A change of send-as rights.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SendAsChange {
     /// Addresses or `@DOMAIN`s to add.
@@ -58,7 +59,7 @@ pub struct SendAsChange {
 }
 
 /// The bans of all nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Bans {
     /// One for each node and network.
     pub bans: Vec<Ban>,
@@ -67,7 +68,7 @@ pub struct Bans {
 }
 
 /// A network that a node refuses logins from.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ban {
     /// A /24 of IPv4 or a /64 of IPv6.
     pub network: String,
@@ -80,7 +81,7 @@ pub struct Ban {
 }
 
 /// Which bans to end.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ClearBans {
     /// A network, or an address in it; `null` for all.
     pub network: Option<String>,

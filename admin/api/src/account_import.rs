@@ -1,9 +1,10 @@
 //! Accounts that come from another server.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::IMPORT_ACCOUNT`]. With neither a password nor a hash, the account cannot log in.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct ImportedAccount {
     /// The address.
@@ -21,7 +22,7 @@ pub struct ImportedAccount {
 }
 
 /// The response of [`crate::endpoints::IMPORT_ACCOUNT`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccountImported {
     /// Whether the account existed already. It is then left as it is.
     pub existed: bool,

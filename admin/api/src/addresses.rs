@@ -1,9 +1,10 @@
 //! Who gets mail: forwarding, distribution lists, and the addresses that nobody has.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Of an account in [`crate::endpoints::ACCOUNTS`], and the body of [`crate::endpoints::SET_FORWARDING`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Forwarding {
     /// Where the account's mail goes; nowhere else, where there is nothing.
@@ -14,7 +15,7 @@ pub struct Forwarding {
 }
 
 /// The body of [`crate::endpoints::SET_CATCH_ALL`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CatchAll {
     /// Who gets the domain's mail that nobody else gets; nobody, where there is nothing.
@@ -22,7 +23,7 @@ pub struct CatchAll {
 }
 
 /// Who may send to a distribution list.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Posting {
     /// Everybody.
@@ -35,7 +36,7 @@ pub enum Posting {
 }
 
 /// For [`crate::endpoints::LISTS`], [`crate::endpoints::ADD_LIST`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct List {
     /// Its address.
@@ -51,7 +52,7 @@ pub struct List {
 }
 
 /// For [`crate::endpoints::CHANGE_LIST`]: what changes of a list.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ListChange {
     /// Another owner.
@@ -69,7 +70,7 @@ pub struct ListChange {
 }
 
 /// For [`crate::endpoints::ADDRESS`]: whether an address receives mail, and what names it or one of its subaddresses.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct References {
     /// The address is in a local domain, and nobody receives its mail.
     pub unknown: bool,

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
@@ -134,7 +135,7 @@ pub fn target_name(target: &str) -> &str {
 }
 
 /// What the cluster remembers of the backups in one target.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct BackupStatus {
     /// The target's [name](target_name).
@@ -152,7 +153,7 @@ pub struct BackupStatus {
 }
 
 /// For [`crate::endpoints::RECORD_BACKUP`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupReport {
     /// The folder or bucket.
     pub target: String,
@@ -161,7 +162,7 @@ pub struct BackupReport {
 }
 
 /// The outcome of a backup command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BackupEvent {
     /// A complete backup of the whole system began at this time.

@@ -1,11 +1,12 @@
 //! ACME certificates and the MTA-STS policy that the cluster serves: requests, responses and settings.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
 
 /// For [`crate::endpoints::CERTIFICATES`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Certificates {
     /// The URL of the CA's directory; `null` while ACME is off.
     pub directory: Option<String>,
@@ -14,7 +15,7 @@ pub struct Certificates {
 }
 
 /// The certificate for one host name. Times are milliseconds since 1970.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Certificate {
     /// The host name.
     pub name: String,
@@ -33,7 +34,7 @@ pub struct Certificate {
 }
 
 /// For [`crate::endpoints::RENEW_CERTIFICATES`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Renew {
     /// The host name; `null` for all.
     pub name: Option<String>,

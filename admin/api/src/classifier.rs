@@ -1,9 +1,10 @@
 //! The models of the spam classifier.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Names a model.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ModelChoice {
     /// The account that owns it; `None` for the shared model.
@@ -11,7 +12,7 @@ pub struct ModelChoice {
 }
 
 /// What a model has learned.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ModelStatus {
     /// The account that owns it; `None` for the shared model.
     pub account: Option<String>,
@@ -28,7 +29,7 @@ pub struct ModelStatus {
 }
 
 /// For [`crate::endpoints::TRAIN_CLASSIFIER`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Training {
     /// The account whose folders are read.
@@ -39,7 +40,7 @@ pub struct Training {
 }
 
 /// What a [`Training`] has added.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Trained {
     /// Messages learned as spam.
     pub spam: u64,

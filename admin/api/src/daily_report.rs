@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
@@ -29,7 +30,7 @@ pub const TO: Definition = Definition {
 };
 
 /// For [`crate::endpoints::SHOW_DAILY_REPORT`] and [`crate::endpoints::SEND_DAILY_REPORT`]
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReportDay {
     /// Report on today so far instead of yesterday.
@@ -37,7 +38,7 @@ pub struct ReportDay {
 }
 
 /// A daily report.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
     /// The UTC day, as `2031-05-17`.
     pub day: String,
@@ -57,7 +58,7 @@ pub struct Report {
 pub type Counts = BTreeMap<Counter, u64>;
 
 /// What the report counts. The names are stored, and sent between nodes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Counter {
     /// Messages accepted by SMTP and LMTP.

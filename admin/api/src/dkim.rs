@@ -1,9 +1,10 @@
 //! The public DKIM keys of the local domains.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::DKIM_KEYS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DkimKey {
     /// The domain.
     pub domain: String,
@@ -22,7 +23,7 @@ pub struct DkimKey {
 }
 
 /// The state of a [`DkimKey`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum DkimState {
     /// It signs.

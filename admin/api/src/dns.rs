@@ -3,19 +3,20 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::values::trim;
 
 /// For [`crate::endpoints::DNS_RECORDS`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DnsRecords {
     /// Every record that the domain needs.
     pub records: Vec<DnsRecord>,
 }
 
 /// A DNS record.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct DnsRecord {
     /// The full name, without the final dot.
     pub name: String,
@@ -27,14 +28,14 @@ pub struct DnsRecord {
 }
 
 /// For [`crate::endpoints::ZONE_FILE`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ZoneFile {
     /// The records with a comment each (RFC 1035 5).
     pub text: String,
 }
 
 /// For [`crate::endpoints::CHECK_DNS`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DnsCheck {
     /// Whether every lookup was answered, and no required record is missing or wrong.
     pub ok: bool,
@@ -49,7 +50,7 @@ pub struct DnsCheck {
 }
 
 /// The comparison of wanted records with DNS.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DnsFinding {
     /// The full name.
     pub name: String,
@@ -69,7 +70,7 @@ pub struct DnsFinding {
 }
 
 /// The result of a comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum FindingState {
     /// DNS has the record, or an equivalent one.
@@ -83,7 +84,7 @@ pub enum FindingState {
 }
 
 /// For [`crate::endpoints::DELEGATION`]: what the registrar or the parent zone needs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Delegation {
     /// The zone that the cluster serves.
     pub zone: String,
@@ -96,7 +97,7 @@ pub struct Delegation {
 }
 
 /// A record that the administrator adds.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct OwnRecord {
     /// The full name. A request may have a relative one, or `@`.
     pub name: String,
@@ -111,7 +112,7 @@ pub struct OwnRecord {
 }
 
 /// For [`crate::endpoints::REMOVE_OWN_RECORDS`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RecordRemoval {
     /// As in [`OwnRecord`].
@@ -128,7 +129,7 @@ pub struct RecordRemoval {
 }
 
 /// For [`crate::endpoints::SET_SUB_ZONE`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SubZone {
     /// The zone that is delegated to the cluster: a name in the domain, or the domain itself.
@@ -136,7 +137,7 @@ pub struct SubZone {
 }
 
 /// For [`crate::endpoints::SET_UPDATE_SERVER`].
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UpdateServer {
     /// The zone's primary server, as `HOST` or `HOST:PORT`.
@@ -152,7 +153,7 @@ pub struct UpdateServer {
 }
 
 /// What the first update changes on an [`UpdateServer`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UpdatePlan {
     /// The records that the server loses.
     pub delete: Vec<DnsRecord>,

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::fmt::Display;
 use std::marker::PhantomData;
 
+use schemars::{Schema, SchemaGenerator};
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 
 /// An endpoint with path parameter `P`, request body `Q` and response body `R`; `()` stands for none.
@@ -73,9 +74,11 @@ impl Method {
     }
 }
 
-/// An endpoint as the reference page lists it.
+/// An endpoint without its types.
 #[derive(Clone, Copy, Debug)]
 pub struct Description {
+    /// The name of its constant, such as `ADD_DOMAIN`.
+    pub name: &'static str,
     /// The HTTP method.
     pub method: Method,
     /// The path.
@@ -86,6 +89,47 @@ pub struct Description {
     pub request_fields: fn() -> &'static [&'static str],
     /// The name of the response type.
     pub response: &'static str,
+    /// Returns the JSON Schema of the path parameter.
+    pub parameter_schema: fn(&mut SchemaGenerator) -> Schema,
+    /// Returns the JSON Schema of the request body.
+    pub request_schema: fn(&mut SchemaGenerator) -> Schema,
+    /// Returns the JSON Schema of the response body.
+    pub response_schema: fn(&mut SchemaGenerator) -> Schema,
+}
+
+impl Description {
+    /// The endpoints at a request's path, one for each method. A literal segment wins over a parameter.
+    #[must_use]
+    pub fn at_path(path: &str) -> Vec<&'static Self> {
+        let all = crate::endpoints::ALL.iter();
+        let mut found: Vec<_> = all.filter(|endpoint| endpoint.matches(path)).collect();
+        let literal_prefix = |endpoint: &&Self| endpoint.path.find('{').unwrap_or(usize::MAX);
+        let longest = found.iter().map(literal_prefix).max();
+        found.retain(|endpoint| Some(literal_prefix(endpoint)) == longest);
+        found
+    }
+
+    /// The segment of `path` that is this endpoint's parameter, still percent-encoded.
+    #[must_use]
+    pub fn parameter_in<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let position = self.path.split('/').position(|segment| segment.starts_with('{'))?;
+        path.split('/').nth(position)
+    }
+
+    /// Whether this describes that constant of the registry.
+    #[must_use]
+    pub fn is<P: ?Sized, Q, R>(&self, endpoint: &Endpoint<P, Q, R>) -> bool {
+        self.method == endpoint.method && self.path == endpoint.path
+    }
+
+    fn matches(&self, path: &str) -> bool {
+        let mut given = path.split('/');
+        let fits = |declared: &str| match given.next() {
+            Some(segment) if declared.starts_with('{') => !segment.is_empty(),
+            segment => segment == Some(declared),
+        };
+        self.path.split('/').all(fits) && given.next().is_none()
+    }
 }
 
 /// The JSON keys of a struct, which serde passes to a deserializer; empty for any other type.

@@ -1,4 +1,4 @@
-//! The registry of admin endpoints. The server's router, the client and `docs/reference/admin-api.md` come from it.
+//! The registry of admin endpoints. The router, the client, `/openapi.json` and the reference page come from it.
 //!
 //! An entry reads `NAME = Method "path", path parameter, request => response`, with `()` for none. Its doc comment is
 //! the summary on the reference page.
@@ -11,11 +11,15 @@ macro_rules! endpoints {
 
         /// Every endpoint.
         pub const ALL: &[Description] = &[$(Description {
+            name: stringify!($name),
             method: Method::$method,
             path: $path,
             summary: $summary.trim_ascii(),
             request_fields: endpoint::fields::<$q>,
             response: stringify!($r),
+            parameter_schema: schemars::SchemaGenerator::subschema_for::<$p>,
+            request_schema: schemars::SchemaGenerator::subschema_for::<$q>,
+            response_schema: schemars::SchemaGenerator::subschema_for::<$r>,
         }),+];
     };
 }
@@ -35,6 +39,27 @@ endpoints! {
     BACKUPS = Get "/v1/backups", (), () => Vec<backup::BackupStatus>;
     /// Record the result of a backup or a verification (`backup create`, `backup verify`).
     RECORD_BACKUP = Post "/v1/backups", (), backup::BackupReport => ();
+    /// Show the CPU, memory and disk of every node (`stats nodes`).
+    RESOURCES = Get "/v1/resources", (), () => Vec<statistics::NodeResources>;
+    /// Show the cluster's mail, spam and storage by hour and day (`stats mail`).
+    HISTORY = Get "/v1/history", (), () => statistics::History;
+
+    /// List the recent jobs of all nodes (`job list`).
+    JOBS = Get "/v1/jobs", (), () => jobs::Jobs;
+    /// Start a backup, verification, restore, import, export, restart, removal or failover on a node (`job start`).
+    START_JOB = Post "/v1/jobs", (), jobs::NewJob => jobs::Job;
+    /// Show a job with its output (`job show`).
+    JOB = Get "/v1/jobs/{id}", str, () => jobs::Job;
+    /// Cancel a job; what it has done stays (`job cancel`).
+    CANCEL_JOB = Post "/v1/jobs/{id}/cancel", str, () => ();
+    /// List the targets that the caller's jobs may use (`target list`).
+    TARGETS = Get "/v1/targets", (), () => Vec<jobs::JobTarget>;
+    /// Create or replace a target (`target set`).
+    SET_TARGET = Put "/v1/targets", (), jobs::JobTarget => ();
+    /// Remove a target, but not its contents (`target remove`).
+    REMOVE_TARGET = Delete "/v1/targets/{name}", str, () => ();
+    /// List the newest backups in a target (`target backups`).
+    SEARCH_BACKUPS = Post "/v1/backups/search", (), jobs::BackupSearch => Vec<jobs::StoredBackup>;
 
     /// List the domains (`domain list`).
     DOMAINS = Get "/v1/domains", (), () => Vec<Domain>;
@@ -81,6 +106,29 @@ endpoints! {
     /// Let an account that was stopped for spam send again (`filter resume`).
     RESUME_ACCOUNT = Post "/v1/accounts/{address}/resume", str, () => ();
 
+    /// List the tenants (`tenant list`).
+    TENANTS = Get "/v1/tenants", (), () => Vec<tenants::Tenant>;
+    /// Add a tenant (`tenant add`).
+    ADD_TENANT = Post "/v1/tenants", (), tenants::Tenant => ();
+    /// Show a tenant (`tenant quota`).
+    TENANT = Get "/v1/tenants/{tenant}", str, () => tenants::Tenant;
+    /// Remove a tenant that has no domains, tenants or administrators (`tenant remove`).
+    REMOVE_TENANT = Delete "/v1/tenants/{tenant}", str, () => ();
+    /// Replace a tenant's quota (`tenant quota`).
+    SET_TENANT_QUOTA = Put "/v1/tenants/{tenant}/quota", str, tenants::TenantQuota => ();
+    /// Hand a domain to a tenant (`tenant assign`).
+    SET_DOMAIN_TENANT = Put "/v1/domains/{domain}/tenant", str, tenants::TenantChoice => ();
+    /// Show the name, logo and colours that a tenant has set (`tenant brand`).
+    BRANDING = Post "/v1/branding/show", (), tenants::TenantChoice => tenants::Branding;
+    /// Replace them (`tenant brand`).
+    SET_BRANDING = Put "/v1/branding", (), tenants::BrandingChange => ();
+    /// Report the usage of a tenant, of those below it and of their domains (`tenant usage`).
+    USAGE = Post "/v1/usage", (), tenants::TenantChoice => tenants::UsageReport;
+
+    /// Return one page of matching accounts.
+    SEARCH_ACCOUNTS = Post "/v1/account-search", (), account_search::AccountSearch => account_search::AccountPage;
+    /// Show an account.
+    ACCOUNT = Get "/v1/accounts/{address}", str, () => Account;
     /// List the accounts (`account list`).
     ACCOUNTS = Get "/v1/accounts", (), () => Vec<Account>;
     /// Add an account (`account add`).
@@ -211,8 +259,17 @@ endpoints! {
     PIN_GROUP = Put "/v1/groups/{group}/pin", u32, Pin => ();
     /// Recover a group from this node's replica (`group recover`).
     RECOVER_GROUP = Post "/v1/groups/{group}/recover", u32, () => Recovered;
+    /// Recover a group after naming the cluster and its lost nodes, as HTTPS requires (`group recover`).
+    CONFIRM_RECOVERY = Post "/v1/groups/{group}/recover/confirm", u32, LostNodes => Recovered;
     /// Show what this node could recover of each group (`cluster recover --dry-run`).
     REMAINS = Get "/v1/remains", (), () => Vec<Remains>;
+
+    /// List your API tokens; an owner also sees those of other administrators (`token list`).
+    TOKENS = Get "/v1/tokens", (), () => Vec<tokens::Token>;
+    /// Create an API token (`token add`).
+    ADD_TOKEN = Post "/v1/tokens", (), tokens::NewToken => tokens::IssuedToken;
+    /// Revoke an API token (`token remove`).
+    REMOVE_TOKEN = Delete "/v1/tokens/{id}", str, () => ();
 
     /// List the ACME certificates (`cert list`).
     CERTIFICATES = Get "/v1/certificates", (), () => certificates::Certificates;
@@ -240,8 +297,15 @@ endpoints! {
     /// Send it now (`daily-report send`).
     SEND_DAILY_REPORT = Post "/v1/daily-report/send", (), daily_report::ReportDay => daily_report::Report;
 
+    /// Return one page of the audit log (`audit`).
+    SEARCH_AUDIT = Post "/v1/audit/search", (), audit::AuditSearch => audit::AuditPage;
+    /// Show the version of an object, for `If-Match` on a change of it.
+    OBJECT_VERSION = Post "/v1/object-version", (), objects::ObjectName => objects::ObjectVersion;
+
     /// Search the message trace of all nodes (`trace`).
     TRACE = Post "/v1/trace", (), trace::TraceSearch => trace::Trace;
+    /// Deliver a test message to an account (`test-message`).
+    SEND_TEST_MESSAGE = Post "/v1/accounts/{address}/test-message", str, () => test_message::TestMessage;
 
     /// Show the state of this node's full-text index (`search status`).
     SEARCH_STATUS = Get "/v1/search", (), () => search::SearchStatus;
@@ -306,6 +370,55 @@ endpoints! {
     ADD_LEGAL_HOLD = Put "/v1/legal-holds", (), retention::LegalHold => ();
     /// Lift a legal hold (`legal-hold remove`).
     REMOVE_LEGAL_HOLD = Delete "/v1/legal-holds/{address}", str, () => ();
+
+    /// List the administrators (`admin list`).
+    ADMINISTRATORS = Get "/v1/administrators", (), () => Vec<administrators::Administrator>;
+    /// Add an administrator, and return a one-time link (`admin add`).
+    ADD_ADMINISTRATOR = Post "/v1/administrators", (), administrators::NewAdministrator => administrators::LoginLink;
+    /// Show an administrator.
+    ADMINISTRATOR = Get "/v1/administrators/{name}", str, () => administrators::Administrator;
+    /// Change an administrator's role or tenant, or disable them (`admin set`).
+    CHANGE_ADMINISTRATOR = Put "/v1/administrators/{name}", str, administrators::AdministratorChange => ();
+    /// Revoke all credentials of an administrator, and return a one-time link (`admin reset`).
+    RESET_ADMINISTRATOR = Post "/v1/administrators/{name}/reset", str, () => administrators::LoginLink;
+    /// Remove an administrator (`admin remove`).
+    REMOVE_ADMINISTRATOR = Delete "/v1/administrators/{name}", str, () => ();
+    /// Show an account's second factors (`second-factor show`).
+    SECOND_FACTORS = Get "/v1/accounts/{address}/second-factors", str, () => administrators::SecondFactors;
+    /// Remove an account's second factors (`second-factor reset`).
+    RESET_SECOND_FACTORS = Delete "/v1/accounts/{address}/second-factors", str, () => ();
+
+    /// List the LDAP sources and their last syncs, without passwords (`ldap list`).
+    LDAP_SOURCES = Get "/v1/ldap", (), () => Vec<ldap::LdapStatus>;
+    /// Search an LDAP source, and store it if that works; returns what its sync will do (`ldap add`).
+    SET_LDAP_SOURCE = Put "/v1/ldap", (), ldap::NewLdapSource => ldap::LdapReport;
+    /// Search each server of an LDAP source from this node (`ldap test`).
+    TEST_LDAP_SOURCE = Post "/v1/ldap/{name}/test", str, () => Vec<ldap::LdapServerTest>;
+    /// Show what a sync would do (`ldap sync --dry-run`).
+    PREVIEW_LDAP_SYNC = Post "/v1/ldap/{name}/preview", str, ldap::LdapSync => ldap::LdapReport;
+    /// Ask for a sync, which runs in the background (`ldap sync`).
+    SYNC_LDAP_SOURCE = Post "/v1/ldap/{name}/sync", str, ldap::LdapSync => ();
+    /// Remove an LDAP source; its accounts stay (`ldap remove`).
+    REMOVE_LDAP_SOURCE = Delete "/v1/ldap/{name}", str, () => ();
+    /// Link an account to an LDAP entry, and create it if it is missing. The sync calls this.
+    LINK_LDAP_ACCOUNT = Put "/v1/accounts/{address}/ldap", str, ldap::LdapLink => ();
+
+    /// List an account's app passwords (`app-password list`).
+    APP_PASSWORDS = Get "/v1/accounts/{address}/app-passwords", str, () => Vec<app_passwords::AppPassword>;
+    /// Generate an app password (`app-password add`).
+    ADD_APP_PASSWORD = Post "/v1/accounts/{address}/app-passwords", str,
+        app_passwords::NewAppPassword => app_passwords::CreatedAppPassword;
+    /// Revoke app passwords and end their sessions (`app-password revoke`).
+    REVOKE_APP_PASSWORDS = Post "/v1/accounts/{address}/app-passwords/revoke", str,
+        app_passwords::AppPasswordNames => ();
+    /// List the OpenID Connect providers, without secrets (`oidc list`).
+    OIDC_PROVIDERS = Get "/v1/oidc-providers", (), () => Vec<oidc::OidcProvider>;
+    /// Create or replace a provider; a new issuer is tested first (`oidc set`).
+    SET_OIDC_PROVIDER = Put "/v1/oidc-providers", (), oidc::OidcProvider => ();
+    /// Fetch a provider's discovery document and keys (`oidc test`).
+    TEST_OIDC_PROVIDER = Post "/v1/oidc-providers/{name}/test", str, () => ();
+    /// Remove a provider (`oidc remove`).
+    REMOVE_OIDC_PROVIDER = Delete "/v1/oidc-providers/{name}", str, () => ();
 
     /// List the external scanners (`scanner list`).
     SCANNERS = Get "/v1/scanners", (), () => Vec<scanners::Scanner>;

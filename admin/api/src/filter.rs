@@ -1,5 +1,6 @@
 //! The policy of the spam and virus filter: its settings, and the requests of `everpost filter`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
@@ -27,7 +28,7 @@ pub const FILTER_ENFORCE: Definition = Definition {
 };
 
 /// Whose policy is meant: the cluster's, unless one of the two is given.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FilterScope {
     /// A local domain.
     pub domain: Option<String>,
@@ -36,7 +37,7 @@ pub struct FilterScope {
 }
 
 /// Sets or removes one value of a policy.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FilterChange {
     /// As in [`FilterScope`].
     pub domain: Option<String>,
@@ -49,7 +50,7 @@ pub struct FilterChange {
 }
 
 /// The policy that applies to the cluster, a domain or an account.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FilterPolicy {
     /// The setting `filter.builtin`.
     pub builtin: bool,
@@ -62,7 +63,7 @@ pub struct FilterPolicy {
 }
 
 /// The value that applies for one key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FilterValue {
     /// The key.
     pub key: String,
@@ -73,7 +74,7 @@ pub struct FilterValue {
 }
 
 /// An account that may not send mail because it sent spam.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoppedAccount {
     /// Its address.
     pub address: String,

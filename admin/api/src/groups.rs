@@ -1,9 +1,20 @@
 //! What a node says of its groups, with their majorities or without.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+/// For [`crate::endpoints::CONFIRM_RECOVERY`]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct LostNodes {
+    /// The cluster's id, as the status shows it.
+    pub cluster: String,
+    /// The nodes that are lost for good. Every voter of the group that does not answer must be among them.
+    pub nodes: Vec<u64>,
+}
+
 /// One group's replica on the answering node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupStatus {
     /// Its id; 0 is the directory.
     pub group: u32,
@@ -48,7 +59,7 @@ impl GroupStatus {
 }
 
 /// A group that goes on at one node without its majority.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Alone {
     /// Since when, in milliseconds since 1970.
     pub since: Option<u64>,
@@ -66,7 +77,7 @@ pub struct Alone {
 }
 
 /// What became of what a node had done alone.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Merged {
     /// The node that had been alone.
     pub node: u64,

@@ -185,6 +185,19 @@ health_codes! {
     JournalUnreadable = "JOURNAL_UNREADABLE", Error,
         "The node retries. Check its disk, and back up its data directory before removing anything.";
 
+    /// An LDAP source returned much less than before, so nothing was disabled or removed. See
+    /// [Removals](../guides/ldap.md#removals).
+    LdapRemovalsWithheld = "LDAP_REMOVALS_WITHHELD", Warning,
+        "Check its filters and the service account's rights. If the answer is right, run `everpost ldap sync --force`.";
+
+    /// The last sync of an LDAP source failed, wholly or in part. Mail is delivered as before.
+    LdapSyncFailed = "LDAP_SYNC_FAILED", Warning,
+        "Run `everpost ldap test`, fix the cause, then run `everpost ldap sync`.";
+
+    /// An LDAP server did not answer a recent login on this node. See [Outages](../guides/ldap.md#outages).
+    LdapUnreachable = "LDAP_UNREACHABLE", Warning,
+        "Users who have logged in before still can. Run `everpost ldap test` on this node.";
+
     /// A list's owner address leads nowhere, so nobody receives its bounces.
     ListOwnerMissing = "LIST_OWNER_MISSING", Warning,
         "Set another owner: everpost list set LIST --owner ADDRESS. Until then nobody receives the list's bounces.";

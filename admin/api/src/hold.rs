@@ -1,5 +1,6 @@
 //! Mail that the filter holds: its setting, searches, and releasing or deleting it.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
@@ -20,7 +21,7 @@ pub const EXPIRE_AFTER: Definition = Definition {
 pub const REASONS: [&str; 6] = ["spam", "virus", "attachment", "blocked", "scanner", "other"];
 
 /// Selects the held messages that match every value that is given.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct HoldFilter {
     /// The id, or at least its first 8 digits. The first 28 are the same for all recipients of a message.
@@ -40,7 +41,7 @@ pub struct HoldFilter {
 }
 
 /// For [`crate::endpoints::SEARCH_HELD`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct HoldSearch {
     /// Which messages.
@@ -52,7 +53,7 @@ pub struct HoldSearch {
 }
 
 /// The answer to a [`HoldSearch`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HoldPage {
     /// The matches on all pages.
     pub total: u64,
@@ -69,7 +70,7 @@ pub struct HoldPage {
 }
 
 /// A message that is held for one account or one other domain. Times are milliseconds since 1970.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HeldMessage {
     /// The id of its queue entry.
     pub id: String,
@@ -94,7 +95,7 @@ pub struct HeldMessage {
 }
 
 /// For [`crate::endpoints::SHOW_HELD`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HeldContent {
     /// The message, once for each recipient that the id selects.
     pub messages: Vec<HeldMessage>,
@@ -107,7 +108,7 @@ pub struct HeldContent {
 }
 
 /// What to do with held mail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldAction {
     /// Deliver it.
@@ -117,7 +118,7 @@ pub enum HoldAction {
 }
 
 /// For [`crate::endpoints::CONTROL_HELD`]: one batch of one group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HoldControl {
     /// What to do.
@@ -135,7 +136,7 @@ pub struct HoldControl {
 }
 
 /// The answer to a [`HoldControl`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HoldControlled {
     /// The messages that this request, and no other, released or deleted.
     pub done: u64,

@@ -3,7 +3,11 @@
 
 pub mod access;
 pub mod account_import;
+pub mod account_search;
 mod addresses;
+pub mod audit;
+pub mod administrators;
+pub mod app_passwords;
 pub mod backup;
 mod caller;
 pub mod certificates;
@@ -17,8 +21,13 @@ pub mod filter;
 mod groups;
 mod health;
 pub mod hold;
+pub mod jobs;
+pub mod ldap;
 pub mod local;
 mod mirrors;
+pub mod objects;
+pub mod oidc;
+pub mod policy;
 mod queue;
 mod relocations;
 pub mod reports;
@@ -31,8 +40,12 @@ pub mod senders;
 pub mod settings;
 pub mod shares;
 pub mod sieve;
+pub mod statistics;
 pub mod storage;
 pub mod system_state;
+pub mod tenants;
+pub mod tokens;
+pub mod test_message;
 pub mod trace;
 pub mod transfer;
 pub mod values;
@@ -43,7 +56,7 @@ mod workers;
 pub use self::addresses::{CatchAll, Forwarding, List, ListChange, Posting, References};
 pub use self::caller::{Authority, Caller, Role, Source};
 pub use self::endpoint::{Description, Endpoint, Method};
-pub use self::groups::{Alone, GroupStatus, Merged};
+pub use self::groups::{Alone, GroupStatus, LostNodes, Merged};
 pub use self::health::{HealthCode, HealthEntry};
 pub use self::mirrors::{CloseSite, Closure, DomainHome, Mirror, MirrorChange, MirrorState};
 pub use self::queue::{
@@ -56,10 +69,11 @@ pub use self::versions::{NodeVersion, Versions};
 pub use self::ways::Way;
 pub use self::workers::Worker;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::STATUS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     /// `ok`, `warning` or `error`: the worst of the checks.
     pub health: Health,
@@ -96,7 +110,7 @@ pub struct Status {
 }
 
 /// The TLS certificate of the answering node's mail services.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct CertificateStatus {
     /// Whether its issuer is its subject.
     pub self_signed: bool,
@@ -107,7 +121,7 @@ pub struct CertificateStatus {
 }
 
 /// How things stand.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
     /// All is well.
@@ -119,7 +133,7 @@ pub enum Health {
 }
 
 /// One node, as the answering node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
     /// Its id.
     pub node: u64,
@@ -138,7 +152,7 @@ pub struct NodeStatus {
 }
 
 /// The blobs of the answering node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BlobStatus {
     /// Files.
     pub count: u64,
@@ -153,7 +167,7 @@ pub struct BlobStatus {
 }
 
 /// The disk of the answering node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DiskStatus {
     /// Octets that can still be written.
     pub free_bytes: u64,
@@ -162,7 +176,7 @@ pub struct DiskStatus {
 }
 
 /// Something that is not as it should be.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Check {
     /// The code of a [`HealthCode`]. It is text because a newer node can report codes that the client does not know.
     pub code: String,
@@ -175,7 +189,7 @@ pub struct Check {
 }
 
 /// For [`crate::endpoints::DOMAINS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Domain {
     /// The domain.
     pub domain: String,
@@ -187,10 +201,13 @@ pub struct Domain {
     /// Where its new accounts live, if that was said.
     #[serde(default)]
     pub site: Option<String>,
+    /// Its tenant. The key is absent for a domain of the cluster itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tenant: Option<String>,
 }
 
 /// For [`crate::endpoints::ACCOUNTS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Account {
     /// The address, which is also the login name.
     pub address: String,
@@ -215,7 +232,7 @@ pub struct Account {
 }
 
 /// For [`crate::endpoints::ADD_ACCOUNT`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAccount {
     /// The address.
@@ -231,7 +248,7 @@ pub struct NewAccount {
 }
 
 /// For [`crate::endpoints::SET_PASSWORD`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewPassword {
     /// The password.
@@ -239,7 +256,7 @@ pub struct NewPassword {
 }
 
 /// For [`crate::endpoints::SET_QUOTA`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewQuota {
     /// Octets it may keep; nothing for no limit.
@@ -247,7 +264,7 @@ pub struct NewQuota {
 }
 
 /// For [`crate::endpoints::ADD_DOMAIN`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewDomain {
     /// The domain.
@@ -255,7 +272,7 @@ pub struct NewDomain {
 }
 
 /// For [`crate::endpoints::ALIASES`], [`crate::endpoints::SET_ALIAS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Alias {
     /// The alias.
@@ -265,7 +282,7 @@ pub struct Alias {
 }
 
 /// For [`crate::endpoints::SITES`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Site {
     /// Its name.
     pub name: String,
@@ -280,7 +297,7 @@ pub struct Site {
 }
 
 /// For [`crate::endpoints::ADD_SITE`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewSite {
     /// Its name.
@@ -290,7 +307,7 @@ pub struct NewSite {
 }
 
 /// For [`crate::endpoints::PING_SITE`]: how one of its nodes answered the node that was asked.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Pong {
     /// The node.
     pub node: u64,
@@ -309,7 +326,7 @@ pub struct Pong {
 }
 
 /// For [`crate::endpoints::UPLINKS`]: a node's ways to other sites.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeUplinks {
     /// The node.
     pub node: u64,
@@ -328,7 +345,7 @@ pub struct NodeUplinks {
 }
 
 /// An ISP link of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Uplink {
     /// Its name.
     pub name: String,
@@ -343,7 +360,7 @@ pub struct Uplink {
 }
 
 /// For [`crate::endpoints::DRAIN_UPLINK`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rest {
     /// Whose uplink.
@@ -355,7 +372,7 @@ pub struct Rest {
 }
 
 /// For [`crate::endpoints::ADD_NODE`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewNode {
     /// The name that the node will have.
@@ -366,7 +383,7 @@ pub struct NewNode {
 }
 
 /// The answer to [`crate::endpoints::ADD_NODE`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct JoinToken {
     /// What `everpost node join --token` takes.
     pub token: String,
@@ -375,14 +392,14 @@ pub struct JoinToken {
 }
 
 /// Any failure.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Failure {
     /// What failed.
     pub error: FailureDetail,
 }
 
 /// The inside of [`Failure`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FailureDetail {
     /// The exit code that the command line gives: see `docs/reference/cli.md`.
     pub exit_code: u8,
@@ -393,7 +410,7 @@ pub struct FailureDetail {
 }
 
 /// For [`crate::endpoints::DEPARTURE`]: how far a node is on its way out, and what its removal would cost now.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Departure {
     /// Its id.
     pub node: u64,
@@ -424,7 +441,7 @@ pub struct Departure {
 }
 
 /// For [`crate::endpoints::DRAIN_NODE`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Drain {
     /// Take it back: the node votes again where it is needed.
@@ -439,7 +456,7 @@ pub struct Drain {
 }
 
 /// For [`crate::endpoints::REMOVE_NODE`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveNode {
     /// Remove it although something may be lost.
@@ -448,7 +465,7 @@ pub struct RemoveNode {
 }
 
 /// For [`crate::endpoints::GROUPS`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Group {
     /// Its id; 0 is the directory.
     pub group: u32,
@@ -483,7 +500,7 @@ pub struct Group {
 }
 
 /// That a group went on with what one node had of it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recovery {
     /// The life that began.
     pub incarnation: u32,
@@ -499,7 +516,7 @@ pub struct Recovery {
 
 /// For [`crate::endpoints::REMAINS`]: what the node that is asked has of a group, for the case that the group's
 /// majority is lost for good.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Remains {
     /// Its id; 0 is the directory.
     pub group: u32,
@@ -530,7 +547,7 @@ pub struct Remains {
 }
 
 /// For [`crate::endpoints::RECOVER_GROUP`]: the group goes on with what the node had.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Recovered {
     /// Its id.
     pub group: u32,
@@ -543,7 +560,7 @@ pub struct Recovered {
 }
 
 /// For [`crate::endpoints::MOVE_VOTER`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct MoveVoter {
     /// It votes now.
@@ -553,7 +570,7 @@ pub struct MoveVoter {
 }
 
 /// For [`crate::endpoints::PIN_GROUP`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pin {
     /// Whether the group stays where it is while the others are spread evenly.
@@ -561,7 +578,7 @@ pub struct Pin {
 }
 
 /// For [`crate::endpoints::CHECK`]: the proof that copies agree.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Agreement {
     /// No copy differs, is damaged or lacks anything, as far as could be seen.
     pub agree: bool,
@@ -574,7 +591,7 @@ pub struct Agreement {
 }
 
 /// One group of [`Agreement`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupAgreement {
     /// Its id; 0 is the directory.
     pub group: u32,
@@ -593,7 +610,7 @@ pub struct GroupAgreement {
 }
 
 /// One replica of [`GroupAgreement`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReplicaAgreement {
     /// Its node.
     pub node: u64,
@@ -609,7 +626,7 @@ pub struct ReplicaAgreement {
 
 /// For [`crate::endpoints::SETTINGS`], and the body of [`crate::endpoints::SET_SETTING`]; a setting without a value is
 /// cleared.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Setting {
     /// Its name.
@@ -619,176 +636,4 @@ pub struct Setting {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use serde_json::{Value, json};
-
-    /// The names of an object's members, in order; shapes that programs rely on do not change unnoticed.
-    fn members(value: &impl Serialize) -> Vec<String> {
-        match serde_json::to_value(value).unwrap() {
-            Value::Object(members) => members.keys().cloned().collect(),
-            other => panic!("{other}"),
-        }
-    }
-
-    #[test]
-    fn the_shapes_are_those_of_the_documentation() {
-        assert_eq!(
-            members(&Departure::default()),
-            [
-                "forced",
-                "heir",
-                "leads",
-                "name",
-                "node",
-                "reachable",
-                "refusal",
-                "state",
-                "votes_in",
-                "waits",
-                "would_lose",
-                "would_stop"
-            ]
-        );
-        assert_eq!(
-            members(&Group::default()),
-            [
-                "accounts",
-                "applied",
-                "digests",
-                "group",
-                "incarnation",
-                "lag",
-                "leader",
-                "learners",
-                "pinned",
-                "recoveries",
-                "term",
-                "under_replicated",
-                "voters",
-                "waits",
-                "wanted"
-            ]
-        );
-        assert_eq!(
-            members(&Recovery::default()),
-            ["applied", "ended", "incarnation", "node", "time"]
-        );
-        assert_eq!(
-            members(&Remains::default()),
-            [
-                "accounts",
-                "alone",
-                "answering",
-                "applied",
-                "group",
-                "has_majority",
-                "incarnation",
-                "last_change",
-                "messages",
-                "missing",
-                "uncertain",
-                "unusable",
-                "voters"
-            ]
-        );
-        assert_eq!(
-            members(&Recovered::default()),
-            ["applied", "ended", "group", "incarnation"]
-        );
-        assert_eq!(
-            members(&Agreement::default()),
-            ["agree", "complete", "groups", "problems"]
-        );
-        assert_eq!(
-            members(&GroupAgreement::default()),
-            [
-                "accounts",
-                "bears_losses",
-                "compared_at",
-                "group",
-                "mailboxes",
-                "messages",
-                "replicas"
-            ]
-        );
-        assert_eq!(
-            members(&ReplicaAgreement::default()),
-            ["applied", "lacking_blobs", "node", "state", "votes"]
-        );
-        assert_eq!(members(&Setting::default()), ["name", "value"]);
-        assert_eq!(
-            members(&Relocation::default()),
-            ["group", "messages", "messages_there", "site", "state"]
-        );
-    }
-
-    #[test]
-    fn the_shapes_of_the_queue_are_those_of_the_documentation() {
-        assert_eq!(
-            members(&QueueStatus::default()),
-            [
-                "damaged",
-                "deferred",
-                "done",
-                "filter_held",
-                "held",
-                "oldest_seconds",
-                "under_way",
-                "waiting"
-            ]
-        );
-        assert_eq!(
-            members(&QueuePage::default()),
-            [
-                "damaged",
-                "damaged_entries",
-                "entries",
-                "next",
-                "now",
-                "total",
-                "unconfirmed_groups"
-            ]
-        );
-        assert_eq!(
-            members(&QueueEntry::default()),
-            [
-                "attempts",
-                "blob",
-                "created",
-                "delay_told",
-                "destination",
-                "expires",
-                "from",
-                "group",
-                "held",
-                "id",
-                "next_attempt",
-                "recipients",
-                "size",
-                "state",
-                "tried_by",
-                "tried_until"
-            ]
-        );
-        assert_eq!(members(&QueueRecipient::default()), ["address", "reply", "state"]);
-        assert_eq!(members(&QueueControlled::default()), ["done", "failed", "gone"]);
-        assert_eq!(members(&Route::default()), ["domain", "problem", "route"]);
-        assert_eq!(
-            members(&RouteTested::default()),
-            ["remote", "reply", "route", "route_of", "taken"]
-        );
-        assert_eq!(serde_json::to_value(QueueState::UnderWay).unwrap(), "under_way");
-    }
-
-    #[test]
-    fn requests_may_leave_out_what_is_not_wanted_and_hold_nothing_else() {
-        let drain: Drain = serde_json::from_value(json!({})).unwrap();
-        assert_eq!(drain, Drain::default());
-        assert!(serde_json::from_value::<Drain>(json!({"forced": true})).is_err());
-        assert!(serde_json::from_value::<MoveVoter>(json!({"from": 1})).is_err());
-        let search: QueueSearch = serde_json::from_value(json!({"filter": {"state": "held"}})).unwrap();
-        assert_eq!(search.filter.state, Some(QueueState::Held));
-        assert!(serde_json::from_value::<QueueSearch>(json!({"filter": {"recipients": "a@b"}})).is_err());
-    }
-}
+mod tests;

@@ -1,9 +1,10 @@
 //! Mirrors, home sites of domains, and sites that end.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::MIRRORS`]: one for each mailbox group that has one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Mirror {
     /// The group.
     pub group: u32,
@@ -28,7 +29,7 @@ pub struct Mirror {
 }
 
 /// How a mirror is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum MirrorState {
     /// It follows, less than a minute behind.
@@ -53,7 +54,7 @@ impl std::fmt::Display for MirrorState {
 
 /// For [`crate::endpoints::CHANGE_MIRRORS`], which answers with the groups that were meant. One of `site`, `domain` and
 /// `account` says whose mail.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct MirrorChange {
     /// All groups whose home is this site.
@@ -75,7 +76,7 @@ pub struct MirrorChange {
 }
 
 /// For [`crate::endpoints::SET_DOMAIN_SITE`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DomainHome {
     /// Where its new accounts live; `null`: at the site of the node at which they are made.
@@ -83,7 +84,7 @@ pub struct DomainHome {
 }
 
 /// For [`crate::endpoints::CLOSE_SITE`], asked again until the site is removed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CloseSite {
     /// Remove it whatever would be lost.
@@ -91,7 +92,7 @@ pub struct CloseSite {
 }
 
 /// The answer to that.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Closure {
     /// The site is no more.
     pub removed: bool,

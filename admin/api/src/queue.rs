@@ -1,9 +1,10 @@
 //! The queue: what waits, which of it is meant, what is to be done with it.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The queues of the answering node's groups, in short; part of [`super::Status`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueStatus {
     /// Entries that were not tried yet.
     pub waiting: u64,
@@ -25,7 +26,7 @@ pub struct QueueStatus {
 }
 
 /// What a node did for the recipients of its queues since its start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueCounts {
     /// Entries that it tries now.
     pub under_way: u64,
@@ -40,7 +41,7 @@ pub struct QueueCounts {
 }
 
 /// Where an entry stands.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum QueueState {
     /// It was not tried yet.
@@ -57,7 +58,7 @@ pub enum QueueState {
 }
 
 /// Which entries are meant: those that fit all of what is said.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueFilter {
     /// The beginning of the id, hexadecimal, at least eight digits. The first 28 are common to all entries of a message.
@@ -77,7 +78,7 @@ pub struct QueueFilter {
 }
 
 /// For [`crate::endpoints::SEARCH_QUEUE`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueSearch {
     /// Which entries.
@@ -89,7 +90,7 @@ pub struct QueueSearch {
 }
 
 /// The answer to [`crate::endpoints::SEARCH_QUEUE`], the oldest entries first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueuePage {
     /// How many entries fit, on all pages.
     pub total: u64,
@@ -109,7 +110,7 @@ pub struct QueuePage {
 }
 
 /// One message on its way to one destination. Times are milliseconds since 1970.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueEntry {
     /// Its id, hexadecimal.
     pub id: String,
@@ -146,7 +147,7 @@ pub struct QueueEntry {
 }
 
 /// A recipient of a [`QueueEntry`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueRecipient {
     /// RCPT TO.
     pub address: String,
@@ -157,7 +158,7 @@ pub struct QueueRecipient {
 }
 
 /// What to do with entries.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum QueueAction {
     /// Try it now, whatever is known of its destination.
@@ -171,7 +172,7 @@ pub enum QueueAction {
 }
 
 /// For [`crate::endpoints::CONTROL_QUEUE`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueueControl {
     /// What to do.
@@ -181,7 +182,7 @@ pub struct QueueControl {
 }
 
 /// The answer to [`crate::endpoints::CONTROL_QUEUE`]: an entry is in one of the lists, or it was done.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueControlled {
     /// With how many it was done.
     pub done: u64,

@@ -1,9 +1,10 @@
 //! Accounts that are to live in another mailbox group.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::START_ACCOUNT_MOVE`]: one of both.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewRelocation {
     /// The name of the site where its mailboxes are to be.
@@ -15,7 +16,7 @@ pub struct NewRelocation {
 }
 
 /// For [`crate::endpoints::ACCOUNT_MOVE`]; `null` when the account is not on its way.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Relocation {
     /// The site where its mailboxes are to be.
     pub site: String,

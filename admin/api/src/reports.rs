@@ -2,10 +2,11 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::REPORTS`]. A report must match every value that is given.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReportSearch {
     /// The ID of one report, which is then returned with its rows.
@@ -17,7 +18,7 @@ pub struct ReportSearch {
 }
 
 /// The answer to a [`ReportSearch`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReceivedReports {
     /// Newest first.
     pub reports: Vec<Report>,
@@ -28,7 +29,7 @@ pub struct ReceivedReports {
 }
 
 /// What a report is about.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ReportKind {
     /// Messages that claimed to be from a domain (RFC 7489).
@@ -38,7 +39,7 @@ pub enum ReportKind {
 }
 
 /// A received report. Its texts and numbers are its sender's claims.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Report {
     /// Identifies it in this cluster.
     pub id: String,
@@ -65,7 +66,7 @@ pub struct Report {
 }
 
 /// Messages or sessions with the same result.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReportRow {
     /// DMARC: the sending IP address. TLS: the receiving server, for failures.
     pub source: String,
@@ -80,7 +81,7 @@ pub struct ReportRow {
 }
 
 /// A message with an attachment that is not a usable report.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UnreadableReport {
     /// As [`Report::id`].
     pub id: String,
@@ -91,7 +92,7 @@ pub struct UnreadableReport {
 }
 
 /// The answer of [`crate::endpoints::SEND_REPORTS`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReportsSent {
     /// Reports that were queued or posted.
     pub sent: u64,

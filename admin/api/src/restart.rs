@@ -1,9 +1,10 @@
 //! The processes of the nodes, for `cluster restart`.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::NODE_PROCESS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Process {
     /// Identifies this start of the node.
     pub boot: String,
@@ -16,7 +17,7 @@ pub struct Process {
 }
 
 /// For [`crate::endpoints::RESTART_NODE`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Restart {
     /// [`Process::boot`]. A node that has restarted since does nothing, so the request can be repeated.

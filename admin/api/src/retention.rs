@@ -1,5 +1,6 @@
 //! Deleted mail: its retention time, legal holds, undeleting and purging. Times are in milliseconds since 1970.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
@@ -20,7 +21,7 @@ pub const KEEP_DELETED: Definition = Definition {
 pub const BATCH_MESSAGES: usize = 500;
 
 /// For [`crate::endpoints::SEARCH_DELETED`]. All criteria must match.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DeletedSearch {
     /// The account's address.
@@ -47,7 +48,7 @@ pub struct DeletedSearch {
 }
 
 /// One page of a search. It may be empty although more follow.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeletedPage {
     /// The account.
     pub account_id: String,
@@ -68,7 +69,7 @@ pub struct DeletedPage {
 }
 
 /// A message that a search found.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DeletedMessage {
     /// Its id in requests.
     pub id: String,
@@ -89,7 +90,7 @@ pub struct DeletedMessage {
 }
 
 /// For [`crate::endpoints::UNDELETE`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Undelete {
     /// The account's address.
     pub address: String,
@@ -104,7 +105,7 @@ pub struct Undelete {
 }
 
 /// For [`crate::endpoints::PURGE`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Purge {
     /// The account's address.
     pub address: String,
@@ -117,7 +118,7 @@ pub struct Purge {
 }
 
 /// The result of a batch.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BatchDone {
     /// The messages that were undeleted or purged.
     pub messages: u64,
@@ -126,14 +127,14 @@ pub struct BatchDone {
 }
 
 /// For [`crate::endpoints::PURGE_STATUS`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PurgeJobs {
     /// The jobs to report on; all if it is empty.
     pub jobs: Vec<String>,
 }
 
 /// How far a node is with erasing purged mail.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodePurge {
     /// Its name.
     pub node: String,
@@ -146,7 +147,7 @@ pub struct NodePurge {
 }
 
 /// A legal hold.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LegalHold {
     /// The account's address.

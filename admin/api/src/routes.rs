@@ -1,9 +1,10 @@
 //! Routes: how mail for other domains leaves.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::ROUTES`], and the body of [`crate::endpoints::SET_ROUTE`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Route {
     /// The domain; `*` for all without a route of their own.
@@ -16,7 +17,7 @@ pub struct Route {
 }
 
 /// For [`crate::endpoints::TEST_ROUTE`]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RouteTest {
     /// Whom mail would be for.
@@ -27,7 +28,7 @@ pub struct RouteTest {
 }
 
 /// The answer to [`crate::endpoints::TEST_ROUTE`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteTested {
     /// The domain whose route counts; `*`, or nothing where no route is set.
     pub route_of: Option<String>,
@@ -42,7 +43,7 @@ pub struct RouteTested {
 }
 
 /// For [`crate::endpoints::TEST_UPLINKS`]: one for each uplink that has a host name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UplinkTested {
     /// Whose it is.
     pub node: u64,
@@ -59,7 +60,7 @@ pub struct UplinkTested {
 }
 
 /// Port 25 of an uplink, as another site sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Inbound {
     /// Whether a mail server greets there.
     pub open: bool,

@@ -1,9 +1,10 @@
 //! External spam and virus scanners, and the results of testing them.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::SCANNERS`]. This is also the value of a scanner's directory record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Scanner {
     /// Its name. Scanners run in the order of their names.
     pub name: String,
@@ -26,7 +27,7 @@ pub struct Scanner {
 }
 
 /// The protocol of a [`Scanner`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
     /// ClamAV's daemon.
@@ -44,7 +45,7 @@ pub enum Protocol {
 }
 
 /// The mail that a [`Scanner`] sees.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Direction {
     /// From other servers.
@@ -56,7 +57,7 @@ pub enum Direction {
 }
 
 /// The failure policy of a [`Scanner`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum OnFailure {
     /// Accept the message and mark it as not scanned.
@@ -66,7 +67,7 @@ pub enum OnFailure {
 }
 
 /// For [`crate::endpoints::ADD_SCANNER`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewScanner {
     /// The scanner.
     pub scanner: Scanner,
@@ -79,7 +80,7 @@ pub struct NewScanner {
 }
 
 /// For [`crate::endpoints::ADD_SCANNER`] and [`crate::endpoints::TEST_SCANNER`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScannerTested {
     /// The scanner.
     pub scanner: Scanner,
@@ -90,7 +91,7 @@ pub struct ScannerTested {
 }
 
 /// One node's test of a [`Scanner`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeTested {
     /// The node's name.
     pub node: String,
@@ -101,7 +102,7 @@ pub struct NodeTested {
 }
 
 /// See [`NodeTested`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TestResult {
     /// It scanned a test message.

@@ -1,9 +1,10 @@
 //! The full-text index of a node.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How far the index is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SearchStatus {
     /// What the indexer is doing.
     pub state: SearchState,
@@ -16,7 +17,7 @@ pub struct SearchStatus {
 }
 
 /// What the indexer is doing.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum SearchState {
     /// The node has no index.

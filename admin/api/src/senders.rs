@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
 
 /// For [`crate::endpoints::SENDERS`]: whose list is meant. With neither field, it is the cluster's.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SenderScope {
     /// A local domain.
@@ -17,7 +18,7 @@ pub struct SenderScope {
 }
 
 /// For [`crate::endpoints::CHANGE_SENDERS`]. A sender is an address, a domain or a network.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SenderChange {
     /// Whose list is changed.
@@ -35,7 +36,7 @@ pub struct SenderChange {
 }
 
 /// The entries and switches of a scope.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Senders {
     /// All entries, or those that a change wrote or removed.
     pub entries: Vec<SenderEntry>,
@@ -46,7 +47,7 @@ pub struct Senders {
 }
 
 /// An entry of an allow or block list.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SenderEntry {
     /// An address, a domain or a network.
     pub sender: String,
@@ -55,7 +56,7 @@ pub struct SenderEntry {
 }
 
 /// What an entry does. It is stored as its JSON name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
     /// The mail is not treated as spam.
@@ -65,7 +66,7 @@ pub enum Action {
 }
 
 /// The new position of a domain's or account's switch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Switch {
     /// On.

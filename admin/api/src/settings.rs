@@ -53,6 +53,7 @@ pub const ALL: &[Definition] = &[
     REPLACE_AFTER,
     REPORTS_ADDRESS,
     SEND_REPORTS,
+    crate::audit::KEEP_ENTRIES,
     crate::retention::KEEP_DELETED,
     ROUTE,
     CHECK_FROM,

@@ -1,9 +1,10 @@
 //! Requests and responses about shared mailboxes.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// Which shares to list; all if nothing is given.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ShareSearch {
     /// Only those of this account.
@@ -13,7 +14,7 @@ pub struct ShareSearch {
 }
 
 /// Rights that one user has in another account.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Share {
     /// The account.
     pub owner: String,
@@ -30,7 +31,7 @@ pub struct Share {
 }
 
 /// Rights to set.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewShare {
     /// Addresses, or `anyone`.
     pub users: Vec<String>,
@@ -41,7 +42,7 @@ pub struct NewShare {
 }
 
 /// Rights to revoke.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ShareRemoval {
     /// Addresses, or `anyone`.
     pub users: Vec<String>,
@@ -50,7 +51,7 @@ pub struct ShareRemoval {
 }
 
 /// The result of a change.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SharesChanged {
     /// What the account shares now.
     pub shares: Vec<Share>,

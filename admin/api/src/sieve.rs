@@ -1,9 +1,10 @@
 //! Sieve scripts of the cluster, domains and accounts, and the vacation setting.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::SIEVE_SCRIPTS`]: whose scripts are meant. With neither field, they are the cluster's.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SieveScope {
     /// A local domain.
@@ -13,7 +14,7 @@ pub struct SieveScope {
 }
 
 /// Names one script.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SieveChoice {
     /// Whose script.
@@ -24,7 +25,7 @@ pub struct SieveChoice {
 }
 
 /// For [`crate::endpoints::CHANGE_SIEVE_SCRIPT`]. What is left out stays as it is.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SieveChange {
     /// Whose script.
@@ -39,7 +40,7 @@ pub struct SieveChange {
 }
 
 /// A script in a listing.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SieveScript {
     /// Its name.
     pub name: String,
@@ -50,14 +51,14 @@ pub struct SieveScript {
 }
 
 /// A script's text.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SieveSource {
     /// The text. Octets in comments that are not UTF-8 are replaced.
     pub source: String,
 }
 
 /// When a script runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ScriptState {
     /// Before the user's script. Only for the cluster and domains.
@@ -84,7 +85,7 @@ impl ScriptState {
 }
 
 /// An account's automatic reply. Times are milliseconds since 1970.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Vacation {
     /// The plain text of the reply.

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How a domain's messages are stored. This is also the value of its `storage` record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoragePolicy {
     /// Whether local files are compressed.
     pub compression: bool,
@@ -26,7 +27,7 @@ impl Default for StoragePolicy {
 }
 
 /// A domain with its policy.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DomainStorage {
     /// The domain.
     pub domain: String,
@@ -35,7 +36,7 @@ pub struct DomainStorage {
 }
 
 /// A change of a policy. Absent fields keep their values.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StorageChange {
     /// Whether local files are compressed.
@@ -47,7 +48,7 @@ pub struct StorageChange {
 }
 
 /// A request for a pass.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StorageApply {
     /// Also read and verify every cold message.
@@ -56,7 +57,7 @@ pub struct StorageApply {
 }
 
 /// The policies, and how far this node has applied them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StorageStatus {
     /// Every domain.
     pub domains: Vec<DomainStorage>,
@@ -67,7 +68,7 @@ pub struct StorageStatus {
 }
 
 /// The result of a pass over a node's message files. Copies of a message count once.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoragePass {
     /// Counts the passes since the node started.
     pub number: u64,

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::{self, Scope};
 
 /// The directory and the queue, without what is bound to nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct SystemState {
     /// The cluster's id.
@@ -88,7 +89,7 @@ pub fn same_name(one: &str, other: &str) -> bool {
 }
 
 /// A domain.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DomainState {
     /// Its name.
@@ -102,7 +103,7 @@ pub struct DomainState {
 }
 
 /// An account without its mail.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AccountState {
     /// Its id.
@@ -124,7 +125,7 @@ pub struct AccountState {
 }
 
 /// An alias.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AliasState {
     /// Its address.
@@ -134,7 +135,7 @@ pub struct AliasState {
 }
 
 /// A distribution list.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ListState {
     /// Its address.
@@ -148,7 +149,7 @@ pub struct ListState {
 }
 
 /// A queue entry.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct QueuedMessage {
     /// The entry's id.
@@ -166,7 +167,7 @@ pub struct QueuedMessage {
 }
 
 /// A record with its whole value.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredRecord {
     /// Its kind.
     pub kind: String,
@@ -177,7 +178,7 @@ pub struct StoredRecord {
 }
 
 /// The bytes of a record or a queued message.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordValue {
     /// Printable UTF-8.
@@ -232,7 +233,7 @@ pub fn from_hex(text: &str) -> Option<Vec<u8>> {
 }
 
 /// The records in an account's mailbox group: Sieve scripts, METADATA, its spam model.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AccountRecords {
     /// The records, by kind and name.
@@ -240,14 +241,14 @@ pub struct AccountRecords {
 }
 
 /// Asks for a page of the directory or the queue.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SystemCursor {
     /// [`SystemPage::next`] of the previous page.
     pub after: Option<String>,
 }
 
 /// A part of the state. The first page of the directory has everything but the later accounts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SystemPage {
     /// The part.
     pub state: SystemState,
@@ -256,7 +257,7 @@ pub struct SystemPage {
 }
 
 /// One change that a restore makes. Each can be repeated.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RestoreStep {
     /// Sets or clears a cluster setting: its name and value.
@@ -297,7 +298,7 @@ pub enum RestoreStep {
 }
 
 /// Whose records are written.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum RecordOwner {
     /// The cluster's.

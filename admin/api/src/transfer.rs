@@ -3,10 +3,11 @@
 //! Identifiers are lower-case hexadecimal. Times are milliseconds since 1970. Mailbox names are UTF-8 with `/` between
 //! levels.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// An account's mailboxes, read from one state.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AccountContents {
     /// The account's id.
     pub id: String,
@@ -19,7 +20,7 @@ pub struct AccountContents {
 }
 
 /// A mailbox without its messages.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MailboxInfo {
     /// Its GUID.
     pub guid: String,
@@ -40,7 +41,7 @@ pub struct MailboxInfo {
 }
 
 /// A stored message without its bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MessageInfo {
     /// Its UID.
     pub uid: u32,
@@ -65,7 +66,7 @@ pub struct MessageInfo {
 }
 
 /// Some messages of a mailbox, by ascending UID.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MessagePage {
     /// The messages.
     pub messages: Vec<MessageInfo>,
@@ -74,7 +75,7 @@ pub struct MessagePage {
 }
 
 /// A mailbox that is about to be loaded. It is created if it is missing.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoadMailbox {
     /// Its name.
     pub name: String,
@@ -87,7 +88,7 @@ pub struct LoadMailbox {
 }
 
 /// The numbers of a mailbox at its source.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MailboxNumbers {
     /// UIDVALIDITY.
     pub uid_validity: u32,
@@ -98,7 +99,7 @@ pub struct MailboxNumbers {
 }
 
 /// A mailbox that is ready for messages.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoadTarget {
     /// The mailbox as it is now.
     pub mailbox: MailboxInfo,
@@ -108,7 +109,7 @@ pub struct LoadTarget {
 }
 
 /// A message to load.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoadMessage {
     /// The UID to keep. It is ignored if it cannot be kept.
     pub uid: Option<u32>,
@@ -127,7 +128,7 @@ pub struct LoadMessage {
 }
 
 /// What became of one [`LoadMessage`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Loaded {
     /// It was stored under this UID.
@@ -139,7 +140,7 @@ pub enum Loaded {
 }
 
 /// Asks for the messages of a mailbox above a UID.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ListMessages {
     /// The mailbox's GUID.
     pub mailbox: String,
@@ -148,14 +149,14 @@ pub struct ListMessages {
 }
 
 /// Asks for the bytes of messages. The response has one part for each, which is absent if it cannot be read.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReadMessages {
     /// The hash and size of each.
     pub blobs: Vec<(String, u64)>,
 }
 
 /// The first part of a request that loads messages. The bytes of each message follow as further parts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoadBatch {
     /// Where they go.
     pub target: LoadTarget,
@@ -164,7 +165,7 @@ pub struct LoadBatch {
 }
 
 /// Ends the load of a mailbox.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct FinishLoad {
     /// The mailbox.
     pub target: LoadTarget,
@@ -173,7 +174,7 @@ pub struct FinishLoad {
 }
 
 /// Names to subscribe to.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Subscriptions {
     /// The names. They need not exist.
     pub names: Vec<String>,
@@ -181,7 +182,7 @@ pub struct Subscriptions {
 
 /// Stands for a body that is not JSON. Those of this module are a sequence of parts, each after its length as a
 /// big-endian 32-bit number. The highest length marks an absent part.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct Binary;
 
 impl Binary {

@@ -1,9 +1,10 @@
 //! The versions that the members run, and the cluster's feature level.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::VERSIONS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Versions {
     /// The cluster's feature level.
     pub level: u32,
@@ -14,7 +15,7 @@ pub struct Versions {
 }
 
 /// What a member runs.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeVersion {
     /// Its id.
     pub node: u64,

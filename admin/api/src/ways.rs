@@ -1,9 +1,10 @@
 //! Connections between sites.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A connection from a node to one of another site.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Way {
     /// The other node.
     pub node: u64,

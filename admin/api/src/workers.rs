@@ -1,9 +1,10 @@
 //! The status of a node's background loops.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// For [`crate::endpoints::WORKERS`]
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Worker {
     /// Its name; for a worker of one group, with the group after a slash.
     pub name: String,

@@ -19,7 +19,7 @@ impl admin::Storage for Storage {
     async fn set(&self, domain: Domain, change: StorageChange) -> Result<DomainStorage, AdminError> {
         self.0.set(domain, change).await.map_err(|error| match error {
             PolicyError::Invalid(text) => AdminError::new(Kind::Usage, text),
-            PolicyError::Target(text) => AdminError::new(Kind::Failed, text),
+            PolicyError::Target(text) => AdminError::new(Kind::Unusable, text),
             PolicyError::Record(error) => error.into(),
         })
     }

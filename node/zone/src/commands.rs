@@ -167,7 +167,7 @@ impl DomainDns for Zones {
         let preview = update::preview(self, &server, (domain, local), &entries).await;
         let changes = preview.map_err(|why| {
             let text = format!("cannot update {} at {}: {why}", server.zone, server.host);
-            AdminError::new(Kind::Failed, text)
+            AdminError::new(Kind::Unusable, text)
         })?;
         if !request.dry_run {
             self.save_update_server(domain, Some(server)).await?;
