@@ -4,10 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin_api::local::Service;
 use cluster::StartError;
 use cluster::environment::AnyListener;
 use listener::{BoxStream, Listener as _};
 use management::Backend;
+use tokio::net::unix::UCred;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::task::JoinSet;
 
@@ -34,7 +36,11 @@ pub(crate) async fn bind_metrics(backend: &Arc<Backend>, listeners: &mut JoinSet
 }
 
 /// Opens the admin socket in the data directory.
-pub(crate) async fn bind_socket(backend: &Arc<Backend>, listeners: &mut JoinSet<()>) -> Result<(), StartError> {
+pub(crate) async fn bind_socket(
+    backend: &Arc<Backend>,
+    api: &Arc<dyn Service>,
+    listeners: &mut JoinSet<()>,
+) -> Result<(), StartError> {
     let path = backend.cluster.config.data_dir.join(ctl::client::SOCKET);
     // The data directory's lock is held: whoever left this socket is gone.
     match std::fs::remove_file(&path) {
@@ -44,11 +50,34 @@ pub(crate) async fn bind_socket(backend: &Arc<Backend>, listeners: &mut JoinSet<
     let listener = UnixListener::bind(&path).map_err(StartError::AdminSocket)?;
     std::fs::set_permissions(&path, std::os::unix::fs::PermissionsExt::from_mode(0o600))
         .map_err(StartError::AdminSocket)?;
-    serve_admin(backend, listener, listeners);
+    let (api, shutdown) = (Arc::clone(api), backend.cluster.shutdown.clone());
+    listeners.spawn(async move {
+        let until = async move { shutdown.stopped().await };
+        if let Err(error) = admin::serve_socket(listener, api, user_name, until).await {
+            tracing::error!(%error, "the admin socket failed");
+        }
+    });
     Ok(())
 }
 
-/// Answers the admin API on a listener.
+/// The user of a process, and after `sudo` or `su` also the one who logged in: `root (anna)`.
+fn user_name(peer: UCred) -> String {
+    let users = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let name = |uid: u32| {
+        let uid = uid.to_string();
+        let entry = users.lines().find(|line| line.split(':').nth(2) == Some(uid.as_str()));
+        entry.and_then(|line| line.split(':').next()).map_or(uid, str::to_owned)
+    };
+    let login = peer
+        .pid()
+        .and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/loginuid")).ok());
+    match login.and_then(|text| text.trim().parse::<u32>().ok()) {
+        Some(login) if login != u32::MAX && login != peer.uid() => format!("{} ({})", name(peer.uid()), name(login)),
+        _ => name(peer.uid()),
+    }
+}
+
+/// Answers the admin API on a listener of the simulation.
 pub(crate) fn serve_admin<L>(backend: &Arc<Backend>, listener: L, listeners: &mut JoinSet<()>)
 where
     L: axum::serve::Listener<Addr: std::fmt::Debug>,

@@ -29,6 +29,7 @@ pub(crate) fn bind_all<'a>(
     checks: smtp::Checks,
     filter: filter::Filter,
     search: &'a search::Search,
+    self_service: Option<axum::Router>,
     listeners: &'a mut JoinSet<()>,
 ) -> BoxFuture<'a, Result<Limiters, StartError>> {
     Box::pin(async move {
@@ -74,10 +75,11 @@ pub(crate) fn bind_all<'a>(
         bind.serve("managesieve", false, managesieve::BUSY, serve, listeners)
             .await?;
         let context = web_context(cluster);
-        let routers = [
-            ("https", true, web::https_router(context.clone())),
-            ("http", false, web::http_router(context)),
-        ];
+        let mut https = web::https_router(context.clone());
+        if let Some(pages) = self_service {
+            https = https.merge(pages);
+        }
+        let routers = [("https", true, https), ("http", false, web::http_router(context))];
         for (service, implicit_tls, router) in routers {
             let serve = move |connection: Connection| web::serve(connection, router.clone());
             bind.serve(service, implicit_tls, web::BUSY, serve, listeners).await?;
@@ -86,7 +88,7 @@ pub(crate) fn bind_all<'a>(
     })
 }
 
-fn web_context(cluster: &Cluster) -> web::Context {
+pub(crate) fn web_context(cluster: &Cluster) -> web::Context {
     let listen = &cluster.config.listen;
     web::Context {
         directory: cluster.store.directory().clone(),
@@ -128,16 +130,9 @@ impl Binding {
             PlainLogin::Always => listener::PlainLogin::Always,
         };
         for address in self.cluster.config.listen.addresses(service) {
-            let bound = self.bind(address).await.map_err(|error| StartError::Bind {
-                service,
-                address,
-                error: with_cure(error, service),
-            });
-            let Some(listener) = bound? else {
-                tracing::info!(service, %address, "not listening: this machine has no IPv6");
+            let Some(listener) = bind(&self.cluster, service, address).await? else {
                 continue;
             };
-            tracing::debug!(service, %address, "listening");
             let proxies = self.cluster.config.listen.proxies.clone();
             let listener = ProxyListener::new(listener, move |peer| proxies.contains(peer));
             let has_tls = !self.cluster.config.listen.is_starttls_off(service, address);
@@ -159,17 +154,32 @@ impl Binding {
         }
         Ok(())
     }
+}
 
-    /// `None` for the IPv6 half of a pair on a machine without IPv6.
-    async fn bind(&self, address: SocketAddr) -> io::Result<Option<AnyListener>> {
-        if !self.cluster.config.listen.is_ipv6_only(address) {
-            return self.cluster.network.listen(address).await.map(Some);
-        }
+/// `None` for the IPv6 half of a pair on a machine without IPv6.
+pub(crate) async fn bind(
+    cluster: &Cluster,
+    service: &'static str,
+    address: SocketAddr,
+) -> Result<Option<AnyListener>, StartError> {
+    let bound = if cluster.config.listen.is_ipv6_only(address) {
         match bind_ipv6_only(address) {
-            Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => Ok(None),
-            bound => Ok(Some(Box::new(bound?))),
+            Err(error) if Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => {
+                tracing::info!(service, %address, "not listening: this machine has no IPv6");
+                return Ok(None);
+            }
+            bound => bound.map(|listener| Box::new(listener) as AnyListener),
         }
-    }
+    } else {
+        cluster.network.listen(address).await
+    };
+    let listener = bound.map_err(|error| StartError::Bind {
+        service,
+        address,
+        error: with_cure(error, service),
+    })?;
+    tracing::debug!(service, %address, "listening");
+    Ok(Some(listener))
 }
 
 fn bind_ipv6_only(address: SocketAddr) -> io::Result<TcpListener> {

@@ -1,11 +1,15 @@
 //! Starts a node's components in order, and stops them in reverse.
 
 mod acme;
+mod auditing;
 mod backups;
 mod filter;
 mod hold;
+mod ldap;
+mod pages;
 mod purge;
 mod reporting;
+mod resources;
 pub(crate) mod restart;
 mod scanners;
 mod screening;
@@ -41,6 +45,10 @@ pub struct Node {
     floating: Arc<vip::Trouble>,
     screening: ::filter::screening::Screening,
     pool: Arc<dyn BlockingPool>,
+    /// The certificates of the listeners for clients, once those are open.
+    tls: Option<Arc<listener::ServerTls>>,
+    /// The self-service pages. A simulated node has none.
+    self_service: Option<axum::Router>,
     guard: ShutdownGuard,
     listeners: JoinSet<()>,
     /// The queue's worker and the tunnels, which end by themselves.
@@ -59,7 +67,18 @@ impl Node {
         let environment = system::open(&config).await?;
         let mut node = Self::open(config, environment, search::open).await?;
         let (cluster, backend) = (Arc::clone(&node.cluster), Arc::clone(&node.backend));
+        let api = admin::Api::new(cluster.store.clone(), Arc::<Backend>::clone(&backend));
+        let api: Arc<dyn admin_api::local::Service> = Arc::new(api);
+        auditing::start(&backend, &mut node.tasks);
+        let _ = backend.oidc.set(oidc::Oidc::new(
+            cluster.store.directory().clone(),
+            acme::https_client(&cluster)?,
+            Arc::clone(&cluster.clock),
+            Arc::clone(&cluster.entropy),
+        ));
         storage::start(&backend, &mut node.tasks)?;
+        ldap::start(&backend, &api, &mut node.tasks);
+        node.self_service = pages::self_service(&backend, &api);
         let mut early = JoinSet::new();
         {
             let running = node.run();
@@ -71,14 +90,18 @@ impl Node {
                     started = &mut running => break started?,
                     // A directory that must be repaired first keeps the node from serving: `status` reports it meanwhile.
                     () = cluster.repairs.has(GroupId::DIRECTORY), if early.is_empty() => {
-                        admin_listeners::bind_socket(&backend, &mut early).await?;
+                        admin_listeners::bind_socket(&backend, &api, &mut early).await?;
                     }
                 }
             }
         }
+        let measure = resources::measure(&cluster);
+        let statistics = management::Operations::open(Arc::clone(&backend), Arc::clone(&api), measure).await;
+        node.listeners.spawn(statistics);
         admin_listeners::bind_metrics(&backend, &mut node.listeners).await?;
+        pages::start_console(&mut node, &api).await?;
         if early.is_empty() {
-            admin_listeners::bind_socket(&backend, &mut node.listeners).await?;
+            admin_listeners::bind_socket(&backend, &api, &mut node.listeners).await?;
         } else {
             node.listeners
                 .spawn(async move { while early.join_next().await.is_some() {} });
@@ -153,6 +176,7 @@ impl Node {
         let queue = async { while self.queue.join_next().await.is_some() {} };
         let listeners = async { while self.listeners.join_next().await.is_some() {} };
         tokio::join!(queue, listeners);
+        auditing::close(&self.backend).await;
         self.backend.reports.close().await;
         hold::close(&self.backend).await;
         self.backend.trace.close().await;
@@ -215,6 +239,11 @@ impl Node {
             zones: zone::Zones::new(&cluster, published)?,
             reports: reporting::open(&cluster, &egress, Arc::clone(&pool)),
             hold: OnceLock::new(),
+            ldap: OnceLock::new(),
+            audit: OnceLock::new(),
+            operations: OnceLock::new(),
+            oidc: OnceLock::new(),
+            console_url: OnceLock::new(),
             tier: OnceLock::new(),
             restarter: OnceLock::new(),
             scanners: scanners::open(&cluster),
@@ -238,6 +267,8 @@ impl Node {
             floating,
             screening,
             pool,
+            tls: None,
+            self_service: None,
             guard,
             listeners: JoinSet::new(),
             queue: JoinSet::new(),
@@ -282,6 +313,7 @@ impl Node {
             let tls = tls::server_tls(&cluster.config, cluster.disk.as_ref())
                 .map_err(|error| StartError::Certificate(error.to_string()))?;
             self.certificate.serve(&tls);
+            self.tls = Some(Arc::clone(&tls));
             acme::start(cluster, Some(&tls), &self.certificate, &mut self.tasks).await?;
             let checks = crate::authentication::checks(cluster, Arc::clone(&self.backend.egress.counters))?;
             let parts = ::filter::Parts {
@@ -296,8 +328,8 @@ impl Node {
                 &self.backend.stops,
                 &mut self.tasks,
             );
-            let limiters =
-                listen::bind_all(cluster, &tls, checks, filter, &self.backend.search, &mut self.listeners).await?;
+            let (search, pages) = (&self.backend.search, self.self_service.take());
+            let limiters = listen::bind_all(cluster, &tls, checks, filter, search, pages, &mut self.listeners).await?;
             self.backend.listeners.get_or_init(|| limiters);
             if let Some(files) = cluster.config.tls.clone() {
                 let worker = cluster.workers.register("certificate");

@@ -10,6 +10,7 @@ mod log;
 mod public;
 mod public_hosts;
 mod review;
+mod web_access;
 
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -27,6 +28,7 @@ pub use self::cache::CacheSizes;
 pub use self::listen::{Listen, Selector};
 pub use self::log::Log;
 pub use self::review::Finding;
+pub use self::web_access::ADMIN_DEFAULT;
 
 /// Everything that is this node's own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

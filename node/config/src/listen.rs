@@ -42,6 +42,14 @@ pub struct Listen {
     pub https: Vec<SocketAddr>,
     /// HTTP, port 80: only redirects and ACME challenges.
     pub http: Vec<SocketAddr>,
+    /// The console and the admin API over HTTPS. `None` stands for [`crate::ADMIN_DEFAULT`], if that port is free.
+    pub admin: Option<Vec<SocketAddr>>,
+    /// The clients that may use `admin`; all, if it is empty.
+    pub admin_networks: Networks,
+    /// Further host names by which `admin` is reached.
+    pub admin_names: Vec<String>,
+    /// The clients that may use the self-service pages; all, if it is empty.
+    pub self_service_networks: Networks,
     /// The proxies that start each connection with a PROXY header.
     pub proxies: Networks,
     /// The port that clients are told for a service, where a proxy or router changes it; 0 hides the service.
@@ -143,9 +151,10 @@ impl Listen {
         first.chain(self.additional.iter().copied())
     }
 
-    /// The addresses of the service for clients with this key.
+    /// The addresses of the mail or web service with this key.
     pub fn addresses(&self, service: &str) -> impl Iterator<Item = SocketAddr> {
         self.clients()
+            .chain(self.configured_admin())
             .filter_map(move |(key, address)| (key == service).then_some(address))
     }
 
@@ -162,7 +171,7 @@ impl Listen {
     #[must_use]
     pub fn is_ipv6_only(&self, address: SocketAddr) -> bool {
         let is_ipv4_twin = |(_, other): (_, SocketAddr)| other.is_ipv4() && other.port() == address.port();
-        address.ip() == Ipv6Addr::UNSPECIFIED && self.clients().any(is_ipv4_twin)
+        address.ip() == Ipv6Addr::UNSPECIFIED && self.clients().chain(self.configured_admin()).any(is_ipv4_twin)
     }
 
     /// Describes the first LMTP address that hosts on the Internet may reach, or that has port 25 (RFC 2033 5).
@@ -208,6 +217,20 @@ struct Section {
     managesieve: Entries,
     https: Entries,
     http: Entries,
+    #[serde(serialize_with = "as_list")]
+    admin: Option<Entries>,
+    #[serde(
+        with = "crate::public::proxies",
+        skip_serializing_if = "crate::public::proxies::is_empty"
+    )]
+    admin_networks: Networks,
+    #[serde(deserialize_with = "crate::web_access::names", skip_serializing_if = "Vec::is_empty")]
+    admin_names: Vec<String>,
+    #[serde(
+        with = "crate::public::proxies",
+        skip_serializing_if = "crate::public::proxies::is_empty"
+    )]
+    self_service_networks: Networks,
     #[serde(
         with = "crate::public::proxies",
         skip_serializing_if = "crate::public::proxies::is_empty"
@@ -260,6 +283,10 @@ impl From<Section> for Listen {
             additional,
             https: section.https.addresses(EVERYWHERE),
             http: section.http.addresses(EVERYWHERE),
+            admin: section.admin.map(|entries| entries.addresses(LOOPBACK)),
+            admin_networks: section.admin_networks,
+            admin_names: section.admin_names,
+            self_service_networks: section.self_service_networks,
             proxies: section.proxies,
             advertised_ports: section.advertised_ports,
             metrics: section.metrics.addresses(LOOPBACK).first().copied(),
@@ -290,6 +317,13 @@ impl From<Listen> for Section {
             managesieve: mail("managesieve"),
             https: mail("https"),
             http: mail("http"),
+            admin: listen
+                .admin
+                .as_ref()
+                .map(|addresses| Entries(addresses.iter().copied().map(Entry::Address).collect())),
+            admin_networks: listen.admin_networks.clone(),
+            admin_names: listen.admin_names.clone(),
+            self_service_networks: listen.self_service_networks.clone(),
             proxies: listen.proxies.clone(),
             advertised_ports: listen.advertised_ports.clone(),
             metrics: single(listen.metrics),
@@ -365,6 +399,12 @@ impl<'de> Deserialize<'de> for Entries {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(Expected::Listeners)
     }
+}
+
+/// Keeps an empty list, which switches off a listener that has a default.
+fn as_list<S: Serializer>(entries: &Option<Entries>, serializer: S) -> Result<S::Ok, S::Error> {
+    let addresses = entries.as_ref().map(|entries| entries.addresses(LOOPBACK));
+    addresses.serialize(serializer)
 }
 
 fn single<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D::Error> {

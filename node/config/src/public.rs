@@ -62,7 +62,7 @@ pub(crate) fn ports<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeM
     }
 }
 
-/// Reads and writes `listen.proxies`: a network, a list of them, or a string of them with commas between.
+/// Reads and writes `listen.proxies` and its like: a network, a list of them, or a string of them with commas between.
 pub(crate) mod proxies {
     use directory::Networks;
     use serde::{Deserialize, Deserializer, Serializer, de};

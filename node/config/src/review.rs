@@ -46,6 +46,7 @@ impl Config {
         let mut found = Vec::new();
         self.review_names(&mut found);
         self.review_listeners(&mut found);
+        found.extend(self.review_admin());
         self.review_starttls(&mut found);
         self.review_numbers(&mut found);
         if let Some(word) = self.log.unknown_level() {
@@ -112,6 +113,7 @@ impl Config {
         let mut bound: Vec<(&str, SocketAddr)> = Vec::new();
         for (service, address) in listen
             .clients()
+            .chain(listen.configured_admin())
             .chain(listen.metrics.map(|address| ("metrics", address)))
         {
             let key = format!("listen.{service}");

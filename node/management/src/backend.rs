@@ -28,6 +28,8 @@ const DIGEST_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Backend {
     /// The control plane.
     pub cluster: Arc<Cluster>,
+    /// The check of LDAP passwords. The simulation has none.
+    pub ldap: OnceLock<Arc<ldap::Passwords>>,
     /// Outbound routing.
     pub egress: Arc<Egress>,
     /// The DNS records of the domains.
@@ -38,8 +40,16 @@ pub struct Backend {
     pub classifier: filter::training::Classifier,
     /// Full-text search.
     pub search: search::Search,
+    /// The OpenID Connect providers. A simulated node has none.
+    pub oidc: OnceLock<oidc::Oidc>,
     /// The storage policies. A simulated node has none.
     pub tier: OnceLock<Arc<tier::Tier>>,
+    /// The audit log. A simulated node has none.
+    pub audit: OnceLock<audit::Log>,
+    /// Jobs and statistics. A simulated node has none.
+    pub operations: OnceLock<Arc<crate::Operations>>,
+    /// The URL of the console, once its listener is open.
+    pub console_url: OnceLock<String>,
     /// The DKIM keys.
     pub keyring: Arc<mailauth::Keyring>,
     /// Where Sieve scripts are compiled.
@@ -145,6 +155,9 @@ impl admin::Node for Backend {
         checks.extend((self.host_checks)(now));
         let (backup, backup_checks) = admin::backup_health(cluster.store.directory(), now.0).await;
         checks.extend(backup_checks);
+        if let Some(ldap) = self.ldap.get() {
+            checks.extend(ldap.health(cluster.store.directory()).await);
+        }
         Ok(Status {
             health: checks.iter().map(|check| check.severity).max().unwrap_or(Health::Ok),
             node: cluster.identity.node().0,
@@ -183,7 +196,19 @@ impl admin::Node for Backend {
     }
 
     async fn trace(&self, search: api::trace::TraceSearch) -> Result<api::trace::Trace, AdminError> {
-        crate::trace::search(self, search).await
+        crate::trace::search(self, search, None).await
+    }
+
+    async fn trace_within(
+        &self,
+        search: api::trace::TraceSearch,
+        domains: api::tenants::Holdings,
+    ) -> Result<api::trace::Trace, AdminError> {
+        crate::trace::search(self, search, Some(domains)).await
+    }
+
+    fn oidc(&self) -> Option<oidc::Oidc> {
+        self.oidc.get().cloned()
     }
 
     fn scanners(&self) -> Option<scanners::Manager> {
@@ -196,6 +221,14 @@ impl admin::Node for Backend {
 
     fn storage(&self) -> Option<Arc<dyn admin::Storage>> {
         Some(Arc::new(crate::storage::Storage(Arc::clone(self.tier.get()?))))
+    }
+
+    fn audit(&self) -> Option<audit::Log> {
+        self.audit.get().cloned()
+    }
+
+    fn operations(&self) -> Option<Arc<dyn admin::Operations>> {
+        Some(Arc::<crate::Operations>::clone(self.operations.get()?))
     }
 
     fn rebuild_search(&self) -> bool {
@@ -235,6 +268,10 @@ impl admin::Node for Backend {
 
     fn daily_report(&self) -> Option<Arc<filter::daily_report::DailyReport>> {
         self.hold.get().map(|(_, report)| Arc::clone(report))
+    }
+
+    fn console_url(&self) -> Option<String> {
+        self.console_url.get().cloned()
     }
 
     fn workers(&self) -> Vec<api::Worker> {

@@ -1,0 +1,162 @@
+//! Personal API tokens. The text of one is `everpost_ID_RANDOM`; the directory keeps its hash under the id.
+
+use admin_api::tokens::{IssuedToken, Token, TokenState};
+use admin_api::{Authority, Role, policy};
+use core_types::limits::RECORDS_PER_PAGE_MAX;
+use core_types::{Entropy, UnixMillis};
+use directory::{Directory, RecordError, RecordType, Typed};
+use serde::{Deserialize, Serialize};
+use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope};
+
+use crate::administrators::{self, Administrator};
+
+/// What a token may do.
+#[must_use]
+pub fn authority(token: &Token) -> Authority {
+    Authority::Administrator {
+        role: token.role,
+        tenant: token.tenant.clone(),
+    }
+}
+
+/// Gives a token of `holder` its id and secret, and stores it.
+pub async fn issue(
+    directory: &Directory,
+    entropy: &dyn Entropy,
+    holder: &Administrator,
+    mut token: Token,
+) -> Result<IssuedToken, RecordError> {
+    token.id = format!("{:016x}", u64::from_be_bytes(entropy.bytes()));
+    let random: [u8; 32] = entropy.bytes();
+    let random = random.map(|byte| format!("{byte:02x}")).concat();
+    let secret = format!("{PREFIX}{}_{random}", token.id);
+    let mut record = Typed::<Stored>::decode(&token.id, None)?;
+    record.value = Stored {
+        hash: blake3::hash(secret.as_bytes()).to_string(),
+        name: token.name.clone(),
+        administrator: token.administrator.clone(),
+        administrator_id: holder.id.clone(),
+        role: token.role,
+        tenant: token.tenant.clone(),
+        created: token.created,
+        expires: token.expires,
+    };
+    directory.save(&Scope::Cluster, record).await?;
+    Ok(IssuedToken { token, secret })
+}
+
+/// The token with this secret, in any state. Reads only the local replica.
+pub async fn find(directory: &Directory, secret: &str, now: UnixMillis) -> Result<Option<Token>, RecordError> {
+    let Some(id) = secret.strip_prefix(PREFIX).and_then(|rest| rest.get(..ID_LENGTH)) else {
+        return Ok(None);
+    };
+    let stored = directory.load::<Stored>(&Scope::Cluster, id).await?.value;
+    // `Hash` compares in constant time.
+    if blake3::Hash::from_hex(&stored.hash).ok() != Some(blake3::hash(secret.as_bytes())) {
+        return Ok(None);
+    }
+    Ok(stored.resolve(directory, id, now).await?.map(|(token, _)| token))
+}
+
+/// All tokens.
+#[derive(Debug, Default)]
+pub struct Listing {
+    /// Each token, with the rights of its administrator.
+    pub tokens: Vec<(Token, Authority)>,
+    /// The ids of those whose administrator was removed or reset.
+    pub orphans: Vec<String>,
+}
+
+/// Lists the tokens of all administrators.
+pub async fn list(directory: &Directory, now: UnixMillis) -> Result<Listing, RecordError> {
+    let (mut listing, mut after) = (Listing::default(), None::<String>);
+    loop {
+        let page = directory
+            .records(
+                &Scope::Cluster,
+                Stored::KIND,
+                "",
+                after.as_deref(),
+                RECORDS_PER_PAGE_MAX,
+            )
+            .await?;
+        for record in page.records {
+            let stored = directory.load::<Stored>(&Scope::Cluster, &record.name).await?.value;
+            match stored.resolve(directory, &record.name, now).await? {
+                Some(token) => listing.tokens.push(token),
+                None => listing.orphans.push(record.name.clone()),
+            }
+            after = Some(record.name);
+        }
+        if !page.more {
+            return Ok(listing);
+        }
+    }
+}
+
+/// Deletes tokens by their ids.
+pub async fn remove(directory: &Directory, ids: &[String]) -> Result<(), RecordError> {
+    let deletion = |id: &String| DirectoryChange {
+        scope: Scope::Cluster,
+        key: RecordKey::new(Stored::KIND, id),
+        expected: Expected::Any,
+        value: None,
+    };
+    for ids in ids.chunks(core_types::limits::RECORDS_PER_OP_MAX) {
+        let changes = ids.iter().map(deletion).collect();
+        directory.change_records(changes).await?;
+    }
+    Ok(())
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+struct Stored {
+    hash: String,
+    name: String,
+    administrator: String,
+    administrator_id: String,
+    role: Role,
+    tenant: Option<String>,
+    created: u64,
+    expires: u64,
+}
+
+impl RecordType for Stored {
+    const KIND: &'static str = "api-token";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+impl Stored {
+    /// The token in its present state, and the rights of its administrator. `None` without one.
+    async fn resolve(
+        self,
+        directory: &Directory,
+        id: &str,
+        now: UnixMillis,
+    ) -> Result<Option<(Token, Authority)>, RecordError> {
+        let holder = administrators::find(directory, &self.administrator).await?;
+        let Some(holder) = holder.filter(|holder| holder.id == self.administrator_id) else {
+            return Ok(None);
+        };
+        let mut token = Token {
+            id: id.to_owned(),
+            name: self.name,
+            administrator: self.administrator,
+            role: self.role,
+            tenant: self.tenant,
+            created: self.created,
+            expires: self.expires,
+            state: TokenState::Active,
+        };
+        if now.0 >= token.expires {
+            token.state = TokenState::Expired;
+        } else if holder.disabled || !policy::covers(&holder.authority(), &authority(&token)) {
+            token.state = TokenState::Suspended;
+        }
+        Ok(Some((token, holder.authority())))
+    }
+}
+
+/// Lets secret scanners recognise a token.
+const PREFIX: &str = "everpost_";
+const ID_LENGTH: usize = 16;
