@@ -74,9 +74,9 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
             commands::run(config, &path).await
         }
         Local::ConfigCheck { config, json } => check::run(&config, json),
-        Local::Import { dir, command, json } => migrate::import(dir, command, json).await,
-        Local::Export { dir, command, json } => migrate::export(dir, command, json).await,
-        Local::Backup { dir, command, json } => backup::commands::run(&dir, command, json).await,
+        Local::Import { node, command, json } => migrate::import(node, command, json).await,
+        Local::Export { node, command, json } => migrate::export(node, command, json).await,
+        Local::Backup { node, command, json } => backup::commands::run(&node, command, json).await,
         Local::Install { command, config, json } => install::run(command, config, json).await,
         Local::ClusterInit {
             config,

@@ -1,6 +1,9 @@
 //! The grammar of the command line: `everpost NOUN VERB`.
 
 mod accounts;
+mod administrators;
+mod audit;
+mod app_passwords;
 mod backup;
 mod certificates;
 mod classifier;
@@ -8,12 +11,16 @@ mod dkim;
 mod dns;
 mod examples;
 mod hold;
+mod ldap;
 mod install;
+mod jobs;
 mod key;
 mod local;
 mod migrate;
 mod queue;
+mod remote;
 mod reports;
+mod oidc;
 mod restore;
 mod retention;
 mod scanners;
@@ -23,6 +30,8 @@ mod shares;
 mod sieve;
 mod sites;
 mod storage;
+mod tenants;
+mod tokens;
 mod trace;
 
 use std::ffi::OsString;
@@ -30,6 +39,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub use accounts::{Account, Ban, Password};
+pub use administrators::{Admin, SecondFactor};
+pub use audit::Audit;
+pub use app_passwords::AppPassword;
 pub use backup::{Backup, BackupCreate, BackupPrune, BackupSource};
 pub use certificates::Cert;
 pub use classifier::Classifier;
@@ -37,11 +49,15 @@ pub use dkim::Dkim;
 pub use dns::{DomainDns, Record};
 pub use hold::{DailyReport, Hold, HoldFilter, HoldSelection};
 pub use install::{Install, Restart, Setup, SetupFile, grammar};
+pub use jobs::{Job, JobStart, Stats, Target, TargetSet};
 pub use key::Key;
 pub use local::Local;
 pub use migrate::{Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls, MboxDialect};
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
+pub use remote::RemoteOptions;
 pub use reports::Report;
+pub use ldap::{Ldap, LdapOptions};
+pub use oidc::{Oidc, OidcOptions};
 pub use restore::Restore;
 pub use retention::{DeletedFilter, LegalHold, Purge, Undelete};
 pub use scanners::{Scanner, ScannerOptions};
@@ -51,6 +67,8 @@ pub use shares::{Share, ShareAccess};
 pub use sieve::{Sieve, SieveScope, SieveScript, SieveStage, VacationOptions};
 pub use sites::{Mirror, Site, Whose};
 pub use storage::Storage;
+pub use tenants::{Tenant, TenantBrand, TenantLimits};
+pub use tokens::Token;
 pub use trace::Trace;
 
 use admin_api::values::parse_duration;
@@ -79,6 +97,12 @@ pub struct Cli {
     /// take the data directory from it, unless `--dir` is given.
     #[arg(long, global = true)]
     pub config: Option<PathBuf>,
+    /// How to contact a node over HTTPS.
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+    /// Whether `--url` comes from the command line.
+    #[arg(skip)]
+    pub(crate) is_url_given: bool,
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
@@ -104,6 +128,7 @@ impl Cli {
         })?;
         Ok(Self {
             is_dir_given: matches.value_source("dir") == Some(ValueSource::CommandLine),
+            is_url_given: matches.value_source("url") == Some(ValueSource::CommandLine),
             is_dir_default: matches.value_source("dir") == Some(ValueSource::DefaultValue),
             ..Self::from_arg_matches(&matches)?
         })
@@ -153,6 +178,9 @@ pub enum Command {
     /// Check that all replicas agree and report those that do not. Exits with 0 only if every replica was checked and
     /// all agree.
     Check,
+    /// Manage personal API tokens, for `--url` and the admin API over HTTPS.
+    #[command(subcommand)]
+    Token(Token),
     /// Create, upgrade or recover a cluster.
     #[command(subcommand)]
     Cluster(Cluster),
@@ -180,6 +208,21 @@ pub enum Command {
     /// List and rotate the keys that sign outgoing mail.
     #[command(subcommand)]
     Dkim(Dkim),
+    /// Manage the people who may use the console.
+    #[command(subcommand)]
+    Admin(Admin),
+    /// Show or reset a user's second factors.
+    #[command(subcommand)]
+    SecondFactor(SecondFactor),
+    /// Take users, passwords and groups from Active Directory, FreeIPA or OpenLDAP.
+    #[command(subcommand)]
+    Ldap(Ldap),
+    /// Manage the generated passwords of mail clients.
+    #[command(subcommand)]
+    AppPassword(AppPassword),
+    /// Manage OpenID Connect providers, for single sign-on and OAuth 2.0.
+    #[command(subcommand)]
+    Oidc(Oidc),
     /// Use external spam and virus scanners: clamd, rspamd, spamd, milters and Amavis.
     #[command(subcommand)]
     Scanner(Scanner),
@@ -221,6 +264,13 @@ pub enum Command {
     DailyReport(DailyReport),
     /// Show what happened to messages, on all nodes and sites.
     Trace(Trace),
+    /// Deliver a test message to an account.
+    TestMessage {
+        /// The account's address.
+        address: String,
+    },
+    /// Search or export the log of administrative acts.
+    Audit(Audit),
     /// Bring back expunged messages, deleted folders or a removed account.
     Undelete(Undelete),
     /// Erase an account's deleted mail for good, on every node and mirror.
@@ -234,6 +284,9 @@ pub enum Command {
     /// Show and set each domain's compression and cold tier.
     #[command(subcommand)]
     Storage(Storage),
+    /// Manage tenants: their domains, quotas, branding and usage.
+    #[command(subcommand)]
+    Tenant(Tenant),
     /// Inspect, train and reset the spam classifier.
     #[command(subcommand)]
     Classifier(Classifier),
@@ -246,6 +299,15 @@ pub enum Command {
     /// Show this node's background workers.
     #[command(subcommand)]
     Worker(Worker),
+    /// Show the load of the nodes, and the history of mail, spam and storage.
+    #[command(subcommand)]
+    Stats(Stats),
+    /// Run backups, restores, imports, exports and maintenance on a node, in the background.
+    #[command(subcommand)]
+    Job(Job),
+    /// Name the folders, buckets and servers that jobs use.
+    #[command(subcommand)]
+    Target(Target),
     /// Copy mail from another server, a Maildir or mbox files into accounts.
     #[command(subcommand)]
     Import(Import),

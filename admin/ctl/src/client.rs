@@ -1,35 +1,93 @@
-//! Asks a node over its admin socket.
+//! Asks a node over its admin socket or HTTPS, or from within.
 
+mod remote;
+
+use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::{Endpoint, Failure as ApiFailure};
+use admin_api::{Caller, Endpoint, Failure as ApiFailure, Method, local};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 use hyper_util::rt::TokioIo;
+use listener::BoxStream;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 
+use self::remote::Remote;
+use crate::cli::RemoteOptions;
 use crate::{Exit, Failure};
 
 /// The name of the socket in a node's data directory.
 pub const SOCKET: &str = "admin.sock";
 
-/// A node's admin socket.
+/// Where a command finds its node, if it needs one.
 #[derive(Clone, Debug)]
-pub struct Client {
-    socket: PathBuf,
+pub enum Location {
+    /// In a data directory or a quickstart's directory.
+    Dir(PathBuf),
+    /// Through this client.
+    Client(Client),
+}
+
+impl Location {
+    /// The node's client.
+    ///
+    /// # Errors
+    /// As [`Client::find`].
+    pub async fn client(&self) -> Result<Client, Failure> {
+        match self {
+            Self::Dir(dir) => Client::find(dir).await,
+            Self::Client(client) => Ok(client.clone()),
+        }
+    }
+}
+
+/// A node's admin API.
+#[derive(Clone)]
+pub struct Client(Transport);
+
+#[derive(Clone)]
+enum Transport {
+    Socket(PathBuf),
+    Https(Arc<Remote>),
+    Local(Arc<dyn local::Service>, Box<Caller>),
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Transport::Socket(path) => write!(formatter, "{}", path.display()),
+            Transport::Https(remote) => write!(formatter, "https://{}", remote.authority),
+            Transport::Local(..) => formatter.write_str("this node"),
+        }
+    }
 }
 
 impl Client {
+    /// The API of the node that this process runs.
+    #[must_use]
+    pub fn local(service: Arc<dyn local::Service>, caller: Caller) -> Self {
+        Self(Transport::Local(service, Box::new(caller)))
+    }
+
+    pub(crate) fn remote(url: &str, options: &RemoteOptions) -> Result<Self, Failure> {
+        Ok(Self(Transport::Https(Arc::new(Remote::open(url, options)?))))
+    }
+
+    /// Whether the node may be on another machine.
+    #[must_use]
+    pub fn is_remote(&self) -> bool {
+        matches!(self.0, Transport::Https(_))
+    }
+
     /// The socket of the node with this data directory, whether it answers or not.
     #[must_use]
     pub fn of_node(data_dir: &Path) -> Self {
-        Self {
-            socket: data_dir.join(SOCKET),
-        }
+        Self(Transport::Socket(data_dir.join(SOCKET)))
     }
 
     /// The socket of the node whose data directory this is; of a quickstart's directory, of the first node that answers.
@@ -46,7 +104,7 @@ impl Client {
         let mut is_denied = false;
         for socket in candidates {
             match UnixStream::connect(&socket).await {
-                Ok(_) => return Ok(Self { socket }),
+                Ok(_) => return Ok(Self(Transport::Socket(socket))),
                 Err(error) => is_denied |= error.kind() == std::io::ErrorKind::PermissionDenied,
             }
         }
@@ -108,8 +166,12 @@ impl Client {
         body: Bytes,
     ) -> Result<Bytes, Failure> {
         tokio::time::timeout(
-            REQUEST_TIMEOUT,
-            self.exchange(endpoint.method.as_str(), &endpoint.path, content_type, body),
+            if self.is_remote() {
+                REMOTE_TIMEOUT
+            } else {
+                REQUEST_TIMEOUT
+            },
+            Box::pin(self.exchange(endpoint.method, &endpoint.path, content_type, body)),
         )
         .await
         .unwrap_or_else(|_| {
@@ -120,18 +182,35 @@ impl Client {
         })
     }
 
-    async fn exchange(&self, method: &str, path: &str, content_type: &str, body: Bytes) -> Result<Bytes, Failure> {
-        let lost = |error: String| Failure::new(Exit::Unreachable, format!("{}: {error}", self.socket.display()));
-        let stream = UnixStream::connect(&self.socket)
-            .await
-            .map_err(|error| lost(error.to_string()))?;
+    async fn exchange(&self, method: Method, path: &str, content_type: &str, body: Bytes) -> Result<Bytes, Failure> {
+        let lost = |error: String| Failure::new(Exit::Unreachable, format!("{self:?}: {error}"));
+        let request = Request::builder().method(method.as_str()).uri(path);
+        let (stream, request) = match &self.0 {
+            Transport::Socket(socket) => {
+                let stream = UnixStream::connect(socket).await;
+                let stream = stream.map(|stream| Box::new(stream) as BoxStream);
+                (stream, request.header("host", "localhost"))
+            }
+            Transport::Https(remote) => {
+                let request = request.header("authorization", format!("Bearer {}", remote.token));
+                (remote.connect().await, request.header("host", &remote.authority))
+            }
+            Transport::Local(service, caller) => {
+                let request = local::Request {
+                    method,
+                    path: path.to_owned(),
+                    body: body.into(),
+                    version: None,
+                };
+                let response = service.handle(Caller::clone(caller), request).await;
+                return self.outcome(response.status, response.body.into());
+            }
+        };
+        let stream = stream.map_err(|error| lost(error.to_string()))?;
         let (sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .map_err(|error| lost(error.to_string()))?;
-        let request = Request::builder()
-            .method(method)
-            .uri(path)
-            .header("host", "localhost")
+        let request = request
             .header("content-type", content_type)
             .body(Full::new(body))
             .map_err(|error| Failure::new(Exit::Usage, error.to_string()))?;
@@ -151,10 +230,20 @@ impl Client {
         };
         let (answered, _) = tokio::join!(answer, connection);
         let (status, bytes) = answered?;
-        if status.is_success() {
+        self.outcome(status.as_u16(), bytes)
+    }
+
+    fn outcome(&self, status: u16, bytes: Bytes) -> Result<Bytes, Failure> {
+        if (200..300).contains(&status) {
             return Ok(bytes);
         }
-        let failure: ApiFailure = decode(&bytes)?;
+        let failure: ApiFailure = match decode(&bytes) {
+            Err(_) if self.is_remote() => {
+                let text = format!("{self:?} answered with status {status}: check that --url names listen.admin");
+                return Err(Failure::new(Exit::Unreachable, text));
+            }
+            decoded => decoded?,
+        };
         Err(Failure::new(
             Exit::of_code(failure.error.exit_code),
             failure.error.message,
@@ -175,3 +264,5 @@ pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// How long an answer may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same over a network, which may have to carry the largest message.
+const REMOTE_TIMEOUT: Duration = Duration::from_secs(300);

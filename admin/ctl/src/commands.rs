@@ -4,23 +4,29 @@ mod access;
 pub(crate) mod account_import;
 mod accounts;
 mod addresses;
+mod app_passwords;
+mod administrators;
+mod audit;
 mod by_group;
 mod certificates;
 mod classifier;
 mod dkim;
 mod dns;
-mod drills;
+pub(crate) mod drills;
 pub(crate) mod filter;
 mod hold;
+pub(crate) mod jobs;
+mod ldap;
 mod islands;
 mod matrix;
 mod mirrors;
 mod nodes;
+mod oidc;
 mod queue;
 mod recovery;
 mod relocations;
 mod reports;
-mod restart;
+pub(crate) mod restart;
 mod retention;
 mod routes;
 mod scanners;
@@ -30,8 +36,12 @@ mod senders;
 mod shares;
 mod sieve;
 mod sites;
+mod statistics;
 mod status;
 mod storage;
+mod tenants;
+mod test_message;
+mod tokens;
 mod trace;
 mod upgrade;
 mod workers;
@@ -49,6 +59,7 @@ use crate::{Exit, Failure, password};
 
 pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
     let has_dir_of_config = cli.config_for_dir().is_some();
+    let (node, is_url_given) = (cli.location(), cli.is_url_given);
     let Cli {
         json,
         dir,
@@ -76,9 +87,9 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
             }
         },
         Command::Run => Local::Run { config: config? },
-        Command::Import(command) => Local::Import { dir, command, json },
-        Command::Export(command) => Local::Export { dir, command, json },
-        Command::Backup(command) => Local::Backup { dir, command, json },
+        Command::Import(command) => return node.map(|node| Some(Local::Import { node, command, json })),
+        Command::Export(command) => return node.map(|node| Some(Local::Export { node, command, json })),
+        Command::Backup(command) => return node.map(|node| Some(Local::Backup { node, command, json })),
         Command::Install(command) => {
             let config = config.ok();
             Local::Install { command, config, json }
@@ -112,13 +123,17 @@ pub(crate) async fn run(cli: Cli) -> Result<Option<Local>, Failure> {
         },
         command => {
             let ask = Session {
-                client: Client::find(&dir).await?,
+                client: node?.client().await?,
                 json,
             };
             ask.carry_out(command).await?;
             return Ok(None);
         }
     };
+    if is_url_given {
+        let text = "this command works on the machine that runs it: leave out --url";
+        return Err(Failure::new(Exit::Usage, text));
+    }
     Ok(Some(local))
 }
 
@@ -218,6 +233,7 @@ impl Session {
                 self.drain_uplink(self.node_id(&node).await?, &uplink, time, force)
                     .await
             }
+            Command::Token(command) => self.token(command).await,
             Command::Sender(command) => self.sender(command).await,
             Command::Share(command) => self.share(command).await,
             Command::Sieve(command) => self.sieve(command).await,
@@ -253,6 +269,11 @@ impl Session {
             Command::Cluster(Cluster::Upgrade { consent }) => self.upgrade(consent).await,
             Command::Cluster(Cluster::Restart(options)) => self.rolling_restart(options).await,
             Command::Worker(Worker::List) => self.workers().await,
+            Command::Audit(options) => self.audit(options).await,
+            Command::Job(command) => self.job(command).await,
+            Command::Target(command) => self.target(command).await,
+            Command::Stats(command) => self.stats(command).await,
+            Command::TestMessage { address } => self.test_message(&address).await,
             Command::Trace(options) => self.trace(options).await,
             Command::Undelete(options) => self.undelete(options).await,
             Command::Purge(options) => self.purge(options).await,
@@ -262,12 +283,18 @@ impl Session {
             Command::Check => self.check().await,
             Command::Domain(command) => self.domain(command).await,
             Command::Dkim(command) => self.dkim(command).await,
+            Command::Admin(command) => self.admin(command).await,
+            Command::SecondFactor(command) => self.second_factor(command).await,
+            Command::Ldap(command) => self.ldap(command).await,
+            Command::AppPassword(command) => self.app_password(command).await,
+            Command::Oidc(command) => self.oidc(command).await,
             Command::Scanner(command) => self.scanner(command).await,
             Command::Filter(command) => self.filter(command).await,
             Command::Account(command) => self.account(command).await,
             Command::Cert(command) => self.cert(command).await,
             Command::Search(command) => self.search_index(command).await,
             Command::Storage(command) => self.storage(command).await,
+            Command::Tenant(command) => self.tenant(command).await,
             Command::Classifier(command) => self.classifier(command).await,
             Command::Ban(command) => self.ban(command).await,
             Command::Alias(command) => self.alias(command).await,

@@ -5,14 +5,15 @@
 //!
 //! Not here: what a command does; that is the admin API's and the crate `node`'s.
 
+pub mod account_file;
 pub mod cli;
 pub mod client;
 pub mod exit;
 pub mod output;
 pub mod system_state;
+pub mod tls;
 pub mod transfer;
 
-mod account_file;
 mod commands;
 mod password;
 
@@ -20,6 +21,9 @@ use futures_util::future::BoxFuture;
 
 pub use cli::{Cli, Local};
 pub use commands::confirmed;
+pub use commands::drills::check_uplink_drain;
+pub use commands::jobs::maintain;
+pub use commands::restart::restarting;
 pub use exit::{Exit, Failure};
 
 /// Carries out a command that asks a node. A command that is not of that kind is handed back.

@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use super::Quickstart;
+use crate::client::Location;
 
 /// Commands that the binary carries out itself.
 #[derive(Debug)]
 pub enum Local {
     /// `backup`
     Backup {
-        /// The data directory of the node to ask.
-        dir: PathBuf,
+        /// The node to ask.
+        node: Location,
         /// What to do.
         command: super::Backup,
         /// Print JSON.
@@ -66,8 +67,8 @@ pub enum Local {
     },
     /// `import`
     Import {
-        /// The data directory of the node to ask.
-        dir: PathBuf,
+        /// The node to ask.
+        node: Location,
         /// What to do.
         command: super::Import,
         /// Print JSON.
@@ -75,8 +76,8 @@ pub enum Local {
     },
     /// `export`
     Export {
-        /// The data directory of the node to ask.
-        dir: PathBuf,
+        /// The node to ask.
+        node: Location,
         /// What to do.
         command: super::Export,
         /// Print JSON.

@@ -45,7 +45,7 @@ impl Session {
         for group in &lost {
             let done: Result<api::Recovered, Failure> = match &group.unusable {
                 Some(reason) => Err(Failure::new(Exit::NotAllowed, reason.clone())),
-                None => self.client.call(endpoints::RECOVER_GROUP.at(&group.group)).await,
+                None => self.recover_group(group).await,
             };
             match done {
                 Ok(done) => {
@@ -69,6 +69,17 @@ impl Session {
             Some(failure) => Err(failure),
             None => Ok(()),
         }
+    }
+
+    async fn recover_group(&self, group: &api::Remains) -> Result<api::Recovered, Failure> {
+        if !self.client.is_remote() {
+            return self.client.call(endpoints::RECOVER_GROUP.at(&group.group)).await;
+        }
+        let mut nodes = group.voters.clone();
+        nodes.retain(|node| !group.answering.contains(node));
+        let cluster = self.client.call(endpoints::STATUS).await?.cluster;
+        let endpoint = endpoints::CONFIRM_RECOVERY.at(&group.group);
+        self.client.send(endpoint, &api::LostNodes { cluster, nodes }).await
     }
 }
 
