@@ -10,6 +10,7 @@ pub mod cli;
 pub mod commands;
 #[cfg(feature = "failpoints")]
 mod failpoints;
+mod first_login;
 mod keys;
 mod listen;
 mod notify;

@@ -21,7 +21,7 @@ use platform::SystemEntropy;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::layout::{Layout, NodeEntry, Plan, Summary, Traces, UserEntry};
-use crate::commands;
+use crate::{commands, first_login};
 
 /// Carries out `quickstart` and its verbs.
 ///
@@ -165,6 +165,7 @@ async fn make_nodes(layout: &Layout, plan: &Plan, children: &mut process::Childr
         site: plan.site_of_user(number),
     };
     Ok(Summary {
+        admin_link: first_login::link(&client, ADMINISTRATOR).await,
         ca: layout.authority_path(),
         nodes: (1..=plan.all_nodes())
             .map(|node| NodeEntry {
@@ -234,6 +235,8 @@ async fn start_existing(
         ready::answers(&layout, entry.id, children).await?;
     }
     ready::all_serve(&layout, summary.extent(), MAILBOX_GROUPS).await?;
+    summary.admin_link = first_login::link(&layout.client(1), ADMINISTRATOR).await;
+    summary.save(dir)?;
     Ok(summary)
 }
 
@@ -350,6 +353,7 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
             port(&node.lmtp),
             port(&node.https),
             port(&node.managesieve),
+            port(&node.admin),
         ]
     };
     let headings = [
@@ -364,6 +368,7 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
         "LMTP",
         "HTTPS",
         "MANAGESIEVE",
+        "ADMIN",
     ];
     output::table(
         &headings,
@@ -385,6 +390,19 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
     }
     output::line("");
     let dir = dir.display();
+    let url = |address: &str| Some(format!("https://localhost:{}", address.rsplit_once(':')?.1));
+    if let Some(link) = &summary.admin_link {
+        output::line(&format!("Console:       {link}"));
+        output::line(&format!(
+            "               (works once, and sets the password of `{ADMINISTRATOR}`)"
+        ));
+    } else if let Some(url) = summary.nodes.iter().find_map(|node| url(&node.admin)) {
+        output::line(&format!("Console:       {url}/"));
+        output::line(&format!("New password:  everpost admin reset NAME --dir {dir}"));
+    }
+    if let Some(url) = summary.nodes.iter().find_map(|node| url(&node.https)) {
+        output::line(&format!("Self-service:  {url}/account"));
+    }
     output::line(&format!("Status:        everpost status --dir {dir}"));
     if detach {
         output::line(&format!("Stop:          everpost quickstart stop --dir {dir}"));
@@ -405,6 +423,8 @@ pub(crate) fn random_password() -> String {
         .collect()
 }
 
+/// The name of the first administrator.
+const ADMINISTRATOR: &str = "admin";
 /// Mailbox groups of a quickstart's site.
 const MAILBOX_GROUPS: u32 = 4;
 /// After so many users a line says how far it is.

@@ -27,7 +27,7 @@ use tokio::time::Instant;
 use self::checks::Check;
 use self::file::ConfigFile;
 use self::service::Service;
-use crate::{commands, quickstart};
+use crate::{commands, first_login, quickstart};
 
 /// What the node is to be.
 enum Goal {
@@ -53,6 +53,8 @@ struct Report {
     admin: Option<String>,
     /// Only a password that this run generated.
     password: Option<String>,
+    /// The one-time link to the console.
+    admin_link: Option<String>,
     join_command: Option<String>,
 }
 
@@ -226,6 +228,7 @@ impl Administrator {
             };
             retry(client, || endpoints::SET_SETTING, &postmaster).await?;
         }
+        report.admin_link = first_login::link(client, &self.address).await;
         report.admin = Some(self.address);
         Ok(())
     }
@@ -295,6 +298,18 @@ fn print(report: &Report, status: &Status, next: &str, valid_seconds: u64) {
     }
     if let Some(password) = &report.password {
         output::line(&format!("Password:      {password}"));
+    }
+    if let Some(link) = &report.admin_link {
+        output::line(&format!("Console:       {link}"));
+        output::line("               The link works once, and sets a separate password for the console.");
+        if let Some(port) = link
+            .strip_prefix("https://localhost:")
+            .and_then(|rest| rest.split('/').next())
+        {
+            output::line(&format!(
+                "               From another machine, first run: ssh -L {port}:127.0.0.1:{port} SERVER"
+            ));
+        }
     }
     output::line("");
     if report.config != Path::new(CONFIG) {

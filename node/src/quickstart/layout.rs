@@ -22,6 +22,9 @@ pub(crate) struct Summary {
     pub(crate) ca: String,
     pub(crate) nodes: Vec<NodeEntry>,
     pub(crate) accounts: Vec<UserEntry>,
+    /// The one-time link to the console that the last start printed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) admin_link: Option<String>,
 }
 
 /// One node of `quickstart.json`. Addresses are `host:port`; `pid` is 0 while the node is stopped.
@@ -44,6 +47,9 @@ pub(crate) struct NodeEntry {
     /// Likewise.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) managesieve: String,
+    /// Likewise.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) admin: String,
     pub(crate) metrics: String,
     pub(crate) cluster: String,
     #[serde(default)]
@@ -332,6 +338,7 @@ impl Layout {
             pop3s: text(995),
             https: text(HTTPS_PORT),
             managesieve: text(MANAGESIEVE_PORT),
+            admin: text(ADMIN_PORT),
             metrics: text(80),
             cluster: text(433),
             site: String::new(),
@@ -357,6 +364,7 @@ impl Layout {
                 pop3s: at(995)?,
                 managesieve: at(MANAGESIEVE_PORT)?,
                 https: vec![self.address(node, HTTPS_PORT)?],
+                admin: Some(vec![self.address(node, ADMIN_PORT)?]),
                 metrics: at(80)?,
                 ..Listen::default()
             },
@@ -389,7 +397,7 @@ impl Layout {
     }
 }
 
-/// Updates a stopped node's `https` and `managesieve`, and returns those whose keys its configuration file lacks.
+/// Updates a stopped node's `admin`, `https` and `managesieve`, and returns those that its configuration file lacks.
 ///
 /// The file is then of an earlier version, which would refuse the key after a rollback, so it is never written.
 pub(crate) fn missing_listeners(dir: &Path, entry: &mut NodeEntry) -> Vec<(&'static str, SocketAddr)> {
@@ -412,6 +420,7 @@ pub(crate) fn missing_listeners(dir: &Path, entry: &mut NodeEntry) -> Vec<(&'sta
         Some((key, address))
     };
     let listeners = [
+        ("admin", ADMIN_PORT, &mut entry.admin),
         ("https", HTTPS_PORT, &mut entry.https),
         ("managesieve", MANAGESIEVE_PORT, &mut entry.managesieve),
     ];
@@ -451,6 +460,8 @@ const DOMAIN: &str = "example.test";
 const BASE_PORT: u16 = 10_000;
 /// What is added to a node's thousand for HTTPS.
 const HTTPS_PORT: u16 = 444;
+/// The same for the console and the admin API.
+const ADMIN_PORT: u16 = 443;
 /// The same for ManageSieve, whose usual port is 4190.
 const MANAGESIEVE_PORT: u16 = 190;
 /// The highest port that is added to a node's thousand (POP3S).
@@ -468,6 +479,7 @@ mod tests {
             password: String::new(),
         };
         let entry = layout.entry(2, 7);
+        assert_eq!(entry.admin, "127.0.0.1:12443");
         assert_eq!(entry.https, "127.0.0.1:12444");
         assert_eq!(entry.managesieve, "127.0.0.1:12190");
         assert_eq!(

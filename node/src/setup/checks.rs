@@ -80,7 +80,7 @@ fn data_dir(path: &Path) -> Option<Check> {
 
 fn ports(config: &Config) -> Vec<Check> {
     let listen = &config.listen;
-    let web = ["https", "http"].into_iter();
+    let web = ["https", "http", "admin"].into_iter();
     let web = web.flat_map(|service| listen.addresses(service).map(move |address| (service, address)));
     let own = [("metrics", listen.metrics), ("cluster", listen.cluster)].into_iter();
     let own = own.filter_map(|(service, address)| Some((service, address?)));
@@ -95,6 +95,7 @@ fn ports(config: &Config) -> Vec<Check> {
         let advice = match error.kind() {
             _ if reported.contains(&service) => continue,
             ErrorKind::AddrInUse if service == "cluster" => "if that is this node, it is still starting".to_owned(),
+            ErrorKind::AddrInUse if service == "admin" => "stop the program that `ss -ltnp` shows".to_owned(),
             ErrorKind::AddrInUse => format!("stop the program that `ss -ltnp` shows, or use --without {service}"),
             ErrorKind::PermissionDenied => "run as root, or use --port-offset".to_owned(),
             // The machine has no IPv6.

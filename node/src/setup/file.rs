@@ -125,6 +125,11 @@ fn render(options: &SetupFile, domain: Option<&Domain>) -> Result<String, Failur
             text += &format!("{service} = {value}\n");
         }
     }
+    let admin = config::ADMIN_DEFAULT;
+    let admin_host = listen.filter(IpAddr::is_loopback).unwrap_or_else(|| admin.ip());
+    if admin_host != admin.ip() || offset != 0 {
+        text += &format!("admin = {}\n", socket(admin_host, admin.port()));
+    }
     if let Some(resolver) = &options.resolver {
         text += &format!("\n[relay]\ndns = [{}]\n", quoted(trim(resolver)));
     }
