@@ -15,7 +15,7 @@ use crate::{AdminError, Kind};
 pub(crate) async fn list_all(State(context): State<Context>) -> Answer<Vec<DkimKey>> {
     let (directory, keyring) = (context.store.directory(), keyring(&context)?);
     // Without a quorum, this node's replica is still worth showing.
-    let _ = directory.confirm().await;
+    crate::replica::catch_up(&context.store).await;
     let mut keys = Vec::new();
     for row in directory.domains().await? {
         if context.reach.owns(&row.domain) {
@@ -26,7 +26,7 @@ pub(crate) async fn list_all(State(context): State<Context>) -> Answer<Vec<DkimK
 }
 
 pub(crate) async fn list(State(context): State<Context>, Path(domain): Path<String>) -> Answer<Vec<DkimKey>> {
-    let _ = context.store.directory().confirm().await;
+    crate::replica::catch_up(&context.store).await;
     let domain = find_domain(&context, &domain).await?;
     Ok(Json(keyring(&context)?.list(&domain).await?))
 }

@@ -23,7 +23,7 @@ use crate::{AdminError, Kind};
 pub(crate) async fn list(State(context): State<Context>, Body(search): Body<ShareSearch>) -> Answer<Vec<api::Share>> {
     let directory = context.store.directory();
     // Without a quorum, this node's replica is still worth showing.
-    let _ = directory.confirm().await;
+    crate::replica::catch_up(&context.store).await;
     let user = match &search.user {
         Some(user) => Some(account(&context, user).await?),
         None => None,
