@@ -60,7 +60,11 @@ pub(crate) async fn link(
     let credential = Credential::Password(directory.external_credential());
     let row = match directory.account(&address).await? {
         Some(row) if row.active => row,
-        _ => new_account::begin(&context, &address, credential.clone(), link.quota_bytes, None).await?,
+        _ => {
+            let mut bytes = link.quota_bytes;
+            let _turn = crate::tenants::quota::admit_account(&context, &address.to_string(), &mut bytes, true).await?;
+            new_account::begin(&context, &address, credential.clone(), bytes, None).await?
+        }
     };
     let scope = Scope::Account(row.account);
     let mut record = directory.load::<Link>(&scope, "").await?;

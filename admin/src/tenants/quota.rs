@@ -62,7 +62,8 @@ pub(crate) async fn admit(call: &mut Call) -> Result<Turn, AdminError> {
     Ok(turn)
 }
 
-async fn admit_account(
+/// The same for one account, unless it exists.
+pub(crate) async fn admit_account(
     context: &Context,
     address: &str,
     bytes: &mut Option<u64>,

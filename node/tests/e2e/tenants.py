@@ -3,8 +3,11 @@
 import csv
 import json
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 from held_mail import GTUBE
+from ldap_servers import BASE, SERVICE, SERVICE_PASSWORD, Slapd, make_certificates
+from ldap_sync import person
 from tenant_site import Api, Customer, TenantSite
 from testsite import DOMAIN, PASSWORD, Run, message, wait_for
 from webadmin import console
@@ -65,6 +68,31 @@ def quotas_hold_up_the_tree(site):
     top("remove_administrator", "owner@shop.test")
     site.ask(1, "tenant", "remove", "quota/shop", "--yes")
     assert [it["name"] for it in top("tenants")] == ["quota"]
+
+
+def ldap_keeps_to_the_quota(site):
+    owner = tenant(site, "synced", "synced.test", "--accounts", "2", "--account-quota", "1MiB")
+    directory = site.dir / "slapd"
+    directory.mkdir()
+    make_certificates(directory)
+    people = "".join(person(f"p{number}@synced.test") for number in range(4))
+    with closing(Slapd(directory, site.base + 1388, people)) as slapd:
+        source = {
+            "name": "synced",
+            "preset": "openldap",
+            "base_dn": BASE,
+            "bind_dn": SERVICE,
+            "domains": ["synced.test"],
+        }
+        source |= {
+            "urls": [f"ldaps://127.0.0.1:{slapd.port + 1}"],
+            "ca_certificate": (directory / "ca.pem").read_text(),
+        }
+        site.root("set_ldap_source", source=source, bind_password=SERVICE_PASSWORD)
+        _, out, error = site.ask(1, "ldap", "sync", "synced", check=False)
+        assert [account["quota_bytes"] for account in owner("accounts")] == [MIB] * 2
+        assert "over quota" in out + error, (out, error)
+        site.root("remove_ldap_source", "synced")
 
 
 def usage_adds_up_and_pages_are_complete(site):
@@ -218,6 +246,7 @@ def main():
             site.prepare()
             for case in (
                 quotas_hold_up_the_tree,
+                ldap_keeps_to_the_quota,
                 usage_adds_up_and_pages_are_complete,
                 a_domain_that_is_added_again_has_no_history,
                 rights_end_when_a_domain_changes_hands,
