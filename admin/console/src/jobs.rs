@@ -2,10 +2,13 @@
 //!
 //! A destructive form starts a dry run. That job's page shows the plan, and offers to carry it out.
 
+use std::time::Duration;
+
 use admin_api::endpoints;
 use admin_api::jobs::{Job, JobKind, JobState, NewJob, parse_kind};
 use axum::Router;
 use axum::routing::{get, post};
+use tokio::time::{sleep, timeout};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 pub(crate) fn routes() -> Router {
@@ -135,7 +138,19 @@ async fn confirm(cx: Cx) -> Reply {
         dry_run: false,
         ..plan.request
     };
-    ui::redirect(&url(&cx.send(endpoints::START_JOB, &request).await?))
+    let job = cx.send(endpoints::START_JOB, &request).await?;
+    if request.kind == JobKind::FailOver {
+        // While a failover recovers the directory, no session can be checked, so the job's page would fail.
+        let _ = timeout(FAIL_OVER_WAIT, until_ended(&cx, &job.id)).await;
+    }
+    ui::redirect(&url(&job))
+}
+
+async fn until_ended(cx: &Cx, id: &str) {
+    let has_ended = |job: Job| job.state != JobState::Running;
+    while !cx.call(endpoints::JOB.at(id)).await.is_ok_and(has_ended) {
+        sleep(Duration::from_millis(250)).await;
+    }
 }
 
 async fn cancel(cx: Cx) -> Reply {
@@ -184,3 +199,6 @@ fn badge(cx: &Cx, state: JobState) -> Html {
     };
     ui::badge(tone, cx.t(&format!("job_state.{}", state.as_str())))
 }
+
+/// Recovering the directory comes first, and takes a few seconds.
+const FAIL_OVER_WAIT: Duration = Duration::from_secs(20);
