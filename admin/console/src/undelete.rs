@@ -19,9 +19,11 @@ pub(crate) fn routes() -> Router {
 }
 
 fn page(cx: &Cx, intro: &str) -> Page {
-    Page::new(cx, cx.t("nav.undelete"))
-        .intro(cx.t(intro))
-        .tab("/undelete", cx.t("job_kind.restore"))
+    let page = Page::new(cx, cx.t("nav.undelete")).intro(cx.t(intro));
+    if !may(cx, &endpoints::LEGAL_HOLDS) {
+        return page;
+    }
+    page.tab("/undelete", cx.t("job_kind.restore"))
         .tab("/undelete/holds", cx.t("legal_holds.title"))
 }
 

@@ -150,6 +150,7 @@ def a_tenant_uses_only_its_targets_and_accounts(site, web):
         site.root("add_tenant", name=name)
     site.root("set_domain_tenant", DOMAIN, tenant="acme")
     own, rival = console(site, "olga", tenant="acme"), console(site, "rita", tenant="rival")
+    assert "/undelete/holds" not in own.get("/undelete").expect().links
     own.get("/backups").expect(200, "Ask the cluster's owner")
     web.get("/backups/targets")
     web.submit("/targets/set", name="Общий NAS", address=site.dir / "backups", tenants="acme, rival").expect()
