@@ -161,7 +161,7 @@ def the_console_is_readable_in_survivor_mode(site, browser):
     # No reload: the page refreshes itself.
     browser.shows(".verdict", "survivor mode")
     browser.wait("unreachable nodes", lambda: len(browser.texts(".nodes > .bad")), 2)
-    assert browser.texts("main a:focus")
+    assert browser.texts("main a:focus") == ["node-1"]
     browser.capture("survivor")
     for path, text in [
         ("/accounts", "anna@office.test"),

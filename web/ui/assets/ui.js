@@ -58,7 +58,10 @@ function rowCheckboxes(control) {
  * @param {Element} focused
  */
 function restoreFocusAfterSwap(id, focused) {
-  const peers = () => [...document.querySelectorAll(`#${id} ${focused.localName}`)];
+  const peers = () =>
+    [...document.querySelectorAll(`#${id} ${focused.localName}`)].filter(
+      (peer) => peer.getAttribute("href") === focused.getAttribute("href"),
+    );
   const index = peers().indexOf(focused);
   const restore = () => /** @type {HTMLElement | undefined} */ (peers()[index])?.focus({ preventScroll: true });
   document.addEventListener("htmx:afterSwap", restore, { once: true });

@@ -7,7 +7,7 @@
 //! Not here: sessions and the CSRF check (`login`), and authorization (the admin API).
 
 mod assets;
-mod brand;
+mod branding;
 mod catalogue;
 mod chart;
 mod context;
@@ -21,7 +21,7 @@ mod reply;
 mod site;
 mod table;
 
-pub use brand::Brand;
+pub use branding::Brand;
 pub use chart::Chart;
 pub use context::Cx;
 pub use elements::*;

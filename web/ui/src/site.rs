@@ -16,7 +16,7 @@ use crate::catalogue::{Catalogue, LANGUAGES};
 use crate::context::Rejected;
 use crate::input::Input;
 use crate::page::THEMES;
-use crate::{Cx, Error, Page, Reply, assets, brand, reply};
+use crate::{Cx, Error, Page, Reply, assets, branding, reply};
 
 pub(crate) struct Site {
     pub(crate) base: &'static str,
@@ -29,7 +29,7 @@ pub(crate) struct Site {
 /// With an empty base, the site is the fallback of the router that is returned.
 pub fn serve(base: &'static str, catalogues: &[&str], routes: Router) -> Router {
     let routes = routes
-        .route("/assets/brand.css", get(brand::stylesheet))
+        .route("/assets/brand.css", get(branding::stylesheet))
         .route("/assets/{name}", get(assets::serve))
         .route("/preferences", get(preferences));
     let site = Arc::new(Site {
