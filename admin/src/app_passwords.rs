@@ -72,6 +72,16 @@ pub(crate) async fn revoke(
     Ok(Json(()))
 }
 
+pub(crate) async fn revoke_all(context: &Context, row: &DirectoryAccountRow) -> Result<(), AdminError> {
+    let directory = context.store.directory();
+    let entries = directory.app_passwords(row.account).await?;
+    let ids = Vec::from_iter(entries.iter().map(|entry| entry.id));
+    if !ids.is_empty() {
+        directory.revoke_app_passwords(row.account, &ids).await?;
+    }
+    Ok(())
+}
+
 async fn load(
     context: &Context,
     address: &str,

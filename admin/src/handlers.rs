@@ -69,6 +69,7 @@ pub(crate) async fn remove_domain(State(context): State<Context>, Path(domain): 
     if let Some(dns) = context.node.dns() {
         dns.check_removal(&domain).await?;
     }
+    crate::login_sources::check_unused(&context, &domain).await?;
     let tenant = identity::tenants::of_domain(context.store.directory(), &domain).await?;
     let Json(()) = change(&context, DirectoryOp::RemoveDomain { domain: domain.clone() }).await?;
     crate::tenants::domains::revoke_rights(&context, &domain, tenant.as_deref(), None)
@@ -161,6 +162,8 @@ pub(crate) async fn set_password(
         credential: Credential::Password(phc.clone()),
     };
     let Json(()) = change(&context, op).await?;
+    // Whoever knew the old password could generate them.
+    crate::app_passwords::revoke_all(&context, &row).await?;
     directory.forget_imported_hash(&row).await?;
     scram::store(&context, &row, phc, &request.password).await.map(Json)
 }

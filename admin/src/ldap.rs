@@ -84,6 +84,10 @@ pub(crate) async fn link(
         .await?;
         directory.forget_imported_hash(&row).await?;
     }
+    if !old.id.is_empty() && old.id != link.id {
+        // Another entry may be another person.
+        crate::app_passwords::revoke_all(&context, &row).await?;
+    }
     record.value = Link(link);
     directory.save(&scope, record).await?;
     if row.active {

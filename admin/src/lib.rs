@@ -24,6 +24,7 @@ mod hold;
 mod http;
 mod jobs;
 mod ldap;
+mod login_sources;
 mod mirrors;
 mod new_account;
 mod nodes;

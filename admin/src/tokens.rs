@@ -55,13 +55,14 @@ pub(crate) async fn add(State(context): State<Context>, Body(new): Body<NewToken
         return Err(AdminError::new(Kind::NotAllowed, text));
     }
     let listing = tokens::list(directory, now).await?;
-    let (mut obsolete, mut count) = (listing.orphans, 0);
+    let (mut obsolete, mut count, mut parent) = (listing.orphans, 0, None);
     for (other, _) in listing.tokens {
         if other.administrator != token.administrator {
             continue;
         }
         if caller.token.as_ref() == Some(&other.name) {
             token.expires = token.expires.min(other.expires);
+            parent = Some(other.id.clone());
         }
         if other.state == TokenState::Expired {
             obsolete.push(other.id);
@@ -72,13 +73,16 @@ pub(crate) async fn add(State(context): State<Context>, Body(new): Body<NewToken
             count += 1;
         }
     }
+    if caller.token.is_some() && parent.is_none() {
+        return Err(AdminError::new(Kind::NotAllowed, "the API token was revoked"));
+    }
     if count >= TOKENS_MAX {
         let text = format!("an administrator can have {TOKENS_MAX} tokens: revoke one first");
         return Err(AdminError::new(Kind::Exists, text));
     }
     tokens::remove(directory, &obsolete).await?;
     Ok(Json(
-        tokens::issue(directory, store.entropy().as_ref(), &holder, token).await?,
+        tokens::issue(directory, store.entropy().as_ref(), &holder, parent, token).await?,
     ))
 }
 

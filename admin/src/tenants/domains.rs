@@ -64,6 +64,7 @@ pub(crate) async fn assign(
         unlimited_accounts: used.unlimited_accounts,
     };
     quota::check(&context, new.as_deref(), old.as_deref(), growth).await?;
+    crate::login_sources::check_move(&context, &domain, old.as_deref(), new.as_deref()).await?;
     revoke_rights(&context, &domain, old.as_deref(), new.as_deref()).await?;
     set_owner(&context, &domain, new).await.map(Json)
 }

@@ -161,6 +161,19 @@ def an_undeleted_account_keeps_its_protection(site):
     check(site, user, PASSWORD, False)
 
 
+def a_new_main_password_revokes_them(site):
+    user = site.user(6)
+    password = add(site, user, "Intruder")
+    check(site, user, password, True)
+    site.ask(site.count, "account", "passwd", user, "--password", PASSWORD)
+    check(site, user, password, False)
+    add(site, user, "Intruder")
+    web = self_service(site, user)
+    web.get("/account/security").expect(text="revokes all your app passwords")
+    web.submit("/account/security/password", current=PASSWORD, password="a new one", repeat="a new one").expect()
+    assert "Intruder" not in web.get(PAGE).expect(text=user).text
+
+
 def an_account_has_at_most_25(site):
     codes = [site.ask(1, "app-password", "add", site.user(4), number, check=False)[0] for number in range(26)]
     assert codes == [0] * 25 + [73], codes
@@ -169,13 +182,14 @@ def an_account_has_at_most_25(site):
 def main():
     run = Run(__doc__)
     run.parser.add_argument("--nodes", type=int, default=3)
-    with run.site(nodes=run.parse().nodes, users=5) as site:
+    with run.site(nodes=run.parse().nodes, users=6) as site:
         if site:
             for case in (
                 it_works_however_it_is_typed_but_not_on_the_web,
                 the_page_shows_it_once_and_revoking_ends_only_its_sessions,
                 a_second_factor_locks_out_the_main_password,
                 an_undeleted_account_keeps_its_protection,
+                a_new_main_password_revokes_them,
                 an_account_has_at_most_25,
             ):
                 run.case(case.__name__.replace("_", " "), case, site)

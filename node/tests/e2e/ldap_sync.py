@@ -168,6 +168,7 @@ def passwords(site):
 
 
 def changes_follow(site):
+    phones = {name: site.ask(1, "app-password", "add", at(name), "Phone").strip() for name in ("p1", "ann")}
     site.ask(1, "account", "disable", at("p5"))
     site.ask(1, "alias", "set", at("manual"), at("ann"))
     site.slapd.replace(dn("ann"), "mailLocalAddress", at("a3"), at("a4"))
@@ -189,6 +190,18 @@ def changes_follow(site):
     assert site.login("p1", "namesake") != "OK"
     assert ("enable_account", "p1") in changes(site.sync("--relink", "--yes"))
     site.expect_mail("p1", "to-staff", "namesake")
+    assert site.login("p1", phones["p1"], site.count) == "AUTHENTICATIONFAILED"
+    assert site.login("ann", phones["ann"]) == "OK"
+
+
+def a_supplied_domain_stays(site):
+    site.ask(1, "domain", "add", "empty.test")
+    site.add(site.proxy.url, name="empty", domain="empty.test")
+    try:
+        assert "LDAP source" in site.json("domain", "remove", "empty.test", "--yes", code=77)["error"]["message"]
+    finally:
+        site.json("ldap", "remove", "empty", "--yes")
+    site.json("domain", "remove", "empty.test", "--yes")
 
 
 def stopped_in_the_middle(site):
@@ -344,6 +357,7 @@ def main():
                 run.case(f"the first sync of {args.users} users", first_sync, site, args.users)
                 run.case("passwords, a moved entry, and adoption", passwords, site)
                 run.case("changes follow, and a departed user keeps the mail", changes_follow, site)
+                run.case("a domain is removed only without its source", a_supplied_domain_stays, site)
                 run.case("slapd is killed in a paged search", stopped_in_the_middle, site)
                 run.case("empty and short answers remove nothing", short_answers_remove_nothing, site, args.users)
                 run.case("logins while slapd hangs or is down", outage, site)

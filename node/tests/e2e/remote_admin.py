@@ -84,6 +84,15 @@ def a_token_never_exceeds_its_administrator(site):
     assert status(full) == 401
 
 
+def revoking_a_token_revokes_its_descendants(site):
+    chain = [token(site, "admin", "first")]
+    for name in "second", "third", "fourth":
+        chain.append(Api(chain[0].port, chain[-1].call("POST", "/v1/tokens", {"name": name})["secret"]))
+    assert [status(api) for api in chain] == [200] * 4
+    chain[0].call("DELETE", "/v1/tokens/" + chain[1].token.split("_")[1])
+    assert [status(api) for api in chain] == [200, 401, 401, 401]
+
+
 def a_token_expires(site):
     api = token(site, "admin", "short", "--expires", "1s")
     wait_for("the expiry", lambda: status(api) == 401, 30, 0.2)
@@ -136,6 +145,7 @@ def main():
         an_older_quickstart_gets_its_console,
         the_console_creates_and_revokes_a_token,
         a_token_never_exceeds_its_administrator,
+        revoking_a_token_revokes_its_descendants,
         a_token_expires,
         the_command_line_verifies_the_node,
         backup_import_and_export_work_remotely,

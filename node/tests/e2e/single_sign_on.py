@@ -220,6 +220,26 @@ def an_administrator_logs_in_and_edits_providers(site, provider):
     assert SECRET not in web.get("/audit").expect(text="oidc").html
 
 
+def a_tenants_domain_proves_only_its_own_administrators(site, provider):
+    for tenant in "acme", "acme/sales", "rival":
+        site.ask(1, "tenant", "add", tenant)
+    site.ask(1, "domain", "add", "acme.test")
+    configure(site, "--domain", DOMAIN, "--domain", "acme.test")
+    site.ask(1, "tenant", "assign", "acme.test", "acme")
+    for name, tenant, status in ("a", "acme", 200), ("b", "acme/sales", 200), ("c", None, 403), ("d", "rival", 403):
+        site.ask(1, "admin", "add", f"{name}@acme.test", *(["--tenant", tenant] if tenant else []))
+        log_in(site, provider, f"{name}@acme.test", "admin").page.expect(status)
+
+
+def a_domain_changes_hands_only_without_its_provider(site, _):
+    commands = ("tenant", "assign", "acme.test", "rival"), ("domain", "remove", "acme.test", "--yes")
+    results = [site.ask(1, *command, check=False) for command in commands]
+    assert all(code == 77 and "OpenID Connect" in error for code, _, error in results), results
+    configure(site, "--domain", DOMAIN)
+    for command in commands:
+        site.ask(1, *command)
+
+
 def real_clients_log_in_with_both_kinds_of_token(site, provider):
     user, mail = site.user(2), site.dir / "message"
     mail.write_bytes(message("oauth").replace(b"sender@outside.test", user.encode()))
@@ -342,6 +362,8 @@ def main():
                         only_verified_addresses_of_its_domains_log_in,
                         a_second_factor_follows_the_provider_on_the_web_only,
                         an_administrator_logs_in_and_edits_providers,
+                        a_tenants_domain_proves_only_its_own_administrators,
+                        a_domain_changes_hands_only_without_its_provider,
                         real_clients_log_in_with_both_kinds_of_token,
                         every_protocol_takes_long_tokens_and_refuses_with_a_challenge,
                         tokens_are_checked,

@@ -19,13 +19,23 @@ pub fn authority(token: &Token) -> Authority {
     }
 }
 
-/// Gives a token of `holder` its id and secret, and stores it.
+/// Gives a token of `holder` its id and secret, and stores it. `parent` is the id of the token that creates it.
 pub async fn issue(
     directory: &Directory,
     entropy: &dyn Entropy,
     holder: &Administrator,
+    parent: Option<String>,
     mut token: Token,
 ) -> Result<IssuedToken, RecordError> {
+    let mut ancestors = Vec::new();
+    if let Some(parent) = parent {
+        ancestors = directory
+            .load::<Stored>(&Scope::Cluster, &parent)
+            .await?
+            .value
+            .ancestors;
+        ancestors.push(parent);
+    }
     token.id = format!("{:016x}", u64::from_be_bytes(entropy.bytes()));
     let random: [u8; 32] = entropy.bytes();
     let random = random.map(|byte| format!("{byte:02x}")).concat();
@@ -40,6 +50,7 @@ pub async fn issue(
         tenant: token.tenant.clone(),
         created: token.created,
         expires: token.expires,
+        ancestors,
     };
     directory.save(&Scope::Cluster, record).await?;
     Ok(IssuedToken { token, secret })
@@ -63,7 +74,7 @@ pub async fn find(directory: &Directory, secret: &str, now: UnixMillis) -> Resul
 pub struct Listing {
     /// Each token, with the rights of its administrator.
     pub tokens: Vec<(Token, Authority)>,
-    /// The ids of those whose administrator was removed or reset.
+    /// The ids of those whose administrator was removed or reset, or whose ancestor was revoked.
     pub orphans: Vec<String>,
 }
 
@@ -119,6 +130,9 @@ struct Stored {
     tenant: Option<String>,
     created: u64,
     expires: u64,
+    /// The ids of the tokens that it descends from. Revoking one of them revokes it too.
+    #[serde(default)]
+    ancestors: Vec<String>,
 }
 
 impl RecordType for Stored {
@@ -127,7 +141,7 @@ impl RecordType for Stored {
 }
 
 impl Stored {
-    /// The token in its present state, and the rights of its administrator. `None` without one.
+    /// The token in its present state, and the rights of its administrator. `None` for an orphan.
     async fn resolve(
         self,
         directory: &Directory,
@@ -138,6 +152,16 @@ impl Stored {
         let Some(holder) = holder.filter(|holder| holder.id == self.administrator_id) else {
             return Ok(None);
         };
+        for ancestor in &self.ancestors {
+            if directory
+                .load::<Self>(&Scope::Cluster, ancestor)
+                .await?
+                .version()
+                .is_none()
+            {
+                return Ok(None);
+            }
+        }
         let mut token = Token {
             id: id.to_owned(),
             name: self.name,

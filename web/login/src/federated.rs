@@ -1,5 +1,7 @@
 //! Logging in through an OpenID Connect provider, which stands in for the password only.
 
+use admin_api::Authority;
+use admin_api::tenants::contains;
 use axum::Extension;
 use axum::http::StatusCode;
 use core_types::Address;
@@ -43,7 +45,7 @@ pub(crate) async fn finish(cx: Cx, Extension(visit): Extension<Visit>) -> Reply 
     };
     let Some(person) = person(&visit, &address).await.map_err(unavailable(&cx))? else {
         let name = address.to_string();
-        visit.note_refusal(&name, "unknown or disabled, after OpenID Connect");
+        visit.note_refusal(&name, "unknown, disabled or of another tenant, after OpenID Connect");
         return failure(&visit, cx.tf("login.no_access", &[("name", &name)]));
     };
     let response = log_in::pass_first_factor(&visit, &person, true).await?;
@@ -65,7 +67,13 @@ async fn person(visit: &Visit, address: &Address) -> Result<Option<Person>, Reco
         }
     };
     let Some(subject) = subject else { return Ok(None) };
-    visit.login.sessions.person(&subject).await
+    let person = visit.login.sessions.person(&subject).await?;
+    // A tenant controls the addresses of its domains, so they prove no rights outside its subtree.
+    let holder = identity::tenants::of_domain(visit.directory(), &address.domain).await?;
+    Ok(person.filter(|person| match &person.authority {
+        Authority::Administrator { tenant, .. } => contains(holder.as_deref(), tenant.as_deref()),
+        Authority::User => true,
+    }))
 }
 
 fn failure(visit: &Visit, reason: String) -> Reply {

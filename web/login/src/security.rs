@@ -43,10 +43,12 @@ async fn show(cx: Cx, Extension(session): Extension<Session>) -> Reply {
         );
         ask_new_password(&cx, session.ask_password(&cx, form)).into()
     };
+    let revokes = session.visit.login.realm == Realm::Users && !session.person.is_external;
+    let notice = revokes.then(|| ui::paragraph(cx.t("security.revokes")));
     Page::new(&cx, cx.t("security.title"))
         .intro(cx.t("security.intro"))
         .with(factors_card(&cx, &session))
-        .with(Card::new(cx.t("common.password")).with(password))
+        .with(Card::new(cx.t("common.password")).with(notice).with(password))
         .reply()
 }
 

@@ -25,7 +25,6 @@ impl Session {
     }
 
     /// Adds the field that [`Session::confirm`] reads.
-    #[must_use]
     pub fn ask_password(&self, cx: &Cx, form: Form) -> Form {
         let field = Field::password(CURRENT, cx.t("security.current"))
             .required()
