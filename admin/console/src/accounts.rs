@@ -46,7 +46,7 @@ pub(crate) async fn create(cx: &Cx) -> Result<String, Error> {
             format!("{name}@{}", cx.required("domain")?)
         },
         password: cx.raw("password").to_owned(),
-        quota_bytes: entered_quota(cx)?,
+        quota_bytes: cx.size("quota")?,
         site: cx.optional("site"),
     };
     cx.send(endpoints::ADD_ACCOUNT, &account).await?;
@@ -59,16 +59,6 @@ fn url(address: &str) -> String {
 
 fn quota_field(cx: &Cx) -> Field {
     Field::text("quota", cx.t("accounts.quota"))
-}
-
-fn entered_quota(cx: &Cx) -> Result<Option<u64>, Error> {
-    match cx.size("quota")? {
-        // Whoever types "5" does not mean bytes.
-        Some(_) if !cx.value("quota").contains(char::is_alphabetic) => {
-            Err(Error::field("quota", cx.t("common.not_a_size")))
-        }
-        quota => Ok(quota),
-    }
 }
 
 fn storage(account: &Account) -> Html {

@@ -131,7 +131,7 @@ async fn settings(cx: Cx) -> Reply {
     let domain = find(&cx).await?;
     let form = Form::new(&cx, "/domains/settings", cx.t("common.save"))
         .hidden("domain", &name)
-        .version(version)
+        .version(&version)
         .field(Field::email("catch_all", cx.t("common.address")).value(domain.catch_all.clone().unwrap_or_default()))
         .enabled(may(&cx, &endpoints::SET_CATCH_ALL));
     let remove = Button::new(&cx, "/domains/remove", cx.t("common.remove"))
@@ -146,7 +146,7 @@ async fn settings(cx: Cx) -> Reply {
                 .intro(cx.t("domains.catch_all_intro"))
                 .with(form),
         )
-        .with(crate::tenants::domain_card(&cx, &domain).await)
+        .with(crate::tenants::domain_card(&cx, &domain, &version).await)
         .with(removal.when(may(&cx, &endpoints::REMOVE_DOMAIN)))
         .reply()
 }

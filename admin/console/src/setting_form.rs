@@ -38,6 +38,9 @@ pub(crate) async fn form(cx: &Cx, action: &str, entries: &[Entry]) -> Result<For
 
 /// Saves the first setting last, because it switches its feature on.
 pub(crate) async fn save(cx: &Cx, entries: &[Entry]) -> Result<(), Error> {
+    for (setting, ..) in entries {
+        require_unit(cx, setting, setting.name)?;
+    }
     for (Definition { name, .. }, ..) in entries.iter().rev() {
         if cx.value(name) != cx.value(&format!("old.{name}")) {
             let setting = Setting {
@@ -47,6 +50,14 @@ pub(crate) async fn save(cx: &Cx, entries: &[Entry]) -> Result<(), Error> {
             let client = cx.api()?.if_version(cx.value(&format!("version.{name}")));
             client.send(endpoints::SET_SETTING, &setting).await?;
         }
+    }
+    Ok(())
+}
+
+/// Refuses a bare number as a duration. The API would take it for seconds.
+pub(crate) fn require_unit(cx: &Cx, setting: &Definition, field: &str) -> Result<(), Error> {
+    if matches!(setting.value, ValueType::Seconds { .. }) && cx.value(field).parse::<f64>().is_ok() {
+        return Err(Error::field(field, cx.t("settings.no_unit")));
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use admin_api::objects::ObjectKind;
 use admin_api::settings::{self, Definition, OFF, ON, Scope, Unset, ValueType};
+use admin_api::values::{parse_duration, parse_retention};
 use admin_api::{Setting, endpoints};
 use axum::Router;
 use axum::routing::get;
@@ -82,6 +83,11 @@ async fn edit(cx: Cx) -> Reply {
 
 async fn save(cx: Cx) -> Reply {
     let (setting, name) = named(&cx)?;
+    crate::setting_form::require_unit(&cx, setting, "value")?;
+    // The API takes `6m` for minutes here, which would delete nearly all such mail.
+    if setting.name.ends_with(".expire_after") && parse_duration(cx.value("value")).is_ok() {
+        parse_retention(cx.value("value")).map_err(|why| Error::field("value", why))?;
+    }
     let lines = cx.value("value").lines().map(|line| line.trim().trim_end_matches(','));
     let value = Vec::from_iter(lines.filter(|line| !line.is_empty())).join(", ");
     let value = Some(value).filter(|value| !value.is_empty());

@@ -27,11 +27,12 @@ pub(crate) fn routes() -> Router {
 }
 
 /// The choice of a domain's tenant, if there are tenants.
-pub(crate) async fn domain_card(cx: &Cx, domain: &Domain) -> Html {
+pub(crate) async fn domain_card(cx: &Cx, domain: &Domain, version: &str) -> Html {
     let tenants = cx.call(endpoints::TENANTS).await.unwrap_or_default();
     let field = choice(cx, "tenants.tenant", &tenants).value(domain.tenant.as_deref().unwrap_or_default());
     let form = Form::new(cx, "/tenants/assign", cx.t("common.save"))
         .hidden("domain", &domain.domain)
+        .version(version)
         .field(field.hint(cx.t("tenants.assign_hint")))
         .enabled(may(cx, &endpoints::SET_DOMAIN_TENANT));
     Card::new(cx.t("tenants.tenant"))
@@ -178,7 +179,8 @@ async fn set_quota(cx: Cx) -> Reply {
 }
 
 async fn assign(cx: Cx) -> Reply {
-    cx.send(endpoints::SET_DOMAIN_TENANT.at(&cx.required("domain")?), &chosen(&cx))
+    cx.versioned()?
+        .send(endpoints::SET_DOMAIN_TENANT.at(&cx.required("domain")?), &chosen(&cx))
         .await?;
     cx.back("common.saved")
 }

@@ -184,7 +184,10 @@ fn column(heading: &str) -> Column {
         .chars()
         .filter(char::is_ascii_alphanumeric)
         .collect();
+    let cyrillic = cyrillic_column(heading);
     match word.as_str() {
+        // The Latin letters alone would make an address of "Пароль от e-mail".
+        _ if cyrillic != Column::Other => cyrillic,
         "address" | "email" | "emailaddress" | "mail" | "mailaddress" | "emailadresse" => Column::Address,
         "user" | "username" | "account" | "login" | "mailbox" | "localpart" | "benutzer" => Column::User,
         "domain" => Column::Domain,
@@ -199,7 +202,7 @@ fn column(heading: &str) -> Column {
         "site" => Column::Site,
         "active" | "enabled" => Column::Enabled(true),
         "disabled" | "locked" | "suspended" => Column::Enabled(false),
-        _ => cyrillic_column(heading),
+        _ => Column::Other,
     }
 }
 
@@ -215,6 +218,9 @@ fn cyrillic_column(heading: &str) -> Column {
         "адрес" | "хаяг" | "логин" | "нэвтрэхнэр" => Column::User,
         "домен" | "домэйн" => Column::Domain,
         "пароль" | "нууцүг" => Column::Password,
+        "парольотпочты" | "парольотemail" | "парольemail" => Column::Password,
+        "активен" | "идэвхтэй" => Column::Enabled(true),
+        "заблокирован" | "отключен" | "отключён" => Column::Enabled(false),
         _ => match word.strip_prefix("квот").map(|unit| unit.trim_start_matches('а')) {
             Some("") => Column::Quota(""),
             Some("мб" | "mb") => Column::Quota("MB"),
@@ -303,8 +309,8 @@ fn looks_like_digest(text: &str) -> bool {
 
 fn yes_or_no(text: &str) -> Result<bool, String> {
     match text.to_lowercase().as_str() {
-        "1" | "y" | "yes" | "t" | "true" | "on" => Ok(true),
-        "0" | "n" | "no" | "f" | "false" | "off" => Ok(false),
+        "1" | "y" | "yes" | "t" | "true" | "on" | "да" | "тийм" => Ok(true),
+        "0" | "n" | "no" | "f" | "false" | "off" | "нет" | "үгүй" => Ok(false),
         _ => Err("the column that enables or disables the account must hold yes or no".to_owned()),
     }
 }

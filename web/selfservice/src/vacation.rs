@@ -65,13 +65,24 @@ async fn show(cx: Cx) -> Reply {
 async fn save(cx: Cx) -> Reply {
     let address = crate::address(&cx)?;
     let current = cx.call(endpoints::VACATION.at(&address)).await?;
-    let vacation = Vacation {
+    let mut vacation = Vacation {
         text: cx.required("text")?,
         subject: cx.optional("subject"),
         from: crate::date(&cx, "from")?,
         until: crate::date(&cx, "until")?.map(|start| start.saturating_add(DAY_MILLIS)),
-        days: current.and_then(|vacation| vacation.days),
+        days: None,
     };
+    // The form shows neither the interval of replies nor times of day.
+    if let Some(current) = current {
+        let (first, last) = days(&current);
+        vacation.days = current.days;
+        if first == cx.optional("from") {
+            vacation.from = current.from;
+        }
+        if last == cx.optional("until") {
+            vacation.until = current.until;
+        }
+    }
     cx.versioned()?
         .send(endpoints::SET_VACATION.at(&address), &vacation)
         .await?;

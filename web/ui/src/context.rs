@@ -168,7 +168,7 @@ impl Cx {
         number.map_err(|_| Error::field(name, self.t("common.not_a_number")))
     }
 
-    /// A size such as `2 GB` or `2 ГБ` in bytes, unless the field is empty.
+    /// A size such as `2 GB` or `1,5 ГБ` in bytes, unless the field is empty. It needs a unit: nobody means 5 bytes.
     pub fn size(&self, name: &str) -> Result<Option<u64>, Error> {
         let latin = |letter: char| {
             "кмгтиб"
@@ -180,8 +180,17 @@ impl Cx {
         let text = self
             .optional(name)
             .map(|text| text.to_lowercase().chars().map(latin).collect::<String>());
-        let size = text.as_deref().map(values::parse_size).transpose();
-        size.map_err(|_| Error::field(name, self.t("common.not_a_size")))
+        let Some(mut text) = text else { return Ok(None) };
+        // A comma before three digits may separate thousands, and stays an error.
+        if let Some((whole, rest)) = text.split_once(',')
+            && matches!(rest.bytes().take_while(u8::is_ascii_digit).count(), 1 | 2)
+        {
+            text = format!("{whole}.{rest}");
+        }
+        match values::parse_size(&text) {
+            Ok(bytes) if text.contains(char::is_alphabetic) => Ok(Some(bytes)),
+            _ => Err(Error::field(name, self.t("common.not_a_size"))),
+        }
     }
 
     /// An uploaded file, unless it is empty.

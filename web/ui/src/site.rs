@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, to_bytes};
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
+use tokio::sync::Semaphore;
 use tower::ServiceExt;
 
 use crate::catalogue::{Catalogue, LANGUAGES};
@@ -22,6 +23,8 @@ pub(crate) struct Site {
     pub(crate) base: &'static str,
     pub(crate) catalogue: Catalogue,
     routes: Router,
+    /// One permit for each byte of the large forms in progress.
+    form_budget: Semaphore,
 }
 
 /// Serves `routes` below `base`, with the assets and the switch of language and theme.
@@ -36,6 +39,7 @@ pub fn serve(base: &'static str, catalogues: &[&str], routes: Router) -> Router 
         base,
         catalogue: Catalogue::new(catalogues),
         routes: routes.with_state(()),
+        form_budget: Semaphore::new(FORM_BUDGET_BYTES),
     });
     let service = any(handle).with_state::<()>(site);
     match base {
@@ -67,6 +71,11 @@ async fn respond(site: &Arc<Site>, request: Request) -> Response {
     } else {
         NESTED_FORM_BYTES_MAX
     };
+    let Ok(_reserved) = site.form_budget.try_acquire_many(reservation(&parts.headers, limit)) else {
+        // A client that is still sending might not see the response.
+        let _ = to_bytes(body, SMALL_FORM_BYTES).await;
+        return refuse(StatusCode::SERVICE_UNAVAILABLE);
+    };
     let (input, body) = match Input::read(&parts.headers, body, limit).await {
         Ok(read) => read,
         Err(status) => return refuse(status),
@@ -93,6 +102,17 @@ async fn respond(site: &Arc<Site>, request: Request) -> Response {
         }
         _ => response,
     }
+}
+
+/// The bytes that a request takes from the budget. Small forms take none, so that logins always work.
+fn reservation(headers: &HeaderMap, limit: usize) -> u32 {
+    let declared = headers.get(header::CONTENT_LENGTH);
+    let bytes = match declared.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()) {
+        _ if headers.contains_key(header::TRANSFER_ENCODING) => limit,
+        Some(length) if length > SMALL_FORM_BYTES => length.min(limit),
+        _ => 0,
+    };
+    u32::try_from(bytes).unwrap_or(u32::MAX)
 }
 
 async fn dispatch(cx: &Cx, mut parts: Parts, body: Body) -> Response {
@@ -124,6 +144,7 @@ fn status_page(cx: &Cx, status: StatusCode) -> Response {
     let message = match status {
         StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED => cx.t("common.not_found"),
         StatusCode::PAYLOAD_TOO_LARGE => cx.t("common.too_large"),
+        StatusCode::SERVICE_UNAVAILABLE => cx.t("failure.try_again"),
         _ => cx.t("common.bad_request"),
     };
     error_page(cx, &Error::new(message).status(status))
@@ -164,3 +185,7 @@ const PREFERENCE_SECONDS: u32 = 365 * 86_400;
 const FORM_BYTES_MAX: usize = 8 << 20;
 /// The same on a site below a base, which shares the public listener.
 const NESTED_FORM_BYTES_MAX: usize = 256 << 10;
+/// The size of all large forms that a site handles at once.
+const FORM_BUDGET_BYTES: usize = 64 << 20;
+/// A form of up to this size costs no more than the header fields of its request may.
+const SMALL_FORM_BYTES: usize = 32 << 10;

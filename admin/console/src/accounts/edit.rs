@@ -144,7 +144,7 @@ async fn access(cx: Cx) -> Reply {
 }
 
 async fn set_quota(cx: Cx) -> Reply {
-    let (address, quota_bytes) = (cx.required("address")?, super::entered_quota(&cx)?);
+    let (address, quota_bytes) = (cx.required("address")?, cx.size("quota")?);
     cx.versioned()?
         .send(endpoints::SET_QUOTA.at(&address), &NewQuota { quota_bytes })
         .await?;
