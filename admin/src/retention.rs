@@ -1,6 +1,7 @@
 //! Requests about deleted mail and legal holds. Those on an account's mail run on a node of the account's site.
 
 mod mail;
+mod rights;
 
 use std::time::Duration;
 
@@ -102,6 +103,16 @@ pub(crate) async fn search(State(context): State<Context>, Body(search): Body<De
 }
 
 pub(crate) async fn undelete(State(context): State<Context>, Body(batch): Body<Undelete>) -> Answer<BatchDone> {
+    // The op ignores the quota, which a user could otherwise exceed again and again.
+    if let Some((account, _)) = context.reach.user() {
+        let mail = context.store.account(account);
+        mail.sync().await?;
+        let quota = mail.quota().await?;
+        if quota.limit_bytes.is_some_and(|limit| quota.used_bytes >= limit) {
+            let text = "your mailbox is full: delete some mail first, or ask your administrator";
+            return Err(AdminError::new(Kind::Exists, text));
+        }
+    }
     answer(&context, Request::Undelete(batch)).await
 }
 

@@ -13,7 +13,7 @@ use state::retention::{self, Found, Location, Retention};
 use state::rows::{DeletedMailboxRow, DirectoryAccountRow, MailboxRow};
 use state::{DirectoryOp, MailboxOp, ReadError};
 
-use crate::handlers::{parse_address, settle};
+use crate::handlers::{login_of, parse_address, settle};
 use crate::{AdminError, Kind};
 
 const SYNC_TIMEOUT: Duration = Duration::from_secs(14);
@@ -279,6 +279,7 @@ impl<'a> Mail<'a> {
         }
         if let Some(removed) = removed.filter(|_| batch.finish) {
             self.store.restore_directory_records(&removed).await?;
+            Box::pin(super::rights::revoke_foreign(self.store, &login_of(&removed.row))).await?;
             let forwarding = removed.forwarding.clone();
             self.change_directory(DirectoryOp::SetForwarding { account, forwarding })
                 .await?;

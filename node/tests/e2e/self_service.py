@@ -201,6 +201,9 @@ def undelete(site, user):
     assert rows(web) == [older] and not has(site, user, "rubbish")
     with site.imap(1, user, select="INBOX") as client:
         assert find_message(client, "precious") == original
+    site.ask(1, "account", "quota", site.user(user), "100")
+    web.submit(f"{path}/restore", id=older).expect(409, "mailbox is full")
+    assert not has(site, user, "rubbish")
     web.get(f"{path}?since=2099-01-01").expect(200, "No deleted messages")
 
 

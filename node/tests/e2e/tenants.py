@@ -165,6 +165,25 @@ def rights_end_when_a_domain_changes_hands(site):
     seller("add_domain", domain="x.sold.seller.test", expect=403)
 
 
+def undelete_brings_back_no_rights_in_another_tenant(site):
+    giver, taker = tenant(site, "giver", "giver.test"), tenant(site, "taker", "taker.test")
+    giver("add_domain", domain="given.giver.test")
+    removed, colleague, stranger = "a@giver.test", "b@giver.test", "a@given.giver.test"
+    giver("import_account", address=removed)
+    for other in colleague, stranger:
+        giver("import_account", address=other)
+        giver("add_share", removed, users=[other], rights="lr")
+        giver("add_share", other, users=[removed], rights="lr")
+        giver("change_send_as", removed, grant=[other])
+    account_id = giver("account", removed)["id"]
+    giver("remove_account", removed)
+    site.ask(1, "tenant", "assign", "given.giver.test", "taker")
+    giver("undelete", address=removed, account_id=account_id, finish=True, **NO_MAIL)
+    assert not taker("shares"), taker("shares")
+    assert [it["user"] for it in giver("shares")] == [colleague, removed]
+    assert giver("access", removed)["send_as"] == [colleague]
+
+
 def notices_about_others_go_to_no_tenant(site):
     curious = tenant(site, "curious", "curious.test")
     curious("import_account", address="techadmin@curious.test")
@@ -250,6 +269,7 @@ def main():
                 usage_adds_up_and_pages_are_complete,
                 a_domain_that_is_added_again_has_no_history,
                 rights_end_when_a_domain_changes_hands,
+                undelete_brings_back_no_rights_in_another_tenant,
                 notices_about_others_go_to_no_tenant,
                 every_node_limits_held_mail,
                 users_keep_to_their_account_and_its_restrictions,

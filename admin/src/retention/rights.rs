@@ -1,0 +1,65 @@
+//! Keeps an undeleted account within its tenant. A domain may have changed hands since the account was removed.
+
+use core_types::limits::RECORDS_PER_PAGE_MAX;
+use core_types::{AccountId, Domain};
+use directory::{Account, Directory, SendAs};
+use identity::tenants::of_domain;
+use mailstore::MailStore;
+use mailstore::acl::Grantee;
+use state::records::Scope;
+
+use crate::AdminError;
+use crate::handlers::login_of;
+
+/// Ends the account's send-as rights in other tenants' domains, and the shares between it and their accounts.
+pub(super) async fn revoke_foreign(store: &MailStore, account: &Account) -> Result<(), AdminError> {
+    let (directory, scope) = (store.directory(), Scope::Account(account.id));
+    directory.confirm().await?;
+    let tenant = of_domain(directory, &account.address.domain).await?;
+
+    let mut rights = directory.load::<SendAs>(&scope, "").await?;
+    let before = rights.value.addresses.clone();
+    for sender in &before {
+        if let Ok(domain) = Domain::parse(sender.rsplit('@').next().unwrap_or_default())
+            && of_domain(directory, &domain).await? != tenant
+        {
+            rights.value.addresses.retain(|other| other != sender);
+        }
+    }
+    if rights.value.addresses != before {
+        directory.save(&scope, rights).await?;
+    }
+
+    let mail = store.account(account);
+    for (grantee, _) in mail.shares().await? {
+        if let Grantee::User(user) = &grantee
+            && of_domain(directory, &user.address.domain).await? != tenant
+        {
+            mail.unshare(&grantee).await?;
+        }
+    }
+    for owner in sharing_with(directory, &scope).await? {
+        if of_domain(directory, &owner.address.domain).await? != tenant {
+            store.account(&owner).unshare(&Grantee::User(account.clone())).await?;
+        }
+    }
+    Ok(())
+}
+
+/// The accounts that share something with this one. Unlike its mounts, they include those that are disabled.
+async fn sharing_with(directory: &Directory, scope: &Scope) -> Result<Vec<Account>, AdminError> {
+    let read = directory.query(|reader| {
+        let (mut owners, mut after) = (Vec::new(), None::<String>);
+        loop {
+            let mut page = reader.records(scope, "shared-by", "", after.as_deref(), RECORDS_PER_PAGE_MAX)?;
+            for id in page.records.iter().filter_map(|it| AccountId::parse_hex(&it.name)) {
+                owners.extend(reader.account(id)?.as_ref().map(login_of));
+            }
+            if !page.more {
+                return Ok(owners);
+            }
+            after = page.records.pop().map(|last| last.name);
+        }
+    });
+    Ok(read.await?)
+}
