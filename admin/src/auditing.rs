@@ -1,6 +1,7 @@
 //! The audit step of the pipeline: checks an object's version, runs the handler, and records the act before its
 //! response leaves. Responses are never recorded.
 
+mod listings;
 mod objects;
 mod table;
 #[cfg(test)]
@@ -129,7 +130,7 @@ impl<'a> Act<'a> {
         let Some(kind) = self.row.kind else {
             return match version {
                 Some(_) => Err(AdminError::new(Kind::Usage, "this request takes no If-Match")),
-                None => Ok(call.run().await),
+                None => Ok(self.edit_unversioned().await),
             };
         };
         // The handler refuses a foreign object, and a conflict would tell something about it.
@@ -165,6 +166,17 @@ impl<'a> Act<'a> {
             self.values = old.zip(try_read(context, object).await);
         }
         Ok(response)
+    }
+
+    async fn edit_unversioned(&mut self) -> Response {
+        let old = listings::read(self.call, self.row.action, &self.name).await;
+        let response = self.call.run().await;
+        if old.is_some() && is_success(&response) {
+            objects::catch_up(&self.call.context).await;
+            let new = listings::read(self.call, self.row.action, &self.name).await;
+            self.values = old.zip(new).filter(|(old, new)| old != new);
+        }
+        response
     }
 
     fn event(&self) -> Event {

@@ -13,7 +13,7 @@ use crate::segment::{self, READ_BYTES_MAX, SEGMENT_BYTES, Stream};
 
 pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
-    open: Mutex<BTreeMap<Stream, OpenSegment>>,
+    open: Mutex<BTreeMap<(Stream, String), OpenSegment>>,
 }
 
 struct OpenSegment {
@@ -34,14 +34,19 @@ impl Journal {
             open.bytes + line.len() <= SEGMENT_BYTES && segment::end_of(&open.name) == segment::end_of_day(entry.time)
         };
         let mut segments = lock(&self.open);
-        let mut open = match segments.remove(&stream).filter(fits) {
+        let key = (stream, segment::origin(entry));
+        let mut open = match segments.remove(&key).filter(fits) {
             Some(open) => open,
             None => self.create(segment::name(entry, stream))?,
         };
         let file = Arc::clone(&open.file);
         file.write_at(open.bytes as u64, line)?;
         open.bytes += line.len();
-        segments.insert(stream, open);
+        if segments.len() >= OPEN_SEGMENTS_MAX {
+            let oldest = segments.values().map(|it| &it.name).max().cloned();
+            segments.retain(|_, it| Some(&it.name) != oldest.as_ref());
+        }
+        segments.insert(key, open);
         drop(segments);
         file.sync_data()
     }
@@ -88,4 +93,6 @@ fn path(name: &str) -> String {
     format!("{FOLDER}/{name}")
 }
 
+/// Each takes a file descriptor, and a read in every pass of replication.
+const OPEN_SEGMENTS_MAX: usize = 16;
 const FOLDER: &str = "audit";

@@ -73,24 +73,25 @@ impl Log {
         let directory = &self.0.directory;
         let files = self.blocking(|journal| {
             let names = journal.names()?;
+            let counts = names.iter().map(|name| (name.clone(), 1)).collect();
             for stream in Stream::ALL {
-                let own = names.iter().filter(|name| name.ends_with(stream.suffix()));
-                own.skip(JOURNAL_FILES_MAX).try_for_each(|name| journal.remove(name))?;
+                let excess = segment::excess(&counts, stream, JOURNAL_FILES_MAX);
+                excess.into_iter().try_for_each(|name| journal.remove(name))?;
             }
             Ok(names)
         });
         let files = files.await?;
         let (mut sizes, mut after) = (BTreeMap::new(), None);
         while let Some(records) = self.next_records(&mut after).await? {
-            sizes.extend(records.iter().map(|it| (it.name.clone(), segment::value_of(it).len())));
+            sizes.extend(
+                records
+                    .iter()
+                    .map(|it| (it.name.clone(), it.name.len() + segment::value_of(it).len())),
+            );
         }
         let mut doomed = BTreeSet::new();
         for stream in Stream::ALL {
-            let mut total = 0;
-            for (name, bytes) in sizes.iter().filter(|(name, _)| name.ends_with(stream.suffix())) {
-                total += name.len() + bytes;
-                doomed.extend((total > stream.bytes_max()).then_some(name));
-            }
+            doomed.extend(segment::excess(&sizes, stream, stream.bytes_max()));
         }
         let setting = directory.query(|reader| reader.setting(KEEP_ENTRIES.name)).await?;
         let names = || sizes.keys().chain(&files);

@@ -1,11 +1,12 @@
-//! Segments: entries that one node wrote to one stream on one day (UTC), as lines of JSON.
+//! Segments: entries that one node wrote to one stream for one [`origin`] on one day (UTC), as lines of JSON.
 //!
 //! A segment is a file of the journal and, under the same name, a record: a [`Header`] as one line of JSON, then the
 //! lines compressed with zstd. Names sort newest first.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use admin_api::Authority;
 use admin_api::audit::AuditEntry;
 use serde::{Deserialize, Serialize};
 use state::records::{Record, Value};
@@ -32,7 +33,7 @@ impl Stream {
         }
     }
 
-    /// The size of its records, which every node stores.
+    /// The size of its records, which every node stores: once for the cluster, and once for all tenants.
     pub(crate) fn bytes_max(self) -> usize {
         match self {
             Self::Administrators => 32 << 20,
@@ -55,7 +56,45 @@ pub(crate) struct Header {
 
 /// The name of the segment that starts with this entry.
 pub(crate) fn name(first: &AuditEntry, stream: Stream) -> String {
-    format!("{}-{}{}", name_prefix(first.time), first.id, stream.suffix())
+    format!(
+        "{}-{}{}{}",
+        name_prefix(first.time),
+        first.id,
+        origin(first),
+        stream.suffix()
+    )
+}
+
+/// Whose space an entry takes: `@` and a hash of the actor's top-level tenant, or nothing for the cluster.
+pub(crate) fn origin(entry: &AuditEntry) -> String {
+    let tenant = match &entry.authority {
+        Some(Authority::Administrator { tenant, .. }) => tenant,
+        _ => &entry.tenant,
+    };
+    let top = tenant.as_deref().and_then(|name| name.split('/').next());
+    top.map(|name| format!("@{:.16}", blake3::hash(name.as_bytes()).to_hex().as_str()))
+        .unwrap_or_default()
+}
+
+/// The segments of a stream that do not fit its limit, given all names and sizes.
+///
+/// The cluster has the limit to itself. The tenants share it, and those that take the most lose their oldest segments.
+pub(crate) fn excess(sizes: &BTreeMap<String, usize>, stream: Stream, limit: usize) -> Vec<&String> {
+    let (mut used, mut ranked) = (BTreeMap::<_, usize>::new(), Vec::new());
+    for (name, size) in sizes.iter().filter(|(name, _)| name.ends_with(stream.suffix())) {
+        let tenant = name.split_once('@').map(|(_, tenant)| tenant);
+        let used = used.entry(tenant).or_default();
+        *used += size;
+        ranked.push((*used, name, size, tenant.is_some()));
+    }
+    ranked.sort_unstable();
+    let (mut cluster, mut tenants, mut excess) = (0, 0, Vec::new());
+    for (_, name, size, is_tenant) in ranked {
+        let total: &mut usize = if is_tenant { &mut tenants } else { &mut cluster };
+        *total += size;
+        excess.extend((*total > limit).then_some(name));
+    }
+    excess
 }
 
 /// What sorts just before the segments that start at this time or earlier.

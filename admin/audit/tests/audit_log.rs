@@ -196,10 +196,38 @@ async fn expired_entries_go_one_day_at_a_time() {
 async fn a_full_stream_loses_its_oldest_entries_and_spares_the_others() {
     let (test, _, one, _) = cluster().await;
     one.record(act("kept")).await.unwrap();
+    flood(&test, &one, None).await;
+    let left = objects(&one, json!({"limit": 1000})).await;
+    assert!((300..400).contains(&left.len()), "{}", left.len());
+    assert_eq!([&left[0], &left[left.len() - 1]], ["<399>", "kept"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tenant_displaces_only_its_own_entries() {
+    let (test, _, one, _) = cluster().await;
+    one.record(users_act("kept", None)).await.unwrap();
+    for number in 0..40 {
+        let tenant = format!("quiet{}", number % 20);
+        one.record(users_act("kept", Some(&tenant))).await.unwrap();
+    }
+    flood(&test, &one, Some("noisy")).await;
+    assert_eq!(objects(&one, json!({"object": "kept"})).await.len(), 41);
+    assert!(objects(&one, json!({"object": "<0>"})).await.is_empty());
+    assert_eq!(objects(&one, json!({"object": "<399>"})).await, ["<399>"]);
+}
+
+fn users_act(object: &str, tenant: Option<&str>) -> Event {
     let user = Caller {
         authority: admin_api::Authority::User,
         ..Caller::system("")
     };
+    Event::by(&user, "sieve.put")
+        .object(object)
+        .tenant(tenant.map(str::to_owned))
+}
+
+/// Records more than the users' stream holds, and prunes the log.
+async fn flood(test: &TestStore, one: &Log, tenant: Option<&str>) {
     let entropy: &dyn core_types::Entropy = &SeededEntropy::new(9);
     let noise = || {
         Value::from(String::from_iter(
@@ -208,12 +236,9 @@ async fn a_full_stream_loses_its_oldest_entries_and_spares_the_others() {
     };
     for number in 0..400 {
         test.clock.advance(1);
-        let event = Event::by(&user, "sieve.put").object(&format!("<{number}>"));
+        let event = users_act(&format!("<{number}>"), tenant);
         one.record(event.values(noise(), noise())).await.unwrap();
     }
     one.replicate().await.unwrap();
     one.prune().await.unwrap();
-    let left = objects(&one, json!({"limit": 1000})).await;
-    assert!((300..400).contains(&left.len()), "{}", left.len());
-    assert_eq!([&left[0], &left[left.len() - 1]], ["<399>", "kept"]);
 }

@@ -97,7 +97,7 @@ macro_rules! reads {
 
 acts! {
     UPGRADE: act("cluster.upgrade");
-    RECORD_BACKUP: act("backup.finish").named(&["/target"]);
+    RECORD_BACKUP: bulk("backup.finish").named(&["/target"]);
     START_JOB: act("job.start").named(&["/scope", "/target", "/kind"]);
     CANCEL_JOB: act("job.cancel");
     SET_TARGET: act("target.set").named(NAME).edits(Target);

@@ -147,6 +147,30 @@ def a_backup_is_recorded_without_the_log(site, anna):
     assert "administrator" in kinds and "audit" not in kinds, kinds
 
 
+def removals_record_the_old_value(site, _):
+    root, domain, address, user = site.root, "old.test", "a@old.test", site.user(1)
+    site.prepare()
+    root("add_domain", domain=domain)
+    root("import_account", address=address, quota_bytes=4711000)
+    root("add_share", address, users=[user], rights="lr")
+    root("add_app_password", address, name="phone")
+    root("add_own_record", domain, name="note", type="TXT", value="hello")
+    root("add_legal_hold", address=address, reason="lawsuit", since=0)
+    spare = root("add_token", name="spare", administrator="anna")["id"]
+    for action, operation, name, body, old in [
+        ("share.remove", "remove_share", address, {"users": [user]}, '"lr"'),
+        ("app-password.revoke", "revoke_app_passwords", address, {"names": ["phone"]}, "phone"),
+        ("domain.record.remove", "remove_own_records", domain, {"name": "note", "type": "TXT"}, "hello"),
+        ("legal-hold.remove", "remove_legal_hold", address, {}, "lawsuit"),
+        ("token.remove", "remove_token", spare, {}, "spare"),
+        ("account.remove", "remove_account", address, {}, "4711000"),
+        ("domain.remove", "remove_domain", domain, {}, domain),
+    ]:
+        root(operation, name, **body)
+        (entry,) = entries(site, "--action", action, "--limit", 1)
+        assert old in json.dumps(entry.get("old")) and not entry.get("new"), entry
+
+
 def acts_without_a_quorum_arrive_later(site, _):
     site.kill(2, 3)
     site.ask(1, "search", "rebuild")
@@ -196,6 +220,7 @@ def main():
                 tenants_see_their_own,
                 logins_and_exports,
                 a_backup_is_recorded_without_the_log,
+                removals_record_the_old_value,
                 acts_without_a_quorum_arrive_later,
             ):
                 run.case(case.__name__.replace("_", " "), case, site, anna)
