@@ -1,19 +1,26 @@
 //! One page of accounts, and a single account. Only the accounts that are returned are read.
 
-mod index;
-
 use admin_api::Account;
 use admin_api::account_search::{AccountPage, AccountSearch};
 use admin_api::values::clean_address;
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::Domain;
+use core_types::{AccountId, Domain};
+use mailstore::{MailStore, StoreError};
 
-pub(crate) use self::index::for_each_account;
 use crate::handlers::{Answer, describe_accounts, find_account, parse_domain, stored_address};
 use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind, tenants};
+
+pub(crate) async fn for_each_account(
+    store: &MailStore,
+    domain: &Domain,
+    visit: &mut (dyn FnMut(&str, AccountId) + Send),
+) -> Result<(), StoreError> {
+    let read = store.directory().query(|reader| reader.for_each_account(domain, visit));
+    Ok(read.await?)
+}
 
 pub(crate) async fn search(State(context): State<Context>, Body(search): Body<AccountSearch>) -> Answer<AccountPage> {
     let tenant = tenants::choose(&context, search.tenant.as_deref()).await?;

@@ -233,6 +233,16 @@ impl<'a> Reader<'a> {
         store::list(self.view, &(from, to), limit)
     }
 
+    /// Visits the folded local part and the id of each account of a domain, in order, without reading its row.
+    pub fn for_each_account(&self, domain: &Domain, visit: &mut dyn FnMut(&str, AccountId)) -> Result<(), ReadError> {
+        let range = Space::Address.range(&[domain.as_str().as_bytes(), &[0]]);
+        store::scan(self.view, &range, &mut |key, account| {
+            let local_part = key.get(range.0.len()..).unwrap_or_default();
+            visit(&String::from_utf8_lossy(local_part), account);
+            Ok(true)
+        })
+    }
+
     /// The accounts that are on their way to another group, by id.
     pub fn relocations(&self) -> Result<Vec<RelocationRow>, ReadError> {
         store::list(self.view, &Space::Relocation.range(&[]), usize::MAX)
