@@ -61,7 +61,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("egress", 7),
     ("zone", 7),
     ("identity", 4),
-    ("ldap", 5),
+    ("ldap", 4),
     ("oidc", 5),
     ("audit", 4),
     ("admin_https", 7),
@@ -87,6 +87,7 @@ const SIDEWAYS: &[(&str, &str)] = &[
     ("raft", "consensus"),
     ("smtp_proto", "sasl"),
     ("admin", "filter"),
+    ("admin", "oidc"),
 ];
 
 /// Crates that do no IO, read no clock and spawn nothing.
