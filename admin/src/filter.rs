@@ -15,7 +15,7 @@ use crate::{AdminError, Kind};
 
 pub(crate) async fn show(State(context): State<Context>, Body(scope): Body<FilterScope>) -> Answer<FilterPolicy> {
     // Without a quorum, this node's replica is still worth showing.
-    let _ = context.store.directory().confirm().await;
+    crate::replica::catch_up(&context.store).await;
     let (scopes, suffix) = scopes(&context, &scope).await?;
     let (switches, values) = values(&context, &scopes).await?;
     let mut stopped = filter::stops::saved(&context.store).await?;

@@ -53,10 +53,10 @@ mod sites;
 mod storage;
 mod system_state;
 mod tenants;
+mod test_message;
 #[cfg(test)]
 mod testing;
 mod tokens;
-mod test_message;
 mod trace;
 mod transfer;
 mod upgrade;

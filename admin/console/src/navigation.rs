@@ -40,7 +40,11 @@ fn groups(cx: &Cx) -> Vec<NavGroup> {
         ("nodes", "server", may(cx, &endpoints::STATUS)),
         ("sites", "map", may(cx, &endpoints::SITES)),
         ("mirrors", "copy", may(cx, &endpoints::MIRRORS)),
-        ("backups", "archive", may(cx, &endpoints::TARGETS) || may(cx, &endpoints::BACKUPS)),
+        (
+            "backups",
+            "archive",
+            may(cx, &endpoints::TARGETS) || may(cx, &endpoints::BACKUPS),
+        ),
         ("jobs", "clock", may(cx, &endpoints::JOBS)),
         ("certificates", "lock", may(cx, &endpoints::CERTIFICATES)),
         ("settings", "settings", may(cx, &endpoints::SETTINGS)),

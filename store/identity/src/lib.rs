@@ -4,6 +4,6 @@ pub mod administrators;
 pub mod factors;
 pub mod secrets;
 pub mod sessions;
-pub mod webauthn;
 pub mod tenants;
 pub mod tokens;
+pub mod webauthn;
