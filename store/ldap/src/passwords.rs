@@ -50,18 +50,16 @@ impl Passwords {
     pub async fn health(&self, directory: &Directory) -> Vec<Check> {
         let mut checks = Vec::new();
         for status in sources::list(directory).await.unwrap_or_default() {
-            let mut raise = |code: HealthCode, why: &str| {
-                checks.push(code.check(format!("LDAP source {}: {why}", status.source.name)))
-            };
+            let message = |why: &str| format!("LDAP source {}: {why}", status.source.name);
             if let Some(error) = &status.report.error {
-                raise(HealthCode::LdapSyncFailed, error);
+                checks.push(HealthCode::LdapSyncFailed.check(message(error)));
             }
             if let Some(why) = &status.report.withheld {
-                raise(HealthCode::LdapRemovalsWithheld, why);
+                checks.push(HealthCode::LdapRemovalsWithheld.check(message(why)));
             }
             for url in &status.source.urls {
                 if let Some(outage) = self.outages().get(url) {
-                    raise(HealthCode::LdapUnreachable, &outage.reason);
+                    checks.push(HealthCode::LdapUnreachable.check(message(&outage.reason)));
                 }
             }
         }
