@@ -359,6 +359,8 @@ def main():
         if site:
             site.prepare()
             victim = Customer(site, "acme", "victim")
+            # Otherwise the node makes the DNSSEC key in the background, and the DS record appears during a walk.
+            site.root("delegation", victim.domain)
             run.case("every endpoint has a case", every_endpoint_has_a_case, site, victim)
             for tenant, tag in ("acme2", "beside"), ("acme/shop", "below"):
                 own = Customer(site, tenant, tag)
