@@ -69,6 +69,12 @@ const LAYERS: &[(&str, u32)] = &[
     ("login", 6),
     ("selfservice", 7),
     ("console", 7),
+    ("jmap_proto", 1),
+    ("jmap_message", 2),
+    ("sanitize", 1),
+    ("emails", 5),
+    ("jmap", 7),
+    ("webmail", 7),
     ("management", 8),
     ("everpost", 9),
     ("bench", 10),
@@ -100,6 +106,9 @@ const PURE: &[&str] = &[
     "smtp_proto",
     "spam",
     "sasl",
+    "jmap_proto",
+    "jmap_message",
+    "sanitize",
 ];
 
 /// What only some crates may import, and why: an alpha behind one face, an engine behind a trait.

@@ -1,0 +1,1 @@
+//! An account's messages across its mailboxes: threads, queries, states and changes.

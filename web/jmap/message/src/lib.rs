@@ -1,0 +1,1 @@
+//! Messages as JMAP Email objects, and the reverse.

@@ -1,0 +1,1 @@
+//! JMAP requests, result references, patches, standard methods and errors.

@@ -1,0 +1,1 @@
+//! The JMAP server over the mail store.

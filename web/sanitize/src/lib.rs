@@ -1,0 +1,1 @@
+//! Makes HTML mail safe to show.

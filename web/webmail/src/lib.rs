@@ -1,0 +1,1 @@
+//! The webmail: its page and assets.
