@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use axum::BoxError;
 use hyper::body::{Body, Bytes, Frame, Incoming, SizeHint};
-use listener::BoxStream;
+use listener::{BoxStream, Permit};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -19,6 +19,12 @@ pub(crate) struct Paced<T> {
     allowance: Duration,
     /// Runs while the server waits.
     timer: Option<Pin<Box<Sleep>>>,
+}
+
+/// The permit stays with the stream, so that a connection still counts after its upgrade to a WebSocket.
+pub(crate) struct Socket {
+    pub(crate) stream: BoxStream,
+    pub(crate) _permit: Permit,
 }
 
 impl<T> Paced<T> {
@@ -72,19 +78,19 @@ impl Body for Paced<Incoming> {
 }
 
 /// Reads are not watched: hyper keeps one pending while a handler works.
-impl AsyncRead for Paced<BoxStream> {
+impl AsyncRead for Paced<Socket> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_read(context, buffer)
+        Pin::new(&mut self.inner.stream).poll_read(context, buffer)
     }
 }
 
-impl AsyncWrite for Paced<BoxStream> {
+impl AsyncWrite for Paced<Socket> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, data: &[u8]) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.inner).poll_write(context, data);
+        let polled = Pin::new(&mut self.inner.stream).poll_write(context, data);
         let bytes = match polled {
             Poll::Ready(Ok(bytes)) => bytes,
             _ => 0,
@@ -93,12 +99,12 @@ impl AsyncWrite for Paced<BoxStream> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let polled = Pin::new(&mut self.inner).poll_flush(context);
+        let polled = Pin::new(&mut self.inner.stream).poll_flush(context);
         self.watch(context, polled, 0).map(Result::flatten)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let polled = Pin::new(&mut self.inner).poll_shutdown(context);
+        let polled = Pin::new(&mut self.inner.stream).poll_shutdown(context);
         self.watch(context, polled, 0).map(Result::flatten)
     }
 }

@@ -13,7 +13,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use listener::Connection;
 
-use crate::pace::Paced;
+use crate::pace::{Paced, Socket};
 
 /// The response to a client for whom there is no room.
 pub const BUSY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
@@ -24,7 +24,7 @@ pub async fn serve(connection: Connection, router: Router) {
         stream,
         peer,
         shutdown,
-        permit: _permit,
+        permit,
         ..
     } = connection;
     let router = TowerToHyperService::new(router);
@@ -51,7 +51,14 @@ pub async fn serve(connection: Connection, router: Router) {
         .header_read_timeout(HEADER_TIMEOUT)
         .max_header_size(HEADER_BYTES_MAX)
         .max_buf_size(2 * HEADER_BYTES_MAX)
-        .serve_connection(TokioIo::new(Paced::new(stream)), service);
+        .serve_connection(
+            TokioIo::new(Paced::new(Socket {
+                stream,
+                _permit: permit,
+            })),
+            service,
+        )
+        .with_upgrades();
     let mut serving = pin!(serving);
     let ended = tokio::select! {
         biased;
