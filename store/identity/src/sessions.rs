@@ -50,7 +50,7 @@ pub struct Person {
 pub struct Token {
     /// Whose it is.
     pub subject: Subject,
-    /// Random.
+    /// Random text, a dot and the time of the login. A renewal keeps it.
     pub id: String,
     /// When it was issued, in milliseconds since 1970.
     pub issued: u64,
@@ -193,12 +193,27 @@ impl Sessions {
     /// A new token.
     #[must_use]
     pub fn token(&self, person: &Person, is_federated: bool) -> Token {
+        let issued = self.clock.now().0;
         Token {
             subject: person.subject.clone(),
-            id: secrets::random(&*self.entropy),
-            issued: self.clock.now().0,
+            id: format!("{}.{issued}", secrets::random(&*self.entropy)),
+            issued,
             is_federated,
         }
+    }
+
+    /// The same session with a later expiry, unless the token is recent or the login was too long ago.
+    #[must_use]
+    pub fn renew(&self, token: &Token) -> Option<Token> {
+        let logged_in: u64 = token.id.split_once('.')?.1.parse().ok()?;
+        // Backdated, so that it does not pass for a recent login.
+        let issued = self.clock.now().0.saturating_sub(RENEWAL_MILLIS);
+        let is_due = issued.saturating_sub(token.issued) >= RENEWAL_MILLIS;
+        let is_allowed = issued.saturating_sub(logged_in) <= RENEWED_SESSION_MILLIS - SESSION_MILLIS;
+        (is_due && is_allowed).then(|| Token {
+            issued,
+            ..token.clone()
+        })
     }
 
     /// A token as the value of a cookie, valid for one purpose only.
@@ -309,6 +324,10 @@ impl Sessions {
 
 /// How long a session lasts: a working day.
 pub(crate) const SESSION_MILLIS: u64 = 12 * 3600 * 1000;
+/// How long it lasts at most with renewals.
+const RENEWED_SESSION_MILLIS: u64 = 7 * 24 * 3600 * 1000;
+/// The time between renewals.
+const RENEWAL_MILLIS: u64 = 1800 * 1000;
 /// How long a request waits for a quorum that it can do without.
 const QUORUM_WAIT: Duration = Duration::from_secs(1);
 /// The time between tries of a background write.

@@ -7,7 +7,7 @@ use admin_api::local::Client;
 use admin_api::tenants::Branding;
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::uri::Authority;
-use axum::http::{Method, StatusCode, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::IntoResponse;
 use identity::{secrets, tenants};
@@ -75,17 +75,20 @@ pub(crate) async fn authenticated(
     Ok(next.run(request).await)
 }
 
-async fn visit(login: Login, cx: Cx, peer: SocketAddr) -> Result<Visit, Error> {
-    let authority = cx
-        .headers()
-        .get(header::HOST)
-        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    let authority = authority.ok_or_else(|| Error::new("the Host field is missing or malformed"))?;
+/// The host that the browser asked for, and the origin of its pages.
+pub(crate) fn host_and_origin(headers: &HeaderMap) -> Option<(String, String)> {
+    let authority = Authority::try_from(headers.get(header::HOST)?.as_bytes()).ok()?;
     let host = authority.host().to_ascii_lowercase();
     let origin = match authority.port_u16() {
         None | Some(443) => format!("https://{host}"),
         Some(port) => format!("https://{host}:{port}"),
     };
+    Some((host, origin))
+}
+
+async fn visit(login: Login, cx: Cx, peer: SocketAddr) -> Result<Visit, Error> {
+    let named = host_and_origin(cx.headers());
+    let (host, origin) = named.ok_or_else(|| Error::new("the Host field is missing or malformed"))?;
     let key = login.sessions.key().await.map_err(unavailable(&cx))?;
     Ok(Visit {
         login,
@@ -124,7 +127,8 @@ fn forged(visit: &Visit) -> Reply {
 fn to_login(visit: &Visit, method: &Method) -> Reply {
     let cx = &visit.cx;
     let wanted = if method.is_safe() { cx.uri() } else { cx.value("_page") };
-    let url = ui::url(&visit.path("/login"), &[("next", crate::log_in::local_url(cx, wanted))]);
+    let page = format!("{}/login", visit.login.base.unwrap_or_else(|| cx.base()));
+    let url = ui::url(&page, &[("next", crate::log_in::local_url(cx, wanted))]);
     ui::redirect(&url)
 }
 

@@ -5,6 +5,7 @@
 //!
 //! Not here: the records and the cryptography (crate `identity`).
 
+mod api_session;
 mod federated;
 mod guard;
 mod keys;
@@ -15,6 +16,7 @@ mod session;
 mod throttle;
 mod visit;
 
+pub use api_session::ApiSession;
 pub use security::security_routes;
 pub use session::Session;
 
@@ -63,6 +65,8 @@ pub struct Dependencies {
 #[derive(Clone)]
 pub struct Login {
     realm: Realm,
+    /// The site that has the login pages, if it is another.
+    base: Option<&'static str>,
     node: Arc<Dependencies>,
     sessions: Sessions,
     /// By login name and client address, so that a stranger cannot lock anyone out.
@@ -77,6 +81,7 @@ impl Login {
     pub fn new(realm: Realm, node: Dependencies) -> Self {
         Self {
             realm,
+            base: None,
             sessions: Sessions::new(
                 node.directory.clone(),
                 Arc::clone(&node.clock),
@@ -86,6 +91,12 @@ impl Login {
             strangers: Arc::default(),
             people: Arc::default(),
         }
+    }
+
+    /// As [`Login::protect`], for pages that send their visitors to the login of the self-service pages.
+    pub fn require(&self, pages: Router) -> Router {
+        let base = Some("/account");
+        pages.route_layer(from_fn_with_state(Self { base, ..self.clone() }, guard::authenticated))
     }
 
     /// Puts pages behind a login. They get a [`Session`], and a [`ui::Cx`] with API client, CSRF token and branding.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use admin_api::values::{clean_address, clean_password};
 use admin_api::{Authority, Caller, Source};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use core_types::Address;
 use directory::{Directory, LoginError};
@@ -38,6 +38,38 @@ pub(crate) enum Cookie {
     Oidc,
 }
 
+impl Cookie {
+    pub(crate) fn name(self, realm: Realm) -> String {
+        let realm = match realm {
+            Realm::Administrators => "admin",
+            Realm::Users => "user",
+        };
+        let kind = match self {
+            Self::Session => "session",
+            Self::Challenge => "challenge",
+            Self::Browser => "browser",
+            Self::Oidc => "oidc",
+        };
+        format!("__Host-{realm}-{kind}")
+    }
+
+    /// An empty value deletes the cookie. `Lax` lets a link, or the redirect from a provider, open a page.
+    pub(crate) fn set(self, realm: Realm, response: &mut HeaderMap, value: &str) {
+        let age = match self {
+            _ if value.is_empty() => "; Max-Age=0",
+            Self::Challenge | Self::Oidc => "; Max-Age=600",
+            Self::Session | Self::Browser => "",
+        };
+        let line = format!(
+            "{}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{age}",
+            self.name(realm)
+        );
+        if let Ok(line) = HeaderValue::try_from(line) {
+            response.append(header::SET_COOKIE, line);
+        }
+    }
+}
+
 impl Visit {
     pub(crate) fn directory(&self) -> &Directory {
         &self.login.node.directory
@@ -49,37 +81,15 @@ impl Visit {
     }
 
     pub(crate) fn cookie_name(&self, cookie: Cookie) -> String {
-        let realm = match self.login.realm {
-            Realm::Administrators => "admin",
-            Realm::Users => "user",
-        };
-        let kind = match cookie {
-            Cookie::Session => "session",
-            Cookie::Challenge => "challenge",
-            Cookie::Browser => "browser",
-            Cookie::Oidc => "oidc",
-        };
-        format!("__Host-{realm}-{kind}")
+        cookie.name(self.login.realm)
     }
 
     pub(crate) fn cookie(&self, cookie: Cookie) -> &str {
         self.cx.cookie(&self.cookie_name(cookie)).unwrap_or_default()
     }
 
-    /// An empty value deletes the cookie. `Lax` lets a link, or the redirect from a provider, open a page.
     pub(crate) fn set_cookie(&self, mut response: Response, cookie: Cookie, value: &str) -> Response {
-        let age = match cookie {
-            _ if value.is_empty() => "; Max-Age=0",
-            Cookie::Challenge | Cookie::Oidc => "; Max-Age=600",
-            Cookie::Session | Cookie::Browser => "",
-        };
-        let line = format!(
-            "{}={value}; Path=/; Secure; HttpOnly; SameSite=Lax{age}",
-            self.cookie_name(cookie)
-        );
-        if let Ok(line) = HeaderValue::try_from(line) {
-            response.headers_mut().append(header::SET_COOKIE, line);
-        }
+        cookie.set(self.login.realm, response.headers_mut(), value);
         response
     }
 

@@ -356,7 +356,8 @@ fn words(text: &str) -> impl Iterator<Item = String> {
     words.map(values::clean_address).filter(|word| !word.is_empty())
 }
 
-fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+/// The value of a request's cookie.
+pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let lines = headers
         .get_all(header::COOKIE)
         .into_iter()

@@ -23,7 +23,7 @@ mod table;
 
 pub use branding::Brand;
 pub use chart::Chart;
-pub use context::Cx;
+pub use context::{Cx, cookie};
 pub use elements::*;
 pub use field::Field;
 pub use form::{Button, Form};

@@ -1,0 +1,86 @@
+//! A user's session as the credential of an API that a page's scripts call.
+
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, header};
+use directory::{Access, Account, RecordError};
+use identity::sessions::{Person, SigningKey, Subject, Token};
+
+use crate::visit::Cookie;
+use crate::{Login, Realm, guard};
+
+/// The valid session cookie of a request.
+pub struct ApiSession {
+    /// Whose it is.
+    pub account: Account,
+    /// The account's restrictions.
+    pub access: Access,
+    login: Login,
+    person: Person,
+    token: Token,
+    key: SigningKey,
+    cookie: String,
+}
+
+impl Login {
+    /// The user's session, if the request has one. The caller must call [`ApiSession::passes_csrf_check`].
+    pub async fn api_session(&self, headers: &HeaderMap) -> Result<Option<ApiSession>, RecordError> {
+        let cookie = ui::cookie(headers, &cookie_name()).unwrap_or_default().to_owned();
+        let Some((person, token)) = self.sessions.verify(&cookie_name(), &cookie).await? else {
+            return Ok(None);
+        };
+        let Subject::User(id) = person.subject else {
+            return Ok(None);
+        };
+        let key = self.sessions.key().await?;
+        Ok(self.node.directory.web_account(id).await?.map(|found| ApiSession {
+            account: found.account,
+            access: found.access,
+            login: self.clone(),
+            person,
+            token,
+            key,
+            cookie,
+        }))
+    }
+}
+
+impl ApiSession {
+    /// The value of the `X-CSRF-Token` field. The forms of the session's pages have the same.
+    #[must_use]
+    pub fn csrf_token(&self) -> String {
+        self.key.sign(&["csrf", &cookie_name(), &self.token.id])
+    }
+
+    /// No request may name another origin, which covers WebSockets. An unsafe method also needs the token.
+    #[must_use]
+    pub fn passes_csrf_check(&self, request: &Parts) -> bool {
+        let token = request
+            .headers
+            .get("x-csrf-token")
+            .and_then(|token| token.to_str().ok());
+        let is_signed = |token| self.key.verify(&["csrf", &cookie_name(), &self.token.id], token);
+        let mut origins = request.headers.get_all(header::ORIGIN).iter();
+        let is_own =
+            guard::host_and_origin(&request.headers).is_some_and(|(_, own)| origins.all(|origin| *origin == own));
+        is_own && (request.method.is_safe() || token.is_some_and(is_signed))
+    }
+
+    /// Whether the session has expired or was ended since the request began.
+    pub async fn has_ended(&self) -> bool {
+        matches!(self.login.sessions.verify(&cookie_name(), &self.cookie).await, Ok(None))
+    }
+
+    /// Extends the session with a new cookie, if that is due.
+    pub async fn renew(&self, response: &mut HeaderMap) {
+        let sessions = &self.login.sessions;
+        if let Some(token) = sessions.renew(&self.token)
+            && let Ok(signed) = sessions.sign(&cookie_name(), &self.person, &token).await
+        {
+            Cookie::Session.set(Realm::Users, response, &signed);
+        }
+    }
+}
+
+fn cookie_name() -> String {
+    Cookie::Session.name(Realm::Users)
+}
