@@ -44,6 +44,7 @@ pub(crate) async fn add(
     let (entry, password) = directory.add_app_password(row.account, &row.address, name).await?;
     Ok(Json(CreatedAppPassword {
         name: entry.name,
+        token: identity::app_tokens::encode(&row.address.to_string(), &password),
         password,
     }))
 }

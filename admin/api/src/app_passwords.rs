@@ -27,6 +27,9 @@ pub struct CreatedAppPassword {
     pub name: String,
     /// The password. Its spaces are optional.
     pub password: String,
+    /// The same credential as a bearer token for JMAP.
+    #[serde(default)]
+    pub token: String,
 }
 
 /// The app passwords to revoke.

@@ -42,7 +42,8 @@ async fn add(cx: Cx, Extension(session): Extension<Session>) -> Reply {
         .await?;
     let facts = Facts::new()
         .fact(cx.t("common.account"), ui::copy(&cx, address))
-        .fact(cx.t("common.password"), ui::copy(&cx, created.password));
+        .fact(cx.t("common.password"), ui::copy(&cx, created.password))
+        .fact(cx.t("app_passwords.token"), ui::copy(&cx, created.token));
     Page::new(&cx, cx.t("app_passwords.new"))
         .back(PAGE, cx.t("app_passwords.title"))
         .with(Card::new(created.name).intro(cx.t("app_passwords.once")).with(facts))
