@@ -401,6 +401,8 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
         output::line(&format!("New password:  everpost admin reset NAME --dir {dir}"));
     }
     if let Some(url) = summary.nodes.iter().find_map(|node| url(&node.https)) {
+        output::line(&format!("Webmail:       {url}/"));
+        output::line(&format!("JMAP:          {url}/.well-known/jmap"));
         output::line(&format!("Self-service:  {url}/account"));
     }
     output::line(&format!("Status:        everpost status --dir {dir}"));

@@ -5,6 +5,7 @@ mod auditing;
 mod backups;
 mod filter;
 mod hold;
+mod jmap;
 mod ldap;
 mod pages;
 mod purge;
@@ -47,8 +48,8 @@ pub struct Node {
     pool: Arc<dyn BlockingPool>,
     /// The certificates of the listeners for clients, once those are open.
     tls: Option<Arc<listener::ServerTls>>,
-    /// The self-service pages. A simulated node has none.
-    self_service: Option<axum::Router>,
+    /// The users' web sessions. A simulated node has none, and serves neither pages nor JMAP.
+    login: Option<login::Login>,
     guard: ShutdownGuard,
     listeners: JoinSet<()>,
     /// The queue's worker and the tunnels, which end by themselves.
@@ -78,7 +79,7 @@ impl Node {
         ));
         storage::start(&backend, &mut node.tasks)?;
         ldap::start(&backend, &api, &mut node.tasks);
-        node.self_service = pages::self_service(&backend, &api);
+        node.login = pages::user_login(&backend, &api);
         let mut early = JoinSet::new();
         {
             let running = node.run();
@@ -268,7 +269,7 @@ impl Node {
             screening,
             pool,
             tls: None,
-            self_service: None,
+            login: None,
             guard,
             listeners: JoinSet::new(),
             queue: JoinSet::new(),
@@ -328,7 +329,8 @@ impl Node {
                 &self.backend.stops,
                 &mut self.tasks,
             );
-            let (search, pages) = (&self.backend.search, self.self_service.take());
+            let pages = self.login.take().map(|login| pages::for_users(self, login));
+            let (cluster, search) = (&self.cluster, &self.backend.search);
             let limiters = listen::bind_all(cluster, &tls, checks, filter, search, pages, &mut self.listeners).await?;
             self.backend.listeners.get_or_init(|| limiters);
             if let Some(files) = cluster.config.tls.clone() {

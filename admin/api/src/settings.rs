@@ -47,6 +47,7 @@ pub const ALL: &[Definition] = &[
     crate::senders::URI_LISTS,
     crate::hold::EXPIRE_AFTER,
     HOSTNAME,
+    JMAP,
     PACE,
     POSTMASTER,
     TRUSTED_NETWORKS,
@@ -63,6 +64,7 @@ pub const ALL: &[Definition] = &[
     TLS_EXEMPT,
     TLS_REQUIRED,
     TRASH_EXPIRE_AFTER,
+    WEBMAIL,
 ];
 
 /// The clients whose mail is not checked.
@@ -173,6 +175,28 @@ pub const HOSTNAME: Definition = Definition {
     secret: false,
     help: "The name that MX records point to and that mail clients use. It has the addresses of all nodes.",
     guide: "guides/dns.md#names-and-addresses",
+};
+
+/// The switch for JMAP clients.
+pub const JMAP: Definition = Definition {
+    name: "jmap.enabled",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("on"),
+    secret: false,
+    help: "Whether JMAP accepts passwords and bearer tokens. The webmail has its own switch.",
+    guide: "guides/jmap.md#restricting-access",
+};
+
+/// The switch for the webmail.
+pub const WEBMAIL: Definition = Definition {
+    name: "webmail.enabled",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("on"),
+    secret: false,
+    help: "Whether the HTTPS listener serves the webmail, and JMAP accepts the session cookie.",
+    guide: "guides/jmap.md#restricting-access",
 };
 
 /// Who may relay without a login.

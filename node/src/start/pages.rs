@@ -13,13 +13,15 @@ use management::Backend;
 use super::Node;
 use crate::{listen, tls};
 
-/// The pages under `/account` of the public HTTPS listener.
-pub(super) fn self_service(backend: &Backend, api: &Arc<dyn Service>) -> Option<Router> {
-    let cluster = &backend.cluster;
-    let login = Login::new(Realm::Users, dependencies(backend, api)?);
-    let pages = selfservice::router(login, listen::web_context(cluster));
-    let networks = cluster.config.listen.self_service_networks.clone();
-    Some(admin_https::restrict(pages, networks))
+pub(super) fn user_login(backend: &Backend, api: &Arc<dyn Service>) -> Option<Login> {
+    Some(Login::new(Realm::Users, dependencies(backend, api)?))
+}
+
+/// What users log in to on the public HTTPS listener: self-service, JMAP and the webmail.
+pub(super) fn for_users(node: &mut Node, login: Login) -> Router {
+    let pages = selfservice::router(login.clone(), listen::web_context(&node.cluster));
+    let networks = node.cluster.config.listen.self_service_networks.clone();
+    admin_https::restrict(pages.merge(super::jmap::start(node, login)), networks)
 }
 
 /// Opens the admin listener. A node that does not configure it also starts without it.

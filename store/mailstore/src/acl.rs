@@ -60,6 +60,13 @@ impl Permissions {
         self.share.all.contains(Rights::READ) || self.share.anywhere().contains(Rights::INSERT)
     }
 
+    /// Whether the user can change nothing in the account.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        let reading = Rights::LOOKUP | Rights::READ | Rights::POST;
+        reading.contains(self.restrict(self.share.anywhere()))
+    }
+
     /// For changes that need no right of their own: fails if the user or the owner is read-only.
     pub(crate) fn require_writable(&self) -> Result<(), StoreError> {
         allow_if(!self.access.read_only)

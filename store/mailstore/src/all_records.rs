@@ -8,6 +8,9 @@ use crate::{AccountMail, StoreError};
 /// The kinds that are read from another site, which lists records only by kind.
 const KINDS: &[&str] = &[
     "delivery-ids",
+    "jmap-identity",
+    "jmap-setting",
+    "jmap-upload",
     "metadata",
     "pop3-uidl",
     "sieve-script",

@@ -1,1 +1,47 @@
-//! The JMAP server over the mail store.
+//! The JMAP front end (RFC 8620) of the mail store. See `docs/guides/jmap.md`.
+//!
+//! A method is a function that takes the request's `Call` and its arguments, with a line in `methods.rs`.
+//! No state of a client is kept on a node, so each request may go to any node.
+
+mod api;
+mod authentication;
+mod blob;
+mod call;
+mod capabilities;
+mod concurrency;
+mod context;
+mod download;
+mod error;
+mod headers;
+mod linger;
+mod methods;
+mod session;
+mod small_state;
+mod upload;
+mod upload_expiry;
+mod user;
+
+pub use authentication::is_enabled;
+pub use context::{Context, Dependencies};
+pub use upload_expiry::expire_uploads;
+
+use axum::routing::{get, post};
+use axum::{Router, middleware};
+
+use call::Call;
+use error::{Error, Problem, Reply, set_error};
+use user::{User, account_id};
+
+/// The routes of JMAP.
+pub fn router(context: Context) -> Router {
+    Router::new()
+        .route("/.well-known/jmap", get(session::serve))
+        .route("/jmap/session", get(session::serve))
+        .route("/jmap/api", post(api::serve))
+        .route("/jmap/upload/{account}", post(upload::serve))
+        .route("/jmap/download/{account}/{blob}/", get(download::serve))
+        .route("/jmap/download/{account}/{blob}/{*name}", get(download::serve))
+        .route_layer(middleware::from_fn(headers::add))
+        .route_layer(middleware::from_fn(linger::discard_unread))
+        .with_state(context)
+}

@@ -1,0 +1,1 @@
+"""The JMAP tests that jmap.py runs, one module for each area."""

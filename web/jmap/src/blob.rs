@@ -1,0 +1,189 @@
+//! Blob ids, and the bytes that they name (RFC 8620 6).
+//!
+//! An id names an object that the user can read, never a file of the blob store, so knowing one grants nothing.
+//!
+//! | Id | Content |
+//! | --- | --- |
+//! | `M` and an email id | The message |
+//! | `U` and a record's name | One of the user's uploads |
+//! | `S` and a hash | The user's Sieve script with that content |
+//! | Any id, `-` and a number | The decoded body of the part with that index in the MIME structure |
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use core_types::{BlobId, EmailId};
+use mailstore::{AccountMail, MessageBytes, StoreError};
+use mime::{Encoding, Structure};
+use state::records::Value;
+use state::rows::MessageRow;
+
+use crate::{Context, User, upload};
+
+pub(crate) fn message_blob_id(row: &MessageRow) -> String {
+    format!("M{}", row.email_id)
+}
+
+pub(crate) fn script_blob_id(content: &[u8]) -> String {
+    format!("S{}", BlobId::of(content))
+}
+
+/// Bytes to be read in pieces.
+#[derive(Clone)]
+pub(crate) enum Blob {
+    Stored(Arc<MessageBytes>, Range<u64>),
+    Memory(Bytes),
+}
+
+impl Blob {
+    pub(crate) fn size(&self) -> u64 {
+        match self {
+            Self::Stored(_, range) => range.end - range.start,
+            Self::Memory(bytes) => bytes.len() as u64,
+        }
+    }
+
+    /// The first piece of a range. It is empty only if the range is.
+    pub(crate) async fn read(&self, range: Range<u64>) -> Result<Bytes, StoreError> {
+        match self.slice(range) {
+            Self::Memory(bytes) => Ok(bytes),
+            Self::Stored(_, range) if range.is_empty() => Ok(Bytes::new()),
+            Self::Stored(bytes, range) => match bytes.read(range).await? {
+                piece if piece.is_empty() => Err(StoreError::Internal("a blob ends early".to_owned())),
+                piece => Ok(piece),
+            },
+        }
+    }
+
+    pub(crate) async fn read_all(&self) -> Result<Bytes, StoreError> {
+        match self {
+            Self::Stored(bytes, range) => Ok(bytes.read_all(range.clone()).await?.into()),
+            Self::Memory(bytes) => Ok(bytes.clone()),
+        }
+    }
+
+    /// Removes and returns the first piece.
+    pub(crate) async fn next_piece(&mut self) -> Result<Option<Bytes>, StoreError> {
+        let piece = self.read(0..PIECE_BYTES).await?;
+        *self = self.slice(piece.len() as u64..u64::MAX);
+        Ok((!piece.is_empty()).then_some(piece))
+    }
+
+    fn slice(&self, range: Range<u64>) -> Self {
+        let end = range.end.min(self.size());
+        let start = range.start.min(end);
+        match self {
+            Self::Stored(bytes, outer) => Self::Stored(Arc::clone(bytes), outer.start + start..outer.start + end),
+            Self::Memory(bytes) => Self::Memory(bytes.slice(start as usize..end as usize)),
+        }
+    }
+
+    async fn decode(self, context: &Context, encoding: Encoding) -> Result<Self, StoreError> {
+        // RFC 8621 4.1.4: an unknown encoding is treated as none.
+        if !matches!(encoding, Encoding::Base64 | Encoding::QuotedPrintable) {
+            return Ok(self);
+        }
+        let encoded = self.read_all().await?;
+        let decoded = context.blocking(move || mime::decode_transfer(&encoded, &encoding));
+        Ok(Self::Memory(decoded.await.bytes.into()))
+    }
+
+    async fn scan(mut self, context: &Context) -> Result<Structure, StoreError> {
+        let mut scanner = mime::Scanner::new();
+        while let Some(piece) = self.next_piece().await? {
+            context.pool.run_here(&mut || scanner.feed(&piece));
+        }
+        Ok(scanner.finish())
+    }
+}
+
+impl From<MessageBytes> for Blob {
+    fn from(bytes: MessageBytes) -> Self {
+        let size = bytes.size();
+        Self::Stored(Arc::new(bytes), 0..size)
+    }
+}
+
+/// A blob of an account, if it exists and the user may read it.
+pub(crate) async fn open(
+    context: &Context,
+    user: &User,
+    mail: &AccountMail,
+    id: &str,
+) -> Result<Option<Blob>, StoreError> {
+    match Box::pin(open_encoded(context, user, mail, id)).await? {
+        Some((blob, encoding)) => blob.decode(context, encoding).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// As [`open`], but the caller removes the transfer encoding.
+pub(crate) async fn open_encoded(
+    context: &Context,
+    user: &User,
+    mail: &AccountMail,
+    id: &str,
+) -> Result<Option<(Blob, Encoding)>, StoreError> {
+    // In a longer id, the last step is not a number.
+    let mut steps = id.splitn(1 + NESTING_MAX, '-');
+    let mut message = None;
+    let root = match steps.next().and_then(|root| root.split_at_checked(1)) {
+        Some(("M", id)) => match find_message(context, mail, id).await? {
+            Some(row) => Some(mail.open(message.insert(row)).await?.into()),
+            None => None,
+        },
+        Some(("U", name)) => open_value(user, upload::find(user, name).await?).await?,
+        Some(("S", hash)) if !mail.is_shared() => open_value(user, find_script(mail, hash).await?).await?,
+        _ => None,
+    };
+    let Some(mut blob) = root else { return Ok(None) };
+    let mut encoding = Encoding::default();
+    for step in steps {
+        blob = blob.decode(context, encoding).await?;
+        let structure = match message.take() {
+            Some(row) => mail.structure(&row).await?,
+            None => blob.clone().scan(context).await?,
+        };
+        let Some(part) = step.parse().ok().and_then(|index: usize| structure.parts.get(index)) else {
+            return Ok(None);
+        };
+        (blob, encoding) = (blob.slice(part.body_start..part.end), part.encoding.clone());
+    }
+    Ok(Some((blob, encoding)))
+}
+
+async fn find_message(_context: &Context, mail: &AccountMail, id: &str) -> Result<Option<MessageRow>, StoreError> {
+    let Some(id) = EmailId::parse_hex(id) else {
+        return Ok(None);
+    };
+    Ok(mail
+        .message_by_guid(core_types::MessageGuid(id.0))
+        .await?
+        .map(|(_, row)| row))
+}
+
+async fn find_script(mail: &AccountMail, hash: &str) -> Result<Option<Value>, StoreError> {
+    let scripts = upload::list(mail, "sieve-script").await?;
+    let hash = BlobId::parse_hex(hash);
+    Ok(scripts
+        .into_iter()
+        .map(|script| script.value)
+        .find(|value| match value {
+            Value::Bytes(bytes) => hash == Some(BlobId::of(bytes)),
+            Value::Blob { blob, .. } => hash == Some(*blob),
+        }))
+}
+
+async fn open_value(user: &User, value: Option<Value>) -> Result<Option<Blob>, StoreError> {
+    Ok(match value {
+        Some(Value::Bytes(bytes)) => Some(Blob::Memory(bytes.into())),
+        Some(Value::Blob { blob, .. }) => Some(user.mail.open_value_blob(blob).await?.into()),
+        None => None,
+    })
+}
+
+/// Parts of parts. Each level costs a scan.
+const NESTING_MAX: usize = 16;
+/// One frame of the blob store.
+const PIECE_BYTES: u64 = 1 << 20;

@@ -1,0 +1,66 @@
+//! The capabilities of the server and of each account, as the session object shows them.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use core_types::limits::{MAILBOX_DEPTH_MAX, MESSAGE_BYTES_MAX};
+use jmap_proto::capability::{CORE, MAIL, MDN, QUOTA, SIEVE, SUBMISSION, VACATION, WEBSOCKET};
+use mailstore::AccountMail;
+use serde_json::{Value, json};
+
+use crate::{api, concurrency};
+
+pub(crate) fn is_known(uri: &str) -> bool {
+    static ALL: LazyLock<Value> = LazyLock::new(|| of_server(""));
+    ALL.get(uri).is_some()
+}
+
+/// The property `capabilities`. `host` includes the port.
+pub(crate) fn of_server(host: &str) -> Value {
+    json!({
+        CORE: {
+            "maxSizeUpload": MESSAGE_BYTES_MAX,
+            "maxConcurrentUpload": concurrency::UPLOADS.max,
+            "maxSizeRequest": api::REQUEST_BYTES_MAX,
+            "maxConcurrentRequests": concurrency::REQUESTS.max,
+            "maxCallsInRequest": api::CALLS_MAX,
+            "maxObjectsInGet": jmap_proto::OBJECTS_IN_GET_MAX,
+            "maxObjectsInSet": jmap_proto::OBJECTS_IN_SET_MAX,
+            "collationAlgorithms": jmap_proto::COLLATIONS,
+        },
+        MAIL: {},
+        SUBMISSION: {},
+        VACATION: {},
+        QUOTA: {},
+        MDN: {},
+        SIEVE: {"implementation": "Everpost"},
+        WEBSOCKET: {"url": format!("wss://{host}/jmap/ws"), "supportsPush": true},
+    })
+}
+
+/// The property `accountCapabilities`.
+pub(crate) fn of_account(mail: &AccountMail) -> BTreeMap<&'static str, Value> {
+    let mut all = BTreeMap::from([(MAIL, of_mail(mail)), (QUOTA, json!({})), (MDN, json!({}))]);
+    if !mail.is_shared() {
+        all.insert(SUBMISSION, json!({"maxDelayedSend": 0, "submissionExtensions": {}}));
+        all.insert(VACATION, json!({}));
+        all.insert(SIEVE, json!({}));
+    }
+    all
+}
+
+/// RFC 8621 1.3.1.
+fn of_mail(mail: &AccountMail) -> Value {
+    json!({
+        "maxMailboxesPerEmail": null,
+        "maxMailboxDepth": MAILBOX_DEPTH_MAX,
+        "maxSizeMailboxName": 255,
+        // Base64 with its line ends takes 78 octets for 57.
+        "maxSizeAttachmentsPerEmail": MESSAGE_BYTES_MAX / 10 * 7,
+        "emailQuerySortOptions": [
+            "receivedAt", "size", "from", "to", "subject", "sentAt",
+            "hasKeyword", "allInThreadHaveKeyword", "someInThreadHaveKeyword",
+        ],
+        "mayCreateTopLevelMailbox": !mail.is_shared(),
+    })
+}

@@ -1,0 +1,56 @@
+//! Counts each user's concurrent requests and uploads on this node (RFC 8620 2).
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use core_types::AccountId;
+
+use crate::{Problem, User};
+
+/// A limit of the session object.
+#[derive(Clone, Copy)]
+pub(crate) struct Limit {
+    name: &'static str,
+    pub(crate) max: usize,
+}
+
+pub(crate) const REQUESTS: Limit = Limit {
+    name: "maxConcurrentRequests",
+    max: 16,
+};
+pub(crate) const UPLOADS: Limit = Limit {
+    name: "maxConcurrentUpload",
+    max: 8,
+};
+
+type Key = (AccountId, &'static str);
+
+#[derive(Default)]
+pub(crate) struct Concurrency(Mutex<BTreeMap<Key, usize>>);
+
+/// Counts until it is dropped.
+pub(crate) struct Permit(Arc<Concurrency>, Key);
+
+impl Concurrency {
+    pub(crate) fn admit(self: &Arc<Self>, user: &User, limit: Limit) -> Result<Permit, Problem> {
+        let key = (user.account.id, limit.name);
+        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = counts.entry(key).or_default();
+        if *count >= limit.max {
+            return Err(Problem::limit(limit.name));
+        }
+        *count += 1;
+        Ok(Permit(Arc::clone(self), key))
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        let Self(concurrency, key) = self;
+        match concurrency.0.lock().unwrap_or_else(PoisonError::into_inner).entry(*key) {
+            Entry::Occupied(count) if *count.get() == 1 => _ = count.remove(),
+            entry => _ = entry.and_modify(|count| *count -= 1),
+        }
+    }
+}

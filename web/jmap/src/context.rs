@@ -1,0 +1,66 @@
+//! What all requests on a node share.
+
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::Arc;
+
+use core_types::BlockingPool;
+use listener::Shutdown;
+use mailstore::MailStore;
+use tokio::sync::oneshot;
+
+use crate::authentication::RecentLogins;
+use crate::concurrency::Concurrency;
+
+/// What a [`Context`] is made of.
+pub struct Dependencies {
+    /// The mail store.
+    pub store: MailStore,
+    /// The node's full-text index.
+    pub search: search::Search,
+    /// For work that would block the runtime.
+    pub pool: Arc<dyn BlockingPool>,
+    /// Ends long-lived responses.
+    pub shutdown: Shutdown,
+    /// The users' web sessions.
+    pub login: login::Login,
+}
+
+/// The JMAP server of a node. Clones share everything.
+#[derive(Clone)]
+pub struct Context {
+    pub(crate) store: MailStore,
+    pub(crate) search: search::Search,
+    pub(crate) pool: Arc<dyn BlockingPool>,
+    pub(crate) shutdown: Shutdown,
+    pub(crate) login: login::Login,
+    pub(crate) recent_logins: Arc<RecentLogins>,
+    pub(crate) concurrency: Arc<Concurrency>,
+}
+
+impl Context {
+    /// A server without any request in progress.
+    #[must_use]
+    pub fn new(node: Dependencies) -> Self {
+        Self {
+            store: node.store,
+            search: node.search,
+            pool: node.pool,
+            shutdown: node.shutdown,
+            login: node.login,
+            recent_logins: Arc::default(),
+            concurrency: Arc::default(),
+        }
+    }
+
+    /// Runs a job on the blocking pool.
+    pub(crate) async fn blocking<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let (sender, receiver) = oneshot::channel();
+        self.pool
+            .execute(Box::new(move || drop(sender.send(catch_unwind(AssertUnwindSafe(job))))));
+        match receiver.await {
+            Ok(result) => result.unwrap_or_else(|panic| resume_unwind(panic)),
+            // The runtime is shutting down, and drops this task too.
+            Err(_) => std::future::pending().await,
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The download endpoint (RFC 8620 6.2).
+//!
+//! A stranger chooses the bytes, and through a link also their type and name. So a download is always an attachment
+//! under a sandbox policy (see `headers.rs`), and never has a type that a page could load as a script or style sheet.
+
+use axum::body::Body;
+use axum::extract::{Path, RawQuery, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::stream;
+use mailstore::StoreError;
+use mime::{Encoding, TransferDecoder};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
+use serde::Deserialize;
+
+use crate::blob::{self, Blob};
+use crate::concurrency::{Permit, REQUESTS};
+use crate::{Context, Problem, User, headers};
+
+#[derive(Deserialize)]
+pub(crate) struct Target {
+    account: String,
+    blob: String,
+    #[serde(default)]
+    name: String,
+}
+
+pub(crate) async fn serve(
+    State(context): State<Context>,
+    user: User,
+    Path(target): Path<Target>,
+    RawQuery(query): RawQuery,
+    fields: HeaderMap,
+) -> Result<Response, Problem> {
+    if !matches!(
+        headers::text(&fields, "sec-fetch-dest"),
+        None | Some("document" | "empty" | "image")
+    ) {
+        return Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            "a page can embed a blob only as an image",
+        ));
+    }
+    // A part of a part may need its parent decoded in memory.
+    let is_nested = target.blob.matches('-').count() > 1;
+    let permit = is_nested
+        .then(|| context.concurrency.admit(&user, REQUESTS))
+        .transpose()?;
+    let mail = user.open(&target.account).await?;
+    let found = blob::open_encoded(&context, &user, &mail, &target.blob).await?;
+    let (blob, encoding) = found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "no such blob"))?;
+    let fields = [
+        (
+            header::CONTENT_TYPE,
+            media_type(query.as_deref()).unwrap_or_else(|| OCTET_STREAM.to_owned()),
+        ),
+        (header::CONTENT_DISPOSITION, disposition(&target.name)),
+    ];
+    let length = encoding.is_identity().then(|| [(header::CONTENT_LENGTH, blob.size())]);
+    // A browser's cache would outlast the logout.
+    let caching = user.session.is_none().then_some([(header::CACHE_CONTROL, IMMUTABLE)]);
+    Ok((fields, length, caching, body(blob, &encoding, permit)).into_response())
+}
+
+fn body(blob: Blob, encoding: &Encoding, permit: Option<Permit>) -> Body {
+    let decoder = match encoding {
+        Encoding::Base64 => Some(TransferDecoder::new(const { &Encoding::Base64 })),
+        Encoding::QuotedPrintable => Some(TransferDecoder::new(const { &Encoding::QuotedPrintable })),
+        _ => None,
+    };
+    Body::from_stream(stream::try_unfold(
+        (blob, decoder, permit),
+        |(mut blob, mut decoder, permit)| async move {
+            let piece = blob.next_piece().await?.map(|piece| match &mut decoder {
+                Some(decoder) => Bytes::from(decoder.push(&piece, blob.size() == 0).into_owned()),
+                None => piece,
+            });
+            Ok::<_, StoreError>(piece.map(|piece| (piece, (blob, decoder, permit))))
+        },
+    ))
+}
+
+/// The requested type, if it is safe. A `+` stands for itself, since some clients do not encode the URL's variables.
+fn media_type(query: Option<&str>) -> Option<String> {
+    let encoded = query?.split('&').find_map(|pair| pair.strip_prefix("type="))?;
+    let requested = percent_decode_str(encoded).decode_utf8().ok()?;
+    let essence = requested.split(';').next()?.trim().to_ascii_lowercase();
+    // Of a list, browsers take the last type.
+    let is_single = requested
+        .bytes()
+        .all(|byte| matches!(byte, b' '..=b'~') && byte != b',');
+    let is_safe = is_single && essence.contains('/') && !ACTIVE_TYPES.iter().any(|word| essence.contains(word));
+    is_safe.then(|| requested.into_owned())
+}
+
+/// RFC 6266 4. The name loses what could make it a path, or hide its extension.
+fn disposition(name: &str) -> String {
+    let is_misleading = |character: char| {
+        let is_bidi = matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        is_bidi || character.is_control() || matches!(character, '/' | '\\')
+    };
+    let name = name.replace(is_misleading, "_");
+    let ascii = name.replace(
+        |character: char| !character.is_ascii() || matches!(character, '"' | '%'),
+        "_",
+    );
+    if ascii == name {
+        return format!("attachment; filename=\"{name}\"");
+    }
+    format!(
+        "attachment; filename=\"{ascii}\"; filename*=UTF-8''{}",
+        utf8_percent_encode(&name, ESCAPED)
+    )
+}
+
+pub(crate) const OCTET_STREAM: &str = "application/octet-stream";
+const ACTIVE_TYPES: [&str; 8] = [
+    "javascript",
+    "ecmascript",
+    "jscript",
+    "livescript",
+    "css",
+    "wasm",
+    "xsl",
+    "x-mixed",
+];
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+const IMMUTABLE: &str = "private, immutable, max-age=31536000";

@@ -1,0 +1,44 @@
+//! The background loop that deletes expired uploads.
+
+use std::time::Duration;
+
+use core_types::GroupId;
+use directory::Account;
+use mailstore::{MailStore, StoreError};
+use worker::Worker;
+
+/// Visits the accounts in the groups that this node leads, every hour.
+pub async fn expire_uploads(store: MailStore, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        let run = worker.start();
+        if let Err(error) = sweep(&store, &leads).await {
+            run.fail(&error);
+        }
+    }
+}
+
+async fn sweep(store: &MailStore, leads: &(impl Fn(GroupId) -> bool + Sync)) -> Result<(), StoreError> {
+    let (mut after, mut result) = (None, Ok(()));
+    loop {
+        let rows = store
+            .directory()
+            .query(|reader| reader.accounts(after, ACCOUNTS_PER_PAGE))
+            .await?;
+        let Some(last) = rows.last() else { return result };
+        after = Some(last.account);
+        for row in rows.into_iter().filter(|row| row.active && leads(row.group)) {
+            let mail = store.account(&Account {
+                id: row.account,
+                address: row.address,
+                group: row.group,
+            });
+            let expired = crate::upload::expire(&mail).await;
+            result = result.and(expired);
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+const INTERVAL: Duration = Duration::from_secs(3600);
+const ACCOUNTS_PER_PAGE: usize = 100;
