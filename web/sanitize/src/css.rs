@@ -1,0 +1,152 @@
+//! Rewrites CSS from its tokens, keeping only known properties, functions and `@media` rules.
+//!
+//! The output has no comments and no `<`, so it cannot end its element. Every URL in it has passed [`Policy::image`].
+
+use cssparser::{Delimiter, ParseError, Parser, ToCss, Token};
+
+use crate::policy::Policy;
+
+type Parsed<T> = Result<T, ParseError<()>>;
+
+/// The value of a `style` attribute.
+pub(crate) fn attribute(text: &str, policy: &Policy) -> String {
+    declarations(&mut parser(text), policy)
+}
+
+/// The text of a `<style>` element with the given `media` attribute.
+pub(crate) fn sheet(media: &str, text: &str, policy: &Policy) -> String {
+    match tokens(&mut parser(media), None) {
+        Ok(media) if media.is_empty() => rules(&mut parser(text), policy),
+        Ok(media) => format!("@media {media}{{{}}}", rules(&mut parser(text), policy)),
+        Err(_) => String::new(),
+    }
+}
+
+fn parser(text: &str) -> Parser<'_> {
+    let mut parser = Parser::new(text);
+    parser.set_nested_block_limit(DEPTH_MAX);
+    parser
+}
+
+fn rules(input: &mut Parser<'_>, policy: &Policy) -> String {
+    let mut out = String::new();
+    loop {
+        let start = input.state();
+        let at_rule = match input.next() {
+            Err(_) => return out,
+            // Outlook wraps its style sheets in `<!--` and `-->`.
+            Ok(Token::CDO | Token::CDC) => continue,
+            Ok(Token::AtKeyword(name)) => Some(name.to_ascii_lowercase()),
+            Ok(_) => {
+                input.reset(&start);
+                None
+            }
+        };
+        let end = Delimiter::CurlyBracketBlock | Delimiter::Semicolon;
+        let prelude = input.parse_until_before(end, |input| tokens(input, None));
+        let (Ok(Token::CurlyBracketBlock), Ok(prelude)) = (input.next(), prelude) else {
+            continue;
+        };
+        let rule: Parsed<String> = input.parse_nested_block(|input| match at_rule.as_deref() {
+            None => Ok(format!("{prelude}{{{}}}", declarations(input, policy))),
+            Some("media") => Ok(format!("@media {prelude}{{{}}}", rules(input, policy))),
+            Some(_) => refuse(),
+        });
+        out.extend(rule);
+    }
+}
+
+fn declarations(input: &mut Parser<'_>, policy: &Policy) -> String {
+    let mut out = String::new();
+    while !input.is_exhausted() {
+        out.extend(input.parse_until_after(Delimiter::Semicolon, |input| declaration(input, policy)));
+    }
+    out
+}
+
+fn declaration(input: &mut Parser<'_>, policy: &Policy) -> Parsed<String> {
+    let name = input.expect_ident()?.to_string();
+    input.expect_colon()?;
+    let lower = name.to_ascii_lowercase();
+    let family = lower
+        .trim_start_matches("-webkit-")
+        .split('-')
+        .next()
+        .unwrap_or_default();
+    let is_plain = name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+    if !is_plain || !(name.starts_with("--") || PROPERTY_FAMILIES.contains(&family)) {
+        return refuse();
+    }
+    let takes_images = matches!(family, "background" | "list") && !policy.is_for_editor();
+    let value = tokens(input, takes_images.then_some(policy))?;
+    if matches!(family, "background" | "color") {
+        policy.note_color();
+    }
+    Ok(format!("{name}:{value};"))
+}
+
+/// A selector, a media query or a value. Without a policy, each URL becomes `none`.
+fn tokens(input: &mut Parser<'_>, policy: Option<&Policy>) -> Parsed<String> {
+    let image = |url: &str| match policy.and_then(|policy| policy.image(url)) {
+        Some(url) => format!("url({})", Token::QuotedString(url.into()).to_css_string()),
+        None => "none".to_owned(),
+    };
+    let mut out = String::new();
+    while let Ok(token) = input.next_including_whitespace_and_comments().cloned() {
+        match &token {
+            // A comment separates tokens: `url/**/(` must not become a function.
+            Token::WhiteSpace(_) | Token::Comment(_) if out.is_empty() => {}
+            Token::WhiteSpace(_) | Token::Comment(_) => out.push(' '),
+            Token::UnquotedUrl(url) => out += &image(url),
+            Token::Function(name) if name.eq_ignore_ascii_case("url") => {
+                out += &input.parse_nested_block(|input| Parsed::Ok(image(input.expect_string()?)))?;
+            }
+            Token::Function(name) if !FUNCTIONS.iter().any(|it| name.eq_ignore_ascii_case(it)) => return refuse(),
+            Token::Function(_) | Token::ParenthesisBlock | Token::SquareBracketBlock => {
+                out += &token.to_css_string();
+                out += &input.parse_nested_block(|input| tokens(input, policy))?;
+                out.push(if token == Token::SquareBracketBlock { ']' } else { ')' });
+            }
+            Token::Dimension { unit, .. } if depends_on_frame_height(unit) => return refuse(),
+            Token::CurlyBracketBlock | Token::AtKeyword(_) | Token::Semicolon | Token::Delim('\\' | '@') => {
+                return refuse();
+            }
+            _ if token.is_parse_error() => return refuse(),
+            _ => out += &token.to_css_string(),
+        }
+    }
+    if out.contains('<') { refuse() } else { Ok(out) }
+}
+
+/// The frame is as high as its content, so such a length would make it grow without end.
+fn depends_on_frame_height(unit: &str) -> bool {
+    let unit = unit.to_ascii_lowercase();
+    ["vh", "vb", "vmax", "cqh", "cqb", "cqmax"]
+        .iter()
+        .any(|end| unit.ends_with(end))
+}
+
+fn refuse<T>() -> Parsed<T> {
+    Err(ParseError::unexpected_token())
+}
+
+/// Nested blocks and functions. It bounds the recursion.
+const DEPTH_MAX: u8 = 12;
+
+/// The first words of the allowed properties. Absent: position, transform, animation, cursor, content, filter, mask.
+#[rustfmt::skip]
+const PROPERTY_FAMILIES: &[&str] = &[
+    "align", "aspect", "background", "border", "box", "break", "caption", "clear", "color", "column", "columns",
+    "direction", "display", "empty", "flex", "float", "font", "gap", "grid", "height", "hyphens", "justify", "letter",
+    "line", "list", "margin", "max", "min", "object", "opacity", "order", "outline", "overflow", "padding", "row",
+    "tab", "table", "text", "unicode", "vertical", "visibility", "white", "width", "word", "writing",
+];
+
+/// None of these loads anything.
+#[rustfmt::skip]
+const FUNCTIONS: &[&str] = &[
+    "rgb", "rgba", "hsl", "hsla", "hwb", "lab", "lch", "oklab", "oklch", "color", "color-mix", "light-dark",
+    "linear-gradient", "radial-gradient", "conic-gradient", "repeating-linear-gradient", "repeating-radial-gradient",
+    "calc", "min", "max", "clamp", "var", "minmax", "repeat", "fit-content",
+    "not", "is", "where", "lang", "dir", "nth-child", "nth-last-child", "nth-of-type", "nth-last-of-type",
+];
