@@ -209,6 +209,20 @@ impl MailStore {
         wire::decode(&self.serve_relocation(group, question).await?)
     }
 
+    /// The node that answers for a group elsewhere, unless it confirms that it is not in survivor mode.
+    pub(crate) async fn remote_island_node(&self, group: GroupId) -> Result<Option<NodeId>, StoreError> {
+        let node = self.holders(group).await?.first().copied();
+        let node = node.ok_or_else(|| StoreError::Unavailable(format!("no other node has group {group}")))?;
+        let request = Request {
+            group,
+            patience: u64::try_from(ONE_NODE_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
+            // This reads nothing, and a survivor refuses it.
+            ask: Operation::OfAccount(RelocationRequest::Differing(Vec::new())),
+        };
+        let answer = self.call_node::<Vec<u32>>(node, &request, ONE_NODE_TIMEOUT).await;
+        Ok(answer.is_err().then_some(node))
+    }
+
     /// The nodes that have a replica of a group, as the directory says: first the one of its site that answered last, then those that are
     /// reached.
     pub(crate) async fn holders(&self, group: GroupId) -> Result<Vec<NodeId>, StoreError> {

@@ -6,6 +6,7 @@ use core_types::{AccountId, KvRead, MailboxGuid, MessageGuid, Uid, UidValidity, 
 use serde::{Deserialize, Serialize};
 
 use crate::keys::{self, Space};
+use crate::relocation::{Row, Span};
 use crate::rows::{DeletedMailboxRow, MailboxRow, MessageRow, RetainedRow};
 use crate::store::{self, ReadError};
 
@@ -135,6 +136,22 @@ pub fn find(view: &dyn KvRead, account: AccountId, location: Location) -> Result
         deleted,
         message,
     }))
+}
+
+/// The span in which [`crate::relocation::rows`] finds one expunged message.
+#[must_use]
+pub fn expunged_span(account: AccountId, guid: MessageGuid) -> Span {
+    let from = keys::retained(account, guid);
+    let to = [from.as_slice(), &[0]].concat();
+    Span { from, to }
+}
+
+/// The last mailbox and the message in the row of an [`expunged_span`].
+///
+/// # Errors
+/// [`ReadError`].
+pub fn expunged_message((key, value): &Row) -> Result<(MailboxGuid, MessageRow), ReadError> {
+    store::decode::<RetainedRow>(key, value).map(|row| (row.mailbox, row.message))
 }
 
 /// At most `limit` messages above `after`: the account's expunged ones, then those of `mailboxes`, which must ascend.
