@@ -1,0 +1,239 @@
+//! The emails that differ between an earlier state and a snapshot, and whether each existed then.
+//!
+//! Every doubt ends in [`ChangesError::CannotCalculate`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use core_types::{EmailId, MailboxGuid, MessageGuid, ModSeq, Uid};
+use mailstore::StoreError;
+use mailstore::view::{MailboxView, continues};
+use state::digest;
+use state::rows::{Change, MailboxRow, MessageRow};
+
+use crate::Snapshot;
+use crate::index::{is_visible, message_count};
+use crate::version::{Mark, Version, short_digest, short_id};
+
+/// Why there is no list of changes.
+#[derive(Debug, thiserror::Error)]
+pub enum ChangesError {
+    /// The client has to start again.
+    #[error("{0}")]
+    CannotCalculate(&'static str),
+    /// The client may retry.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// An email that may have changed. It existed in the earlier state, or exists now, or both.
+#[derive(Debug)]
+pub struct Changed {
+    /// Whether it existed in the earlier state.
+    pub existed: bool,
+    /// Whether it exists in the snapshot.
+    pub exists: bool,
+    pub(crate) row: MessageRow,
+}
+
+/// A message that entered, changed in or left a mailbox.
+struct Touched {
+    mailbox: MailboxGuid,
+    uid: Uid,
+    row: MessageRow,
+    /// Whether it was there without `\Deleted` in the earlier state, if that is known.
+    was_visible: Option<bool>,
+}
+
+impl Snapshot {
+    /// The emails that may differ from those of an earlier state.
+    pub async fn changed_since(&self, state: &str) -> Result<BTreeMap<EmailId, Changed>, ChangesError> {
+        let mut since = Version::parse(state).ok_or(UNKNOWN_STATE)?;
+        let mut marks = Vec::new();
+        for view in self.index.views.values() {
+            marks.push((
+                view,
+                since.mailboxes.remove(&short_id(&view.mailbox)).unwrap_or_default(),
+            ));
+        }
+        ensure(
+            since.mailboxes.is_empty(),
+            "a mailbox was deleted or is no longer shared",
+        )?;
+        let (mut touched, mut edited) = (Vec::new(), Vec::new());
+        self.emails.compute(message_count(&self.index.views), || {
+            for (view, mark) in marks {
+                let (added, is_all) = additions(view, mark);
+                touched.extend(added);
+                edited.extend((!is_all).then_some((view, mark)));
+            }
+        });
+        let moved: BTreeMap<_, _> = touched
+            .iter()
+            .map(|copy| (copy.row.guid, (copy.mailbox, &copy.row)))
+            .collect();
+        let mut older = Vec::new();
+        for (view, mark) in edited {
+            let (then, now) = (ModSeq(mark.modseq), view.mailbox.highest_modseq);
+            ensure(
+                since.branch == self.version.branch && then < now && continues(then, now),
+                OTHER_HISTORY,
+            )?;
+            older.extend(self.edits(view, mark, &moved).await?);
+        }
+        touched.extend(older);
+        let changed = self.emails.compute(touched.len(), || self.by_email(touched));
+        changed.ok_or(ChangesError::CannotCalculate(
+            "it is not known which emails were visible in that state",
+        ))
+    }
+
+    /// The messages of the earlier state that changed or left.
+    async fn edits(
+        &self,
+        view: &MailboxView,
+        mark: Mark,
+        moved: &BTreeMap<MessageGuid, (MailboxGuid, &MessageRow)>,
+    ) -> Result<Vec<Touched>, ChangesError> {
+        let (mailbox, since) = (view.mailbox.guid, ModSeq(mark.modseq));
+        let kept_count = view.messages.count_below(uid_next(mark));
+        // A load adds messages below UIDNEXT, and a merge repeats old expunges. Both make the sum too large.
+        let vanished = self.vanished(&view.mailbox, mark).await?;
+        ensure(
+            (kept_count + vanished.len()) as u64 == mark.message_count,
+            OTHER_HISTORY,
+        )?;
+        let elsewhere: Vec<_> = vanished
+            .values()
+            .copied()
+            .filter(|guid| !moved.contains_key(guid))
+            .collect();
+        let found = self.mail.vanished_messages(&elsewhere).await?;
+        let found: BTreeMap<_, _> = found.iter().map(|(place, row)| (row.guid, (*place, row))).collect();
+
+        let mut touched = Vec::new();
+        let mut known_deleted = u64::from(view.mailbox.deleted_count);
+        for message in view.messages.changed_since(since) {
+            known_deleted = known_deleted.saturating_sub((!is_visible(message.flags)).into());
+            let uid = message.entry.uid;
+            touched.extend((uid < uid_next(mark)).then(|| Touched {
+                mailbox,
+                uid,
+                row: message.row(),
+                was_visible: None,
+            }));
+        }
+        for (uid, guid) in vanished {
+            let last = moved.get(&guid).or_else(|| found.get(&guid));
+            let (place, row) = *last.ok_or(ChangesError::CannotCalculate(FORGOTTEN))?;
+            let is_as_it_was = (place, row.uid) == (mailbox, uid) && row.modseq <= since;
+            let was_visible = is_as_it_was.then(|| is_visible(&row.flags));
+            known_deleted += u64::from(was_visible == Some(false));
+            touched.push(Touched {
+                mailbox,
+                uid,
+                row: row.clone(),
+                was_visible,
+            });
+        }
+        // Earlier flags are not kept. The number of messages with `\Deleted` often tells that none or all had it.
+        let deleted = mark
+            .deleted_count
+            .checked_sub(known_deleted)
+            .ok_or(ChangesError::CannotCalculate(OTHER_HISTORY))?;
+        let unknown: Vec<_> = touched.iter_mut().filter(|copy| copy.was_visible.is_none()).collect();
+        if deleted == 0 || deleted == unknown.len() as u64 {
+            unknown
+                .into_iter()
+                .for_each(|copy| copy.was_visible = Some(deleted == 0));
+        }
+        Ok(touched)
+    }
+
+    /// The messages of the earlier state that had left by the time of `row`.
+    async fn vanished(&self, row: &MailboxRow, mark: Mark) -> Result<BTreeMap<Uid, MessageGuid>, ChangesError> {
+        let (mut vanished, mut next) = (BTreeMap::new(), Some(ModSeq(mark.modseq)));
+        while let Some(since) = next.filter(|since| *since < row.highest_modseq) {
+            let page = self.mail.changes(row.guid, since, CHANGES_PAGE).await?;
+            let page = page
+                .filter(|page| !page.forgotten)
+                .ok_or(ChangesError::CannotCalculate(FORGOTTEN))?;
+            for change in page.changes {
+                if let Change::Vanished { uid, guid, modseq } = change
+                    && uid < uid_next(mark)
+                    && modseq <= row.highest_modseq
+                {
+                    ensure(modseq > since, OTHER_HISTORY)?;
+                    vanished.insert(uid, guid);
+                }
+            }
+            ensure(page.next.is_none_or(|next| next > since), OTHER_HISTORY)?;
+            next = page.next;
+            tokio::task::yield_now().await;
+        }
+        Ok(vanished)
+    }
+
+    fn by_email(&self, mut touched: Vec<Touched>) -> Option<BTreeMap<EmailId, Changed>> {
+        touched.sort_by_cached_key(|copy| copy.row.email_id);
+        let mut changed = BTreeMap::new();
+        for copies in touched.chunk_by(|one, other| one.row.email_id == other.row.email_id) {
+            let row = copies.first()?.row.clone();
+            let places: BTreeSet<_> = copies.iter().map(|copy| (copy.mailbox, copy.uid)).collect();
+            let mut contents: BTreeSet<_> = copies
+                .iter()
+                .map(|copy| (copy.row.blob, copy.row.internal_date))
+                .collect();
+            let (mut existed, mut exists) = (copies.iter().any(|copy| copy.was_visible == Some(true)), false);
+            for (mailbox, message) in self.index.messages(row.email_id) {
+                contents.insert((message.entry.blob, message.entry.internal_date));
+                existed |= !places.contains(&(mailbox, message.entry.uid));
+                exists = true;
+            }
+            // If different messages have this id, its immutable properties may have changed.
+            if contents.len() > 1 || (!existed && copies.iter().any(|copy| copy.was_visible.is_none())) {
+                return None;
+            }
+            changed.extend((existed || exists).then_some((row.email_id, Changed { existed, exists, row })));
+        }
+        Some(changed)
+    }
+}
+
+/// The messages at or above the earlier UIDNEXT, and whether the digest proves that nothing else differs.
+fn additions(view: &MailboxView, mark: Mark) -> (Vec<Touched>, bool) {
+    let (mailbox, list) = (view.mailbox.guid, &view.messages);
+    let (kept_count, mut sum) = (list.count_below(uid_next(mark)), view.mailbox.digest);
+    let mut added = Vec::new();
+    for message in (kept_count..list.len()).filter_map(|at| list.get(at)) {
+        let row = message.row();
+        digest::subtract_message(&mut sum, mailbox, &row);
+        added.push(Touched {
+            mailbox,
+            uid: row.uid,
+            row,
+            was_visible: Some(false),
+        });
+    }
+    (
+        added,
+        kept_count as u64 == mark.message_count && short_digest(sum) == mark.digest,
+    )
+}
+
+fn uid_next(mark: Mark) -> Uid {
+    Uid(mark.uid_next.try_into().unwrap_or(u32::MAX))
+}
+
+fn ensure(holds: bool, reason: &'static str) -> Result<(), ChangesError> {
+    if holds {
+        Ok(())
+    } else {
+        Err(ChangesError::CannotCalculate(reason))
+    }
+}
+
+pub(crate) const UNKNOWN_STATE: ChangesError = ChangesError::CannotCalculate("the state is not valid");
+pub(crate) const FORGOTTEN: &str = "emails that were destroyed since that state are no longer known";
+const OTHER_HISTORY: &str = "the state is from before a failover, a merge or an import";
+/// Changes that are read at a time.
+const CHANGES_PAGE: usize = 2000;

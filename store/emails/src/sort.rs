@@ -1,0 +1,169 @@
+//! Sorting emails (RFC 8621 4.4.2).
+
+use core_types::{EmailId, Flags};
+use mailstore::{StoreError, Value};
+use mime::{Address, Structure};
+
+use crate::{Copies, Quantifier, Snapshot};
+
+/// A key and its direction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Comparator {
+    /// What is compared.
+    pub key: SortKey,
+    /// Whether the smallest comes first.
+    pub is_ascending: bool,
+}
+
+/// What emails are sorted by. `false` is smaller than `true`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SortKey {
+    /// The internal date, in seconds.
+    ReceivedAt,
+    /// The Date field, or else the internal date.
+    SentAt,
+    /// The size.
+    Size,
+    /// The text of a header field.
+    Text(TextField, Collation),
+    /// Whether the email has a keyword.
+    Keyword(Flags),
+    /// Whether its thread has a keyword.
+    ThreadKeyword(Quantifier, Flags),
+}
+
+/// A text to sort by.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TextField {
+    /// The name of the first address in From, or else that address.
+    From,
+    /// The same of To.
+    To,
+    /// The base subject (RFC 5256 2.1).
+    Subject,
+}
+
+/// How texts compare (RFC 4790, RFC 5051).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Collation {
+    /// `i;octet`
+    Octet,
+    /// `i;ascii-casemap`
+    AsciiCasemap,
+    /// `i;unicode-casemap`
+    UnicodeCasemap,
+}
+
+impl Snapshot {
+    /// Sorts emails. Ties go by arrival and then by id, in the direction of the last comparator or else descending.
+    pub async fn sort(&self, mut ids: Vec<EmailId>, comparators: &[Comparator]) -> Result<Vec<EmailId>, StoreError> {
+        self.emails.compute(ids.len(), || {
+            ids.sort_by_cached_key(|id| self.copies(*id).map(|email| email.arrival()));
+            if !comparators.last().is_some_and(|last| last.is_ascending) {
+                ids.reverse();
+            }
+        });
+        // One stable sort per comparator, the least significant first.
+        let is_sorted = comparators.last().is_some_and(|last| last.key == SortKey::ReceivedAt);
+        for comparator in comparators.iter().rev().skip(is_sorted.into()) {
+            let values = self.sort_values(&ids, &comparator.key).await?;
+            ids = self.emails.compute(ids.len(), || {
+                let mut pairs: Vec<_> = values.into_iter().zip(ids).collect();
+                pairs.sort_by(|(a, _), (b, _)| if comparator.is_ascending { a.cmp(b) } else { b.cmp(a) });
+                pairs.into_iter().map(|(_, id)| id).collect()
+            });
+        }
+        Ok(ids)
+    }
+
+    async fn sort_values(&self, ids: &[EmailId], key: &SortKey) -> Result<Vec<(u64, Option<Value>)>, StoreError> {
+        let numbers = |number: &dyn Fn(usize, &Copies<'_>) -> u64| -> Vec<_> {
+            let value = |(at, id)| (self.copies(id).map_or(0, |email| number(at, &email)), None);
+            self.emails
+                .compute(ids.len(), || ids.iter().copied().enumerate().map(value).collect())
+        };
+        Ok(match key {
+            SortKey::ReceivedAt => numbers(&|_, email| email.arrival().0 / 1000),
+            SortKey::Size => numbers(&|_, email| email.first.entry.size),
+            SortKey::Keyword(keyword) => numbers(&|_, email| email.has(keyword).into()),
+            SortKey::SentAt => {
+                let dates = self.derive(ids, "sent at", sent_at).await?;
+                let date = |at: usize| dates.get(at)?.as_ref()?.first_chunk().copied().map(u64::from_be_bytes);
+                numbers(&|at, email| date(at).unwrap_or_else(|| email.arrival().0) / 1000)
+            }
+            SortKey::ThreadKeyword(quantifier, keyword) => {
+                let threads = self.threads().await?;
+                let have = self
+                    .emails
+                    .compute(usize::MAX, || threads.have_keyword(ids, *quantifier, keyword));
+                have.into_iter().map(|has| (has.into(), None)).collect()
+            }
+            &SortKey::Text(field, collation) => {
+                let name = format!("sort key {field:?} {collation:?}");
+                let texts = self
+                    .derive(ids, &name, move |structure| sort_text(structure, field, collation))
+                    .await?;
+                texts.into_iter().map(|text| (0, text)).collect()
+            }
+        })
+    }
+}
+
+fn sent_at(structure: &Structure) -> Vec<u8> {
+    let date = structure.envelope().and_then(|envelope| envelope.sent_at);
+    date.map(|date| date.0.to_be_bytes().into()).unwrap_or_default()
+}
+
+fn sort_text(structure: &Structure, field: TextField, collation: Collation) -> Vec<u8> {
+    let Some(envelope) = structure.envelope() else {
+        return Vec::new();
+    };
+    let decode = |value: &[u8]| mime::decode_header_text_in(value, structure.text_charset());
+    let display = |address: &Address| {
+        let Address::Mailbox {
+            name, mailbox, host, ..
+        } = address
+        else {
+            return None;
+        };
+        let name = name.as_deref().map(decode).filter(|name| !name.is_empty());
+        name.or_else(|| Some(decode(&[mailbox.as_slice(), b"@", host].concat())))
+    };
+    let text = match field {
+        TextField::From => envelope.from.iter().find_map(display),
+        TextField::To => envelope.to.iter().find_map(display),
+        TextField::Subject => envelope
+            .subject
+            .as_deref()
+            .map(|subject| base_subject(&decode(subject))),
+    };
+    let text = text.unwrap_or_default();
+    let text = match collation {
+        Collation::Octet => text,
+        Collation::AsciiCasemap => text.to_ascii_uppercase(),
+        Collation::UnicodeCasemap => mime::casemap(&text),
+    };
+    text.bytes().take(SORT_TEXT_BYTES_MAX).collect()
+}
+
+/// The characters that [`mime::base_subject`] keeps, in their original case.
+fn base_subject(subject: &str) -> String {
+    let subject = subject.split_whitespace().collect::<Vec<_>>().join(" ");
+    let (base, _) = mime::base_subject(&subject);
+    let Some(start) = mime::casemap(&subject).rfind(&base) else {
+        return base;
+    };
+    let mut end = 0;
+    let is_kept = |char: &char| {
+        end += if char.is_ascii() {
+            1
+        } else {
+            mime::casemap(&char.to_string()).len()
+        };
+        start < end && end <= start + base.len()
+    };
+    subject.chars().filter(is_kept).collect()
+}
+
+/// Octets of a subject or name that decide its place, as in IMAP.
+const SORT_TEXT_BYTES_MAX: usize = 240;

@@ -1,0 +1,266 @@
+//! The threads of an [`Index`]. They need every email's structure, so they are derived only on demand.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use core_types::{EmailId, Flags, MailboxGuid};
+use mailstore::StoreError;
+use state::rows::SpecialUse;
+
+use crate::index::{Arrival, Index, Listings, diff, message_count};
+use crate::sorted_set::SortedSet;
+use crate::{Counts, Email, Snapshot, ThreadId};
+
+/// The threads of a [`Snapshot`].
+#[derive(Clone, Default)]
+pub struct Threads {
+    index: Arc<Index>,
+    trash: BTreeSet<MailboxGuid>,
+    by_email: SortedSet<(EmailId, ThreadId)>,
+    members: SortedSet<(ThreadId, Arrival)>,
+    /// The newest email of each thread in each mailbox.
+    listings: Listings,
+    /// Emails that are threads of their own until they can be read.
+    unreadable: Vec<EmailId>,
+}
+
+/// How many emails of a thread must have a keyword.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quantifier {
+    /// Every one.
+    All,
+    /// At least one.
+    Any,
+}
+
+impl Snapshot {
+    /// All threads. The first call for an account reads the structure of every email.
+    pub async fn threads(&self) -> Result<Arc<Threads>, StoreError> {
+        let mut latest = self.latest.threads.lock().await;
+        let old = latest.clone().unwrap_or_default();
+        if Arc::ptr_eq(&old.index, &self.index) {
+            return Ok(old);
+        }
+        let count = message_count(&self.index.views) + message_count(&old.index.views);
+        let changed = self.emails.compute(count, || old.changed_emails(&self.index));
+        let ids = self.thread_ids(&changed).await?;
+        let new = Arc::new(self.emails.compute(count, || old.updated(&self.index, &changed, ids)));
+        *latest = Some(Arc::clone(&new));
+        Ok(new)
+    }
+
+    /// The thread of one email.
+    pub async fn thread_id(&self, email: &Email) -> Result<ThreadId, StoreError> {
+        Ok(self
+            .thread_ids(&[email.id])
+            .await?
+            .pop()
+            .flatten()
+            .unwrap_or_else(|| lone_thread(email.id)))
+    }
+
+    /// The number of threads in each mailbox.
+    pub async fn thread_counts(&self) -> Result<BTreeMap<MailboxGuid, Counts>, StoreError> {
+        let threads = self.threads().await?;
+        Ok(self
+            .index
+            .views
+            .keys()
+            .map(|mailbox| (*mailbox, threads.counts(*mailbox)))
+            .collect())
+    }
+
+    /// The first email of each of the first `limit` threads. On a cold node it reads no further than that, and derives
+    /// the other threads in the background.
+    pub async fn collapse(&self, ids: &[EmailId], limit: usize) -> Result<Vec<EmailId>, StoreError> {
+        let (mut seen, mut firsts) = (BTreeSet::new(), Vec::new());
+        if self.has_threads() {
+            let threads = self.threads().await?;
+            return Ok(self.emails.compute(ids.len(), || {
+                ids.iter()
+                    .copied()
+                    .filter(|id| threads.thread_of(*id).is_some_and(|thread| seen.insert(thread)))
+                    .take(limit)
+                    .collect()
+            }));
+        }
+        for batch in ids.chunks(limit.max(COLLAPSE_BATCH_MIN)) {
+            for (id, thread) in batch.iter().zip(self.thread_ids(batch).await?) {
+                firsts.extend(seen.insert(thread.unwrap_or_else(|| lone_thread(*id))).then_some(*id));
+            }
+            if firsts.len() >= limit {
+                break;
+            }
+        }
+        firsts.truncate(limit);
+        if self.latest.threads.try_lock().is_ok() {
+            let snapshot = self.clone();
+            // The request that needs the threads reports any error.
+            tokio::spawn(async move { drop(snapshot.threads().await) });
+        }
+        Ok(firsts)
+    }
+
+    /// Whether [`Self::threads`] has only the latest changes to work through.
+    #[must_use]
+    pub fn has_threads(&self) -> bool {
+        self.latest.threads.try_lock().is_ok_and(|threads| threads.is_some())
+    }
+
+    async fn thread_ids(&self, ids: &[EmailId]) -> Result<Vec<Option<ThreadId>>, StoreError> {
+        let values = self
+            .derive(ids, "thread id", |structure| {
+                ThreadId::of(structure).0.to_be_bytes().into()
+            })
+            .await?;
+        Ok(values
+            .iter()
+            .map(|value| value.as_deref().map(ThreadId::from_bytes))
+            .collect())
+    }
+}
+
+impl Threads {
+    /// The thread of an email.
+    #[must_use]
+    pub fn thread_of(&self, id: EmailId) -> Option<ThreadId> {
+        self.by_email.with_key(id, |item| item.0).next().map(|item| item.1)
+    }
+
+    /// The emails of a thread, the oldest first.
+    pub fn emails(&self, thread: ThreadId) -> impl Iterator<Item = EmailId> {
+        self.members.with_key(thread, |item| item.0).map(|(_, (_, id))| *id)
+    }
+
+    /// All threads.
+    pub fn ids(&self) -> impl Iterator<Item = ThreadId> {
+        let mut last = None;
+        self.members
+            .iter()
+            .map(|item| item.0)
+            .filter(move |id| last.replace(*id) != Some(*id))
+    }
+
+    /// The newest email of each thread in a mailbox, the last received first.
+    pub fn newest(&self, mailbox: MailboxGuid) -> impl Iterator<Item = EmailId> {
+        self.listings.newest(mailbox)
+    }
+
+    /// The number of threads in a mailbox.
+    #[must_use]
+    pub fn counts(&self, mailbox: MailboxGuid) -> Counts {
+        self.listings.counts(mailbox)
+    }
+
+    /// For each email, whether its thread has a keyword.
+    #[must_use]
+    pub fn have_keyword(&self, ids: &[EmailId], quantifier: Quantifier, keyword: &Flags) -> Vec<bool> {
+        let has = |id| self.index.email(id).is_some_and(|email| email.has(keyword));
+        let mut known = BTreeMap::new();
+        let mut test = |thread| {
+            *known.entry(thread).or_insert_with(|| match quantifier {
+                Quantifier::All => self.emails(thread).all(has),
+                Quantifier::Any => self.emails(thread).any(has),
+            })
+        };
+        ids.iter()
+            .map(|id| self.thread_of(*id).is_some_and(&mut test))
+            .collect()
+    }
+
+    fn changed_emails(&self, index: &Index) -> Vec<EmailId> {
+        let mut ids = self.unreadable.clone();
+        diff(&self.index.views, &index.views, |_, message, _| {
+            ids.push(message.entry.email_id)
+        });
+        for mailbox in self.trash.symmetric_difference(&trash_of(index)) {
+            ids.extend(index.listings.newest(*mailbox));
+        }
+        ids.sort_unstable();
+        ids.dedup();
+        ids
+    }
+
+    fn updated(&self, index: &Arc<Index>, changed: &[EmailId], threads: Vec<Option<ThreadId>>) -> Self {
+        let mut new = Self {
+            index: Arc::clone(index),
+            trash: trash_of(index),
+            unreadable: Vec::new(),
+            ..self.clone()
+        };
+        let mut edits = Vec::new();
+        for (&id, thread) in changed.iter().zip(threads) {
+            if let Some((thread, email)) = self.thread_of(id).zip(self.index.email(id)) {
+                new.by_email.set((id, thread), false);
+                edits.push((thread, email.arrival(), false));
+            }
+            if let Some(email) = index.email(id) {
+                new.unreadable.extend(thread.is_none().then_some(id));
+                let thread = thread.unwrap_or_else(|| lone_thread(id));
+                new.by_email.set((id, thread), true);
+                edits.push((thread, email.arrival(), true));
+            }
+        }
+        edits.sort_unstable();
+        for &(thread, arrival, is_present) in &edits {
+            new.members.set((thread, arrival), is_present);
+        }
+        edits.dedup_by_key(|edit| edit.0);
+        // All removals come first, because an email can pass from one thread to another.
+        for is_new in [false, true] {
+            for &(thread, ..) in &edits {
+                let listed = if is_new {
+                    new.listed(thread)
+                } else {
+                    self.listed(thread)
+                };
+                for (mailbox, arrival, is_unread) in listed {
+                    new.listings.set(mailbox, arrival, is_unread, is_new);
+                }
+            }
+        }
+        new
+    }
+
+    /// Each mailbox of a thread, its newest email there, and whether the thread counts as unread there.
+    fn listed(&self, thread: ThreadId) -> Vec<(MailboxGuid, Arrival, bool)> {
+        let mut newest = BTreeMap::new();
+        // RFC 8621 2: the emails in the trash count as a separate thread.
+        let (mut is_unread_in_trash, mut is_unread_elsewhere) = (false, false);
+        for email in self.emails(thread).filter_map(|id| self.index.email(id)) {
+            let is_unread = email.is_unread();
+            for (mailbox, _) in &email.all {
+                newest.insert(*mailbox, email.arrival());
+                match self.trash.contains(mailbox) {
+                    true => is_unread_in_trash |= is_unread,
+                    false => is_unread_elsewhere |= is_unread,
+                }
+            }
+        }
+        let is_unread = |mailbox| {
+            if self.trash.contains(&mailbox) {
+                is_unread_in_trash
+            } else {
+                is_unread_elsewhere
+            }
+        };
+        newest
+            .into_iter()
+            .map(|(mailbox, arrival)| (mailbox, arrival, is_unread(mailbox)))
+            .collect()
+    }
+}
+
+fn trash_of(index: &Index) -> BTreeSet<MailboxGuid> {
+    let rows = index.views.values().map(|view| &view.mailbox);
+    rows.filter(|row| row.special_use == Some(SpecialUse::Trash))
+        .map(|row| row.guid)
+        .collect()
+}
+
+fn lone_thread(id: EmailId) -> ThreadId {
+    ThreadId::from_bytes(blake3::hash(&id.0).as_bytes())
+}
+
+/// Emails whose threads are read at a time for a first page.
+const COLLAPSE_BATCH_MIN: usize = 128;
