@@ -153,6 +153,10 @@ pub(crate) async fn account_records(
     mail.sync().await?;
     let mut records = Vec::new();
     for (key, record) in mail.all_records().await? {
+        // A restored outbox would send mail that has since been sent or canceled.
+        if key.kind.starts_with("outbox") {
+            continue;
+        }
         records.push(StoredRecord {
             kind: key.kind,
             name: key.name,

@@ -158,12 +158,19 @@ fn members(list: &List) -> Vec<DeliverTo> {
         .foreign
         .iter()
         .map(|address| member(address, Vec::new(), vec![address.clone()]));
-    // The queue looks up an address in a local domain at each attempt, and waits until a "no" is confirmed.
-    let unconfirmed = list.unconfirmed.iter().map(|address| DeliverTo {
-        notify: QueuedRecipient::NOTIFY_FAILURE | QueuedRecipient::LIST_MEMBER,
-        ..member(address, Vec::new(), vec![address.clone()])
-    });
+    let unconfirmed = list.unconfirmed.iter().map(unresolved_member);
     here.chain(elsewhere).chain(unconfirmed).collect()
+}
+
+/// The queue looks up an address in a local domain at each attempt, and waits until a "no" is confirmed.
+pub(crate) fn unresolved_member(address: &Address) -> DeliverTo {
+    DeliverTo {
+        address: address.clone(),
+        accounts: Vec::new(),
+        foreign: vec![address.clone()],
+        notify: QueuedRecipient::NOTIFY_FAILURE | QueuedRecipient::LIST_MEMBER,
+        original: None,
+    }
 }
 
 /// What was said of reports, so that it can be said again to the next server.

@@ -18,6 +18,7 @@ use core_types::Address;
 use filter::Rejected;
 use mailauth::Policy;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, Ingested, StoreError};
+use outbox::Deposit;
 use queue::{Action, Elsewhere, Origin, Reported, Reporter, Status};
 use smtp_proto::{Enhanced, Reply, Role};
 use state::Refusal;
@@ -33,8 +34,13 @@ use crate::{Context, filtering, policy};
 type Taken = Result<Delivered, StoreError>;
 
 /// Delivers a complete message; the replies in the order of the transaction's recipients, or one for SMTP. The
-/// filter's refusal is for all of them.
-pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Message) -> Result<Vec<Reply>, Rejected> {
+/// filter's refusal is for all of them. With a `deposit`, the message goes into the outbox.
+pub(crate) async fn finish_data(
+    context: &Context,
+    peer: IpAddr,
+    message: Message,
+    deposit: Option<&mut Deposit>,
+) -> Result<Vec<Reply>, Rejected> {
     let recipients = message.recipients();
     let began = Instant::now();
     let (mut message, authentication) = match Box::pin(message.authenticate()).await {
@@ -70,8 +76,13 @@ pub(crate) async fn finish_data(context: &Context, peer: IpAddr, message: Messag
     if let [envelope] = envelopes.as_mut_slice() {
         envelope.from.may_reject = remote.is_empty() && matches!(envelope.purpose, Purpose::Direct(_));
     }
-    let results = deliver(context, &ingested, &envelopes, recipients.len()).await;
-    report_success(context, &ingested, &from, &recipients, &results).await;
+    let results = if let Some(deposit) = deposit {
+        vec![Box::pin(crate::deposit::commit(context, &ingested, envelopes, deposit)).await; recipients.len()]
+    } else {
+        let results = deliver(context, &ingested, &envelopes, recipients.len()).await;
+        report_success(context, &ingested, &from, &recipients, &results).await;
+        results
+    };
     lines.finished(&recipients, &results, began.elapsed());
     Ok(replies(context.role, &results))
 }
@@ -125,7 +136,7 @@ async fn deliver(context: &Context, message: &Ingested, envelopes: &[Envelope], 
 }
 
 /// The message with an envelope's header edits.
-async fn tagged(context: &Context, message: &Ingested, envelope: &Envelope) -> Result<Ingested, StoreError> {
+pub(crate) async fn tagged(context: &Context, message: &Ingested, envelope: &Envelope) -> Result<Ingested, StoreError> {
     let edited = context.store.edit_header(message, &envelope.header_edits).await?;
     if edited.blob() != message.blob() {
         log::tagged(message, &edited, &envelope.from);

@@ -11,7 +11,7 @@ use directory::{Directory, LookupError};
 use mailauth::Authors;
 use smtp_proto::{Enhanced, Reply};
 
-const NOT_YOURS: Reply = Reply::new(
+pub(crate) const NOT_YOURS: Reply = Reply::new(
     550,
     Enhanced(5, 7, 1),
     "The From field has an address that this account may not send as",

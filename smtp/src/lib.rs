@@ -11,6 +11,7 @@
 //! sending to other servers.
 
 mod checks;
+mod deposit;
 mod envelope;
 mod filtering;
 mod finish;

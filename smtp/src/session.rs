@@ -5,6 +5,7 @@
 //! was any); an idle session holds a few KiB. Not here: what is answered (`policy`, `finish`).
 
 mod scram;
+mod submitter;
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -16,9 +17,10 @@ use core_types::limits::{
 };
 use directory::{Login, Revocation, Revoked};
 use filter::{Filter, Rejected};
-use listener::{BoxStream, Connection, Output, OutputError, ServerTls, Shutdown, TlsError};
+use listener::{BoxStream, Connection, Output, OutputError, ServerTls, Shutdown, Stopper, TlsError};
 use mailstore::MailStore;
 use mailstore::url::{ImapUrl, UrlError};
+use outbox::Deposit;
 use smtp_proto::{Action, Config, Input, Machine, Phase, Recipient, Reply, ReversePath, Role, Tls, Verdict};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Duration, Instant};
@@ -91,7 +93,7 @@ struct Session {
     /// When the command that is awaited has to be complete.
     command_deadline: Instant,
     rate: Rate,
-    _permit: listener::Permit,
+    _permit: Option<listener::Permit>,
 }
 
 impl Session {
@@ -118,14 +120,25 @@ impl Session {
             size_max: MESSAGE_BYTES_MAX,
         });
         Self {
-            context,
-            machine,
             stream,
-            output: Output::default(),
-            input: Vec::new(),
-            peer: peer.ip(),
             tls,
             shutdown,
+            _permit: Some(permit),
+            ..Self::detached(context, machine, peer.ip())
+        }
+    }
+
+    /// A session without a connection.
+    fn detached(context: Context, machine: Machine, peer: IpAddr) -> Self {
+        Self {
+            context,
+            machine,
+            stream: Box::new(tokio::io::empty()),
+            output: Output::default(),
+            input: Vec::new(),
+            peer,
+            tls: None,
+            shutdown: Stopper::new().1,
             login: None,
             proven: None,
             reverse_path: ReversePath::Null,
@@ -134,7 +147,7 @@ impl Session {
             rejected: None,
             command_deadline: Instant::now() + SMTP_COMMAND_TIMEOUT,
             rate: Rate::default(),
-            _permit: permit,
+            _permit: None,
         }
     }
 
@@ -309,7 +322,7 @@ impl Session {
                 self.verdict(verdict, todo);
             }
             Action::EndOfData => {
-                let replies = self.end_data().await;
+                let replies = self.end_data(None).await;
                 if self.context.role == Role::Relay && replies.iter().any(|reply| reply.code == 250) {
                     self.context.known_clients.insert(self.peer);
                 }
@@ -387,7 +400,7 @@ impl Session {
         self.rejected.insert(rejected).reply.clone()
     }
 
-    async fn end_data(&mut self) -> Vec<Reply> {
+    async fn end_data(&mut self, deposit: Option<&mut Deposit>) -> Vec<Reply> {
         let Some(mut message) = self.message.take() else {
             return Vec::new();
         };
@@ -395,7 +408,7 @@ impl Session {
             return vec![reply];
         }
         let count = message.recipient_count();
-        let finished = finish::finish_data(&self.context, self.peer, *message).await;
+        let finished = finish::finish_data(&self.context, self.peer, *message, deposit).await;
         // LMTP needs a reply for each recipient. SMTP takes the first.
         finished.unwrap_or_else(|rejected| vec![self.note(rejected); count])
     }

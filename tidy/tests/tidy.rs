@@ -39,6 +39,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("mailauth", 4),
     ("relay", 4),
     ("queue", 4),
+    ("outbox", 5),
     ("reports", 5),
     ("spam", 2),
     ("scanners", 4),

@@ -299,6 +299,17 @@ impl Machine {
         }
     }
 
+    /// A session after EHLO and AUTH, for a client that has logged in by another protocol.
+    #[must_use]
+    pub fn authenticated(config: Config, hello: &str, identity: String) -> Self {
+        let mut machine = Self::new(config);
+        machine.state = State::Idle;
+        machine.session.hello = Some(hello.to_owned());
+        machine.session.esmtp = true;
+        machine.session.identity = Some(identity);
+        machine
+    }
+
     /// Lets this client submit mail without AUTH (RFC 6409 4.3: it is in a protected subnetwork).
     pub fn trust(&mut self) {
         self.is_trusted = true;

@@ -204,8 +204,9 @@ fn decode_xtext(value: &str) -> Option<String> {
         .filter(|text| !text.chars().any(char::is_control))
 }
 
-/// The other direction: what is not printable ASCII, and `+` and `=`, become `+HH`.
-pub(crate) fn encode_xtext(text: &str) -> String {
+/// Encodes `xtext`: what is not printable ASCII, and `+` and `=`, become `+HH`.
+#[must_use]
+pub fn encode_xtext(text: &str) -> String {
     let mut encoded = String::with_capacity(text.len());
     for byte in text.bytes() {
         if matches!(byte, b'!'..=b'~') && !matches!(byte, b'+' | b'=') {

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use core_types::limits::{QUEUE_ATTEMPT_TIME, QUEUE_FIRST_RETRY, QUEUE_REPLY_CHARS_MAX};
-use core_types::{BlobId, UnixMillis};
+use core_types::{Address, BlobId, NodeId, QueueId, UnixMillis};
 use mailstore::{HeaderKeys, StoreError, ToQueue};
 use relay::{Fate, Outcome, Status};
 use state::mailbox::Reader;
@@ -102,6 +102,20 @@ pub(crate) async fn attempt(
     };
     let silence = start.silence.as_deref().filter(|_| !attempt.is_here);
     Ok(attempt.run(silence).await)
+}
+
+/// The seed of the queue ids of a DSN about an entry. `survivor` is the node that sends it in survivor mode.
+pub fn report_name<'a>(
+    entry: QueueId,
+    survivor: Option<NodeId>,
+    news: impl Iterator<Item = (Action, &'a Address)>,
+) -> [u8; 16] {
+    let mut text = format!("report {entry} {survivor:?}");
+    for (action, address) in news {
+        text.push_str(&format!(" {action:?} {address}"));
+    }
+    let BlobId(hash) = BlobId::of(text.as_bytes());
+    hash.first_chunk().copied().unwrap_or_default()
 }
 
 impl Attempt<'_> {
@@ -277,12 +291,8 @@ impl Attempt<'_> {
     /// an entry of one id, a merge takes it for one message.
     fn name_of(&self, reported: &[Reported<'_>]) -> [u8; 16] {
         let alone = self.worker.store.groups().alone(self.start.entry.group);
-        let mut text = format!("report {} {:?}", self.entry.id, alone.map(|_| self.worker.node));
-        for Reported { address, action, .. } in reported {
-            text.push_str(&format!(" {action:?} {address}"));
-        }
-        let BlobId(hash) = BlobId::of(text.as_bytes());
-        hash.first_chunk().copied().unwrap_or_default()
+        let news = reported.iter().map(|it| (it.action, it.address));
+        report_name(self.entry.id, alone.map(|_| self.worker.node), news)
     }
 
     /// One line for each recipient, by which a message is followed from its end of data to the other side's reply.

@@ -31,6 +31,7 @@ pub mod testing;
 mod times;
 mod worker;
 
+pub use attempt::report_name;
 pub use counters::{Counters, Counts};
 pub use dsn::{Action, Origin, Reported, Returned, StatusReport};
 pub use probe::{Probe, probe};

@@ -189,6 +189,16 @@ impl MailStore {
         for address in &to.foreign {
             waiting.add_foreign(0, to, address, self.new_message_guid());
         }
+        self.entries_of(message, from, waiting, name)
+    }
+
+    pub(crate) fn entries_of(
+        &self,
+        message: &Ingested,
+        from: &EnvelopeFrom,
+        waiting: Waiting,
+        name: [u8; 16],
+    ) -> Vec<QueueEntry> {
         let pending = self.make_entries(message, from, waiting, name).into_iter();
         pending.map(|pending| pending.entry).collect()
     }

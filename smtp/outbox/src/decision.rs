@@ -1,0 +1,116 @@
+//! The decision to send or to cancel a pending message.
+//!
+//! It is a compare-and-set that needs a quorum, so the two sides of a partition cannot decide differently. A survivor
+//! decides only about the messages that no other node can have.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use core_types::AccountId;
+use directory::Account;
+use mailstore::{AccountMail, StoreError};
+use state::Refusal;
+use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
+use tokio::time::Instant;
+
+use crate::records::{self, MESSAGE, PROGRESS, Progress, Stage, from_json, put, to_json};
+use crate::{History, Outbox, UndoStatus};
+
+/// The pending messages that this process took as a survivor, each with the time since which it had been alone.
+pub(crate) type SoleMessages = Mutex<BTreeMap<(AccountId, String), Instant>>;
+
+impl Outbox {
+    /// Cancels a submission if it can. Returns whether it is canceled, now or before.
+    pub async fn cancel(&self, account: &Account, id: &str) -> Result<bool, StoreError> {
+        let mail = self.store.account(account);
+        let history = History(mail.clone());
+        // Each conflict is a step of the message through its few stages.
+        loop {
+            mail.sync().await?;
+            let Some(record) = mail.record(&RecordKey::new(PROGRESS, id)).await? else {
+                let found = history.find(id).await?;
+                return Ok(found.is_some_and(|(_, status)| status.undo == UndoStatus::Canceled));
+            };
+            if from_json::<Progress>(&record)?.stage != Stage::Pending {
+                return Ok(false);
+            }
+            let message = mail.record(&RecordKey::new(MESSAGE, id)).await?;
+            let mut changes = records::removal(&mail, &record).await?;
+            changes.extend(history.update(id, |status| status.undo = UndoStatus::Canceled).await?);
+            match self.decide(&mail, id, changes).await {
+                Err(StoreError::Refused(Refusal::RecordConflict(_))) => continue,
+                Err(StoreError::Refused(Refusal::NeedsMajority)) => return Ok(false),
+                result => result?,
+            }
+            if let Some(blob) = message.and_then(|message| message.value.blob()) {
+                let (user, reason) = (account.address.to_string(), "canceled by its sender");
+                tracing::info!(event = "dropped", user, reason, %blob, "message canceled");
+            }
+            return Ok(true);
+        }
+    }
+
+    /// Decides that a pending message is sent.
+    pub(crate) async fn finalize(&self, mail: &AccountMail, record: &Record) -> Result<(), StoreError> {
+        let (id, history) = (&record.name, History(mail.clone()));
+        let (group, is_sole) = (mail.account().group, self.is_sole(mail.account(), id));
+        let progress = Progress {
+            stage: Stage::Final { group, is_sole },
+            ..from_json(record)?
+        };
+        let mut changes = vec![put(
+            PROGRESS,
+            id,
+            Expected::Version(record.version),
+            to_json(&progress)?,
+        )];
+        changes.extend(history.update(id, |status| status.undo = UndoStatus::Final).await?);
+        self.decide(mail, id, changes).await
+    }
+
+    /// Notes a new message as this survivor's alone. False if this node is not the survivor, or another node may get
+    /// its journal.
+    pub(crate) fn claim_sole(&self, account: &Account, id: &str) -> bool {
+        let membership = self.store.groups().membership(account.group);
+        let has_no_learners = membership.is_ok_and(|membership| membership.learners.is_empty());
+        let Some(since) = self.alone_since(account).filter(|_| has_no_learners) else {
+            return false;
+        };
+        let (mut sole, key) = (self.sole(), (account.id, id.to_owned()));
+        !sole.contains_key(&key) && sole.insert(key, since).is_none()
+    }
+
+    pub(crate) fn forget_sole(&self, account: &Account, id: &str) {
+        self.sole().remove(&(account.id, id.to_owned()));
+    }
+
+    async fn decide(&self, mail: &AccountMail, id: &str, changes: Vec<RecordChange>) -> Result<(), StoreError> {
+        let is_sole = self.is_sole(mail.account(), id);
+        mail.change_records(if is_sole { changes } else { with_quorum(changes) })
+            .await?;
+        self.forget_sole(mail.account(), id);
+        Ok(())
+    }
+
+    fn is_sole(&self, account: &Account, id: &str) -> bool {
+        let since = self.alone_since(account);
+        since.is_some() && self.sole().get(&(account.id, id.to_owned())).copied() == since
+    }
+
+    fn alone_since(&self, account: &Account) -> Option<Instant> {
+        let alone = self.store.groups().alone(account.group)?;
+        alone.takes_changes.then_some(alone.since)
+    }
+
+    fn sole(&self) -> MutexGuard<'_, BTreeMap<(AccountId, String), Instant>> {
+        self.sole.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The same changes, which a survivor refuses.
+pub(crate) fn with_quorum(mut changes: Vec<RecordChange>) -> Vec<RecordChange> {
+    for change in changes.iter_mut().filter(|change| change.key.kind == PROGRESS) {
+        change.policy = MergePolicy::NeedsQuorum;
+    }
+    changes
+}

@@ -1,0 +1,45 @@
+//! The outbox: submitted mail that has passed all checks and waits in its sender's account until it enters the queue.
+//! See `docs/design/outbox.md`.
+//!
+//! One op stores a message with its queue entries, so it is submitted entirely or not at all. One compare-and-set
+//! decides between sending and canceling. Not here: the checks (crate `smtp`), and JMAP's objects (crate `jmap`).
+
+mod decision;
+mod deposit;
+mod history;
+mod records;
+mod release;
+mod scheduler;
+mod submitter;
+mod tracking;
+
+use std::sync::Arc;
+
+use mailstore::MailStore;
+
+pub use deposit::{Deposit, Part};
+pub use history::{Changes, History, RecipientStatus, Status, Submission, UndoStatus};
+pub use smtp_proto::{Enhanced, Reply};
+pub use submitter::{Envelope, EnvelopeAddress, Rejection, Submitter, Transaction};
+
+/// The outboxes of all accounts, as this node sees them. Clones share everything.
+#[derive(Clone)]
+pub struct Outbox {
+    store: MailStore,
+    submitter: Arc<dyn Submitter>,
+    sole: Arc<decision::SoleMessages>,
+    wakeups: Arc<scheduler::Wakeups>,
+}
+
+impl Outbox {
+    /// An outbox for the mail that `submitter` accepts. [`Self::run`] sends it.
+    #[must_use]
+    pub fn new(store: MailStore, submitter: Arc<dyn Submitter>) -> Self {
+        Self {
+            store,
+            submitter,
+            sole: Arc::default(),
+            wakeups: Arc::default(),
+        }
+    }
+}

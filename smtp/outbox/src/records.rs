@@ -1,0 +1,118 @@
+//! The records of a message in the outbox, and access to records as JSON.
+
+use core_types::limits::{ENTRY_BYTES_MAX, RECORD_INLINE_BYTES_MAX};
+use core_types::{GroupId, UnixMillis, codec};
+use mailstore::{AccountMail, StoreError};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Value};
+
+use crate::Part;
+
+/// The kind of a message's [`Progress`], under its id.
+pub(crate) const PROGRESS: &str = "outbox";
+/// The kind of its blob, under its id.
+pub(crate) const MESSAGE: &str = "outbox-message";
+/// The kind of its encoded [`Part`]s, in pieces named `ID/NUMBER`.
+const ENTRIES: &str = "outbox-entries";
+const ENTRIES_VERSION: u8 = 1;
+/// Leaves room in the op for the other records.
+const ENTRIES_BYTES_MAX: u64 = ENTRY_BYTES_MAX - 2 * RECORD_INLINE_BYTES_MAX as u64;
+
+/// How far a message is.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) send_at: UnixMillis,
+    pub(crate) stage: Stage,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Stage {
+    /// It can be canceled.
+    Pending,
+    /// It goes into the queue of this group, which accepts each entry once. `is_sole`: a survivor decided that.
+    Final { group: GroupId, is_sole: bool },
+    /// It is in that queue.
+    Queued { group: GroupId },
+}
+
+/// Writes a record whatever the quota.
+pub(crate) fn put(kind: &str, name: &str, expected: Expected, value: Value) -> RecordChange {
+    RecordChange {
+        value: Some(value),
+        ..delete(kind, name, expected)
+    }
+}
+
+pub(crate) fn delete(kind: &str, name: &str, expected: Expected) -> RecordChange {
+    RecordChange::delete(RecordKey::new(kind, name), expected, MergePolicy::IslandWins)
+}
+
+pub(crate) fn to_json(value: &impl Serialize) -> Result<Value, StoreError> {
+    let bytes = serde_json::to_vec(value).map_err(|error| StoreError::Internal(error.to_string()))?;
+    if bytes.len() > RECORD_INLINE_BYTES_MAX {
+        return Err(StoreError::TooLarge("envelope"));
+    }
+    Ok(Value::Bytes(bytes))
+}
+
+pub(crate) fn from_json<T: DeserializeOwned>(record: &Record) -> Result<T, StoreError> {
+    serde_json::from_slice(inline(record)).map_err(|error| corrupt(&record.name, error))
+}
+
+pub(crate) async fn list(mail: &AccountMail, kind: &str, prefix: &str) -> Result<Vec<Record>, StoreError> {
+    let mut all: Vec<Record> = Vec::new();
+    loop {
+        let after = all.last().map(|record| record.name.as_str());
+        let page = mail.records(kind, prefix, after, usize::MAX).await?;
+        all.extend(page.records);
+        if !page.more {
+            return Ok(all);
+        }
+    }
+}
+
+pub(crate) fn put_parts(id: &str, parts: &[Part]) -> Result<Vec<RecordChange>, StoreError> {
+    let bytes = codec::encode(ENTRIES_VERSION, parts, ENTRIES_BYTES_MAX);
+    let bytes = bytes.map_err(|_| StoreError::TooLarge("envelope"))?;
+    let pieces = bytes
+        .chunks(RECORD_INLINE_BYTES_MAX)
+        .map(|piece| Value::Bytes(piece.to_vec()));
+    let change = |(number, piece)| put(ENTRIES, &format!("{id}/{number:02}"), Expected::Any, piece);
+    Ok(pieces.enumerate().map(change).collect())
+}
+
+/// None if the message has left the outbox.
+pub(crate) async fn load_parts(mail: &AccountMail, id: &str) -> Result<Vec<Part>, StoreError> {
+    let pieces = list(mail, ENTRIES, &format!("{id}/")).await?;
+    if pieces.is_empty() {
+        return Ok(Vec::new());
+    }
+    let bytes: Vec<u8> = pieces.iter().flat_map(inline).copied().collect();
+    codec::decode(ENTRIES_VERSION, &bytes, ENTRIES_BYTES_MAX).map_err(|error| corrupt(id, error))
+}
+
+/// The changes that take a message out of the outbox, unless its progress has changed.
+pub(crate) async fn removal(mail: &AccountMail, progress: &Record) -> Result<Vec<RecordChange>, StoreError> {
+    let id = &progress.name;
+    let mut changes = vec![
+        delete(PROGRESS, id, Expected::Version(progress.version)),
+        delete(MESSAGE, id, Expected::Any),
+    ];
+    for piece in list(mail, ENTRIES, &format!("{id}/")).await? {
+        changes.push(delete(ENTRIES, &piece.name, Expected::Any));
+    }
+    Ok(changes)
+}
+
+fn inline(record: &Record) -> &[u8] {
+    match &record.value {
+        Value::Bytes(bytes) => bytes,
+        Value::Blob { .. } => &[],
+    }
+}
+
+fn corrupt(name: &str, error: impl std::fmt::Display) -> StoreError {
+    StoreError::Internal(format!("cannot read the outbox record {name}: {error}"))
+}

@@ -1,0 +1,220 @@
+//! The worker that finds the messages in outboxes and advances each when it is due.
+//!
+//! Every node watches the accounts of its site, and those that submitted through it. The leader of an account's group
+//! acts first. The others step in after [`STANDBY`], since the leader may be of a version without an outbox.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use core_types::{AccountId, GroupId, KvRead};
+use directory::Account;
+use mailstore::{AccountMail, StoreError};
+use state::mailbox::Reader;
+use state::records::Record;
+use state::{Effect, ReadError, Refusal};
+use tokio::sync::Notify;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
+use worker::Worker;
+
+use crate::records::{self, PROGRESS, Progress, Stage, from_json};
+use crate::{Outbox, release, tracking};
+
+const STANDBY: Duration = Duration::from_secs(3);
+const RETRY_AFTER: Duration = Duration::from_secs(2);
+/// The shortest time between two looks at a message in the queue. The time grows with the message's age.
+const TRACKING_INTERVAL_MIN: Duration = Duration::from_millis(500);
+/// The longest time between two looks at an outbox that is not empty.
+const WAIT_MAX: Duration = Duration::from_secs(60);
+/// How often new groups are noticed, and the shortest time between two scans of a group.
+const GROUPS_INTERVAL: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(600);
+const ACCOUNTS_PER_PAGE: usize = 200;
+/// Accounts of one group that are worked on at a time. A group without a quorum delays no other.
+const CONCURRENCY: usize = 8;
+
+/// The accounts whose outbox may have changed.
+#[derive(Default)]
+pub(crate) struct Wakeups {
+    accounts: Mutex<BTreeSet<AccountId>>,
+    added: Notify,
+}
+
+impl Wakeups {
+    pub(crate) fn add(&self, account: AccountId) {
+        self.accounts
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(account);
+        self.added.notify_one();
+    }
+
+    fn take(&self) -> BTreeSet<AccountId> {
+        std::mem::take(&mut self.accounts.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Outbox {
+    /// Sends the messages when they are due. `leads` tells whether this node leads a group. It never returns.
+    pub async fn run(self, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
+        tokio::join!(self.watch_groups(), self.work(&leads, Arc::new(worker)));
+    }
+
+    async fn work(&self, leads: &(impl Fn(GroupId) -> bool + Sync), worker: Arc<Worker>) {
+        let mut due: BTreeMap<AccountId, Instant> = BTreeMap::new();
+        let mut busy: BTreeMap<AccountId, GroupId> = BTreeMap::new();
+        let mut passes = JoinSet::new();
+        loop {
+            let now = Instant::now();
+            due.extend(self.wakeups.take().into_iter().map(|account| (account, now)));
+            let ready = due.iter().filter(|(id, at)| **at <= now && !busy.contains_key(id));
+            for id in ready.map(|(id, _)| *id).collect::<Vec<_>>() {
+                let Ok(Some(row)) = self.store.directory().query(|reader| reader.account(id)).await else {
+                    // If the account exists, the next scan finds it.
+                    due.remove(&id);
+                    continue;
+                };
+                let (address, group) = (row.address, row.group);
+                if busy.values().filter(|other| **other == group).count() >= CONCURRENCY {
+                    continue;
+                }
+                due.remove(&id);
+                busy.insert(id, group);
+                let is_first = leads(group) || self.store.groups().alone(group).is_some_and(|it| it.takes_changes);
+                let (outbox, worker) = (self.clone(), Arc::clone(&worker));
+                let mail = self.store.account(&Account { id, address, group });
+                passes.spawn(async move { (id, outbox.pass(&mail, is_first, &worker).await) });
+            }
+            let next = due.values().copied().filter(|at| *at > now).min();
+            tokio::select! {
+                biased;
+                Some(Ok((id, wait))) = passes.join_next() => {
+                    busy.remove(&id);
+                    if let Some(wait) = wait {
+                        due.entry(id).or_insert_with(|| Instant::now() + wait.min(WAIT_MAX));
+                    }
+                }
+                () = self.wakeups.added.notified() => {}
+                () = sleep_until(next.unwrap_or(now + WAIT_MAX)) => {}
+            }
+        }
+    }
+
+    /// Advances an account's messages. Returns the time until the next pass, if one is needed.
+    async fn pass(&self, mail: &AccountMail, is_first: bool, worker: &Worker) -> Option<Duration> {
+        let run = worker.start();
+        let results = match records::list(mail, PROGRESS, "").await {
+            Ok(records) => {
+                let mut results = Vec::new();
+                for record in records {
+                    results.push(Box::pin(self.advance(mail, &record, is_first)).await);
+                }
+                results
+            }
+            Err(error) => vec![Err(error)],
+        };
+        let waits = results.into_iter().filter_map(|result| match result {
+            Ok(wait) => wait,
+            Err(StoreError::Refused(Refusal::RecordConflict(_))) => Some(RETRY_AFTER),
+            Err(error) => {
+                run.fail(&format!("cannot send a message of {}: {error}", mail.account().address));
+                Some(RETRY_AFTER)
+            }
+        });
+        waits.min()
+    }
+
+    /// Takes a message one stage further if it is due. Returns the time until its next step on this node.
+    async fn advance(
+        &self,
+        mail: &AccountMail,
+        record: &Record,
+        is_first: bool,
+    ) -> Result<Option<Duration>, StoreError> {
+        let Progress { send_at, stage } = from_json(record)?;
+        let now = Duration::from_millis(self.store.clock().now().0);
+        let send_at = Duration::from_millis(send_at.0);
+        let turn = send_at + if is_first { Duration::ZERO } else { STANDBY };
+        match stage {
+            _ if now < send_at => return Ok(Some(send_at - now)),
+            _ if now < turn => return Ok(Some(turn - now)),
+            Stage::Pending => self.finalize(mail, record).await?,
+            Stage::Final { group, is_sole } => release::enqueue(&*self.submitter, mail, record, group, is_sole).await?,
+            Stage::Queued { .. } if !self.store.groups().can_serve(mail.account().group) => return Ok(None),
+            Stage::Queued { group } => {
+                // Most messages leave the queue before the first look, which saves a write.
+                if now - turn >= TRACKING_INTERVAL_MIN {
+                    tracking::refresh(mail, record, group).await?;
+                }
+                return Ok(Some(((now - send_at) / 4).max(TRACKING_INTERVAL_MIN)));
+            }
+        }
+        Ok(Some(Duration::ZERO))
+    }
+
+    async fn watch_groups(&self) {
+        let (mut watched, mut watchers) = (BTreeSet::new(), JoinSet::new());
+        loop {
+            while let Some(Ok(group)) = watchers.try_join_next() {
+                watched.remove(&group);
+            }
+            for group in self.store.groups().groups_at_home() {
+                if group != GroupId::DIRECTORY && watched.insert(group) {
+                    let outbox = self.clone();
+                    watchers.spawn(async move {
+                        if let Err(error) = outbox.watch(group).await {
+                            tracing::debug!(%group, %error, "cannot read the outboxes");
+                        }
+                        group
+                    });
+                }
+            }
+            tokio::time::sleep(GROUPS_INTERVAL).await;
+        }
+    }
+
+    /// Scans a group's accounts, and then follows their changes until another scan is needed.
+    async fn watch(&self, group: GroupId) -> Result<(), StoreError> {
+        let groups = self.store.groups();
+        let mut effects = groups.effects(group)?;
+        let mut after = None;
+        loop {
+            let page = groups.query(group, |view| {
+                let accounts = Reader::new(view).accounts(after, ACCOUNTS_PER_PAGE)?;
+                accounts
+                    .iter()
+                    .try_for_each(|(account, _)| self.wake_if_used(view, *account))?;
+                Ok(accounts.last().map(|(account, _)| *account))
+            });
+            let Some(last) = page.await? else { break };
+            after = Some(last);
+            tokio::task::yield_now().await;
+        }
+        let deadline = Instant::now() + SCAN_INTERVAL;
+        loop {
+            let effects = match timeout_at(deadline, effects.recv()).await {
+                Ok(Ok(effects)) if !effects.contains(&Effect::Replaced) => effects,
+                Ok(Ok(_) | Err(RecvError::Lagged(_) | RecvError::Closed)) | Err(_) => return Ok(()),
+            };
+            for effect in effects.iter() {
+                if let Effect::MailboxList { account } = effect {
+                    groups.query(group, |view| self.wake_if_used(view, *account)).await?;
+                }
+            }
+        }
+    }
+
+    fn wake_if_used(&self, view: &dyn KvRead, account: AccountId) -> Result<(), ReadError> {
+        if !Reader::new(view)
+            .records(account)
+            .list(PROGRESS, "", None, 1)?
+            .records
+            .is_empty()
+        {
+            self.wakeups.add(account);
+        }
+        Ok(())
+    }
+}

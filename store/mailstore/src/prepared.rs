@@ -1,0 +1,84 @@
+//! Queue entries that are made when a message is accepted, and enter a queue later.
+
+use std::collections::BTreeSet;
+
+use core_types::{BlobId, GroupId};
+use state::MailboxOp;
+use state::rows::QueueEntry;
+
+use crate::deliver::queued_recipient;
+use crate::enqueue::{Waiting, steps};
+use crate::{AccountMail, DeliverTo, DeliveryPlan, EnvelopeFrom, GROUP_TIMEOUT, Ingested, MailStore};
+use crate::{StoreError, Verdict, log};
+
+impl MailStore {
+    /// The entries for all recipients of an envelope, local ones included. Nothing is stored or delivered.
+    ///
+    /// The planner sees the message at delivery. Unless `is_delayed`, it is skipped for accounts that have no rules now.
+    pub async fn prepare_entries(
+        &self,
+        message: &Ingested,
+        from: &EnvelopeFrom,
+        recipients: &[DeliverTo],
+        is_delayed: bool,
+    ) -> Result<Vec<QueueEntry>, StoreError> {
+        if self.inner.intake.admit().is_none() {
+            return Err(StoreError::Unavailable("this site is being removed".to_owned()));
+        }
+        let accounts: Vec<_> = recipients.iter().flat_map(|to| &to.accounts).cloned().collect();
+        let mut plans = self.plan_later(&accounts).await;
+        for account in &accounts {
+            if is_delayed || from.decision(account.id).plan != DeliveryPlan::default() {
+                plans.insert(account.id, (account.clone(), Verdict::unevaluated()));
+            }
+        }
+        let mut waiting = Waiting::new(accounts.iter().map(|account| account.group).collect(), plans);
+        let mut seen = BTreeSet::new();
+        for (index, to) in recipients.iter().enumerate() {
+            for account in to.accounts.iter().filter(|account| seen.insert(account.id)) {
+                let recipient = queued_recipient(to, account.id, self.new_message_guid());
+                waiting.add_local(index, account.group, recipient);
+            }
+            for address in &to.foreign {
+                waiting.add_foreign(index, to, address, self.new_message_guid());
+            }
+        }
+        Ok(self.entries_of(message, from, waiting, self.inner.entropy.bytes()))
+    }
+
+    /// As [`Self::enqueue_in`], for any number of entries and a group at any site. It is safe to repeat.
+    pub async fn enqueue_prepared(
+        &self,
+        group: GroupId,
+        message: &Ingested,
+        entries: Vec<QueueEntry>,
+        is_shared: bool,
+    ) -> Result<(), StoreError> {
+        for mut step in steps(entries, |entry| entry) {
+            if self.is_local(group) {
+                self.enqueue_in(group, message, &step, is_shared).await?;
+            } else {
+                let receipts = self.forward_blob(group, message, GROUP_TIMEOUT).await?;
+                for entry in &mut step {
+                    entry.receipts = receipts.clone();
+                }
+                let op = match is_shared {
+                    true => MailboxOp::EnqueueShared(step.clone()),
+                    false => MailboxOp::EnqueueAll(step.clone()),
+                };
+                self.propose(group, op).await?;
+            }
+            log::queued(message, "queued", &step);
+        }
+        Ok(())
+    }
+}
+
+impl AccountMail {
+    /// Takes in again a message that is the value of a record.
+    pub async fn ingest_value(&self, blob: BlobId) -> Result<Ingested, StoreError> {
+        let mut ingest = self.store().ingest();
+        ingest.copy_from(&self.open_value_blob(blob).await?, blob, 0).await?;
+        self.store().finish_ingest(ingest).await
+    }
+}
