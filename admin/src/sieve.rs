@@ -127,6 +127,7 @@ pub(crate) async fn set_vacation(
     let vacation = scripts::Vacation {
         subject: request.subject.filter(|subject| !subject.trim().is_empty()),
         text: request.text,
+        html: None,
         from: request.from.map(UnixMillis),
         until: request.until.map(UnixMillis),
         days: request.days.unwrap_or(VACATION_DAYS_DEFAULT),

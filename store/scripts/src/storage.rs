@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use core_types::BlockingPool;
+use core_types::{BlobId, BlockingPool};
 use mailstore::{AccountMail, StoreError};
 use sieve::Script;
 use state::Refusal;
@@ -15,11 +15,11 @@ use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Val
 use crate::marker;
 
 /// Scripts of one account, or of the administrator for one domain or the cluster.
-pub(crate) const SCRIPTS_MAX: usize = 64;
+pub const SCRIPTS_MAX: usize = 64;
 /// The size of a user's script.
 pub(crate) const SCRIPT_BYTES_MAX: u64 = sieve::CAPABILITIES.script_bytes_max as u64;
 /// The length of a script's name. RFC 5804 1.6 requires 128 characters.
-const SCRIPT_NAME_BYTES_MAX: usize = 512;
+pub const SCRIPT_NAME_BYTES_MAX: usize = 512;
 
 /// The kind of the scripts' records.
 pub(crate) const SCRIPT_KIND: &str = "sieve-script";
@@ -47,6 +47,8 @@ pub struct ScriptInfo {
     pub name: String,
     /// Its length in octets.
     pub size: u64,
+    /// The hash of its source.
+    pub hash: BlobId,
     /// Whether it runs at delivery.
     pub active: bool,
 }
@@ -119,14 +121,20 @@ impl Scripts {
     /// LISTSCRIPTS, in the byte order of the names.
     pub async fn list(&self) -> Result<Vec<ScriptInfo>, ScriptError> {
         self.mail.sync().await?;
-        let active = active_name(&self.mail).await?;
+        Ok(Self::list_unsynced(&self.mail).await?)
+    }
+
+    /// [`Self::list`] without a read barrier.
+    pub async fn list_unsynced(mail: &AccountMail) -> Result<Vec<ScriptInfo>, StoreError> {
+        let active = active_name(mail).await?;
         let mut scripts: Vec<ScriptInfo> = Vec::new();
         loop {
             let after = scripts.last().map(|script| script.name.as_str());
-            let page = self.mail.records(SCRIPT_KIND, "", after, SCRIPTS_MAX).await?;
+            let page = mail.records(SCRIPT_KIND, "", after, SCRIPTS_MAX).await?;
             scripts.extend(page.records.into_iter().map(|record| ScriptInfo {
                 active: active.as_ref() == Some(&record.name),
                 size: record.value.size(),
+                hash: record.value.blob().unwrap_or_else(|| BlobId::of(inline(&record))),
                 name: record.name,
             }));
             if !page.more {

@@ -1,7 +1,10 @@
 //! The vacation setting: an automatic reply for users who write no script.
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use core_types::UnixMillis;
 use directory::RecordType;
+use mailstore::{AccountMail, StoreError};
 use serde::{Deserialize, Serialize};
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey};
 
@@ -10,6 +13,8 @@ use crate::{ScriptError, Scripts, marker};
 
 /// The size of the subject and the text together. The reply must fit into a delivery plan.
 const VACATION_BYTES_MAX: u64 = 8 * 1024;
+/// The size of the HTML alternative, for the same reason.
+const HTML_BYTES_MAX: u64 = 8 * 1024;
 
 /// An account's automatic reply. It follows the rules of Sieve's `vacation` (RFC 5230).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +23,9 @@ pub struct Vacation {
     pub subject: Option<String>,
     /// The plain text of the reply.
     pub text: String,
+    /// An HTML alternative to the text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub html: Option<String>,
     /// No reply before this time.
     pub from: Option<UnixMillis>,
     /// No reply from this time on.
@@ -33,6 +41,12 @@ impl RecordType for Vacation {
 }
 
 impl Vacation {
+    /// [`Scripts::vacation`] without a read barrier.
+    pub async fn load(mail: &AccountMail) -> Result<Option<Self>, StoreError> {
+        let record = mail.load::<Self>(VACATION).await?;
+        Ok(record.version().map(|_| record.value))
+    }
+
     /// Whether it replies to a message that arrives at this time.
     #[must_use]
     pub fn applies_at(&self, time: UnixMillis) -> bool {
@@ -41,17 +55,32 @@ impl Vacation {
 
     pub(crate) fn to_script(&self) -> String {
         let subject = sieve::quote(self.subject.as_deref().unwrap_or_default());
-        let (days, text) = (self.days, sieve::quote(&self.text));
-        format!("require \"vacation\"; vacation :days {days} :subject {subject} {text};")
+        let reason = match &self.html {
+            Some(html) => format!(":mime {}", sieve::quote(&alternatives(&self.text, html))),
+            None => sieve::quote(&self.text),
+        };
+        let days = self.days;
+        format!("require \"vacation\"; vacation :days {days} :subject {subject} {reason};")
     }
+}
+
+/// A `multipart/alternative` entity. Base64 cannot contain its boundary.
+fn alternatives(text: &str, html: &str) -> String {
+    let mut entity = "Content-Type: multipart/alternative; boundary=reply\r\n\r\n".to_owned();
+    for (subtype, body) in [("plain", text), ("html", html)] {
+        entity.extend(["--reply\r\nContent-Type: text/", subtype, "; charset=utf-8\r\n"]);
+        entity.push_str("Content-Transfer-Encoding: base64\r\n\r\n");
+        let body = body.lines().collect::<Vec<_>>().join("\r\n");
+        entity.extend(body.as_bytes().chunks(57).map(|line| STANDARD.encode(line) + "\r\n"));
+    }
+    entity + "--reply--\r\n"
 }
 
 impl Scripts {
     /// The vacation setting; `None` if it is off.
     pub async fn vacation(&self) -> Result<Option<Vacation>, ScriptError> {
         self.mail.sync().await?;
-        let record = self.mail.load::<Vacation>(VACATION).await?;
-        Ok(record.version().map(|_| record.value))
+        Ok(Vacation::load(&self.mail).await?)
     }
 
     /// Replaces the vacation setting, or switches it off.
@@ -60,6 +89,13 @@ impl Scripts {
             let size = vacation.text.len() + vacation.subject.as_ref().map_or(0, String::len);
             if size as u64 > VACATION_BYTES_MAX {
                 return Err(ScriptError::TooLarge(VACATION_BYTES_MAX));
+            }
+            if vacation
+                .html
+                .as_ref()
+                .is_some_and(|html| html.len() as u64 > HTML_BYTES_MAX)
+            {
+                return Err(ScriptError::TooLarge(HTML_BYTES_MAX));
             }
             self.check(vacation.to_script().as_bytes()).await?;
             self.mail.sync().await?;
