@@ -329,7 +329,7 @@ impl Node {
                 &self.backend.stops,
                 &mut self.tasks,
             );
-            let pages = self.login.take().map(|login| pages::for_users(self, login));
+            let pages = self.login.take().map(|login| pages::for_users(self, login, &filter));
             let (cluster, search) = (&self.cluster, &self.backend.search);
             let limiters = listen::bind_all(cluster, &tls, checks, filter, search, pages, &mut self.listeners).await?;
             self.backend.listeners.get_or_init(|| limiters);

@@ -18,10 +18,10 @@ pub(super) fn user_login(backend: &Backend, api: &Arc<dyn Service>) -> Option<Lo
 }
 
 /// What users log in to on the public HTTPS listener: self-service, JMAP and the webmail.
-pub(super) fn for_users(node: &mut Node, login: Login) -> Router {
+pub(super) fn for_users(node: &mut Node, login: Login, filter: &filter::Filter) -> Router {
     let pages = selfservice::router(login.clone(), listen::web_context(&node.cluster));
     let networks = node.cluster.config.listen.self_service_networks.clone();
-    admin_https::restrict(pages.merge(super::jmap::start(node, login)), networks)
+    admin_https::restrict(pages.merge(super::jmap::start(node, login, filter)), networks)
 }
 
 /// Opens the admin listener. A node that does not configure it also starts without it.

@@ -25,8 +25,8 @@ pub(crate) fn message_blob_id(row: &MessageRow) -> String {
     format!("M{}", row.email_id)
 }
 
-pub(crate) fn script_blob_id(content: &[u8]) -> String {
-    format!("S{}", BlobId::of(content))
+pub(crate) fn script_blob_id(hash: BlobId) -> String {
+    format!("S{hash}")
 }
 
 /// Bytes to be read in pieces.
@@ -153,14 +153,11 @@ pub(crate) async fn open_encoded(
     Ok(Some((blob, encoding)))
 }
 
-async fn find_message(_context: &Context, mail: &AccountMail, id: &str) -> Result<Option<MessageRow>, StoreError> {
+async fn find_message(context: &Context, mail: &AccountMail, id: &str) -> Result<Option<MessageRow>, StoreError> {
     let Some(id) = EmailId::parse_hex(id) else {
         return Ok(None);
     };
-    Ok(mail
-        .message_by_guid(core_types::MessageGuid(id.0))
-        .await?
-        .map(|(_, row)| row))
+    Ok(context.emails.snapshot(mail).await?.email(id).map(|email| email.row))
 }
 
 async fn find_script(mail: &AccountMail, hash: &str) -> Result<Option<Value>, StoreError> {

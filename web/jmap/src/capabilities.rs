@@ -29,6 +29,7 @@ pub(crate) fn of_server(host: &str) -> Value {
             "collationAlgorithms": jmap_proto::COLLATIONS,
         },
         MAIL: {},
+        crate::display::CAPABILITY: crate::display::capability(host),
         SUBMISSION: {},
         VACATION: {},
         QUOTA: {},
@@ -42,9 +43,9 @@ pub(crate) fn of_server(host: &str) -> Value {
 pub(crate) fn of_account(mail: &AccountMail) -> BTreeMap<&'static str, Value> {
     let mut all = BTreeMap::from([(MAIL, of_mail(mail)), (QUOTA, json!({})), (MDN, json!({}))]);
     if !mail.is_shared() {
-        all.insert(SUBMISSION, json!({"maxDelayedSend": 0, "submissionExtensions": {}}));
+        all.insert(SUBMISSION, crate::sending::submission::capability());
         all.insert(VACATION, json!({}));
-        all.insert(SIEVE, json!({}));
+        all.insert(SIEVE, crate::sending::sieve_script::capability());
     }
     all
 }

@@ -15,6 +15,8 @@ use crate::concurrency::Concurrency;
 pub struct Dependencies {
     /// The mail store.
     pub store: MailStore,
+    /// Checks, stores and sends the users' mail.
+    pub outbox: outbox::Outbox,
     /// The node's full-text index.
     pub search: search::Search,
     /// For work that would block the runtime.
@@ -29,6 +31,8 @@ pub struct Dependencies {
 #[derive(Clone)]
 pub struct Context {
     pub(crate) store: MailStore,
+    pub(crate) emails: emails::Emails,
+    pub(crate) outbox: outbox::Outbox,
     pub(crate) search: search::Search,
     pub(crate) pool: Arc<dyn BlockingPool>,
     pub(crate) shutdown: Shutdown,
@@ -43,6 +47,8 @@ impl Context {
     pub fn new(node: Dependencies) -> Self {
         Self {
             store: node.store,
+            emails: emails::Emails::new(Arc::clone(&node.pool)),
+            outbox: node.outbox,
             search: node.search,
             pool: node.pool,
             shutdown: node.shutdown,

@@ -10,16 +10,23 @@ mod call;
 mod capabilities;
 mod concurrency;
 mod context;
+mod display;
 mod download;
+mod email_changes;
+mod email_filter;
+mod email_query;
 mod error;
 mod headers;
 mod linger;
 mod methods;
+mod sending;
 mod session;
 mod small_state;
+mod thread;
 mod upload;
 mod upload_expiry;
 mod user;
+mod verdict;
 
 pub use authentication::is_enabled;
 pub use context::{Context, Dependencies};
@@ -38,6 +45,8 @@ pub fn router(context: Context) -> Router {
         .route("/.well-known/jmap", get(session::serve))
         .route("/jmap/session", get(session::serve))
         .route("/jmap/api", post(api::serve))
+        .route("/jmap/html/{account}/{blob}", get(display::document))
+        .route("/jmap/sanitize", post(display::fragment))
         .route("/jmap/upload/{account}", post(upload::serve))
         .route("/jmap/download/{account}/{blob}/", get(download::serve))
         .route("/jmap/download/{account}/{blob}/{*name}", get(download::serve))
