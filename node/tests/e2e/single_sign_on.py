@@ -157,6 +157,14 @@ def a_login_begins_on_one_node_and_ends_on_another(site, provider):
     other.get("/account/app-passwords").expect(text=site.user(1))
 
 
+def a_login_returns_to_the_page_that_asked_for_it(site, provider):
+    for wanted, reached in ("/account/rules", "/account/rules"), ("//example.org", "/account"):
+        web = WebClient(site.address(1, "https")[1])
+        web.get(f"/account/login?next={wanted}")
+        url = web.follow("/account/login/oidc").headers["Location"]
+        assert web.get(provider.authorize(url, site.user(1))).expect().path == reached, web.page.path
+
+
 def a_code_is_good_once_and_for_its_own_login(site, provider):
     web, url = begin(site)
     back = provider.authorize(url, site.user(1))
@@ -292,6 +300,13 @@ def every_protocol_takes_long_tokens_and_refuses_with_a_challenge(site, provider
                 assert session.reply and not session.is_accepted, session.reply
 
 
+def jmap_takes_the_same_tokens(site, provider):
+    web, user = WebClient(site.address(1, "https")[1]), site.user(1)
+    for token, status in (provider.sign(), 200), (provider.token(user), 200), (provider.sign(aud="account"), 401):
+        page = web.request("GET", "/.well-known/jmap", headers={"Authorization": f"Bearer {token}"}).expect(status)
+        assert (user in page.html) == (status == 200), page.html
+
+
 def tokens_are_checked(site, provider):
     sign, user, now = provider.sign, site.user(1), int(time.time())
     revoked = provider.token(user)
@@ -358,6 +373,7 @@ def main():
                     for case in (
                         a_provider_is_tested_before_it_is_stored,
                         a_login_begins_on_one_node_and_ends_on_another,
+                        a_login_returns_to_the_page_that_asked_for_it,
                         a_code_is_good_once_and_for_its_own_login,
                         only_verified_addresses_of_its_domains_log_in,
                         a_second_factor_follows_the_provider_on_the_web_only,
@@ -366,6 +382,7 @@ def main():
                         a_domain_changes_hands_only_without_its_provider,
                         real_clients_log_in_with_both_kinds_of_token,
                         every_protocol_takes_long_tokens_and_refuses_with_a_challenge,
+                        jmap_takes_the_same_tokens,
                         tokens_are_checked,
                         keys_outlast_an_outage_and_follow_a_rotation,
                         removal_ends_the_offer,

@@ -6,8 +6,8 @@ use axum::Extension;
 use axum::http::StatusCode;
 use core_types::Address;
 use directory::RecordError;
-use identity::administrators;
 use identity::sessions::{Person, Subject};
+use identity::{administrators, secrets};
 use ui::{Card, Cx, Html, Page, Reply, Tone};
 
 use crate::visit::{Cookie, Visit, unavailable};
@@ -17,7 +17,10 @@ use crate::{Realm, log_in};
 pub(crate) async fn buttons(visit: &Visit) -> Option<Html> {
     let choices = visit.login.node.oidc.choices(realm(visit)).await;
     let button = |choice: &oidc::Choice| {
-        let url = ui::url(&visit.path("/login/oidc"), &[("provider", &choice.name)]);
+        let url = ui::url(
+            &visit.path("/login/oidc"),
+            &[("provider", &choice.name), ("next", &visit.destination)],
+        );
         ui::link_button(url, visit.cx.tf("login.with", &[("provider", &choice.label)]))
     };
     (!choices.is_empty()).then(|| ui::inline(choices.iter().map(button).collect()))
@@ -31,12 +34,21 @@ pub(crate) async fn begin(cx: Cx, Extension(visit): Extension<Visit>) -> Reply {
         .begin(cx.value("provider"), realm(&visit), &callback(&visit))
         .await
     {
-        Ok(begun) => Ok(visit.set_cookie(ui::redirect(&begun.url)?, Cookie::Oidc, &begun.cookie)),
+        Ok(begun) => {
+            let response = visit.set_cookie(ui::redirect(&begun.url)?, Cookie::Oidc, &begun.cookie);
+            Ok(visit.set_cookie(
+                response,
+                Cookie::Destination,
+                &secrets::encode(visit.destination.as_bytes()),
+            ))
+        }
         Err(error) => failure(&visit, error.to_string()),
     }
 }
 
-pub(crate) async fn finish(cx: Cx, Extension(visit): Extension<Visit>) -> Reply {
+pub(crate) async fn finish(cx: Cx, Extension(mut visit): Extension<Visit>) -> Reply {
+    let wanted = secrets::decode(visit.cookie(Cookie::Destination)).unwrap_or_default();
+    visit.destination = log_in::local_url(&cx, &String::from_utf8_lossy(&wanted)).to_owned();
     let (_, query) = cx.uri().split_once('?').unwrap_or_default();
     let (client, cookie) = (&visit.login.node.oidc, visit.cookie(Cookie::Oidc));
     let address = match client.finish(realm(&visit), &callback(&visit), cookie, query).await {

@@ -91,6 +91,7 @@ async fn visit(login: Login, cx: Cx, peer: SocketAddr) -> Result<Visit, Error> {
     let (host, origin) = named.ok_or_else(|| Error::new("the Host field is missing or malformed"))?;
     let key = login.sessions.key().await.map_err(unavailable(&cx))?;
     Ok(Visit {
+        destination: crate::log_in::destination(&cx).to_owned(),
         login,
         cx,
         peer: peer.ip().to_canonical(),

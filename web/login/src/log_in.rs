@@ -96,7 +96,11 @@ pub(crate) async fn take_key(Extension(visit): Extension<Visit>) -> Reply {
 pub(crate) async fn log_out(Extension(Session { visit, person, token }): Extension<Session>) -> Reply {
     visit.login.sessions.log_out(token).await;
     visit.login.node.audit.note(visit.event(&person, "logout").await);
-    let response = visit.cx.done(&visit.path("/login"), "login.logged_out")?;
+    let page = match visit.cx.value("next") {
+        "" => visit.path("/login"),
+        _ => ui::url(&visit.path("/login"), &[("next", &visit.destination)]),
+    };
+    let response = visit.cx.done(&page, "login.logged_out")?;
     Ok(visit.set_cookie(response, Cookie::Session, ""))
 }
 
@@ -144,12 +148,12 @@ async fn start(visit: &Visit, person: &Person, token: &Token, proof: Option<Proo
     };
     let event = visit.event(person, "login").await;
     visit.login.node.audit.note(event.detail(&format!("{first}{second}")));
-    let response = ui::redirect(destination(&visit.cx))?;
+    let response = ui::redirect(&visit.destination)?;
     visit.set_token(response, Cookie::Session, person, token).await
 }
 
 fn redirect_to_step(visit: &Visit, step: &str) -> Reply {
-    ui::redirect(&ui::url(&visit.path(step), &[("next", destination(&visit.cx))]))
+    ui::redirect(&ui::url(&visit.path(step), &[("next", &visit.destination)]))
 }
 
 /// The page that the visitor wanted before logging in.

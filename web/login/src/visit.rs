@@ -26,6 +26,8 @@ pub(crate) struct Visit {
     pub(crate) host: String,
     pub(crate) origin: String,
     pub(crate) key: SigningKey,
+    /// The page that the visitor wanted before logging in.
+    pub(crate) destination: String,
 }
 
 #[derive(Clone, Copy)]
@@ -36,6 +38,8 @@ pub(crate) enum Cookie {
     /// A random value for the CSRF token of pages without a session.
     Browser,
     Oidc,
+    /// The page to open when the visitor returns from the provider.
+    Destination,
 }
 
 impl Cookie {
@@ -49,6 +53,7 @@ impl Cookie {
             Self::Challenge => "challenge",
             Self::Browser => "browser",
             Self::Oidc => "oidc",
+            Self::Destination => "destination",
         };
         format!("__Host-{realm}-{kind}")
     }
@@ -57,7 +62,7 @@ impl Cookie {
     pub(crate) fn set(self, realm: Realm, response: &mut HeaderMap, value: &str) {
         let age = match self {
             _ if value.is_empty() => "; Max-Age=0",
-            Self::Challenge | Self::Oidc => "; Max-Age=600",
+            Self::Challenge | Self::Oidc | Self::Destination => "; Max-Age=600",
             Self::Session | Self::Browser => "",
         };
         let line = format!(
