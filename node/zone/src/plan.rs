@@ -203,10 +203,12 @@ impl Records {
             ("pop3s", 20),
             ("pop3", 30),
             ("managesieve", 0),
+            ("https", 0),
         ];
         for (service, priority) in services {
             if let Some(port) = view.ports.get(service) {
-                // RFC 5804 1.8.
+                // RFC 5804 1.8 and RFC 8620 2.2.
+                let service = service.replace("https", "jmap");
                 let label = service.replace("managesieve", "sieve");
                 let (name, value) = (
                     format!("_{label}._tcp.{domain}"),
