@@ -5,12 +5,14 @@ Loopback is never banned, so the program runs in a network namespace of its own,
 
 import concurrent.futures
 import contextlib
+import http.client
 import json
 import smtplib
 import socket
 import ssl
 import time
 
+from jmapclient import basic
 from machines import own_network
 from testsite import DOMAIN, PASSWORD, Run, message, ok, run_program, wait_for
 
@@ -106,6 +108,14 @@ def log_in(site, node, source, user, password=PASSWORD):
         return lines.readline().decode()
 
 
+def jmap_status(site, source, user):
+    options = {"context": ssl.create_default_context(cafile=site.ca), "source_address": (source, 0), "timeout": 120}
+    options["context"].check_hostname = False
+    with contextlib.closing(http.client.HTTPSConnection(*site.address(1, "https"), **options)) as client:
+        client.request("GET", "/jmap/session", headers={"Authorization": basic(site.user(user), PASSWORD)})
+        return client.getresponse().status
+
+
 def bans(site):
     def banned():
         return [(ban["network"], ban["node"]) for ban in json.loads(site.ask(3, "--json", "ban", "list"))["bans"]]
@@ -122,6 +132,7 @@ def bans(site):
     assert banned() == [("192.0.2.0/24", "node-1")]
     assert log_in(site, 1, NEIGHBOUR, 6).startswith("a OK")
     assert log_in(site, 1, OFFICE, 4).startswith("* BYE Too many")
+    assert (jmap_status(site, OFFICE, 6), jmap_status(site, OFFICE, 4)) == (200, 429)
     site.ask(1, "setting", "set", "login.allowed_networks", OFFICE)
     assert log_in(site, 1, OFFICE, 4).startswith("a OK")
     assert log_in(site, 1, NEIGHBOUR, 3).startswith("* BYE Too many")

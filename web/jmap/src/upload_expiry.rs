@@ -9,8 +9,8 @@ use worker::Worker;
 
 /// Visits the accounts in the groups that this node leads, every hour.
 pub async fn expire_uploads(store: MailStore, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
-    loop {
-        tokio::time::sleep(INTERVAL).await;
+    for pause in std::iter::once(START_DELAY).chain(std::iter::repeat(INTERVAL)) {
+        tokio::time::sleep(pause).await;
         let run = worker.start();
         if let Err(error) = sweep(&store, &leads).await {
             run.fail(&error);
@@ -40,5 +40,7 @@ async fn sweep(store: &MailStore, leads: &(impl Fn(GroupId) -> bool + Sync)) -> 
     }
 }
 
+/// Long enough for the groups to elect their leaders.
+const START_DELAY: Duration = Duration::from_secs(30);
 const INTERVAL: Duration = Duration::from_secs(3600);
 const ACCOUNTS_PER_PAGE: usize = 100;

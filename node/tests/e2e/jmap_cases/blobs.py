@@ -1,0 +1,144 @@
+"""Uploads, downloads and Blob/copy (RFC 8620 6)."""
+
+import base64
+import random
+from email.message import Message
+
+from jmapclient import Response, case, equal, message, until
+from testsite import ok
+
+from .core import announce, in_progress, limit, problem
+
+
+def multipart(*parts, boundary="b"):
+    """A message of some (type, transfer encoding, encoded body)."""
+    template = "--{}\nContent-Type: {}\nContent-Transfer-Encoding: {}\n\n{}\n"
+    body = "".join(template.format(boundary, kind, encoding, data.decode()) for kind, encoding, data in parts)
+    return message(body=f"{body}--{boundary}--", headers={"Content-Type": f"multipart/mixed; boundary={boundary}"})
+
+
+@case
+def upload_and_download(server):
+    user = server.user()
+    url = f"/jmap/upload/{user.account_id}"
+    for data in b"", b"\0\xff\n\r", random.Random(1).randbytes(1_100_000):
+        stored = user.http("POST", url, iter([data]), {"Content-Type": "image/png"}).expect(201).json()
+        response = user.download(stored.pop("blobId"), name="a b.txt", type="text/plain; charset=utf-8").expect(200)
+        equal(stored, {"accountId": user.account_id, "type": "image/png", "size": len(data)})
+        equal((response.body, response.headers["Content-Length"]), (data, str(len(data))))
+        equal(response.headers["Content-Type"], "text/plain; charset=utf-8")
+        equal(response.headers["Content-Disposition"], 'attachment; filename="a b.txt"')
+        assert "immutable" in response.headers["Cache-Control"]
+    equal(user.http("POST", url, b"x").json()["type"], "application/octet-stream")
+
+
+@case
+def parts_are_decoded(server):
+    user, data = server.user(), random.Random(2).randbytes(900_000)
+    inner = multipart(("text/plain", "quoted-printable", b"a=3D=\nb"), boundary="inner")
+    raw = multipart(
+        ("image/png", "base64", base64.encodebytes(data)),
+        ("application/octet-stream", "base64", base64.encodebytes(inner)),
+        ("text/plain", "x-unknown", b"as it is"),
+    )
+    for root in user.append(raw), user.upload(raw):
+        for path, wanted in {"": raw, "-1": data, "-2": inner, "-2-1": b"a=b", "-3": b"as it is"}.items():
+            equal(user.download(root + path).body, wanted, path)
+        for path in "-", "-4", "-x", "-2-2", "-3" + "-0" * 100:
+            user.download(root + path).expect(404)
+
+
+@case
+def a_blob_id_grants_nothing(server):
+    user, owner, raw = server.user(), server.user(), message()
+    shared, hidden, upload = owner.append(raw), owner.append(message(), "Drafts"), owner.upload(b"private")
+    user.http("POST", f"/jmap/upload/{owner.account_id}", b"x").expect(404)
+    user.download(shared, owner.account_id).expect(404)
+    owner.share("INBOX", user, "lr")
+    owner.share("Drafts", user, "l")
+    equal(user.download(shared, owner.account_id).body, raw)
+    for blob in hidden, f"{hidden}-0", upload, "U\0", "U" + "0" * 5000, "é", "S":
+        for account in user, owner:
+            user.download(blob, account.account_id).expect(404)
+    user.download(shared).expect(404)
+    owner.download(user.upload(b"mine", account_id=owner.account_id)).expect(404)
+    ok(owner.imap().deleteacl("INBOX", user.address))
+    user.download(shared, owner.account_id).expect(404)
+
+
+@case
+def a_blob_id_outlasts_a_move(server):
+    user, raw = server.user(), message()
+    blob, imap = user.append(raw), user.imap()
+    ok(imap.select())
+    ok(imap.copy("1", "Trash"))
+    ok(imap.store("1", "+FLAGS", "\\Deleted"))
+    ok(imap.expunge())
+    equal(user.download(blob).body, raw)
+
+
+@case
+def downloads_cannot_run(server):
+    user = server.user().browser()
+    blob = user.upload(b"<script>alert(1)</script>")
+    for kind in "text/html", "image/svg+xml":
+        headers = user.download(blob, type=kind).headers
+        equal((headers["Content-Type"], headers.get_content_disposition()), (kind, "attachment"))
+        equal(headers["Content-Security-Policy"], "default-src 'none'; sandbox")
+        equal((headers["X-Content-Type-Options"], headers["Cross-Origin-Resource-Policy"]), ("nosniff", "same-origin"))
+        assert "no-store" in headers["Cache-Control"]
+    for kind in "Text/JavaScript", "text/css", "image/png;a=b,text/javascript", "a/b\r\nX: y", "":
+        equal(user.download(blob, type=kind).headers["Content-Type"], "application/octet-stream")
+    for destination in "script", "serviceworker", "style", "iframe", "object":
+        user.download(blob, headers={"Sec-Fetch-Dest": destination}).expect(403)
+    for name, shown in {'Отчёт "1".pdf': None, "": None, "../a\r\nb": ".._a__b", "a\u202efdp.exe": "a_fdp.exe"}.items():
+        last = Message()
+        last["Content-Disposition"] = (
+            "a;" + user.download(blob, name=name).headers["Content-Disposition"].split(";")[-1]
+        )
+        equal(last.get_filename(), shown or name)
+
+
+@case
+def jmap_upload_big(server):
+    user = server.user()
+    url, largest = f"/jmap/upload/{user.account_id}", bytes(limit(user, "maxSizeUpload"))
+    equal(problem(Response(announce(user, url, 2**40).getresponse()), 413), "maxSizeUpload")
+    for body in largest + b"x", iter([largest, b"x"]):
+        equal(problem(user.http("POST", url, body), 413), "maxSizeUpload")
+    assert user.download(user.upload(largest)).body == largest
+
+
+@case
+def concurrent_uploads(server):
+    user = server.user()
+    url = f"/jmap/upload/{user.account_id}"
+    with in_progress(user, url, limit(user, "maxConcurrentUpload")):
+        equal(problem(user.http("POST", url, b"x")), "maxConcurrentUpload")
+    until(lambda: user.http("POST", url, b"x").status == 201)
+
+
+@case
+def uploads_count_towards_the_quota(server):
+    user = server.user()
+    server.admin("account", "quota", user.address, "10000")
+    first = user.upload(bytes(6000))
+    refused = user.http("POST", f"/jmap/upload/{user.account_id}", bytes(5000)).expect(413)
+    equal(refused.json()["type"], "urn:everpost:error:overQuota")
+    user.download(first).expect(200)
+
+
+@case
+def blob_copy(server):
+    user, owner = server.user(), server.user()
+    part = owner.append(multipart(("image/png", "base64", b"YWJj"))) + "-1"
+    arguments = {"fromAccountId": owner.account_id, "blobIds": [part, "x"]}
+    equal(user.error("Blob/copy", **arguments), "fromAccountNotFound")
+    owner.share("INBOX", user, "lr")
+    done = user.call("Blob/copy", **arguments)
+    equal((done["fromAccountId"], done["accountId"]), (owner.account_id, user.account_id))
+    equal(done["notCopied"], {"x": {"type": "notFound"}})
+    back = {"fromAccountId": user.account_id, "accountId": owner.account_id}
+    equal(user.error("Blob/copy", **back, blobIds=[]), "accountReadOnly")
+    ok(owner.imap().deleteacl("INBOX", user.address))
+    equal(user.download(done["copied"][part]).body, b"abc")

@@ -1,0 +1,138 @@
+"""JMAP sessions and uploads across nodes and sites, after failures, and as time passes (with libfaketime)."""
+
+from pathlib import Path
+
+from jmap_cases.core import EMPTY, limit
+from jmapclient import Server, equal, message, until
+from testsite import Run, Site, Skipped
+from webclient import WebClient
+
+
+class Adjustable(Site):
+    """A node that can be restarted with other environment variables."""
+
+    variables = ()
+
+    def environment(self):
+        return dict(self.variables)
+
+    def restart_with(self, **variables):
+        self.everpost("quickstart", "stop")
+        self.variables = variables
+        self.restart_all()
+
+    def travel(self, hours):
+        """Sets the clock to so many hours after the real time."""
+        library = next(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"), None)
+        if not library:
+            raise Skipped("libfaketime is not installed")
+        self.restart_with(LD_PRELOAD=str(library), FAKETIME=f"+{hours}h", FAKETIME_DONT_FAKE_MONOTONIC="1")
+
+
+def sessions_and_uploads_outlast_their_node(server):
+    first = server.user().browser()
+    blob = first.upload(b"before")
+    server.site.kill(1)
+    second, third = first.on(2), first.on(3)
+    equal(second.request()["sessionState"], first.session["state"])
+    equal(second.download(blob).body, b"before")
+    equal(third.download(second.upload(b"after")).body, b"after")
+    server.site.kill(2)
+    until(lambda: third.download(blob).body == b"before", "survivor mode", 120)
+    alone = third.upload(b"alone")
+    server.site.restart(1)
+    server.site.restart(2)
+    until(lambda: first.download(alone).body == b"alone", "the merge", 120)
+
+
+def an_account_at_another_site(server):
+    home, raw = server.user(node=2), message(body="far away")
+    away = home.on(1)
+    blob = away.upload(raw)
+    equal([home.download(blob).body, away.download(blob).body], [raw, raw])
+    equal(away.download(home.append(raw) + "-0").body, b"far away\r\n")
+    server.site.kill(2)
+    responses = away.calls(("Mailbox/get", {}), ("Core/echo", {}))
+    equal([responses[0][1].get("type"), responses[1][0]], ["serverUnavailable", "Core/echo"])
+
+
+def the_oldest_upload_makes_room(server):
+    user = server.user()
+    size = limit(user, "maxSizeUpload")
+    first, second = user.upload(b"1"), user.upload(b"22")
+    for length in [size] * 9 + [size - 2]:
+        user.download(first).expect(200)
+        user.upload(bytes(length))
+    equal([user.download(first).status, user.download(second).status], [404, 200])
+
+
+def other_networks_are_refused(server):
+    user = server.user()
+    server.site.restart_with(EVERPOST_LISTEN__SELF_SERVICE_NETWORKS='["192.0.2.0/24"]')
+    try:
+        user.post(EMPTY).expect(403)
+        WebClient(server.port("https")).get("/").expect(403)
+    finally:
+        server.site.restart_with()
+
+
+def uploads_expire(server):
+    user, full = server.user(), server.user()
+    server.admin("account", "quota", full.address, "10000")
+    old, displaced = user.upload(b"old"), full.upload(bytes(6000))
+    server.site.travel(2)
+    full.upload(bytes(5000))
+    full.download(displaced).expect(404)
+    recent = user.upload(b"recent")
+    user.download(old).expect(200)
+    server.site.travel(25)
+    until(lambda: user.download(old).status == 404, "the sweep", 120)
+    user.download(recent).expect(200)
+
+
+def an_active_session_lasts_a_week(server):
+    server.site.travel(30)
+    user = server.user()
+    active, idle, leaving = user.browser(), user.browser(), user.browser()
+    assert not renew(active)
+    server.site.travel(30 + 11)
+    assert renew(active) and renew(leaving)
+    # The logout has the cookie from before the renewal.
+    leaving.web.post("/account/logout", {"_csrf": leaving.session["csrfToken"]}).expect()
+    leaving.post(EMPTY).expect(401)
+    for hours in range(22, 7 * 24, 11):
+        server.site.travel(30 + hours)
+        renew(active)
+        idle.post(EMPTY).expect(401)
+    server.site.travel(30 + 7 * 24)
+    active.post(EMPTY).expect(401)
+
+
+def renew(browser):
+    cookie = browser.post(EMPTY).expect(200).headers["Set-Cookie"]
+    if cookie:
+        browser.credentials["Cookie"] = cookie.split(";")[0]
+    return cookie
+
+
+def main():
+    run = Run(__doc__)
+    only = run.parse().only or ""
+    alone = the_oldest_upload_makes_room, other_networks_are_refused, uploads_expire, an_active_session_lasts_a_week
+    for options, cases in (
+        ({"nodes": 3}, [sessions_and_uploads_outlast_their_node]),
+        ({"nodes": 1, "sites": 2}, [an_account_at_another_site]),
+        ({"nodes": 1, "kind": Adjustable}, alone),
+    ):
+        if not any(only in case.__name__ for case in cases):
+            continue
+        with run.site(users=1, **options) as site:
+            if site:
+                server = Server(site)
+                for case in cases:
+                    run.case(case.__name__, case, server)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
