@@ -1,0 +1,185 @@
+//! The filter of Email/query (RFC 8621 4.4.1).
+//!
+//! Each operand is tried only on the emails that the cheaper ones have left undecided.
+
+use std::collections::BTreeSet;
+
+use core_types::{EmailId, Flags, MailboxGuid};
+use emails::{Copies, Quantifier, Snapshot};
+use futures_util::future::BoxFuture;
+use jmap_proto::{Date, Filter, MethodError};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::{Call, Context, Error};
+
+/// One property of a FilterCondition. A `bool` is the answer that matches.
+pub(crate) enum Condition {
+    Property(Property),
+    InThread(Quantifier, Flags, bool),
+}
+
+/// A condition that an email's rows decide.
+pub(crate) enum Property {
+    /// A null value, which some libraries send for what is not set.
+    Any,
+    /// `None` for an id that no mailbox can have.
+    InMailbox(Option<MailboxGuid>),
+    InMailboxOtherThan(BTreeSet<MailboxGuid>),
+    Before(Date, bool),
+    Smaller(u64, bool),
+    Keyword(Flags, bool),
+}
+
+pub(crate) fn parse(call: &Call, filter: Option<&Value>) -> Result<Filter<Condition>, MethodError> {
+    let filter = Filter::parse(filter, &mut |name, value| parse_condition(call, name, value))?;
+    if conditions(&filter)
+        .iter()
+        .filter(|condition| condition.cost() > 0)
+        .count()
+        > COSTLY_CONDITIONS_MAX
+    {
+        let why = format!("more than {COSTLY_CONDITIONS_MAX} conditions on text, attachments or threads");
+        return Err(MethodError::new("unsupportedFilter").describe(why));
+    }
+    Ok(filter)
+}
+
+/// The emails that match, in their order.
+pub(crate) fn apply<'a>(
+    context: &'a Context,
+    snapshot: &'a Snapshot,
+    filter: &'a Filter<Condition>,
+    mut ids: Vec<EmailId>,
+) -> BoxFuture<'a, Result<Vec<EmailId>, Error>> {
+    Box::pin(async move {
+        match filter {
+            _ if ids.is_empty() => {}
+            Filter::Condition(condition) => {
+                let mut answers = condition.test(context, snapshot, &ids).await?.into_iter();
+                ids.retain(|_| answers.next() == Some(true));
+            }
+            Filter::And(operands) => {
+                for operand in cheapest_first(operands) {
+                    ids = apply(context, snapshot, operand, ids).await?;
+                }
+            }
+            Filter::Or(operands) | Filter::Not(operands) => {
+                let mut rest = ids.clone();
+                for operand in cheapest_first(operands) {
+                    let matches = apply(context, snapshot, operand, rest.clone()).await?;
+                    rest = without(rest, &matches);
+                }
+                ids = if matches!(filter, Filter::Not(_)) {
+                    rest
+                } else {
+                    without(ids, &rest)
+                };
+            }
+        }
+        // A long filter ends here when its client has gone.
+        tokio::task::yield_now().await;
+        Ok(ids)
+    })
+}
+
+/// The parts of a filter that must all match.
+pub(crate) fn conjuncts(filter: &Filter<Condition>) -> Vec<&Filter<Condition>> {
+    match filter {
+        Filter::And(operands) => operands.iter().flat_map(conjuncts).collect(),
+        Filter::Condition(Condition::Property(Property::Any)) => Vec::new(),
+        _ => vec![filter],
+    }
+}
+
+pub(crate) fn conditions(filter: &Filter<Condition>) -> Vec<&Condition> {
+    match filter {
+        Filter::And(operands) | Filter::Or(operands) | Filter::Not(operands) => {
+            operands.iter().flat_map(conditions).collect()
+        }
+        Filter::Condition(condition) => vec![condition],
+    }
+}
+
+impl Condition {
+    async fn test(&self, context: &Context, snapshot: &Snapshot, ids: &[EmailId]) -> Result<Vec<bool>, Error> {
+        Ok(match self {
+            Self::Property(Property::Any) => vec![true; ids.len()],
+            Self::Property(property) => context.emails.compute(ids.len(), || {
+                ids.iter()
+                    .map(|id| snapshot.copies(*id).is_some_and(|email| property.matches(&email)))
+                    .collect()
+            }),
+            Self::InThread(quantifier, keyword, wanted) => {
+                let threads = snapshot.threads().await?;
+                let have = context
+                    .emails
+                    .compute(usize::MAX, || threads.have_keyword(ids, *quantifier, keyword));
+                have.iter().map(|has| has == wanted).collect()
+            }
+        })
+    }
+
+    fn cost(&self) -> u8 {
+        match self {
+            Self::Property(_) => 0,
+            Self::InThread(..) => 1,
+        }
+    }
+}
+
+impl Property {
+    fn matches(&self, email: &Copies<'_>) -> bool {
+        let (entry, mut mailboxes) = (email.first.entry, email.all.iter().map(|(mailbox, _)| *mailbox));
+        match self {
+            Self::Any => true,
+            Self::InMailbox(wanted) => mailboxes.any(|mailbox| Some(mailbox) == *wanted),
+            Self::InMailboxOtherThan(others) => mailboxes.any(|mailbox| !others.contains(&mailbox)),
+            Self::Before(date, wanted) => (Date::from(entry.internal_date).seconds < date.seconds) == *wanted,
+            Self::Smaller(size, wanted) => (entry.size < *size) == *wanted,
+            Self::Keyword(keyword, wanted) => email.has(keyword) == *wanted,
+        }
+    }
+}
+
+fn parse_condition(call: &Call, name: &str, value: &Value) -> Result<Condition, MethodError> {
+    let mailbox = |id: String| emails::parse_mailbox_id(&call.resolve(&id));
+    let keyword = || {
+        let flags = value.as_str().and_then(emails::keyword_flags);
+        flags.ok_or_else(|| MethodError::invalid_arguments(format!("{name} must be a valid keyword")))
+    };
+    Ok(Condition::Property(match name {
+        _ if value.is_null() => Property::Any,
+        "inMailbox" => Property::InMailbox(mailbox(typed(name, value)?)),
+        "inMailboxOtherThan" => {
+            Property::InMailboxOtherThan(typed::<Vec<_>>(name, value)?.into_iter().filter_map(mailbox).collect())
+        }
+        "before" | "after" => Property::Before(typed(name, value)?, name == "before"),
+        "maxSize" | "minSize" => Property::Smaller(typed(name, value)?, name == "maxSize"),
+        "hasKeyword" | "notKeyword" => Property::Keyword(keyword()?, name == "hasKeyword"),
+        "allInThreadHaveKeyword" => return Ok(Condition::InThread(Quantifier::All, keyword()?, true)),
+        "someInThreadHaveKeyword" => return Ok(Condition::InThread(Quantifier::Any, keyword()?, true)),
+        "noneInThreadHaveKeyword" => return Ok(Condition::InThread(Quantifier::Any, keyword()?, false)),
+        _ => return Err(MethodError::new("unsupportedFilter").describe(format!("cannot filter by {name}"))),
+    }))
+}
+
+fn typed<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, MethodError> {
+    T::deserialize(value).map_err(|error| MethodError::invalid_arguments(format!("{name}: {error}")))
+}
+
+fn cheapest_first(operands: &[Filter<Condition>]) -> Vec<&Filter<Condition>> {
+    let mut operands: Vec<_> = operands.iter().collect();
+    operands.sort_by_cached_key(|operand| conditions(operand).into_iter().map(Condition::cost).max());
+    operands
+}
+
+/// Removes a subsequence.
+fn without(mut ids: Vec<EmailId>, some: &[EmailId]) -> Vec<EmailId> {
+    let mut some = some.iter().peekable();
+    ids.retain(|id| some.next_if_eq(&id).is_none());
+    ids
+}
+
+/// Cost: each can read every message of the account.
+const COSTLY_CONDITIONS_MAX: usize = 100;

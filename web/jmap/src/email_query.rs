@@ -1,0 +1,226 @@
+//! Email/query and Email/queryChanges (RFC 8621 4.4 and 4.5). A query's state is the account's Email state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use core_types::EmailId;
+use emails::{Changed, Collation, Comparator, Quantifier, Snapshot, SortKey, TextField, email_id, parse_email_id};
+use jmap_proto::{Filter, MethodError, Object, QUERY_RESULTS_MAX, QueryArguments, QueryChangesArguments, take};
+use serde_json::Value;
+
+use crate::email_filter::{self, Condition, Property};
+use crate::{Call, Context, Error, Reply};
+
+pub(crate) async fn query(call: &mut Call, mut arguments: Object) -> Reply {
+    let collapses = take(&mut arguments, "collapseThreads")?.unwrap_or(false);
+    let arguments = QueryArguments::parse(arguments)?;
+    let query = Query::open(
+        call,
+        &arguments.account_id,
+        arguments.filter.as_ref(),
+        &arguments.sort,
+        collapses,
+    )
+    .await?;
+    let needed = match usize::try_from(arguments.position) {
+        Ok(start) if !arguments.calculate_total && arguments.anchor.is_none() => {
+            start.checked_add(arguments.limit.unwrap_or(QUERY_RESULTS_MAX))
+        }
+        _ => None,
+    };
+    let results = query.results(needed).await?;
+    let window = arguments.window(results.len(), |anchor| index_of(&results, &call.resolve(anchor)))?;
+    let position = window.start;
+    let ids = results
+        .get(window)
+        .unwrap_or_default()
+        .iter()
+        .copied()
+        .map(email_id)
+        .collect();
+    Ok(arguments.response(query.snapshot.state(), true, position, ids, results.len()))
+}
+
+/// RFC 8620 5.6: whatever may have left the results or moved in them is removed, and added again where it is now.
+pub(crate) async fn query_changes(call: &mut Call, mut arguments: Object) -> Reply {
+    let collapses = take(&mut arguments, "collapseThreads")?.unwrap_or(false);
+    let arguments = QueryChangesArguments::parse(arguments)?;
+    let query = Query::open(
+        call,
+        &arguments.account_id,
+        arguments.filter.as_ref(),
+        &arguments.sort,
+        collapses,
+    )
+    .await?;
+    let mut changed = query.snapshot.changed_since(&arguments.since_query_state).await?;
+    let is_immutable = query.dependence() == Dependence::Nothing;
+    changed.retain(|_, email| !is_immutable || email.existed != email.exists);
+    let mut removed = query.displaced(&changed).await?;
+    removed.extend(changed.iter().filter(|(_, email)| email.existed).map(|(id, _)| *id));
+
+    let results = query.results(None).await?;
+    let last = arguments
+        .up_to_id
+        .as_deref()
+        .filter(|_| is_immutable && !collapses)
+        .and_then(|id| index_of(&results, id));
+    let (removed, added) = call.context.emails.compute(results.len() + removed.len(), || {
+        let known = results
+            .iter()
+            .enumerate()
+            .take(last.map_or(usize::MAX, |last| last + 1));
+        let added = known.filter(|(_, id)| removed.contains(*id) || changed.contains_key(*id));
+        (
+            removed.iter().copied().map(email_id).collect(),
+            added.map(|(index, id)| (index, email_id(*id))).collect(),
+        )
+    });
+    Ok(arguments.respond(query.snapshot.state(), removed, added, results.len())?)
+}
+
+struct Query {
+    context: Context,
+    snapshot: Snapshot,
+    filter: Filter<Condition>,
+    sort: Vec<Comparator>,
+    collapses: bool,
+}
+
+/// What can change whether an email matches, or where it is sorted.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Dependence {
+    Nothing,
+    Email,
+    Thread,
+}
+
+impl Query {
+    async fn open(
+        call: &Call,
+        account: &str,
+        filter: Option<&Value>,
+        sort: &[jmap_proto::Comparator],
+        collapses: bool,
+    ) -> Result<Self, Error> {
+        Ok(Self {
+            filter: email_filter::parse(call, filter)?,
+            sort: sort.iter().map(parse_comparator).collect::<Result<_, _>>()?,
+            snapshot: call.context.emails.snapshot(&call.account(account).await?).await?,
+            context: call.context.clone(),
+            collapses,
+        })
+    }
+
+    /// All results, or at least the first `needed`.
+    async fn results(&self, needed: Option<usize>) -> Result<Vec<EmailId>, Error> {
+        let (snapshot, required) = (&self.snapshot, email_filter::conjuncts(&self.filter));
+        let mailbox = required.iter().find_map(|filter| match filter {
+            Filter::Condition(Condition::Property(Property::InMailbox(mailbox))) => *mailbox,
+            _ => None,
+        });
+        let Some(mailbox) = mailbox else {
+            return self.select(snapshot.ids().collect(), false, needed).await;
+        };
+        let is_sorted = matches!(
+            *self.sort,
+            [] | [Comparator {
+                key: SortKey::ReceivedAt,
+                is_ascending: false
+            }]
+        );
+        if !is_sorted || required.len() > 1 {
+            return self.select(snapshot.newest(mailbox).collect(), is_sorted, needed).await;
+        }
+        let limit = needed.unwrap_or(usize::MAX);
+        if !self.collapses {
+            return Ok(snapshot.newest(mailbox).take(limit).collect());
+        }
+        if needed.is_none() || snapshot.has_threads() {
+            return Ok(snapshot.threads().await?.newest(mailbox).take(limit).collect());
+        }
+        let ids: Vec<_> = snapshot.newest(mailbox).collect();
+        Ok(snapshot.collapse(&ids, limit).await?)
+    }
+
+    /// Filters, sorts and collapses some emails.
+    async fn select(&self, ids: Vec<EmailId>, is_sorted: bool, needed: Option<usize>) -> Result<Vec<EmailId>, Error> {
+        let mut ids = email_filter::apply(&self.context, &self.snapshot, &self.filter, ids).await?;
+        if !is_sorted {
+            ids = self.snapshot.sort(ids, &self.sort).await?;
+        }
+        if self.collapses {
+            ids = self.snapshot.collapse(&ids, needed.unwrap_or(usize::MAX)).await?;
+        }
+        Ok(ids)
+    }
+
+    /// The unchanged emails that a change in their thread may have moved.
+    async fn displaced(&self, changed: &BTreeMap<EmailId, Changed>) -> Result<BTreeSet<EmailId>, Error> {
+        let is_by_thread = self.dependence() == Dependence::Thread;
+        if changed.is_empty() || !(is_by_thread || self.collapses) {
+            return Ok(BTreeSet::new());
+        }
+        let threads = self.snapshot.threads().await?;
+        let affected = self.snapshot.threads_of(&threads, changed.values().collect()).await?;
+        let mut others: Vec<_> = affected.into_iter().flat_map(|thread| threads.emails(thread)).collect();
+        others.retain(|id| !changed.contains_key(id));
+        if !is_by_thread {
+            // Their order is as it was, so only the first match of each thread can have stood for it.
+            others = self.select(others, false, None).await?;
+        }
+        Ok(others.into_iter().collect())
+    }
+
+    fn dependence(&self) -> Dependence {
+        let of_filter = email_filter::conditions(&self.filter)
+            .into_iter()
+            .map(|condition| match condition {
+                Condition::InThread(..) => Dependence::Thread,
+                Condition::Property(
+                    Property::InMailbox(_) | Property::InMailboxOtherThan(_) | Property::Keyword(..),
+                ) => Dependence::Email,
+                _ => Dependence::Nothing,
+            });
+        let of_sort = self.sort.iter().map(|comparator| match comparator.key {
+            SortKey::ThreadKeyword(..) => Dependence::Thread,
+            SortKey::Keyword(_) => Dependence::Email,
+            _ => Dependence::Nothing,
+        });
+        of_filter.chain(of_sort).max().unwrap_or(Dependence::Nothing)
+    }
+}
+
+/// RFC 8621 4.4.2.
+fn parse_comparator(comparator: &jmap_proto::Comparator) -> Result<Comparator, MethodError> {
+    let property = comparator.property.as_str();
+    let keyword = || {
+        let flags = comparator.keyword.as_deref().and_then(emails::keyword_flags);
+        flags.ok_or_else(|| MethodError::invalid_arguments(format!("sorting by {property} needs a valid keyword")))
+    };
+    let collation = match comparator.collation.as_deref() {
+        Some("i;octet") => Collation::Octet,
+        Some("i;ascii-casemap") => Collation::AsciiCasemap,
+        _ => Collation::UnicodeCasemap,
+    };
+    let key = match property {
+        "receivedAt" => SortKey::ReceivedAt,
+        "sentAt" => SortKey::SentAt,
+        "size" => SortKey::Size,
+        "from" => SortKey::Text(TextField::From, collation),
+        "to" => SortKey::Text(TextField::To, collation),
+        "subject" => SortKey::Text(TextField::Subject, collation),
+        "hasKeyword" => SortKey::Keyword(keyword()?),
+        "allInThreadHaveKeyword" => SortKey::ThreadKeyword(Quantifier::All, keyword()?),
+        "someInThreadHaveKeyword" => SortKey::ThreadKeyword(Quantifier::Any, keyword()?),
+        _ => return Err(MethodError::new("unsupportedSort").describe(format!("cannot sort by {property}"))),
+    };
+    Ok(Comparator {
+        key,
+        is_ascending: comparator.is_ascending,
+    })
+}
+
+fn index_of(results: &[EmailId], id: &str) -> Option<usize> {
+    let id = parse_email_id(id)?;
+    results.iter().position(|result| *result == id)
+}
