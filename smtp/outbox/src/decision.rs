@@ -11,10 +11,13 @@ use directory::Account;
 use mailstore::{AccountMail, StoreError};
 use state::Refusal;
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant, timeout};
 
 use crate::records::{self, MESSAGE, PROGRESS, Progress, Stage, from_json, put, to_json};
 use crate::{History, Outbox, UndoStatus};
+
+/// A slower group counts as a survivor, which costs the message its undo.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pending messages that this process took as a survivor, each with the time since which it had been alone.
 pub(crate) type SoleMessages = Mutex<BTreeMap<(AccountId, String), Instant>>;
@@ -39,7 +42,7 @@ impl Outbox {
             changes.extend(history.update(id, |status| status.undo = UndoStatus::Canceled).await?);
             match self.decide(&mail, id, changes).await {
                 Err(StoreError::Refused(Refusal::RecordConflict(_))) => continue,
-                Err(StoreError::Refused(Refusal::NeedsMajority)) => return Ok(false),
+                Err(StoreError::Unavailable(_)) if self.alone_since(account).is_some() => return Ok(false),
                 result => result?,
             }
             if let Some(blob) = message.and_then(|message| message.value.blob()) {
@@ -52,6 +55,8 @@ impl Outbox {
 
     /// Decides that a pending message is sent.
     pub(crate) async fn finalize(&self, mail: &AccountMail, record: &Record) -> Result<(), StoreError> {
+        // After an outage this waits for the merge of a survivor, to which the client may have repeated the call.
+        mail.sync().await?;
         let (id, history) = (&record.name, History(mail.clone()));
         let (group, is_sole) = (mail.account().group, self.is_sole(mail.account(), id));
         let progress = Progress {
@@ -107,8 +112,18 @@ impl Outbox {
     }
 }
 
+/// Whether a survivor serves the account. A group at another site shows that by refusing a write that needs a quorum.
+pub(crate) async fn is_in_survivor_mode(mail: &AccountMail) -> bool {
+    let (groups, group) = (mail.store().groups(), mail.account().group);
+    if groups.can_serve(group) {
+        return groups.alone(group).is_some();
+    }
+    let probe = mail.change_records(with_quorum(vec![records::delete(PROGRESS, "", Expected::Any)]));
+    !matches!(timeout(PROBE_TIMEOUT, probe).await, Ok(Ok(_)))
+}
+
 /// The same changes, which a survivor refuses.
-pub(crate) fn with_quorum(mut changes: Vec<RecordChange>) -> Vec<RecordChange> {
+fn with_quorum(mut changes: Vec<RecordChange>) -> Vec<RecordChange> {
     for change in changes.iter_mut().filter(|change| change.key.kind == PROGRESS) {
         change.policy = MergePolicy::NeedsQuorum;
     }

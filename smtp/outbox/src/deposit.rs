@@ -7,7 +7,7 @@ use state::Refusal;
 use state::records::{Expected, RecordChange, Value, Version};
 use state::rows::QueueEntry;
 
-use crate::decision::with_quorum;
+use crate::decision::is_in_survivor_mode;
 use crate::records::{self, MESSAGE, PROGRESS, Progress, Stage, put, to_json};
 use crate::{History, Outbox, Rejection, Submission, Transaction, UndoStatus};
 
@@ -105,18 +105,11 @@ impl Deposit {
         Ok(())
     }
 
+    /// The op needs no quorum. If one is lost meanwhile, the survivor then has it too, and a retry finds it.
     async fn write(&self, message: &Ingested, parts: &[Part]) -> Result<UndoStatus, StoreError> {
-        let (account, is_delayed) = (self.mail.account(), self.delay_millis > 0);
-        let groups = self.outbox.store.groups();
-        // If the quorum is lost during the first attempt, the other side may have committed it.
-        let is_shared = groups.can_serve(account.group) && groups.alone(account.group).is_none();
-        let (changes, undo) = self.changes(message, parts, is_delayed, false).await?;
-        match self.mail.change_records_with_blob(with_quorum(changes), message).await {
-            Err(StoreError::Refused(Refusal::NeedsMajority)) => {}
-            result => return result.map(|_| undo),
-        }
-        let is_pending = is_delayed && (is_shared || self.outbox.claim_sole(account, &self.id));
-        let (changes, undo) = self.changes(message, parts, is_pending, !is_shared).await?;
+        let (account, is_sole) = (self.mail.account(), is_in_survivor_mode(&self.mail).await);
+        let is_pending = self.delay_millis > 0 && (!is_sole || self.outbox.claim_sole(account, &self.id));
+        let (changes, undo) = self.changes(message, parts, is_pending, is_sole).await?;
         let result = self.mail.change_records_with_blob(changes, message).await;
         if is_pending && matches!(result, Err(StoreError::Refused(_))) {
             self.outbox.forget_sole(account, &self.id);

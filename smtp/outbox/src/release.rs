@@ -18,6 +18,8 @@ pub(crate) async fn enqueue(
     group: GroupId,
     is_sole: bool,
 ) -> Result<(), StoreError> {
+    // After an outage this waits for the merge of a survivor, whose queue may have had the entries.
+    mail.sync().await?;
     let (store, id) = (mail.store(), &record.name);
     let stored = mail.record(&RecordKey::new(MESSAGE, id)).await?;
     // Without it, another node has done this.

@@ -24,8 +24,9 @@ type Recipients = BTreeMap<String, RecipientStatus>;
 pub(crate) async fn refresh(mail: &AccountMail, record: &Record, group: GroupId) -> Result<(), StoreError> {
     let (groups, id) = (mail.store().groups(), &record.name);
     let (mut found, mut is_queued) = (Recipients::new(), false);
-    // Otherwise the account has moved to another site.
-    if groups.can_serve(group) {
+    let history = History(mail.clone());
+    // The size of the history bounds this work. The queue is out of reach if the account has moved to another site.
+    if groups.can_serve(group) && history.find(id).await?.is_some() {
         for entry in records::load_parts(mail, id)
             .await?
             .into_iter()
@@ -40,7 +41,7 @@ pub(crate) async fn refresh(mail: &AccountMail, record: &Record, group: GroupId)
         true => Vec::new(),
         false => records::removal(mail, record).await?,
     };
-    changes.extend(History(mail.clone()).update(id, |status| merge(status, found)).await?);
+    changes.extend(history.update(id, |status| merge(status, found)).await?);
     if !changes.is_empty() {
         mail.change_records(changes).await?;
     }

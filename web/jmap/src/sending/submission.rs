@@ -212,9 +212,12 @@ fn delivery_status(status: &Status, email: &str) -> Value {
         None if status.recipients.is_some() => ("unknown", "250 2.1.5", "Accepted for delivery"),
         _ => ("queued", "250 2.1.5", "Accepted for delivery"),
     };
-    let reply = match known.and_then(|known| known.reply.as_deref()) {
-        Some(reply) if reply.split(' ').next().is_some_and(|code| code.parse::<u16>().is_ok()) => reply.to_owned(),
-        reply => format!("{codes} {}", reply.unwrap_or(text)),
+    let text = known.and_then(|known| known.reply.as_deref()).unwrap_or(text);
+    // The queue puts the other server's name before its reply.
+    let has_code = |reply: &str| matches!(reply.as_bytes(), [b'2'..=b'5', b'0'..=b'9', b'0'..=b'9', b' ', ..]);
+    let reply = match text.split_once(": ") {
+        Some((_, reply)) if has_code(reply) => reply.to_owned(),
+        _ => format!("{codes} {text}"),
     };
     json!({"smtpReply": reply, "delivered": delivered, "displayed": "unknown"})
 }
