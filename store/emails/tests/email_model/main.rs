@@ -1,0 +1,273 @@
+//! The index and the changes against a model. `EMAIL_SEEDS=1000` runs more histories.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
+
+mod partition;
+mod remote;
+mod world;
+
+use std::sync::Arc;
+
+use core_types::{EmailId, Flags, MailboxGuid, MailboxName, ModSeq, Uid, UidValidity, UnixMillis};
+use emails::Emails;
+use mailstore::Rights;
+use mailstore::acl::Grantee;
+use mailstore::load::SourceMessage;
+use platform::InlinePool;
+use state::command::FlagChange;
+use state::load::Numbers;
+use state::retention::{Location, Retention};
+use state::{DirectoryOp, MailboxOp};
+
+use crate::world::World;
+
+#[tokio::test]
+async fn ordinary_use_always_gets_real_changes() {
+    for seed in seeds() {
+        let tally = World::new(seed).await.run(20).await;
+        assert!(tally.refused == 0 && tally.answered >= 380, "seed {seed}: {tally:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_deleted_flag_hides_a_message_until_it_is_cleared() {
+    for seed in seeds() {
+        let mut world = World::new(seed).await;
+        world.undeletes = true;
+        let tally = world.run(25).await;
+        assert!(tally.answered >= 100, "seed {seed}: {tally:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_later_expunge_of_deleted_messages_gets_real_changes() {
+    let mut world = World::new(0).await;
+    let mailbox = world.any_mailbox();
+    let guids: Vec<_> = world.messages(mailbox).await.iter().map(|row| row.guid).collect();
+    for (guid, flag) in [(guids[0], Flags::DELETED), (guids[1], Flags::SEEN)] {
+        world.check().await;
+        world
+            .owner
+            .store_flags(mailbox, &[guid], FlagChange::Add, &Flags::system(flag))
+            .await
+            .unwrap();
+    }
+    world.owner.expunge(mailbox, &guids, true).await.unwrap();
+    assert_eq!(world.check().await.refused, 0);
+}
+
+#[tokio::test]
+async fn another_user_sees_only_what_the_rights_show() {
+    for seed in seeds() {
+        let mut world = World::new(seed).await;
+        let user = world.test.accounts[1].clone();
+        world.reader = world.test.store.account_for(world.owner.account(), &user);
+        for _ in 0..6 {
+            let rights = [Rights::READ, Rights::READ, Rights::LOOKUP][world.below(3)];
+            world
+                .owner
+                .share(&Grantee::User(user.clone()), Some(world.any_mailbox()), rights)
+                .await
+                .unwrap();
+            world.check().await;
+            world.check_new_clients().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn lost_history_never_gives_wrong_changes() {
+    for seed in seeds() {
+        let mut world = World::new(seed).await;
+        world.run(6).await;
+        let (account, mailbox) = (world.owner.account().id, world.mailboxes[0]);
+        let guids: Vec<_> = world.messages(mailbox).await.iter().map(|row| row.guid).collect();
+        world.owner.expunge(mailbox, &guids, false).await.unwrap();
+        world.run(2).await;
+        let messages = guids.into_iter().map(Location::Expunged).collect();
+        match seed % 4 {
+            0 => drop(
+                world
+                    .propose(MailboxOp::Retention(Retention::Drop { account, messages }))
+                    .await,
+            ),
+            1 => drop(
+                world
+                    .propose(MailboxOp::Retention(Retention::Restore {
+                        account,
+                        mailbox,
+                        messages,
+                        seed: [1; 16],
+                    }))
+                    .await,
+            ),
+            2 => {
+                let row = world.owner.mailbox(world.mailboxes.remove(0)).await.unwrap().unwrap();
+                world.owner.delete(&row).await.unwrap();
+            }
+            _ => {
+                for _ in 0..37 {
+                    world.test.clock.advance(24 * 3_600_000);
+                    world.propose(MailboxOp::Prune { limit: 1000 }).await;
+                }
+            }
+        }
+        world.run(2).await;
+        world.check_new_clients().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn states_stay_good_when_the_account_moves() {
+    let mut world = World::new(1).await;
+    world.run(15).await;
+    let (account, to, store) = (
+        world.owner.account().id,
+        world.test.accounts[1].group,
+        &world.test.store,
+    );
+    world
+        .test
+        .directory_op(DirectoryOp::RelocateAccount { account, to, number: 7 })
+        .await;
+    let row = store
+        .directory()
+        .query(|reader| reader.relocation(account))
+        .await
+        .unwrap()
+        .unwrap();
+    assert!(store.relocate(&row).await.unwrap());
+    store.clear_relocated(&row).await.unwrap();
+    assert_eq!(world.run(3).await.refused, 0);
+}
+
+#[tokio::test]
+async fn a_restore_from_backup_never_gives_wrong_changes() {
+    let mut world = World::new(2).await;
+    let (empty, name, guid) = (
+        world.rows().await,
+        MailboxName::parse("Restored").unwrap(),
+        MailboxGuid([7; 16]),
+    );
+    let backup: Vec<_> = (1..=3).map(|number| source(&world, number)).collect();
+    world.mailboxes.push(guid);
+    // The same backup twice, an hour apart.
+    for hours in 0..2 {
+        world.switch(&empty, false).await;
+        let numbers = Numbers {
+            uid_validity: UidValidity(9),
+            uid_next: Uid(4),
+            highest_modseq: ModSeq(hours << 32),
+        };
+        world
+            .owner
+            .begin_load(&name, Some(guid), None, Some(numbers))
+            .await
+            .unwrap();
+        for message in backup.chunks(1) {
+            world
+                .owner
+                .load_messages(guid, numbers.uid_validity, message)
+                .await
+                .unwrap();
+            world.check().await;
+        }
+        world.owner.finish_load(guid, numbers).await.unwrap();
+        let seen = [backup[hours as usize].guid];
+        world
+            .owner
+            .store_flags(guid, &seen, FlagChange::Add, &Flags::system(Flags::SEEN))
+            .await
+            .unwrap();
+        assert!(world.check().await.refused > 0);
+    }
+}
+
+#[tokio::test]
+async fn different_messages_with_one_id_are_shown_one_after_the_other() {
+    let world = World::new(0).await;
+    let (mailbox, email_id) = (world.any_mailbox(), EmailId([1; 16]));
+    load(
+        &world,
+        mailbox,
+        &[1, 2].map(|number| SourceMessage {
+            email_id,
+            ..source(&world, number)
+        }),
+    )
+    .await;
+    let before = world.snapshot().await;
+    let first = before.email(email_id).unwrap();
+    assert_eq!(first.copies.len(), 1);
+    world.owner.expunge(mailbox, &[first.row.guid], false).await.unwrap();
+    let after = world.snapshot().await;
+    assert_ne!(after.email(email_id).unwrap().row.blob, first.row.blob);
+    assert!(after.email_changes(&before.state(), 10).await.is_err());
+}
+
+#[tokio::test]
+async fn a_large_mailbox_gives_its_first_page_before_all_threads_are_known() {
+    let mut world = World::new(0).await;
+    let mailbox = world.any_mailbox();
+    load(
+        &world,
+        mailbox,
+        &(1..700).map(|number| source(&world, number)).collect::<Vec<_>>(),
+    )
+    .await;
+    let snapshot = world.snapshot().await;
+    let ids: Vec<_> = snapshot.newest(mailbox).collect();
+    let page = snapshot.collapse(&ids, 50).await.unwrap();
+    let cached = world.test.store.cache_bytes();
+    assert!(snapshot.threads().await.unwrap().newest(mailbox).take(50).eq(page));
+    assert!(world.test.store.cache_bytes() > 3 * cached);
+
+    // Whole chunks of the index go, and the earlier snapshot keeps them.
+    let guids: Vec<_> = world.messages(mailbox).await.iter().map(|row| row.guid).collect();
+    world.owner.expunge(mailbox, &guids[100..500], false).await.unwrap();
+    world.run(2).await;
+    assert!(snapshot.newest(mailbox).eq(ids));
+}
+
+#[tokio::test]
+async fn the_cache_evicts_accounts_and_works_above_its_budget() {
+    let mut world = World::new(0).await;
+    for (budget, account_count) in [(1000, 2), (1, 1)] {
+        world.emails = Emails::with_budget(Arc::new(InlinePool), budget);
+        for _ in 0..2 {
+            assert_eq!(world.run(2).await.refused, 0);
+            world
+                .emails
+                .snapshot(&world.test.store.account(&world.test.accounts[1]))
+                .await
+                .unwrap();
+            assert_eq!(world.emails.account_count(), account_count);
+        }
+    }
+}
+
+fn seeds() -> std::ops::Range<u64> {
+    0..std::env::var("EMAIL_SEEDS").map_or(8, |count| count.parse().unwrap())
+}
+
+fn source(world: &World, number: u32) -> SourceMessage {
+    let guid = world.test.store.new_message_guid();
+    SourceMessage {
+        uid: Some(Uid(number)),
+        guid,
+        email_id: EmailId(guid.0),
+        internal_date: UnixMillis(number.into()),
+        save_date: None,
+        flags: Flags::default(),
+        uidl: None,
+        bytes: format!("References: <{}@example.org>\r\n\r\n{number}", number / 2).into(),
+    }
+}
+
+async fn load(world: &World, mailbox: MailboxGuid, messages: &[SourceMessage]) {
+    let row = world.owner.mailbox(mailbox).await.unwrap().unwrap();
+    world
+        .owner
+        .load_messages(mailbox, row.uid_validity, messages)
+        .await
+        .unwrap();
+}
