@@ -52,7 +52,7 @@ def an_account_at_another_site(server):
     equal([home.download(blob).body, away.download(blob).body], [raw, raw])
     equal(away.download(home.append(raw) + "-0").body, b"far away\r\n")
     server.site.kill(2)
-    responses = away.calls(("Mailbox/get", {}), ("Core/echo", {}))
+    responses = away.calls(("Email/query", {}), ("Core/echo", {}))
     equal([responses[0][1].get("type"), responses[1][0]], ["serverUnavailable", "Core/echo"])
 
 
