@@ -16,5 +16,5 @@ mod vacation;
 pub use global::{GlobalScript, GlobalScripts, Stage};
 pub use marker::sweep_markers;
 pub use planner::SievePlanner;
-pub use storage::{SCRIPT_NAME_BYTES_MAX, SCRIPTS_MAX, ScriptError, ScriptInfo, Scripts};
+pub use storage::{CAPABILITIES, Capabilities, ScriptError, ScriptInfo, Scripts};
 pub use vacation::Vacation;

@@ -15,11 +15,11 @@ use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Val
 use crate::marker;
 
 /// Scripts of one account, or of the administrator for one domain or the cluster.
-pub const SCRIPTS_MAX: usize = 64;
+pub(crate) const SCRIPTS_MAX: usize = 64;
 /// The size of a user's script.
 pub(crate) const SCRIPT_BYTES_MAX: u64 = sieve::CAPABILITIES.script_bytes_max as u64;
 /// The length of a script's name. RFC 5804 1.6 requires 128 characters.
-pub const SCRIPT_NAME_BYTES_MAX: usize = 512;
+const SCRIPT_NAME_BYTES_MAX: usize = 512;
 
 /// The kind of the scripts' records.
 pub(crate) const SCRIPT_KIND: &str = "sieve-script";
@@ -32,6 +32,21 @@ pub(crate) const VACATION: &str = "vacation";
 const GUARD: &str = "guard";
 /// How often an operation starts again after a concurrent change.
 const ATTEMPTS_MAX: usize = 8;
+
+/// The limits of the storage that a front end announces, beside [`sieve::CAPABILITIES`].
+#[derive(Clone, Copy, Debug)]
+pub struct Capabilities {
+    /// The scripts of one account.
+    pub scripts_max: usize,
+    /// The length of a script's name.
+    pub name_bytes_max: usize,
+}
+
+/// What this storage supports.
+pub const CAPABILITIES: Capabilities = Capabilities {
+    scripts_max: SCRIPTS_MAX,
+    name_bytes_max: SCRIPT_NAME_BYTES_MAX,
+};
 
 /// The scripts of one account. Every method sees all changes that were acknowledged before, on any node.
 #[derive(Clone)]

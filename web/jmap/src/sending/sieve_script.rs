@@ -51,9 +51,9 @@ struct ValidateArguments {
 /// The account's capability (RFC 9661 1.2.1).
 pub(crate) fn capability() -> Value {
     json!({
-        "maxSizeScriptName": scripts::SCRIPT_NAME_BYTES_MAX,
+        "maxSizeScriptName": scripts::CAPABILITIES.name_bytes_max,
         "maxSizeScript": sieve::CAPABILITIES.script_bytes_max,
-        "maxNumberScripts": scripts::SCRIPTS_MAX,
+        "maxNumberScripts": scripts::CAPABILITIES.scripts_max,
         "maxNumberRedirects": sieve::CAPABILITIES.redirects_max,
         "sieveExtensions": sieve::CAPABILITIES.extensions,
         "notificationMethods": sieve::CAPABILITIES.notify_methods,

@@ -48,7 +48,8 @@ pub(super) fn head(mdn: &Mdn, name: &str, from: &Address, to: &[String], boundar
          \r\n--{boundary}\r\n\
          Content-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: base64\r\n\r\n{text}\
          \r\n--{boundary}\r\n\
-         Content-Type: message/{global}disposition-notification\r\nContent-Transfer-Encoding: {encoding}\r\n\r\n{report}"
+         Content-Type: message/{global}disposition-notification\r\nContent-Transfer-Encoding: {encoding}\r\n\r\n\
+         {report}"
     )
 }
 

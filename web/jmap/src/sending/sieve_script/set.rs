@@ -103,7 +103,7 @@ impl Editor {
 
     /// The id belongs to both names during the rename, so a crash does not change it.
     async fn rename(&self, id: &str, old: &str, new: &str) -> Result<(), SetError> {
-        if new.len() > scripts::SCRIPT_NAME_BYTES_MAX {
+        if new.len() > scripts::CAPABILITIES.name_bytes_max {
             return Err(script_error(ScriptError::BadName));
         }
         self.save_ids(Some((new.to_owned(), id.to_owned()))).await?;
