@@ -7,7 +7,6 @@
 mod batches;
 mod columns;
 mod context;
-mod envelope;
 mod facts;
 mod multi;
 mod result;

@@ -2,12 +2,10 @@
 //! sent, and the folded text of the fields that were searched. None of it depends on the strings looked for.
 
 use mailstore::view::Entry;
-use mailstore::{Column, Value};
 use mime::Structure;
-use search::{WINDOW_BYTES, field_text};
+use search::{Cached, EnvelopeText, WINDOW_BYTES, field_text};
 
-use super::envelope::{EnvelopeText, field_name};
-use super::facts::{Facts, Query, sent_day};
+use super::facts::{Facts, Query, field_name, sent_day};
 use crate::selected::{COLUMNS_MAX, Mailbox};
 use crate::view::Shown;
 
@@ -21,25 +19,20 @@ pub(super) struct Columns {
     fields: Vec<Cached>,
 }
 
-struct Cached {
-    column: Column,
-    values: Vec<Option<Value>>,
-}
-
 impl Columns {
     pub(super) fn read(query: &Query, mailbox: &Mailbox, page: &[Shown<'_>]) -> Self {
-        let read = |name: String| {
-            let column = mailbox.column(&name);
-            let values = column.values(page.iter().map(|message| message.entry));
-            Cached { column, values }
-        };
+        let entries = || page.iter().map(|message| message.entry);
         let envelope = query.envelope_fields().map(field_name);
         let fields = query.field_names().iter().take(COLUMNS_MAX);
         Self {
-            sent: query.asks_sent_day().then(|| read("search sent".to_owned())),
-            envelope: envelope.map(|name| read(format!("search envelope {name}"))).collect(),
+            sent: query
+                .asks_sent_day()
+                .then(|| Cached::read(mailbox.column("search sent"), entries())),
+            envelope: envelope
+                .map(|name| Cached::envelope(&mailbox.pulled, name, entries()))
+                .collect(),
             fields: fields
-                .map(|name| read(format!("search field {}", name.to_ascii_lowercase())))
+                .map(|name| Cached::field(&mailbox.pulled, name, entries()))
                 .collect(),
         }
     }
@@ -71,7 +64,7 @@ impl Columns {
             });
         }
         for (index, (field, cached)) in query.envelope_fields().zip(&self.envelope).enumerate() {
-            let text = EnvelopeText::encode(structure, field);
+            let text = EnvelopeText::encode(structure, field_name(field));
             facts.set_envelope_text(query, index, &EnvelopeText::decode(&text));
             cached.keep(at, facts.entry(), || text);
         }
@@ -83,18 +76,6 @@ impl Columns {
             for (name, cached) in query.field_names().iter().zip(&self.fields) {
                 cached.keep(at, message, || field_text(header, name, charset));
             }
-        }
-    }
-}
-
-impl Cached {
-    fn get(&self, at: usize) -> Option<&[u8]> {
-        self.values.get(at)?.as_deref()
-    }
-
-    fn keep(&self, at: usize, message: &Entry, value: impl FnOnce() -> Vec<u8>) {
-        if self.get(at).is_none() {
-            self.column.keep(message, &value());
         }
     }
 }

@@ -12,9 +12,8 @@ use imap_proto::command::{EnvelopeField, SearchKey};
 use imap_proto::date::Date;
 use mailstore::view::Entry;
 use mime::Structure;
-use search::{Key, Lookup, Matcher, Pause, Scope, Search};
+use search::{EnvelopeText, Key, Lookup, Matcher, Pause, Scope, Search};
 
-use super::envelope::{EnvelopeText, field_name};
 use crate::errors::Answer;
 use crate::view::{NoSuchMessage, SessionView, Shown};
 
@@ -366,6 +365,17 @@ impl<'a> Facts<'a> {
 /// RFC 3501 6.4.4: the day as it was written, without regard to the zone.
 pub(super) fn sent_day(structure: &Structure) -> Option<i64> {
     mime::parse_date_as_written(structure.envelope()?.date.as_deref()?).map(day_of)
+}
+
+/// The header field that an envelope's field comes from.
+pub(super) fn field_name(field: EnvelopeField) -> &'static str {
+    match field {
+        EnvelopeField::Subject => "subject",
+        EnvelopeField::From => "from",
+        EnvelopeField::To => "to",
+        EnvelopeField::Cc => "cc",
+        EnvelopeField::Bcc => "bcc",
+    }
 }
 
 /// In days since 1970.

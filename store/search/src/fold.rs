@@ -4,10 +4,13 @@
 //! is folded in full (`ß` is `ss`), the Turkish forms of I equal `i`, and combining marks are put in canonical order.
 //! The result is UTF-8.
 
+use std::ops::Range;
 use std::sync::LazyLock;
 
 use memchr::memmem;
 use unicode_normalization::char::canonical_combining_class;
+
+use crate::Key;
 
 /// Folds a whole text.
 #[must_use]
@@ -17,6 +20,42 @@ pub fn fold(text: &str) -> Vec<u8> {
     folder.push(text, &mut out);
     folder.finish(&mut out);
     out
+}
+
+/// Where a short text has any of the keys: ascending ranges that do not touch, of characters with their marks.
+#[must_use]
+pub fn match_ranges(text: &str, keys: &[Key]) -> Vec<Range<usize>> {
+    let mut folded = fold(text);
+    let keys = Vec::from_iter(keys.iter().filter(|key| !key.needle().is_empty() && key.is_in(&folded)));
+    if keys.is_empty() {
+        return Vec::new();
+    }
+    folded.clear();
+    // For each folded octet, the range of the text that it comes from.
+    let (mut sources, mut folder, mut start) = (Vec::new(), Folder::default(), 0);
+    let bases = text.match_indices(|char| canonical_combining_class(char) == 0 && !is_invisible(char));
+    for end in bases.map(|(at, _)| at).chain([text.len()]) {
+        folder.push(text.get(start..end).unwrap_or_default(), &mut folded);
+        folder.write_marks(&mut folded);
+        sources.resize(folded.len(), start..end);
+        start = end;
+    }
+    let mut is_match = vec![false; folded.len()];
+    for needle in keys.into_iter().map(Key::needle) {
+        for at in memmem::find_iter(&folded, needle) {
+            is_match.get_mut(at..at + needle.len()).unwrap_or_default().fill(true);
+        }
+    }
+    let (mut ranges, mut continues) = (Vec::<Range<usize>>::new(), false);
+    for (source, is_match) in sources.into_iter().zip(is_match) {
+        match ranges.last_mut() {
+            _ if !is_match => {}
+            Some(last) if continues || last.end >= source.start => last.end = source.end,
+            _ => ranges.push(source),
+        }
+        continues = is_match;
+    }
+    ranges
 }
 
 /// Folds one text that comes in pieces.

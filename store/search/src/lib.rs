@@ -10,8 +10,11 @@
 mod attachments;
 mod backlog;
 mod budget;
+mod cached;
 mod catalog;
+mod condition;
 mod document;
+mod envelope;
 mod files;
 mod fold;
 mod forget;
@@ -36,7 +39,10 @@ use worker::Worker;
 
 pub use attachments::Attachments;
 pub use budget::Budget;
-pub use fold::fold;
+pub use cached::Cached;
+pub use condition::{Place, TextCondition, split_terms};
+pub use envelope::EnvelopeText;
+pub use fold::{fold, match_ranges};
 pub use header::{envelope_text, field_text, find_in_header};
 pub use index::{Dependencies, State, Status};
 pub use lookup::{Lookup, Page};

@@ -3,12 +3,12 @@
 //! These keys match the envelope's field, and the field as it stands in the header. The envelope has the header's words
 //! but not its punctuation, so the header is needed only if the envelope has the words of a key and not the key.
 
-use imap_proto::command::EnvelopeField;
 use mime::Structure;
-use search::Key;
+
+use crate::Key;
 
 /// One field of an envelope.
-pub(super) struct EnvelopeText<'a> {
+pub struct EnvelopeText<'a> {
     /// Folded. `None` for a long one, which is searched in the header, with pauses.
     text: Option<&'a [u8]>,
     is_partial: bool,
@@ -16,16 +16,20 @@ pub(super) struct EnvelopeText<'a> {
 
 impl<'a> EnvelopeText<'a> {
     /// The field as it is cached: nothing for a long one, else `is_partial` in one octet and the text.
-    pub(super) fn encode(structure: &Structure, field: EnvelopeField) -> Vec<u8> {
-        let Some(text) = search::envelope_text(structure, field_name(field)) else {
+    #[must_use]
+    pub fn encode(structure: &Structure, name: &str) -> Vec<u8> {
+        let Some(text) = crate::envelope_text(structure, name) else {
             return Vec::new();
         };
         let mut encoded = vec![u8::from(structure.partial_envelope)];
-        encoded.extend(search::fold(&text));
+        encoded.extend(crate::fold(&text));
         encoded
     }
 
-    pub(super) fn decode(encoded: &'a [u8]) -> Self {
+    /// The inverse of [`Self::encode`].
+    #[inline]
+    #[must_use]
+    pub fn decode(encoded: &'a [u8]) -> Self {
         Self {
             text: encoded.get(1..),
             is_partial: encoded.first() != Some(&0),
@@ -33,7 +37,9 @@ impl<'a> EnvelopeText<'a> {
     }
 
     /// Whether the field has the key; `None` if the header must tell.
-    pub(super) fn has(&self, key: &Key) -> Option<bool> {
+    #[inline]
+    #[must_use]
+    pub fn has(&self, key: &Key) -> Option<bool> {
         if key.needle().is_empty() {
             return Some(true);
         }
@@ -45,17 +51,6 @@ impl<'a> EnvelopeText<'a> {
         let mut words = words.filter(|word| !word.is_empty()).take(WORDS_CHECKED_MAX);
         let lacks_a_word = words.any(|word| word == key.needle() || memchr::memmem::find(text, word).is_none());
         (lacks_a_word && !self.is_partial).then_some(false)
-    }
-}
-
-/// The header field that an envelope's field comes from.
-pub(super) fn field_name(field: EnvelopeField) -> &'static str {
-    match field {
-        EnvelopeField::Subject => "subject",
-        EnvelopeField::From => "from",
-        EnvelopeField::To => "to",
-        EnvelopeField::Cc => "cc",
-        EnvelopeField::Bcc => "bcc",
     }
 }
 
