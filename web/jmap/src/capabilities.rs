@@ -55,7 +55,7 @@ fn of_mail(mail: &AccountMail) -> Value {
     json!({
         "maxMailboxesPerEmail": null,
         "maxMailboxDepth": MAILBOX_DEPTH_MAX,
-        "maxSizeMailboxName": 255,
+        "maxSizeMailboxName": crate::mailbox::NAME_BYTES_MAX,
         // Base64 with its line ends takes 78 octets for 57.
         "maxSizeAttachmentsPerEmail": MESSAGE_BYTES_MAX / 10 * 7,
         "emailQuerySortOptions": [

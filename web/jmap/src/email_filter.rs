@@ -8,6 +8,7 @@ use core_types::{EmailId, Flags, MailboxGuid};
 use emails::{Copies, Quantifier, Snapshot};
 use futures_util::future::BoxFuture;
 use jmap_proto::{Date, Filter, MethodError};
+use search::{Budget, Place, TextCondition};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -17,6 +18,7 @@ use crate::{Call, Context, Error};
 pub(crate) enum Condition {
     Property(Property),
     InThread(Quantifier, Flags, bool),
+    Text(Box<TextCondition>, Budget),
 }
 
 /// A condition that an email's rows decide.
@@ -32,7 +34,17 @@ pub(crate) enum Property {
 }
 
 pub(crate) fn parse(call: &Call, filter: Option<&Value>) -> Result<Filter<Condition>, MethodError> {
-    let filter = Filter::parse(filter, &mut |name, value| parse_condition(call, name, value))?;
+    let (budget, mut terms_left) = (Budget::for_command(), TERMS_MAX);
+    let filter = Filter::parse(filter, &mut |name, value| {
+        let Some((place, text)) = parse_text(name, value)? else {
+            return parse_condition(call, name, value);
+        };
+        let terms = Vec::from_iter(search::split_terms(text).take(terms_left + 1));
+        let too_many = || MethodError::new("unsupportedFilter").describe(format!("more than {TERMS_MAX} words"));
+        terms_left = terms_left.checked_sub(terms.len()).ok_or_else(too_many)?;
+        let condition = TextCondition::new(&call.context.search, place, terms);
+        Ok(Condition::Text(Box::new(condition), budget.clone()))
+    })?;
     if conditions(&filter)
         .iter()
         .filter(|condition| condition.cost() > 0)
@@ -110,6 +122,20 @@ impl Condition {
                     .map(|id| snapshot.copies(*id).is_some_and(|email| property.matches(&email)))
                     .collect()
             }),
+            Self::Text(condition, budget) => {
+                let mut answers = vec![false; ids.len()];
+                for (mailbox, found) in context.emails.compute(ids.len(), || snapshot.by_mailbox(ids)) {
+                    let Some(view) = snapshot.view(mailbox) else { continue };
+                    let (indexes, messages): (Vec<_>, Vec<_>) = found.into_iter().unzip();
+                    let matches = condition.matches(snapshot.mail(), view, &messages, budget).await?;
+                    for (at, matches) in indexes.into_iter().zip(matches) {
+                        if let Some(answer) = answers.get_mut(at) {
+                            *answer = matches;
+                        }
+                    }
+                }
+                answers
+            }
             Self::InThread(quantifier, keyword, wanted) => {
                 let threads = snapshot.threads().await?;
                 let have = context
@@ -123,6 +149,7 @@ impl Condition {
     fn cost(&self) -> u8 {
         match self {
             Self::Property(_) => 0,
+            Self::Text(condition, _) => 3 + u8::from(condition.covers_body()),
             Self::InThread(..) => 1,
         }
     }
@@ -164,7 +191,33 @@ fn parse_condition(call: &Call, name: &str, value: &Value) -> Result<Condition, 
     }))
 }
 
-fn typed<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, MethodError> {
+/// The place and text of a condition that searches for text.
+fn parse_text<'a>(name: &'a str, value: &'a Value) -> Result<Option<(Place<'a>, &'a str)>, MethodError> {
+    let text = |value| short_text(name, value);
+    Ok(Some(match (name, value.as_array().map(Vec::as_slice)) {
+        _ if value.is_null() => return Ok(None),
+        ("text", _) => (Place::Text, text(value)?),
+        ("body", _) => (Place::Body, text(value)?),
+        ("from" | "to" | "cc" | "bcc" | "subject", _) => (Place::Envelope(name), text(value)?),
+        ("header", Some([field])) => (Place::Header(text(field)?), ""),
+        ("header", Some([field, value])) => (Place::Header(text(field)?), text(value)?),
+        ("header", _) => return Err(MethodError::invalid_arguments("header must have one or two strings")),
+        _ => return Ok(None),
+    }))
+}
+
+/// The text of a condition.
+pub(crate) fn short_text<'a>(name: &str, value: &'a Value) -> Result<&'a str, MethodError> {
+    match value.as_str() {
+        Some(text) if text.len() <= TEXT_BYTES_MAX => Ok(text),
+        Some(_) => {
+            Err(MethodError::new("unsupportedFilter").describe(format!("{name} exceeds {TEXT_BYTES_MAX} octets")))
+        }
+        None => Err(MethodError::invalid_arguments(format!("{name} must be a string"))),
+    }
+}
+
+pub(crate) fn typed<T: DeserializeOwned>(name: &str, value: &Value) -> Result<T, MethodError> {
     T::deserialize(value).map_err(|error| MethodError::invalid_arguments(format!("{name}: {error}")))
 }
 
@@ -181,5 +234,8 @@ fn without(mut ids: Vec<EmailId>, some: &[EmailId]) -> Vec<EmailId> {
     ids
 }
 
+/// The words and phrases of a filter. Cost: a pass over each candidate's text for each.
+pub(crate) const TERMS_MAX: usize = 500;
+const TEXT_BYTES_MAX: usize = 4096;
 /// Cost: each can read every message of the account.
 const COSTLY_CONDITIONS_MAX: usize = 100;

@@ -65,11 +65,11 @@ fn hashes(objects: &[Value]) -> Hashes<'_> {
         .collect()
 }
 
-fn id_of(object: &Value) -> &str {
+pub(crate) fn id_of(object: &Value) -> &str {
     object.get("id").and_then(Value::as_str).unwrap_or_default()
 }
 
-fn hash(text: &str) -> String {
+pub(crate) fn hash(text: &str) -> String {
     format!("{:.12}", blake3::hash(text.as_bytes()).to_hex().as_str())
 }
 
@@ -90,5 +90,5 @@ fn decode<'a>(text: &'a str, current: &'a [Value]) -> Result<Hashes<'a>, MethodE
     }
 }
 
-const LISTED_MAX: usize = 200;
+pub(crate) const LISTED_MAX: usize = 200;
 const STATE_BYTES_MAX: usize = 256 << 10;
