@@ -3,6 +3,9 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Redirect, Response};
 use filter::Filter;
 use login::Login;
 use outbox::Outbox;
@@ -24,7 +27,17 @@ pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
         shutdown: cluster.shutdown.clone(),
         login: login.clone(),
     });
-    jmap::router(context)
+    let webmail =
+        webmail::router(login, cluster.store.clone()).layer(from_fn_with_state(cluster.store.clone(), if_enabled));
+    let mount = |router: Router, path| router.route_service(path, webmail.clone());
+    webmail::PATHS.into_iter().fold(jmap::router(context), mount)
+}
+
+async fn if_enabled(State(store): State<mailstore::MailStore>, request: Request, next: Next) -> Response {
+    match jmap::is_enabled(&store, admin_api::settings::WEBMAIL.name).await {
+        Ok(false) => Redirect::to("/account").into_response(),
+        _ => next.run(request).await,
+    }
 }
 
 fn start_outbox(node: &mut Node, filter: &Filter) -> Outbox {

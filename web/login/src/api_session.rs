@@ -51,6 +51,12 @@ impl ApiSession {
         self.key.sign(&["csrf", &cookie_name(), &self.token.id])
     }
 
+    /// A key for what scripts keep in the browser. It is the same on every node and in all of the user's sessions.
+    #[must_use]
+    pub fn storage_secret(&self) -> String {
+        self.key.sign(&["browser storage", &self.account.id.to_string()])
+    }
+
     /// No request may name another origin, which covers WebSockets. An unsafe method also needs the token.
     #[must_use]
     pub fn passes_csrf_check(&self, request: &Parts) -> bool {

@@ -13,8 +13,9 @@ mod senders;
 mod undelete;
 mod vacation;
 
+use admin_api::settings::WEBMAIL;
 use admin_api::values::parse_time;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 use axum::{Extension, Router};
@@ -25,7 +26,7 @@ use ui::{Cx, Error, NavGroup, NavItem};
 pub fn router(login: Login, context: web::Context) -> Router {
     let pages = login::security_routes()
         .merge(app_passwords::routes())
-        .merge(clients::routes().layer(Extension(context)))
+        .merge(clients::routes().layer(Extension(context.clone())))
         .merge(forwarding::routes())
         .merge(held::routes())
         .merge(overview::routes())
@@ -33,7 +34,7 @@ pub fn router(login: Login, context: web::Context) -> Router {
         .merge(senders::routes())
         .merge(undelete::routes())
         .merge(vacation::routes())
-        .layer(middleware::from_fn(navigation));
+        .layer(middleware::from_fn_with_state(context, navigation));
     let catalogues = [
         login::MESSAGES,
         include_str!("../messages/app_passwords.toml"),
@@ -42,13 +43,24 @@ pub fn router(login: Login, context: web::Context) -> Router {
     ui::serve("/account", &catalogues, login.protect(pages))
 }
 
-async fn navigation(cx: Cx, request: Request, next: Next) -> Response {
+async fn navigation(State(context): State<web::Context>, cx: Cx, request: Request, next: Next) -> Response {
     let item = |path: &str, label: String, icon: &'static str| NavItem {
         url: format!("/account/{path}"),
         label,
         icon,
     };
-    let start = vec![item("", cx.t("my.overview"), "home")];
+    let mut start = vec![item("", cx.t("my.overview"), "home")];
+    let webmail = context.directory.query(|reader| reader.setting(WEBMAIL.name)).await;
+    if webmail.is_ok_and(|value| value.as_deref() != Some("off")) {
+        start.insert(
+            0,
+            NavItem {
+                url: "/".to_owned(),
+                label: cx.t("my.webmail"),
+                icon: "inbox",
+            },
+        );
+    }
     let mail = vec![
         item("vacation", cx.t("my_vacation.title"), "clock"),
         item("forwarding", cx.t("my_forwarding.title"), "send"),

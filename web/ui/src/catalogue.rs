@@ -33,6 +33,10 @@ impl Catalogue {
         Self(messages)
     }
 
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
+
     pub(crate) fn find(&self, language: &str, key: &str) -> Option<&str> {
         let message = self.0.get(key)?;
         Some(match language {

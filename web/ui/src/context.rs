@@ -1,5 +1,6 @@
 //! What a handler knows about its request: language, input and caller.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -98,6 +99,16 @@ impl Cx {
     /// A message whose key is computed and may be unknown.
     pub fn t_or(&self, key: &str, fallback: &str) -> String {
         self.message(key).unwrap_or(fallback).to_owned()
+    }
+
+    /// All messages by their keys, for scripts.
+    pub fn messages(&self) -> BTreeMap<&str, &str> {
+        self.0
+            .site
+            .catalogue
+            .keys()
+            .filter_map(|key| Some((key, self.message(key)?)))
+            .collect()
     }
 
     /// A duration, rounded down to a convenient unit.
@@ -297,6 +308,11 @@ impl Cx {
     /// Sets the name, logo and colours.
     pub fn set_brand(&self, brand: Brand) {
         self.0.brand.get_or_init(|| brand);
+    }
+
+    /// The name, logo and colours.
+    pub fn brand(&self) -> Brand {
+        self.0.brand.get().cloned().unwrap_or_default()
     }
 
     /// Sets the navigation.

@@ -43,6 +43,7 @@ pub struct Page {
     actions: Html,
     tabs: Vec<(String, String)>,
     scripts: Vec<String>,
+    application_head: Option<Html>,
     content: Html,
 }
 
@@ -57,7 +58,16 @@ impl Page {
             actions: Html::default(),
             tabs: Vec::new(),
             scripts: Vec::new(),
+            application_head: None,
             content: Html::default(),
+        }
+    }
+
+    /// A user's page with only the header, which the scripts in `head` complete. Its content is shown without scripts.
+    pub fn application(cx: &Cx, head: Html) -> Self {
+        Self {
+            application_head: Some(head),
+            ..Self::new(cx, "")
         }
     }
 
@@ -112,7 +122,7 @@ impl Page {
             done.map(|text| crate::notice(Tone::Good, text)),
             rejected.map(|rejected| rejected.error.notice(cx))
         ];
-        let brand = cx.0.brand.get().cloned().unwrap_or_default();
+        let brand = cx.brand();
         let groups = cx.0.navigation.get().map(Vec::as_slice).unwrap_or_default();
         let layout = Layout {
             cx,

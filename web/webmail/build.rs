@@ -1,0 +1,33 @@
+//! Lists the files in `assets` and `messages`, so that the crate embeds them all.
+
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+fn main() -> io::Result<()> {
+    let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    for (folder, include) in [("assets", "include_bytes"), ("messages", "include_str")] {
+        println!("cargo::rerun-if-changed={folder}");
+        let mut entries = String::new();
+        for path in files(Path::new(folder))? {
+            let name = path.strip_prefix(folder).unwrap_or(&path);
+            entries += &format!("({name:?}, {include}!(concat!(env!(\"CARGO_MANIFEST_DIR\"), \"/\", {path:?}))),\n");
+        }
+        fs::write(out.join(format!("{folder}.rs")), format!("&[{entries}]"))?;
+    }
+    Ok(())
+}
+
+/// In a fixed order, without hidden files.
+fn files(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let entry = entry?;
+        match entry.path() {
+            _ if entry.file_name().as_encoded_bytes().starts_with(b".") => {}
+            path if path.is_dir() => found.extend(files(&path)?),
+            path => found.push(path),
+        }
+    }
+    found.sort();
+    Ok(found)
+}

@@ -1,0 +1,98 @@
+//! The scripts, style sheets and icons, embedded in the binary.
+
+use std::io::Write;
+use std::sync::{LazyLock, OnceLock};
+
+use axum::extract::Path;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+
+/// The path of the assets. It changes with their content.
+pub(crate) fn base() -> String {
+    format!("/mail/{}", *VERSION)
+}
+
+/// The scripts of the first view. Those in folders are loaded on demand.
+pub(crate) fn first_scripts() -> Vec<&'static str> {
+    let names = FILES.iter().map(|(name, _)| *name);
+    names
+        .filter(|name| name.ends_with(".js") && !name.contains('/'))
+        .collect()
+}
+
+pub(crate) async fn serve(Path((version, name)): Path<(String, String)>, request: HeaderMap) -> Response {
+    let Some(((_, bytes), compressed)) = FILES.iter().zip(&COMPRESSED).find(|(file, _)| file.0 == name) else {
+        return StatusCode::NOT_FOUND.into_response();
+    };
+    // During an upgrade, the page may have come from a node with other assets.
+    let cache = if version == *VERSION {
+        "max-age=31536000, immutable"
+    } else {
+        "no-store"
+    };
+    let fields = [
+        ("content-type", media_type(&name)),
+        ("cache-control", cache),
+        ("vary", "accept-encoding"),
+    ];
+    let framing = name.ends_with(".html").then_some(EDITOR_FIELDS);
+    match compressed
+        .get_or_init(|| gzip(bytes))
+        .as_deref()
+        .filter(|_| accepts_gzip(&request))
+    {
+        Some(compressed) => (fields, framing, [(header::CONTENT_ENCODING, "gzip")], compressed).into_response(),
+        None => (fields, framing, *bytes).into_response(),
+    }
+}
+
+fn media_type(name: &str) -> &'static str {
+    match name.rsplit('.').next() {
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("html") => "text/html; charset=utf-8",
+        Some("png") => "image/png",
+        _ => "application/octet-stream",
+    }
+}
+
+/// Browsers give gzip no weight. A client that does gets the plain file.
+fn accepts_gzip(request: &HeaderMap) -> bool {
+    let codings = request
+        .get(header::ACCEPT_ENCODING)
+        .and_then(|value| value.to_str().ok());
+    codings
+        .unwrap_or_default()
+        .split(',')
+        .any(|coding| coding.trim() == "gzip")
+}
+
+fn gzip(bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
+    encoder.write_all(bytes).ok()?;
+    encoder.finish().ok()
+}
+
+const FILES: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/assets.rs"));
+
+static COMPRESSED: [OnceLock<Option<Vec<u8>>>; FILES.len()] = [const { OnceLock::new() }; FILES.len()];
+
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    let mut hasher = blake3::Hasher::new();
+    for (name, bytes) in FILES {
+        hasher.update(name.as_bytes()).update(bytes);
+    }
+    hasher.finalize().to_hex().chars().take(12).collect()
+});
+
+/// The composer's frame holds quoted mail, which has inline styles and must load nothing.
+const EDITOR_FIELDS: [(&str, &str); 2] = [
+    (
+        "content-security-policy",
+        "default-src 'none'; style-src 'unsafe-inline'; img-src blob: data:; form-action 'none'; base-uri 'none'; \
+         frame-ancestors 'self'",
+    ),
+    ("x-frame-options", "SAMEORIGIN"),
+];
