@@ -23,6 +23,11 @@ pub(crate) const UPLOADS: Limit = Limit {
     name: "maxConcurrentUpload",
     max: 8,
 };
+/// Event sources and WebSockets together. The session object has no property for it.
+pub(crate) const PUSH_CONNECTIONS: Limit = Limit {
+    name: "maxConcurrentPush",
+    max: 64,
+};
 
 type Key = (AccountId, &'static str);
 

@@ -20,6 +20,7 @@ mod headers;
 mod linger;
 mod mailbox;
 mod methods;
+mod push;
 mod quota;
 mod sending;
 mod session;
@@ -48,6 +49,8 @@ pub fn router(context: Context) -> Router {
         .route("/.well-known/jmap", get(session::serve))
         .route("/jmap/session", get(session::serve))
         .route("/jmap/api", post(api::serve))
+        .route("/jmap/eventsource", get(push::event_source::serve))
+        .route("/jmap/ws", get(push::websocket::serve))
         .route("/jmap/html/{account}/{blob}", get(display::document))
         .route("/jmap/sanitize", post(display::fragment))
         .route("/jmap/upload/{account}", post(upload::serve))

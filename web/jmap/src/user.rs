@@ -29,10 +29,7 @@ pub(crate) struct User {
 impl User {
     /// The user's own account, then those that share mailboxes with it.
     pub(crate) async fn accounts(&self) -> Result<Vec<AccountMail>, StoreError> {
-        let mounts = self.mail.mounts().await?;
-        let shared = mounts.iter().filter(|mount| mount.is_listed);
-        let shared = shared.map(|mount| self.mail.acting_on(&mount.owner));
-        Ok(std::iter::once(self.mail.clone()).chain(shared).collect())
+        accounts(&self.mail).await
     }
 
     /// An account, after a read barrier.
@@ -64,6 +61,14 @@ impl User {
             }
         }
     }
+}
+
+/// [`User::accounts`] outside a request.
+pub(crate) async fn accounts(own: &AccountMail) -> Result<Vec<AccountMail>, StoreError> {
+    let mounts = own.mounts().await?;
+    let shared = mounts.iter().filter(|mount| mount.is_listed);
+    let shared = shared.map(|mount| own.acting_on(&mount.owner));
+    Ok(std::iter::once(own.clone()).chain(shared).collect())
 }
 
 /// The JMAP id of an account.

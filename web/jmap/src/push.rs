@@ -1,0 +1,13 @@
+//! Push (RFC 8620 7, RFC 8887). See `docs/guides/jmap-push.md`.
+//!
+//! All three transports send what a [`feed::Feed`] yields. It compares states instead of queueing events, so a slow
+//! client costs no memory.
+
+pub(crate) mod event_source;
+mod feed;
+pub(crate) mod websocket;
+
+use std::time::Duration;
+
+/// The longest silence on a connection. Proxies commonly close one after 50 or 60 s.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
