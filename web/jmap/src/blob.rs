@@ -125,6 +125,29 @@ pub(crate) async fn open_encoded(
     mail: &AccountMail,
     id: &str,
 ) -> Result<Option<(Blob, Encoding)>, StoreError> {
+    Ok(locate(context, user, mail, id)
+        .await?
+        .map(|(blob, encoding, _)| (blob, encoding)))
+}
+
+/// The encoded body of a part, and the structure of its message.
+pub(crate) async fn open_part(
+    context: &Context,
+    user: &User,
+    mail: &AccountMail,
+    id: &str,
+) -> Result<Option<(Blob, Structure)>, StoreError> {
+    Ok(locate(context, user, mail, id)
+        .await?
+        .and_then(|(blob, _, parent)| Some((blob, parent?))))
+}
+
+async fn locate(
+    context: &Context,
+    user: &User,
+    mail: &AccountMail,
+    id: &str,
+) -> Result<Option<(Blob, Encoding, Option<Structure>)>, StoreError> {
     // In a longer id, the last step is not a number.
     let mut steps = id.splitn(1 + NESTING_MAX, '-');
     let mut message = None;
@@ -138,7 +161,7 @@ pub(crate) async fn open_encoded(
         _ => None,
     };
     let Some(mut blob) = root else { return Ok(None) };
-    let mut encoding = Encoding::default();
+    let (mut encoding, mut parent) = (Encoding::default(), None);
     for step in steps {
         blob = blob.decode(context, encoding).await?;
         let structure = match message.take() {
@@ -149,8 +172,9 @@ pub(crate) async fn open_encoded(
             return Ok(None);
         };
         (blob, encoding) = (blob.slice(part.body_start..part.end), part.encoding.clone());
+        parent = Some(structure);
     }
-    Ok(Some((blob, encoding)))
+    Ok(Some((blob, encoding, parent)))
 }
 
 async fn find_message(context: &Context, mail: &AccountMail, id: &str) -> Result<Option<MessageRow>, StoreError> {

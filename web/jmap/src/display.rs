@@ -48,22 +48,18 @@ pub(crate) async fn document(
     let index: usize = index.parse().map_err(|_| not_found())?;
     let mail = user.open(&account).await?;
     let _request = context.concurrency.admit(&user, REQUESTS)?;
-    let message = blob::open(&context, &user, &mail, message_id)
+    let (body, structure) = blob::open_part(&context, &user, &mail, &part_id)
         .await?
         .ok_or_else(not_found)?;
-    let message = message.read_all().await?;
+    let body = body.read_all().await?;
     let download = format!("/jmap/download/{account}/{message_id}");
     let own_origin = format!("https://{}", headers::text(&fields, header::HOST).unwrap_or_default());
     let html = run(&context, move || {
-        let mut scanner = mime::Scanner::new();
-        scanner.feed(&message);
-        let structure = scanner.finish();
         let part = structure
             .parts
             .get(index)
             .filter(|part| part.content_type.is("text", "html"))?;
-        let body = message.get(part.body_start as usize..part.end as usize)?;
-        let html = mime::decode_body(body, &part.encoding, part.charset());
+        let html = mime::decode_body(&body, &part.encoding, part.charset());
         let parts = part_urls(&structure, index, &download);
         Some(sanitize::document(
             &html,
@@ -82,7 +78,7 @@ pub(crate) async fn document(
 /// Sanitises the request's body for an editor.
 pub(crate) async fn fragment(State(context): State<Context>, user: User, body: Body) -> Result<Json<Value>, Problem> {
     let _request = context.concurrency.admit(&user, REQUESTS)?;
-    let html = axum::body::to_bytes(body, sanitize::HTML_BYTES_MAX).await;
+    let html = axum::body::to_bytes(body, FRAGMENT_BYTES_MAX).await;
     let html = html.map_err(|_| Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "the HTML is larger than 32 MiB"))?;
     Ok(run(&context, move || {
         Json(json!({ "html": sanitize::fragment(&String::from_utf8_lossy(&html)) }))
@@ -116,6 +112,8 @@ fn part_urls(structure: &Structure, html_index: usize, download: &str) -> BTreeM
     }
     urls
 }
+
+const FRAGMENT_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// It repeats the frame's sandbox for a document that is opened directly.
 const POLICY: &str = "sandbox allow-same-origin allow-popups allow-popups-to-escape-sandbox allow-modals; \

@@ -17,9 +17,6 @@ use html5ever::Attribute;
 use policy::{LINK_SCHEMES, Policy, REMOTE_MARK};
 use survey::Survey;
 
-/// The largest HTML that keeps its markup.
-pub const HTML_BYTES_MAX: usize = 32 * 1024 * 1024;
-
 /// Where the images of a document may come from, besides `data:` URLs.
 #[derive(Debug, Default)]
 pub struct Images {

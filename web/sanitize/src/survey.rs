@@ -13,8 +13,6 @@ use html5ever::tokenizer::{BufferQueue, StartTag, Tag, Token, TokenSink, TokenSi
 use html5ever::tree_builder::TreeBuilder;
 use html5ever::{Attribute, QualName, TokenizerResult, local_name, ns};
 
-use crate::HTML_BYTES_MAX;
-
 #[derive(Default)]
 pub(crate) struct Survey {
     /// The `media` attribute and the text of each `<style>`.
@@ -252,6 +250,8 @@ fn is_formatting(name: &str) -> bool {
         .any(|it| it == name)
 }
 
+/// The largest HTML that keeps its markup.
+const HTML_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// Elements, attributes and comments. Cost: up to 400 bytes of memory each, with the text between them.
 const NODES_MAX: usize = 500_000;
 /// Open elements; formatting elements count twice. Browsers stop nesting at 512.

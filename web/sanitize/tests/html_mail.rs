@@ -1,6 +1,6 @@
 //! What the sanitiser keeps, what it removes, and its limits.
 
-use sanitize::{HTML_BYTES_MAX, Images, document, fragment};
+use sanitize::{Images, document, fragment};
 
 fn shown(html: &str, allows_remote: bool) -> String {
     let parts = [("logo@example.org".to_owned(), "/part/2".to_owned())].into();
@@ -130,7 +130,7 @@ fn expensive_html_is_reduced_to_its_text() {
     for (name, html) in [
         ("deep", "<div>".repeat(1_000_000)),
         ("wide", "<br>".repeat(500_001)),
-        ("long", "a".repeat(HTML_BYTES_MAX)),
+        ("long", "a".repeat(32 << 20)),
         ("searches", "<span>".repeat(2000) + &"</x>".repeat(1_000_000)),
         ("attributes", format!("<p {}>", numbered("a# ", 1_000_000))),
         (
