@@ -443,7 +443,7 @@ mod tests {
         let structure = scan(header.as_bytes());
         facts.set_sent_day(sent_day(&structure));
         for (index, field) in query.envelope_fields().enumerate() {
-            let text = EnvelopeText::encode(&structure, field);
+            let text = EnvelopeText::encode(&structure, field_name(field));
             facts.set_envelope_text(&query, index, &EnvelopeText::decode(&text));
         }
         query.test(&facts)
