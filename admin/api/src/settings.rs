@@ -48,6 +48,7 @@ pub const ALL: &[Definition] = &[
     crate::hold::EXPIRE_AFTER,
     HOSTNAME,
     JMAP,
+    PUSH_ALLOW_PRIVATE,
     PACE,
     POSTMASTER,
     TRUSTED_NETWORKS,
@@ -186,6 +187,17 @@ pub const JMAP: Definition = Definition {
     secret: false,
     help: "Whether JMAP accepts passwords and bearer tokens. The webmail has its own switch.",
     guide: "guides/jmap.md#restricting-access",
+};
+
+/// Where push subscriptions may lead.
+pub const PUSH_ALLOW_PRIVATE: Definition = Definition {
+    name: "jmap.push_allow_private",
+    scope: Scope::Cluster,
+    value: ValueType::Switch,
+    default: Unset::Means("off"),
+    secret: false,
+    help: "Whether the URLs of users' push subscriptions may lead to loopback, private and link-local addresses.",
+    guide: "guides/jmap-push.md#private-addresses",
 };
 
 /// The switch for the webmail.

@@ -1,6 +1,7 @@
 //! Builds the routes of JMAP and the webmail.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
@@ -26,10 +27,14 @@ pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
         pool: Arc::clone(&node.pool),
         shutdown: cluster.shutdown.clone(),
         login: login.clone(),
+        https: node.backend.egress.https(PUSH_TIMEOUT, PUSH_RESPONSE_BYTES_MAX),
     });
+    let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("push"));
+    let leads = move |group| cluster::leads(&groups, group);
+    node.tasks.spawn(jmap::send_pushes(context.clone(), leads, worker));
     let webmail =
         webmail::router(login, cluster.store.clone()).layer(from_fn_with_state(cluster.store.clone(), if_enabled));
-    let mount = |router: Router, path| router.route_service(path, webmail.clone());
+    let mount = |router: Router, path| router.route(path, axum::routing::any_service(webmail.clone()));
     webmail::PATHS.into_iter().fold(jmap::router(context), mount)
 }
 
@@ -56,3 +61,7 @@ fn start_outbox(node: &mut Node, filter: &Filter) -> Outbox {
     node.tasks.spawn(outbox.clone().run(leads, worker));
     outbox
 }
+
+/// The time for one request to a push service, and the largest response.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(20);
+const PUSH_RESPONSE_BYTES_MAX: usize = 64 * 1024;

@@ -51,13 +51,19 @@ impl Revoked {
 
 /// Tells a session when it has to end. The default never does.
 #[derive(Clone, Debug, Default)]
-pub struct Revocation(Option<watch::Receiver<Option<Revoked>>>);
+pub struct Revocation(Option<watch::Receiver<Option<Revoked>>>, Option<Arc<Stamp>>);
 
 impl Revocation {
     /// Why the session has to end, if it has to.
     #[must_use]
     pub fn reason(&self) -> Option<Revoked> {
         self.0.as_ref().and_then(|receiver| *receiver.borrow())
+    }
+
+    /// Names the session's credential in a form that can be stored. See [`Directory::accepts_fingerprint`].
+    #[must_use]
+    pub fn fingerprint(&self) -> Option<String> {
+        self.1.as_deref().map(Stamp::fingerprint)
     }
 
     /// Waits until the session has to end.
@@ -101,6 +107,19 @@ impl Stamp {
             access: access.map(|record| record.version),
             method,
         }
+    }
+
+    fn fingerprint(&self) -> String {
+        let method = match self.method {
+            Method::Password => "password".to_owned(),
+            Method::Token => "token".to_owned(),
+            Method::AppPassword(id) => id.to_string(),
+        };
+        let access = self.access.unwrap_or_default().to_string();
+        format!(
+            "{method}.{}",
+            blake3::keyed_hash(&self.password.unwrap_or_default(), access.as_bytes())
+        )
     }
 
     fn check(&self, reader: &Reader<'_>) -> Result<Option<Revoked>, ReadError> {
@@ -158,6 +177,22 @@ impl Sessions {
 }
 
 impl Directory {
+    /// Whether a session with this [`Revocation::fingerprint`] would still be open.
+    pub async fn accepts_fingerprint(&self, account: AccountId, fingerprint: &str) -> Result<bool, LookupError> {
+        let method = match fingerprint.split('.').next().unwrap_or_default() {
+            "token" => Method::Token,
+            other => other.parse().map_or(Method::Password, Method::AppPassword),
+        };
+        self.query(|reader| {
+            let Some(row) = reader.account(account)? else {
+                return Ok(false);
+            };
+            let stamp = Stamp::of(&row, access_record(reader, account)?.as_ref(), method);
+            Ok(stamp.fingerprint() == fingerprint && stamp.check(reader)?.is_none())
+        })
+        .await
+    }
+
     /// Registers a session. If the account has changed since `stamp` was read, it is revoked from the start.
     pub(crate) async fn register(&self, stamp: Stamp) -> Result<Revocation, LookupError> {
         let sessions = &self.inner.sessions;
@@ -169,7 +204,7 @@ impl Directory {
         if let Some(reason) = self.query(|reader| stamp.check(reader)).await? {
             sessions.revoke(&stamp, reason);
         }
-        Ok(Revocation(Some(receiver)))
+        Ok(Revocation(Some(receiver), Some(Arc::new(stamp))))
     }
 
     /// Revokes the sessions whose accounts have changed. Returns whether all could be checked; the others stay.

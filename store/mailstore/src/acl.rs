@@ -60,6 +60,12 @@ impl Permissions {
         self.share.all.contains(Rights::READ) || self.share.anywhere().contains(Rights::INSERT)
     }
 
+    /// Whether the user may create a mailbox without a parent.
+    #[must_use]
+    pub fn may_create_top_level(&self) -> bool {
+        self.restrict(self.share.all).contains(Rights::CREATE)
+    }
+
     /// Whether the user can change nothing in the account.
     #[must_use]
     pub fn is_read_only(&self) -> bool {

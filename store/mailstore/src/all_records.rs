@@ -9,6 +9,8 @@ use crate::{AccountMail, StoreError};
 const KINDS: &[&str] = &[
     "delivery-ids",
     "jmap-identity",
+    "jmap-mailbox",
+    "jmap-push",
     "jmap-setting",
     "jmap-upload",
     "metadata",

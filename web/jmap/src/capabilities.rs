@@ -6,6 +6,7 @@ use std::sync::LazyLock;
 use core_types::limits::{MAILBOX_DEPTH_MAX, MESSAGE_BYTES_MAX};
 use jmap_proto::capability::{CORE, MAIL, MDN, QUOTA, SIEVE, SUBMISSION, VACATION, WEBSOCKET};
 use mailstore::AccountMail;
+use mailstore::acl::Permissions;
 use serde_json::{Value, json};
 
 use crate::{api, concurrency};
@@ -40,8 +41,8 @@ pub(crate) fn of_server(host: &str) -> Value {
 }
 
 /// The property `accountCapabilities`.
-pub(crate) fn of_account(mail: &AccountMail) -> BTreeMap<&'static str, Value> {
-    let mut all = BTreeMap::from([(MAIL, of_mail(mail)), (QUOTA, json!({})), (MDN, json!({}))]);
+pub(crate) fn of_account(mail: &AccountMail, permissions: &Permissions) -> BTreeMap<&'static str, Value> {
+    let mut all = BTreeMap::from([(MAIL, of_mail(permissions)), (QUOTA, json!({})), (MDN, json!({}))]);
     if !mail.is_shared() {
         all.insert(SUBMISSION, crate::sending::submission::capability());
         all.insert(VACATION, json!({}));
@@ -51,7 +52,7 @@ pub(crate) fn of_account(mail: &AccountMail) -> BTreeMap<&'static str, Value> {
 }
 
 /// RFC 8621 1.3.1.
-fn of_mail(mail: &AccountMail) -> Value {
+fn of_mail(permissions: &Permissions) -> Value {
     json!({
         "maxMailboxesPerEmail": null,
         "maxMailboxDepth": MAILBOX_DEPTH_MAX,
@@ -62,6 +63,6 @@ fn of_mail(mail: &AccountMail) -> Value {
             "receivedAt", "size", "from", "to", "subject", "sentAt",
             "hasKeyword", "allInThreadHaveKeyword", "someInThreadHaveKeyword",
         ],
-        "mayCreateTopLevelMailbox": !mail.is_shared(),
+        "mayCreateTopLevelMailbox": permissions.may_create_top_level(),
     })
 }

@@ -25,6 +25,8 @@ pub struct Dependencies {
     pub shutdown: Shutdown,
     /// The users' web sessions.
     pub login: login::Login,
+    /// Posts to push subscriptions.
+    pub https: relay::https::Client,
 }
 
 /// The JMAP server of a node. Clones share everything.
@@ -37,6 +39,7 @@ pub struct Context {
     pub(crate) pool: Arc<dyn BlockingPool>,
     pub(crate) shutdown: Shutdown,
     pub(crate) login: login::Login,
+    pub(crate) https: relay::https::Client,
     pub(crate) recent_logins: Arc<RecentLogins>,
     pub(crate) concurrency: Arc<Concurrency>,
 }
@@ -53,6 +56,7 @@ impl Context {
             pool: node.pool,
             shutdown: node.shutdown,
             login: node.login,
+            https: node.https,
             recent_logins: Arc::default(),
             concurrency: Arc::default(),
         }

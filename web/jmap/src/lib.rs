@@ -34,6 +34,7 @@ mod verdict;
 
 pub use authentication::is_enabled;
 pub use context::{Context, Dependencies};
+pub use push::supervisor::send_pushes;
 pub use upload_expiry::expire_uploads;
 
 use axum::routing::{get, post};

@@ -20,6 +20,8 @@ pub(crate) fn find(name: &str) -> Option<(&'static str, Handler)> {
     Some(match name {
         "Core/echo" => (CORE, handler!(echo)),
         "Blob/copy" => (CORE, handler!(crate::upload::copy)),
+        "PushSubscription/get" => (CORE, handler!(crate::push::subscription::get)),
+        "PushSubscription/set" => (CORE, handler!(crate::push::subscription::set)),
         "Identity/get" => (SUBMISSION, handler!(crate::sending::identity::get)),
         "Identity/changes" => (SUBMISSION, handler!(crate::sending::identity::changes)),
         "Identity/set" => (SUBMISSION, handler!(crate::sending::identity::set)),

@@ -3,8 +3,13 @@
 //! All three transports send what a [`feed::Feed`] yields. It compares states instead of queueing events, so a slow
 //! client costs no memory.
 
+mod encryption;
 pub(crate) mod event_source;
 mod feed;
+mod record;
+mod sender;
+pub(crate) mod subscription;
+pub(crate) mod supervisor;
 pub(crate) mod websocket;
 
 use std::time::Duration;

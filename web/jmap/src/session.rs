@@ -12,7 +12,8 @@ use crate::{Problem, User, account_id, capabilities, headers};
 pub(crate) async fn serve(user: User, fields: HeaderMap) -> Result<Json<Value>, Problem> {
     let host = host(&fields);
     let host = host.ok_or_else(|| Problem::new(StatusCode::BAD_REQUEST, "the Host field is missing or malformed"))?;
-    let (accounts, own) = (accounts(&user).await?, capabilities::of_account(&user.mail));
+    let accounts = accounts(&user).await?;
+    let own = capabilities::of_account(&user.mail, &user.mail.permissions().await?);
     let primary = Value::from_iter(own.keys().map(|uri| (*uri, account_id(&user.account))));
     let url = |path: &str| format!("https://{host}/jmap/{path}");
     let mut session = json!({
@@ -36,12 +37,12 @@ pub(crate) async fn serve(user: User, fields: HeaderMap) -> Result<Json<Value>, 
 pub(crate) async fn accounts(user: &User) -> Result<Value, StoreError> {
     let mut accounts = Object::new();
     for mail in user.accounts().await? {
-        let is_read_only = mail.permissions().await?.is_read_only();
+        let permissions = mail.permissions().await?;
         let account = json!({
             "name": mail.account().address.to_string(),
             "isPersonal": !mail.is_shared(),
-            "isReadOnly": is_read_only,
-            "accountCapabilities": capabilities::of_account(&mail),
+            "isReadOnly": permissions.is_read_only(),
+            "accountCapabilities": capabilities::of_account(&mail, &permissions),
         });
         accounts.insert(account_id(mail.account()), account);
     }

@@ -22,6 +22,11 @@ pub struct ApiSession {
 }
 
 impl Login {
+    /// Whether the session of an [`ApiSession::reference`] has neither expired nor ended.
+    pub async fn is_open(&self, reference: &str) -> Result<bool, RecordError> {
+        Ok(self.sessions.verify(REFERENCE_PURPOSE, reference).await?.is_some())
+    }
+
     /// The user's session, if the request has one. The caller must call [`ApiSession::passes_csrf_check`].
     pub async fn api_session(&self, headers: &HeaderMap) -> Result<Option<ApiSession>, RecordError> {
         let cookie = ui::cookie(headers, &cookie_name()).unwrap_or_default().to_owned();
@@ -45,6 +50,20 @@ impl Login {
 }
 
 impl ApiSession {
+    /// Stays the same when the cookie is renewed.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.token.id
+    }
+
+    /// Names the session in a form that can be stored. It expires with the cookie, but cannot serve as one.
+    pub async fn reference(&self) -> Result<String, RecordError> {
+        self.login
+            .sessions
+            .sign(REFERENCE_PURPOSE, &self.person, &self.token)
+            .await
+    }
+
     /// The value of the `X-CSRF-Token` field. The forms of the session's pages have the same.
     #[must_use]
     pub fn csrf_token(&self) -> String {
@@ -90,3 +109,5 @@ impl ApiSession {
 fn cookie_name() -> String {
     Cookie::Session.name(Realm::Users)
 }
+
+const REFERENCE_PURPOSE: &str = "session reference";

@@ -32,8 +32,8 @@ pub(super) struct Feed {
 struct Source {
     mail: AccountMail,
     watch: AccountsWatch,
-    /// The version of the account's directory records, which hold its ACLs.
-    rights: Version,
+    /// The version of the account's directory records, which hold its ACLs, and its quota limit.
+    polled: (Version, Option<u64>),
     /// When everything was last read after a barrier. `None` if that is due.
     synced: Option<Instant>,
     current: States,
@@ -58,7 +58,7 @@ impl Feed {
             sources: BTreeMap::new(),
             next_poll: Instant::now(),
         };
-        feed.poll_directory().await?;
+        feed.poll().await?;
         feed.refresh(true).await?;
         let mut known = feed.types.clone();
         known.retain(|name| position.is_none_or(|position| position.contains(&feed.mark(name))));
@@ -125,31 +125,32 @@ impl Feed {
     /// What fails is tried again at the next poll.
     async fn update(&mut self) {
         let is_poll = self.next_poll <= Instant::now();
-        let polled = if is_poll { self.poll_directory().await } else { Ok(()) };
+        let polled = if is_poll { self.poll().await } else { Ok(()) };
         if let Err(error) = self.refresh(is_poll).await.and(polled) {
             tracing::debug!(%error, "cannot read the states to push");
         }
     }
 
-    /// Finds what no watch reports: changes of rights, and of the set of accounts.
-    async fn poll_directory(&mut self) -> Result<(), StoreError> {
+    /// Finds what no watch reports: changes of rights, of quota limits and of the set of accounts.
+    async fn poll(&mut self) -> Result<(), StoreError> {
         self.next_poll = Instant::now() + POLL_INTERVAL;
         let (store, mut reachable) = (&self.context.store, BTreeSet::new());
         for mail in user::accounts(&self.own).await? {
             let (id, scope) = (account_id(mail.account()), Scope::Account(mail.account().id));
             let rights = store.directory().records(&scope, "share", "", None, 1).await?.version;
+            let polled = (rights, mail.local_quota().await.and_then(|quota| quota.limit_bytes));
             let source = self.sources.entry(id.clone()).or_insert_with(|| Source {
                 mail,
                 watch: store.watch_accounts(),
-                rights,
+                polled,
                 synced: None,
                 current: States::new(),
                 reported: States::new(),
             });
             source
                 .synced
-                .take_if(|at| at.elapsed() >= RESYNC_INTERVAL || source.rights != rights);
-            source.rights = rights;
+                .take_if(|at| at.elapsed() >= RESYNC_INTERVAL || source.polled != polled);
+            source.polled = polled;
             reachable.insert(id);
         }
         self.sources.retain(|id, _| reachable.contains(id));

@@ -1,0 +1,184 @@
+//! Posts the changes for one push subscription, and destroys it when it ends (RFC 8620 7.2).
+
+use std::time::Duration;
+
+use admin_api::settings;
+use axum::http::{Request, Response, StatusCode, header};
+use bytes::Bytes;
+use directory::LookupError;
+use mailstore::{AccountMail, StoreError};
+use serde_json::json;
+use tokio::time::sleep;
+
+use super::encryption::PLAINTEXT_BYTES_MAX;
+use super::feed::{Feed, States};
+use super::record::{Subscription, Subscriptions, now};
+use crate::small_state::hash;
+use crate::{Context, Error, is_enabled};
+
+pub(super) enum Failure {
+    /// The push service has dropped the subscription.
+    Gone,
+    /// With the least time to wait.
+    Temporary(Duration),
+}
+
+pub(super) struct Sender {
+    pub(super) context: Context,
+    pub(super) mail: AccountMail,
+    pub(super) id: String,
+    pub(super) subscription: Subscription,
+}
+
+impl Sender {
+    pub(super) async fn run(self) {
+        loop {
+            let ended = tokio::select! {
+                biased;
+                () = self.lapsed() => Ok(()),
+                gone = self.push(), if self.subscription.is_verified => gone,
+            };
+            if ended.is_ok() && self.destroy().await.is_ok() {
+                return;
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    /// Returns when the push service has dropped the subscription.
+    async fn push(&self) -> Result<(), Error> {
+        // What another node has sent is unknown, so the first push has all states.
+        let mut feed = Feed::open(&self.context, &self.mail, self.subscription.types.as_deref(), Some("")).await?;
+        let mut pause = PAUSE_MIN;
+        loop {
+            let (mut changes, mut next_pause) = (feed.next().await, PAUSE_MIN);
+            while let Some((account, states)) = changes.first_key_value() {
+                let result = match self.is_current().await? && self.is_switched_on().await? {
+                    true => {
+                        post(
+                            &self.context,
+                            &self.mail,
+                            &self.subscription,
+                            state_change(account, states.clone()),
+                        )
+                        .await
+                    }
+                    false => Err(Failure::Temporary(CHECK_INTERVAL)),
+                };
+                match result {
+                    Ok(()) => _ = changes.pop_first(),
+                    Err(Failure::Gone) => return Ok(()),
+                    Err(Failure::Temporary(asked)) => {
+                        next_pause = (pause * 2).max(asked).min(PAUSE_MAX);
+                        break;
+                    }
+                }
+            }
+            pause = next_pause;
+            sleep(pause).await;
+            feed.repeat(&changes).await;
+        }
+    }
+
+    /// Waits until the subscription expires or its credential is revoked.
+    async fn lapsed(&self) {
+        let has_lapsed = || async { matches!(self.is_current().await, Ok(false)) };
+        // A lagging replica may not know the credential yet.
+        while !(has_lapsed().await && self.context.store.directory().confirm().await.is_ok() && has_lapsed().await) {
+            sleep(CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn is_current(&self) -> Result<bool, Error> {
+        Ok(self.subscription.expires > now(&self.context)
+            && self.subscription.credential.is_valid(&self.context, &self.mail).await?)
+    }
+
+    async fn is_switched_on(&self) -> Result<bool, StoreError> {
+        let switch = match self.subscription.credential.session {
+            Some(_) => settings::WEBMAIL.name,
+            None => settings::JMAP.name,
+        };
+        is_enabled(&self.context.store, switch).await
+    }
+
+    async fn destroy(&self) -> Result<(), StoreError> {
+        let mut record = self.mail.load::<Subscriptions>("").await?;
+        if record.value.by_id.remove(&self.id).as_ref() == Some(&self.subscription) {
+            self.mail.save(record).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Makes one attempt. The URL is a secret and is not logged.
+pub(super) async fn post(
+    context: &Context,
+    mail: &AccountMail,
+    to: &Subscription,
+    json: String,
+) -> Result<(), Failure> {
+    let (failure, reason) = match exchange(context, to, json).await {
+        Ok(response) if response.status().is_success() => return Ok(()),
+        Ok(response) => {
+            let seconds =
+                crate::headers::text(response.headers(), header::RETRY_AFTER).and_then(|text| text.parse().ok());
+            let failure = match response.status() {
+                StatusCode::NOT_FOUND | StatusCode::GONE => Failure::Gone,
+                _ => Failure::Temporary(Duration::from_secs(seconds.unwrap_or(0))),
+            };
+            (failure, response.status().to_string())
+        }
+        Err(error) => (Failure::Temporary(Duration::ZERO), error.to_string()),
+    };
+    tracing::info!(user = mail.account().address.to_string(), reason, "push failed");
+    Err(failure)
+}
+
+pub(super) async fn allows_private(context: &Context) -> Result<bool, LookupError> {
+    let value = context
+        .store
+        .directory()
+        .query(|reader| reader.setting(settings::PUSH_ALLOW_PRIVATE.name));
+    Ok(value.await?.as_deref() == Some("on"))
+}
+
+async fn exchange(
+    context: &Context,
+    to: &Subscription,
+    json: String,
+) -> Result<Response<Bytes>, Box<dyn std::error::Error + Send + Sync>> {
+    let mut request = Request::post(&to.url)
+        .header(header::CONTENT_TYPE, "application/json")
+        .header("ttl", TTL_SECONDS);
+    let mut body = json.into_bytes();
+    if let Some(keys) = &to.keys {
+        request = request.header(header::CONTENT_ENCODING, "aes128gcm");
+        body = keys
+            .encrypt(&body, context.store.entropy().bytes())
+            .ok_or("the keys are invalid")?;
+    }
+    let client = relay::https::Client {
+        allow_private: allows_private(context).await?,
+        ..context.https.clone()
+    };
+    Ok(client.send(request.body(body.into())?).await?)
+}
+
+/// A state that does not fit is replaced by its hash. It differs from the client's state too, and so has the same effect.
+fn state_change(account: &str, mut states: States) -> String {
+    loop {
+        let text = json!({"@type": "StateChange", "changed": {account: states}}).to_string();
+        match states.values_mut().max_by_key(|state| state.len()) {
+            Some(longest) if text.len() > PLAINTEXT_BYTES_MAX => *longest = hash(longest),
+            _ => return text,
+        }
+    }
+}
+
+/// The time between two pushes. It doubles with each failure.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(3600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a push service keeps a message for a device that is offline.
+const TTL_SECONDS: u32 = 24 * 3600;

@@ -1,0 +1,149 @@
+//! Runs a [`Sender`] for each push subscription in the mailbox groups that this node leads.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_types::{AccountId, GroupId};
+use directory::{Account, RecordType};
+use mailstore::StoreError;
+use state::Effect;
+use state::mailbox::Reader;
+use state::records::RecordKey;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+use worker::Worker;
+
+use super::record::{Subscription, Subscriptions};
+use super::sender::Sender;
+use crate::Context;
+
+/// Sends to the users' push subscriptions. `leads` tells whether this node leads a group. It never returns.
+pub async fn send_pushes(context: Context, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
+    let (groups, worker, mut tasks) = (context.store.groups(), Arc::new(worker), BTreeMap::new());
+    loop {
+        let mut led = BTreeSet::from_iter(groups.groups_at_home());
+        led.retain(|group| {
+            *group != GroupId::DIRECTORY && (leads(*group) || groups.alone(*group).is_some_and(|it| it.takes_changes))
+        });
+        tasks.retain(|group, _| led.contains(group));
+        for group in led {
+            tasks.entry(group).or_insert_with(|| {
+                spawn(
+                    Supervisor {
+                        context: context.clone(),
+                        group,
+                        senders: BTreeMap::new(),
+                    }
+                    .run(Arc::clone(&worker)),
+                )
+            });
+        }
+        sleep(LEADER_INTERVAL).await;
+    }
+}
+
+/// A task that ends when it is dropped.
+type Task = JoinSet<()>;
+
+struct Supervisor {
+    context: Context,
+    group: GroupId,
+    senders: BTreeMap<AccountId, BTreeMap<String, (Subscription, Task)>>,
+}
+
+impl Supervisor {
+    async fn run(mut self, worker: Arc<Worker>) {
+        loop {
+            if let Err(error) = self.follow(&worker).await {
+                worker.start().fail(&error);
+            }
+            sleep(LEADER_INTERVAL).await;
+        }
+    }
+
+    /// Scans the group's accounts, and then follows their changes until another scan is needed.
+    async fn follow(&mut self, worker: &Worker) -> Result<(), StoreError> {
+        let groups = Arc::clone(self.context.store.groups());
+        let mut effects = groups.effects(self.group)?;
+        let (mut changed, mut after) = (BTreeSet::from_iter(self.senders.keys().copied()), None);
+        loop {
+            let page = groups
+                .query(self.group, |view| Reader::new(view).accounts(after, ACCOUNTS_PER_PAGE))
+                .await?;
+            let Some((last, _)) = page.last() else { break };
+            after = Some(*last);
+            changed.extend(page.iter().map(|(account, _)| *account));
+        }
+        let deadline = Instant::now() + SCAN_INTERVAL;
+        loop {
+            for account in std::mem::take(&mut changed) {
+                let run = worker.start();
+                if let Err(error) = self.reconcile(account).await {
+                    run.fail(&error);
+                }
+                tokio::task::yield_now().await;
+            }
+            let Ok(Ok(batch)) = timeout_at(deadline, effects.recv()).await else {
+                return Ok(());
+            };
+            for effect in batch.iter() {
+                match effect {
+                    Effect::MailboxList { account } => _ = changed.insert(*account),
+                    Effect::Replaced => return Ok(()),
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    /// Starts and stops an account's senders to match its record.
+    async fn reconcile(&mut self, id: AccountId) -> Result<(), StoreError> {
+        let (store, key) = (&self.context.store, RecordKey::new(Subscriptions::KIND, ""));
+        let mut old = self.senders.remove(&id).unwrap_or_default();
+        if store
+            .groups()
+            .query(self.group, |view| Reader::new(view).records(id).get(&key))
+            .await?
+            .is_none()
+        {
+            return Ok(());
+        }
+        // The user's restrictions are part of the Mailbox state. A disabled account gets no pushes.
+        let Some(user) = store.directory().web_account(id).await? else {
+            return Ok(());
+        };
+        let mail = store.account_as(
+            &Account {
+                group: self.group,
+                ..user.account
+            },
+            user.access,
+        );
+        for (name, subscription) in mail.load::<Subscriptions>("").await?.value.by_id {
+            let running = old
+                .remove(&name)
+                .filter(|(known, _)| *known == subscription)
+                .unwrap_or_else(|| {
+                    let sender = Sender {
+                        context: self.context.clone(),
+                        mail: mail.clone(),
+                        id: name.clone(),
+                        subscription: subscription.clone(),
+                    };
+                    (subscription, spawn(sender.run()))
+                });
+            self.senders.entry(id).or_default().insert(name, running);
+        }
+        Ok(())
+    }
+}
+
+fn spawn(future: impl Future<Output = ()> + Send + 'static) -> Task {
+    JoinSet::from_iter([future])
+}
+
+/// How soon a change of leader is noticed.
+const LEADER_INTERVAL: Duration = Duration::from_secs(1);
+const SCAN_INTERVAL: Duration = Duration::from_secs(600);
+const ACCOUNTS_PER_PAGE: usize = 200;
