@@ -1,0 +1,111 @@
+// A draft's attachments: their list, and their uploads, which go on after an outage.
+
+import { h, tool } from "../dom.js";
+import { formatSize, t } from "../i18n.js";
+import { upload } from "../jmap.js";
+import { usedAttachments } from "./draft.js";
+import { explain, retry } from "./server.js";
+
+/** @typedef {import("./draft.js").Attachment} Attachment */
+
+export class Attachments {
+  element = h("ul", { class: "compose-attachments", "aria-label": t("compose.attachments") });
+  /** Settles when no upload is left. They run one after the other. */
+  uploading = Promise.resolve();
+  bytesMax = Infinity;
+  /** @type {Map<Attachment, {progress: HTMLProgressElement, controller: AbortController}>} */
+  #uploads = new Map();
+
+  /**
+   * @param {import("./draft.js").Draft} draft
+   * @param {() => void} onChange
+   * @param {(text: string) => void} onError
+   */
+  constructor(draft, onChange, onError) {
+    this.draft = draft;
+    this.onChange = onChange;
+    this.onError = onError;
+    this.render();
+  }
+
+  get isUploading() {
+    return this.#uploads.size > 0;
+  }
+
+  /**
+   * @param {File} file
+   * @param {string | null} cid
+   */
+  add(file, cid = null) {
+    const { name, size } = file;
+    // Browsers call .mht files multipart/related, which a single part cannot be.
+    const type = file.type && !file.type.startsWith("multipart/") ? file.type : "application/octet-stream";
+    /** @type {Attachment} */
+    const part = { blobId: null, name, type, size, cid };
+    const others = usedAttachments(this.draft).filter((other) => other.blobId || this.#uploads.has(other));
+    if (others.reduce((sum, other) => sum + other.size, size) > this.bytesMax) {
+      this.onError(t("compose.too_large", { name, size: formatSize(size), limit: formatSize(this.bytesMax) }));
+      // An image is in the text already. As a missing attachment it keeps the message from going out without it.
+      if (!cid) return;
+    } else {
+      const state = { progress: h("progress", { "aria-label": name }), controller: new AbortController() };
+      this.#uploads.set(part, state);
+      this.uploading = this.uploading.then(() => this.#upload(part, file, state.progress, state.controller.signal));
+    }
+    this.draft.attachments.push(part);
+    this.render();
+    this.onChange();
+  }
+
+  abort() {
+    this.#uploads.forEach(({ controller }) => controller.abort());
+  }
+
+  render() {
+    const shown = usedAttachments(this.draft).filter(({ cid, blobId }) => !cid || !blobId);
+    this.element.replaceChildren(...shown.map((part) => this.#row(part)));
+    this.element.hidden = !shown.length;
+  }
+
+  /**
+   * @param {Attachment} part
+   * @param {File} file
+   * @param {HTMLProgressElement} progress
+   * @param {AbortSignal} signal
+   */
+  async #upload(part, file, progress, signal) {
+    try {
+      // Read first: the upload of a folder or of a deleted file would look like an outage.
+      const bytes = await file.arrayBuffer();
+      if (part.type.startsWith("text/") && !new TextDecoder().decode(bytes).includes("\ufffd")) part.charset = "utf-8";
+      const content = new Blob([bytes], { type: part.type });
+      const attempt = () => upload(content, (done) => (progress.value = done), signal);
+      part.blobId = (await retry(attempt, () => progress.removeAttribute("value"))).blobId;
+    } catch (error) {
+      if (!signal.aborted) this.onError(t("compose.upload_failed", { name: file.name, reason: explain(error) }));
+    }
+    this.#uploads.delete(part);
+    if (signal.aborted) return;
+    this.render();
+    this.onChange();
+  }
+
+  /** @param {Attachment} part */
+  #row(part) {
+    const name = part.name?.replace(/\p{C}/gu, "") || part.type;
+    const running = this.#uploads.get(part);
+    const remove = () => {
+      running?.controller.abort();
+      this.draft.attachments = this.draft.attachments.filter((other) => other !== part);
+      this.render();
+      this.onChange();
+    };
+    return h(
+      "li",
+      { class: part.blobId || running ? "neutral" : "bad" },
+      h("bdi", { title: name }, name),
+      running?.progress ?? h("small", {}, part.blobId ? formatSize(part.size) : t("compose.missing")),
+      tool("close", t("compose.remove", { name }), remove),
+    );
+  }
+}

@@ -1,0 +1,175 @@
+// A message being written, and its copy in the Drafts mailbox. An Email is immutable, so each save replaces it.
+
+import { JmapError } from "../jmap.js";
+import { isValid, toAscii } from "./addresses.js";
+import { refersTo } from "./frame.js";
+import { call, mailboxId } from "./server.js";
+
+/** @typedef {import("./addresses.js").Address} Address */
+
+/**
+ * @typedef {object} Attachment
+ * @property {string | null} blobId Null while the server does not have the content.
+ * @property {string | null} name
+ * @property {string} type
+ * @property {string | null} [charset]
+ * @property {number} size
+ * @property {string | null} cid Set for an image that the HTML shows.
+ */
+
+/**
+ * @typedef {object} Draft Plain JSON.
+ * @property {string} key The local part of the Message-ID. Each composer has its own, so that two never replace each
+ *   other's work.
+ * @property {string} identityId
+ * @property {Address} from
+ * @property {Address[]} to
+ * @property {Address[]} cc
+ * @property {Address[]} bcc
+ * @property {Address[]} replyTo
+ * @property {string} subject
+ * @property {string} text
+ * @property {string | null} html Null for plain text.
+ * @property {Attachment[]} attachments
+ * @property {string[]} inReplyTo
+ * @property {string[]} references
+ * @property {boolean} wantsReceipt
+ * @property {string} [attribution] The line that introduces the quoted message.
+ * @property {{accountId: string, id: string, keyword: string}} [original] The Email to mark after sending.
+ * @property {string[]} emailIds The copies on the server, newest first.
+ * @property {boolean} [hasStrays] A save got no response, so there may be copies beside `emailIds`.
+ * @property {boolean} [isUnsaved]
+ * @property {object} [submission] An EmailSubmission that the server has neither confirmed nor refused.
+ */
+
+export const RECEIPT_HEADER = "header:Disposition-Notification-To:asAddresses";
+export const RECIPIENT_FIELDS = /** @type {const} */ (["to", "cc", "bcc"]);
+
+/**
+ * Leaves out images that were deleted from the text. They stay in the draft for the editor's undo.
+ * @param {Draft} draft
+ */
+export function usedAttachments({ attachments, html }) {
+  return attachments.filter(({ cid }) => !cid || refersTo(html ?? "", cid));
+}
+
+/**
+ * Creates a new copy, and only then destroys the others. It can be repeated after a failure at any point.
+ * @param {Draft} draft
+ * @param {() => Promise<void>} remember Makes the draft's present state survive a reload.
+ */
+export async function saveDraft(draft, remember) {
+  const hadStrays = draft.hasStrays;
+  draft.hasStrays = true;
+  await remember();
+  const { id, parts } = await create(draft);
+  draft.emailIds = [...new Set([id, ...draft.emailIds])];
+  draft.hasStrays = hadStrays;
+  if (parts.length) await adoptParts(id, parts);
+  await remember();
+  await destroyCopies(draft, id);
+}
+
+/**
+ * @param {Draft} draft
+ * @param {string} [kept]
+ */
+export async function destroyCopies(draft, kept) {
+  const filter = { inMailbox: await mailboxId("drafts"), header: ["Message-ID", draft.key] };
+  const strays = draft.hasStrays ? (await call("Email/query", { filter })).ids : [];
+  const destroy = [...new Set([...draft.emailIds, ...strays])].filter((id) => id !== kept);
+  if (destroy.length) {
+    const { notDestroyed } = await call("Email/set", { destroy });
+    const error = Object.values(notDestroyed ?? {}).find(({ type }) => type !== "notFound");
+    if (error) throw new JmapError(error);
+  }
+  draft.emailIds = kept ? [kept] : [];
+}
+
+/**
+ * @param {Draft} draft
+ * @returns {Promise<{id: string, parts: Attachment[]}>}
+ */
+async function create(draft) {
+  const mailboxIds = { [await mailboxId("drafts")]: true };
+  const parts = usedAttachments(draft).filter(({ blobId }) => blobId);
+  const result = await call("Email/set", { create: { draft: { ...toEmail(draft, parts), mailboxIds } } });
+  const error = result.notCreated?.draft;
+  if (!error) return { id: result.created.draft.id, parts };
+  const lost = parts.filter(({ blobId }) => error.notFound?.includes(blobId));
+  if (!lost.length) throw new JmapError(error);
+  // The message that held these files is deleted. That must not keep the text from being saved.
+  lost.forEach((part) => (part.blobId = null));
+  return create(draft);
+}
+
+/**
+ * Uploads expire, and the parts of the old copy go with it.
+ * @param {string} id
+ * @param {Attachment[]} parts
+ */
+async function adoptParts(id, parts) {
+  const { list } = await call("Email/get", { ids: [id], properties: ["bodyStructure"] });
+  if (!list.length) throw new JmapError({ type: "serverUnavailable" });
+  const stored = leaves(list[0].bodyStructure).slice(-parts.length);
+  const ordered = [...parts.filter(({ cid }) => cid), ...parts.filter(({ cid }) => !cid)];
+  ordered.forEach((part, index) => (part.blobId = stored[index].blobId));
+}
+
+/** @type {(part: any) => any[]} */
+const leaves = (part) => (part.subParts?.length ? part.subParts.flatMap(leaves) : [part]);
+
+/**
+ * @param {Draft} draft
+ * @param {Attachment[]} parts
+ */
+function toEmail(draft, parts) {
+  const [from] = headerAddresses([draft.from]);
+  const lists = {
+    to: headerAddresses(draft.to),
+    cc: headerAddresses(draft.cc),
+    bcc: headerAddresses(draft.bcc),
+    replyTo: headerAddresses(draft.replyTo),
+    inReplyTo: draft.inReplyTo,
+    references: draft.references,
+    [RECEIPT_HEADER]: draft.wantsReceipt ? [from] : [],
+  };
+  const files = parts.map((part) => ({ ...part, disposition: part.cid ? "inline" : "attachment" }));
+  const html = multipart("related", [{ partId: "html", type: "text/html" }, ...files.filter(({ cid }) => cid)]);
+  const text = { partId: "text", type: "text/plain" };
+  const body = draft.html === null ? text : multipart("alternative", [text, html]);
+  return {
+    ...Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length)),
+    keywords: { $draft: true, $seen: true },
+    messageId: [`${draft.key}@${from.email.split("@").at(-1)}`],
+    from: [from],
+    subject: draft.subject,
+    sentAt: localTime(),
+    bodyStructure: multipart("mixed", [body, ...files.filter(({ cid }) => !cid)]),
+    bodyValues: {
+      text: { value: draft.text },
+      ...(draft.html !== null && { html: { value: `<!doctype html><html><body>${draft.html}</body></html>` } }),
+    },
+  };
+}
+
+/** @type {(subtype: string, subParts: object[]) => object} */
+const multipart = (subtype, subParts) =>
+  subParts.length > 1 ? { type: `multipart/${subtype}`, subParts } : subParts[0];
+
+/**
+ * An unfinished address is kept as far as a header field can hold it.
+ * @param {Address[]} addresses
+ */
+function headerAddresses(addresses) {
+  return addresses.map(({ name, email }) => ({
+    name: name || null,
+    email: isValid({ email }) ? toAscii(email) : email.slice(0, 200).replace(/[\s\p{C}<>(),;:"\\[\]]/gu, "_"),
+  }));
+}
+
+function localTime() {
+  const offset = -new Date().getTimezoneOffset() * 60_000;
+  const zone = (offset < 0 ? "-" : "+") + new Date(Math.abs(offset)).toISOString().slice(11, 16);
+  return new Date(Date.now() + offset).toISOString().slice(0, 19) + zone;
+}

@@ -1,0 +1,249 @@
+// The first state of a draft: new, from a mailto: URI, a reply, a forward, or a stored draft.
+
+import { boot } from "../boot.js";
+import { t } from "../i18n.js";
+import { JmapError, call, ref, request } from "../jmap.js";
+import { findMailbox } from "../mailboxes.js";
+import { distinct, formatAddress, isValid, keyOf, parseMailto } from "./addresses.js";
+import { QUOTE_START, htmlToText, quoteText, textToHtml } from "./convert.js";
+import { RECEIPT_HEADER } from "./draft.js";
+import { cidUrl, refersTo } from "./frame.js";
+import { findSender, preferences, signatureOf } from "./identities.js";
+import { sanitize } from "./server.js";
+
+/** @typedef {import("./addresses.js").Address} Address */
+/** @typedef {import("./draft.js").Attachment} Attachment */
+/** @typedef {import("./draft.js").Draft} Draft */
+/** @typedef {import("./identities.js").Identity} Identity */
+
+const REFERENCES_MAX = 20;
+const DELIVERED_TO = "header:Delivered-To:asAddresses";
+const PROPERTIES = [
+  ...["blobId", "threadId", "mailboxIds", "keywords", "size", "receivedAt", "sentAt", "messageId", "inReplyTo"],
+  ...["references", "from", "to", "cc", "bcc", "replyTo", "subject", "htmlBody", "textBody", "attachments"],
+  ...["bodyValues", RECEIPT_HEADER, DELIVERED_TO],
+];
+
+/**
+ * @param {Identity[]} identities
+ * @param {string} uri
+ * @returns {Promise<Draft>}
+ */
+export async function fromMailto(identities, uri) {
+  const { body, bcc, ...fields } = parseMailto(uri);
+  const draft = await blank(identities, [], preferences().format === "html", body);
+  return { ...draft, ...fields, bcc: distinct([...draft.bcc, ...bcc]), references: fields.inReplyTo };
+}
+
+/**
+ * @param {Identity[]} identities
+ * @param {string} accountId
+ * @param {string} id
+ * @param {boolean} toAll
+ */
+export async function reply(identities, accountId, id, toAll) {
+  const email = await load(accountId, id);
+  const draft = await respond(identities, email, "$answered", preferences().format === "html");
+  const own = [draft.from, ...identities];
+  // A reply to one's own message goes to its recipients. Contact forms send from the user's address with a Reply-To.
+  const author = email.replyTo.length ? email.replyTo : email.from;
+  const isSent = email.mailboxIds[findMailbox("sent")?.id ?? ""];
+  const first = isSent || !distinct(author, own).length ? email.to : author;
+  draft.to = distinct(toAll ? [...first, ...email.to] : first, own);
+  draft.cc = toAll ? distinct(email.cc, [...own, ...draft.to]) : [];
+  if (!draft.to.length) draft.to = first;
+  draft.subject = `Re: ${email.subject.replace(/^(\s*(re|aw|sv|отв)(\[\d+\])?\s*:\s*)+/i, "")}`;
+  draft.inReplyTo = email.messageId;
+  draft.attribution = t("compose.wrote", { date: dateOf(email), sender: listOf(email.from) });
+  const body = await bodyOf(email, draft.html !== null);
+  draft.text += `\n\n${draft.attribution}\n${quoteText(body.text)}\n`;
+  draft.html &&= `${draft.html}${textToHtml(`\n${draft.attribution}`)}${QUOTE_START}${body.html}</blockquote>`;
+  draft.attachments = await copyBlobs(accountId, body.attachments.filter(({ cid }) => cid));
+  return draft;
+}
+
+/**
+ * @param {Identity[]} identities
+ * @param {string} accountId
+ * @param {string} id
+ * @param {boolean} asAttachment
+ */
+export async function forward(identities, accountId, id, asAttachment) {
+  const email = await load(accountId, id);
+  const isHtml = preferences().format === "html" || (!asAttachment && hasHtml(email));
+  const draft = await respond(identities, email, "$forwarded", isHtml);
+  draft.subject = `Fwd: ${email.subject.replace(/^(\s*fwd?\s*:\s*)+/i, "")}`;
+  if (asAttachment) {
+    const stem = [...email.subject.replace(/[\p{C}\\/:*?"<>|]/gu, "_")].slice(0, 80).join("") || "message";
+    const part = { blobId: email.blobId, name: `${stem}.eml`, type: "message/rfc822", size: email.size, cid: null };
+    return { ...draft, attachments: await copyBlobs(accountId, [part]) };
+  }
+  const fields = [
+    [t("compose.from"), listOf(email.from)],
+    [t("compose.date"), dateOf(email)],
+    [t("compose.subject"), email.subject],
+    [t("compose.to"), listOf(email.to)],
+    [t("compose.cc"), listOf(email.cc)],
+  ];
+  draft.attribution = `---------- ${t("compose.forwarded")} ----------`;
+  const header = [draft.attribution, ...fields.filter(([, value]) => value).map((it) => it.join(": "))].join("\n");
+  const body = await bodyOf(email, isHtml);
+  draft.text += `\n\n${header}\n\n${body.text}`;
+  draft.html &&= draft.html + textToHtml(`\n${header}\n`) + body.html;
+  return { ...draft, attachments: await copyBlobs(accountId, body.attachments) };
+}
+
+/**
+ * A draft in a shared account stays there, and the user edits a copy.
+ * @param {Identity[]} identities
+ * @param {string} accountId
+ * @param {string} id
+ * @returns {Promise<Draft>}
+ */
+export async function resume(identities, accountId, id) {
+  const email = await load(accountId, id);
+  const { to, cc, bcc, replyTo, subject, inReplyTo, references } = email;
+  const body = await bodyOf(email, hasHtml(email));
+  const draft = await blank(identities, email.from, false);
+  if (email.from.length && keyOf(email.from[0]) === keyOf(draft.from)) draft.from.name ||= email.from[0].name;
+  return {
+    ...draft,
+    ...{ to, cc, bcc, replyTo, subject, inReplyTo, references, ...body },
+    attachments: await copyBlobs(accountId, body.attachments),
+    wantsReceipt: Boolean(email[RECEIPT_HEADER]?.length),
+    original: await findOriginal(email).catch(() => undefined),
+    emailIds: accountId === boot.accountId && !email.mailboxIds[findMailbox("sent")?.id ?? ""] ? [id] : [],
+  };
+}
+
+/**
+ * @param {Identity[]} identities
+ * @param {Address[]} senders The first that the user may send from is used.
+ * @param {boolean} isHtml
+ * @returns {Promise<Draft>}
+ */
+async function blank(identities, senders, isHtml, text = "") {
+  const { identity, from } = findSender(identities, senders);
+  const signature = await signatureOf(identity);
+  return {
+    key: crypto.randomUUID(),
+    identityId: identity.id,
+    from,
+    to: [],
+    cc: [],
+    bcc: identity.bcc ?? [],
+    replyTo: identity.replyTo ?? [],
+    subject: "",
+    text: text + signature.text,
+    html: isHtml ? textToHtml(text) + signature.html : null,
+    attachments: [],
+    inReplyTo: [],
+    references: [],
+    wantsReceipt: false,
+    emailIds: [],
+  };
+}
+
+/**
+ * @param {Identity[]} identities
+ * @param {any} email
+ * @param {string} keyword
+ * @param {boolean} isHtml
+ */
+async function respond(identities, email, keyword, isHtml) {
+  const sentFrom = email.mailboxIds[findMailbox("sent")?.id ?? ""] ? email.from : [];
+  const senders = [...sentFrom, ...email.to, ...email.cc, ...email[DELIVERED_TO], ...email.from];
+  const draft = await blank(identities, senders, isHtml);
+  // RFC 5322 3.6.4. The first reference names the thread, so a long list loses those after it.
+  const ancestors = email.references.length ? email.references : email.inReplyTo.slice(0, 1);
+  draft.references = [...new Set([...ancestors, ...email.messageId])];
+  draft.references.splice(1, draft.references.length - REFERENCES_MAX);
+  if (!email.keywords[keyword]) draft.original = { accountId: email.accountId, id: email.id, keyword };
+  return draft;
+}
+
+/**
+ * @param {string} accountId
+ * @param {string} id
+ */
+async function load(accountId, id) {
+  const { list } = await call("Email/get", { accountId, ids: [id], properties: PROPERTIES, fetchAllBodyValues: true });
+  if (!list.length) throw new JmapError({ type: "notFound", description: t("compose.gone") });
+  const email = { ...list[0], accountId, subject: list[0].subject ?? "" };
+  PROPERTIES.filter((name) => name !== "sentAt").forEach((name) => (email[name] ??= []));
+  email.replyTo = email.replyTo.filter(isValid);
+  return email;
+}
+
+/**
+ * @param {any} email
+ * @param {boolean} isHtml
+ * @returns {Promise<{text: string, html: string | null, attachments: Attachment[]}>}
+ */
+async function bodyOf(email, isHtml) {
+  const pieces = [];
+  /** @type {Map<string, Attachment>} */
+  const files = new Map(email.attachments.map((/** @type {any} */ part) => [part.partId, part]));
+  for (const part of isHtml ? email.htmlBody : email.textBody) {
+    const value = email.bodyValues[part.partId]?.value;
+    if (value === undefined) {
+      // Apple Mail puts images between text parts.
+      const cid = part.cid ?? `${crypto.randomUUID()}@webmail.invalid`;
+      files.set(part.partId, { ...part, cid });
+      const isShown = isHtml && /^image\/(png|jpeg|gif|webp)$/.test(part.type) && !refersTo(pieces.join(""), cid);
+      if (isShown) pieces.push(`<div><img src="${cidUrl(cid)}"></div>`);
+    } else if (part.type === "text/html") {
+      pieces.push(isHtml ? await sanitize(value) : htmlToText(await sanitize(value)));
+    } else {
+      pieces.push(isHtml ? textToHtml(value.trimEnd()) : value);
+    }
+  }
+  const html = isHtml ? pieces.join("") : null;
+  const attachments = [...files.values()].map(({ blobId, name, type, charset, size, cid }) => {
+    return { blobId, name, type, charset, size, cid: cid && refersTo(html ?? "", cid) ? cid : null };
+  });
+  return { text: isHtml ? "" : pieces.join("\n"), html, attachments };
+}
+
+/**
+ * @param {string} fromAccountId
+ * @param {Attachment[]} parts
+ */
+async function copyBlobs(fromAccountId, parts) {
+  if (fromAccountId === boot.accountId || !parts.length) return parts;
+  const { copied } = await call("Blob/copy", { fromAccountId, blobIds: parts.map(({ blobId }) => blobId) });
+  return parts.map((part) => ({ ...part, blobId: copied?.[part.blobId ?? ""] ?? null }));
+}
+
+/**
+ * The Email in a stored draft's thread that it answers or forwards.
+ * @param {any} draft
+ */
+async function findOriginal({ accountId, threadId, inReplyTo, references }) {
+  const parent = inReplyTo[0] ?? references.at(-1);
+  if (!parent) return undefined;
+  const keyword = inReplyTo.length ? "$answered" : "$forwarded";
+  const ids = ref(0, "Thread/get", "/list/*/emailIds");
+  const [, { list }] = await request([
+    ["Thread/get", { accountId, ids: [threadId] }],
+    ["Email/get", { accountId, "#ids": ids, properties: ["messageId", "keywords"] }],
+  ]);
+  const found = list.find((/** @type {any} */ email) => email.messageId?.includes(parent) && !email.keywords[keyword]);
+  return found && { accountId, id: found.id, keyword };
+}
+
+/** @param {{htmlBody: {type: string}[]}} email */
+function hasHtml(email) {
+  return email.htmlBody.some(({ type }) => type === "text/html");
+}
+
+/** @param {Address[]} addresses */
+function listOf(addresses) {
+  return addresses.map(formatAddress).join(", ");
+}
+
+/** @param {{sentAt: string | null, receivedAt: string}} email */
+function dateOf({ sentAt, receivedAt }) {
+  const date = new Date(sentAt ?? receivedAt);
+  return date.toLocaleString(document.documentElement.lang, { dateStyle: "medium", timeStyle: "short" });
+}
