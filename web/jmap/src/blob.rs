@@ -70,7 +70,12 @@ impl Blob {
         Ok((!piece.is_empty()).then_some(piece))
     }
 
-    fn slice(&self, range: Range<u64>) -> Self {
+    /// Enough of the first octets to tell the type of a file.
+    pub(crate) async fn start(&self) -> Result<Bytes, StoreError> {
+        self.slice(0..16 << 10).read_all().await
+    }
+
+    pub(crate) fn slice(&self, range: Range<u64>) -> Self {
         let end = range.end.min(self.size());
         let start = range.start.min(end);
         match self {
@@ -89,7 +94,7 @@ impl Blob {
         Ok(Self::Memory(decoded.await.bytes.into()))
     }
 
-    async fn scan(mut self, context: &Context) -> Result<Structure, StoreError> {
+    pub(crate) async fn scan(mut self, context: &Context) -> Result<Structure, StoreError> {
         let mut scanner = mime::Scanner::new();
         while let Some(piece) = self.next_piece().await? {
             context.pool.run_here(&mut || scanner.feed(&piece));

@@ -18,6 +18,7 @@ use crate::{Call, Context, Error};
 pub(crate) enum Condition {
     Property(Property),
     InThread(Quantifier, Flags, bool),
+    HasAttachment(bool),
     Text(Box<TextCondition>, Budget),
 }
 
@@ -136,6 +137,14 @@ impl Condition {
                 }
                 answers
             }
+            Self::HasAttachment(wanted) => {
+                let derivation = |structure: &mime::Structure| vec![jmap_message::has_attachment(structure).into()];
+                let values = snapshot.derive(ids, "has attachment", derivation).await?;
+                values
+                    .iter()
+                    .map(|value| matches!(value.as_deref(), Some([1])) == *wanted)
+                    .collect()
+            }
             Self::InThread(quantifier, keyword, wanted) => {
                 let threads = snapshot.threads().await?;
                 let have = context
@@ -151,6 +160,7 @@ impl Condition {
             Self::Property(_) => 0,
             Self::Text(condition, _) => 3 + u8::from(condition.covers_body()),
             Self::InThread(..) => 1,
+            Self::HasAttachment(_) => 2,
         }
     }
 }
@@ -184,6 +194,7 @@ fn parse_condition(call: &Call, name: &str, value: &Value) -> Result<Condition, 
         "before" | "after" => Property::Before(typed(name, value)?, name == "before"),
         "maxSize" | "minSize" => Property::Smaller(typed(name, value)?, name == "maxSize"),
         "hasKeyword" | "notKeyword" => Property::Keyword(keyword()?, name == "hasKeyword"),
+        "hasAttachment" => return Ok(Condition::HasAttachment(typed(name, value)?)),
         "allInThreadHaveKeyword" => return Ok(Condition::InThread(Quantifier::All, keyword()?, true)),
         "someInThreadHaveKeyword" => return Ok(Condition::InThread(Quantifier::Any, keyword()?, true)),
         "noneInThreadHaveKeyword" => return Ok(Condition::InThread(Quantifier::Any, keyword()?, false)),

@@ -12,6 +12,7 @@ mod concurrency;
 mod context;
 mod display;
 mod download;
+mod email;
 mod email_changes;
 mod email_filter;
 mod email_query;

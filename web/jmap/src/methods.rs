@@ -52,6 +52,8 @@ pub(crate) fn find(name: &str) -> Option<(&'static str, Handler)> {
         "Quota/queryChanges" => (QUOTA, handler!(crate::quota::query_changes)),
         "Thread/get" => (MAIL, handler!(crate::thread::get)),
         "Thread/changes" => (MAIL, handler!(crate::email_changes::of_threads)),
+        "Email/get" => (MAIL, handler!(crate::email::get)),
+        "Email/parse" => (MAIL, handler!(crate::email::parse)),
         "Email/changes" => (MAIL, handler!(crate::email_changes::of_emails)),
         "Email/query" => (MAIL, handler!(crate::email_query::query)),
         "Email/queryChanges" => (MAIL, handler!(crate::email_query::query_changes)),

@@ -1,0 +1,122 @@
+//! Collects what a structure lacks, in one pass over a message: headers, decoded sizes and texts.
+//!
+//! Memory: the wanted headers and texts. Attachments are only counted.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+
+use mime::{Charset, Encoding, Part, TransferDecoder};
+use serde_json::{Value, json};
+
+use crate::body::Indexed;
+
+/// The results are keyed by the index of the part. Parts must be asked for in the order of the message.
+#[derive(Default)]
+pub(crate) struct Content<'a> {
+    pending: VecDeque<(usize, Range<u64>, Target<'a>)>,
+    pub(crate) headers: BTreeMap<usize, Vec<u8>>,
+    pub(crate) sizes: BTreeMap<usize, u64>,
+    /// Still encoded, and possibly only the start.
+    pub(crate) texts: BTreeMap<usize, Vec<u8>>,
+}
+
+enum Target<'a> {
+    Header,
+    Body {
+        counter: Option<TransferDecoder<'a>>,
+        keep_bytes: usize,
+    },
+}
+
+impl<'a> Content<'a> {
+    pub(crate) fn want_header(&mut self, (index, part): Indexed<'a>) {
+        self.want(index, part.header_start..part.body_start, Target::Header);
+    }
+
+    pub(crate) fn want_body(&mut self, (index, part): Indexed<'a>, size: bool, value_bytes_max: Option<usize>) {
+        let counter = (size && is_encoded(part)).then(|| TransferDecoder::new(&part.encoding));
+        let keep_bytes = value_bytes_max.map_or(0, |max| max.saturating_add(256).saturating_mul(EXPANSION_MAX));
+        self.texts.extend(value_bytes_max.map(|_| (index, Vec::new())));
+        let end = match counter {
+            Some(_) => part.end,
+            None => part.end.min(part.body_start.saturating_add(keep_bytes as u64)),
+        };
+        self.want(index, part.body_start..end, Target::Body { counter, keep_bytes });
+    }
+
+    fn want(&mut self, index: usize, range: Range<u64>, target: Target<'a>) {
+        if !range.is_empty() {
+            self.pending.push_back((index, range, target));
+        }
+    }
+
+    pub(crate) fn position(&self) -> Option<u64> {
+        self.pending.front().map(|(_, range, _)| range.start)
+    }
+
+    /// Takes octets from [`Self::position`] on.
+    pub(crate) fn feed(&mut self, piece: &[u8]) {
+        let Some(start) = self.position() else { return };
+        let end = start + piece.len() as u64;
+        while let Some((index, range, target)) = self.pending.front_mut()
+            && (start..end).contains(&range.start)
+        {
+            let within = (range.start - start) as usize..(range.end.min(end) - start) as usize;
+            let bytes = piece.get(within).unwrap_or_default();
+            range.start = range.end.min(end);
+            match target {
+                Target::Header => self.headers.entry(*index).or_default().extend_from_slice(bytes),
+                Target::Body { counter, keep_bytes } => {
+                    if let Some(counter) = counter {
+                        *self.sizes.entry(*index).or_default() += counter.push(bytes, range.is_empty()).len() as u64;
+                    }
+                    if let Some(text) = self.texts.get_mut(index) {
+                        text.extend_from_slice(bytes.get(..*keep_bytes - text.len()).unwrap_or(bytes));
+                    }
+                }
+            }
+            if range.is_empty() {
+                self.pending.pop_front();
+            }
+        }
+    }
+}
+
+/// The EmailBodyValue of a part whose body starts with `bytes`.
+pub(crate) fn body_value(part: &Part, mut bytes: Vec<u8>, bytes_max: usize) -> Value {
+    let is_whole = bytes.len() as u64 == part.body_bytes();
+    let mut is_problem = matches!(part.encoding, Encoding::Other(_))
+        || part.charset().is_some_and(|label| Charset::for_label(label).is_none());
+    if is_encoded(part) {
+        let decoded = mime::decode_transfer(&bytes, &part.encoding);
+        is_problem |= decoded.damaged && is_whole;
+        bytes = decoded.bytes;
+    }
+    let mut text = mime::decode_charset(&bytes, part.charset());
+    // A replacement character that the sender wrote is no problem.
+    let is_verbatim = text.as_bytes() == bytes;
+    drop(bytes);
+    text = text.replace("\r\n", "\n");
+    let is_truncated = text.len() > bytes_max || !is_whole;
+    if is_truncated {
+        text.truncate(text.floor_char_boundary(bytes_max));
+        if part.content_type.sub == "html" {
+            text.truncate(open_tag(&text).unwrap_or(text.len()));
+        }
+    }
+    is_problem |= !is_verbatim && text.contains('\u{fffd}');
+    json!({"value": text, "isEncodingProblem": is_problem, "isTruncated": is_truncated})
+}
+
+/// The start of the tag in which the text ends.
+fn open_tag(html: &str) -> Option<usize> {
+    html.rfind('<').filter(|start| html.rfind('>') < Some(*start))
+}
+
+/// RFC 8621 4.1.4: an unknown encoding is treated as none.
+fn is_encoded(part: &Part) -> bool {
+    matches!(part.encoding, Encoding::Base64 | Encoding::QuotedPrintable)
+}
+
+/// Stored octets for one octet of a value: a line end in UTF-16 and quoted-printable, with soft line breaks.
+const EXPANSION_MAX: usize = 13;

@@ -1,0 +1,34 @@
+//! Messages as users have them in files.
+
+/// Where the header begins in a file that starts with these octets: after a byte order mark, blank lines and the
+/// `From` line of an mbox. `None` if the file is no message.
+#[must_use]
+pub fn message_start(file: &[u8]) -> Option<usize> {
+    let mut rest = file
+        .strip_prefix("\u{feff}".as_bytes())
+        .unwrap_or(file)
+        .trim_ascii_start();
+    if rest.starts_with(b"From ") && !mime::fields(rest).next()?.is("From") {
+        rest = rest.splitn(2, |byte| *byte == b'\n').nth(1)?;
+    }
+    let is_usual = |byte: &u8| byte.is_ascii_alphanumeric() || b"-_.".contains(byte);
+    let first = mime::fields(rest).next()?;
+    // Real mail can start with a broken line.
+    let is_message = !first.name.is_empty() && first.name.iter().all(is_usual)
+        || !first.raw.contains(&0) && mime::fields(rest).any(|field| field.is("From"));
+    is_message.then_some(file.len() - rest.len())
+}
+
+/// Replaces each bare LF with CRLF, as IMAP's APPEND does. `after_cr` says whether the previous piece ended in CR.
+#[must_use]
+pub fn with_crlf(piece: &[u8], mut after_cr: bool) -> Vec<u8> {
+    let mut converted = Vec::with_capacity(piece.len());
+    for &byte in piece {
+        if byte == b'\n' && !after_cr {
+            converted.push(b'\r');
+        }
+        converted.push(byte);
+        after_cr = byte == b'\r';
+    }
+    converted
+}
