@@ -1,0 +1,103 @@
+// Creating, renaming, moving, emptying and deleting folders.
+
+import { destroy, setKeyword } from "./actions.js";
+import { t } from "./i18n.js";
+import { JmapError, call, queryAll } from "./jmap.js";
+import { loadAccount, mailboxOf } from "./mailboxes.js";
+import { confirm, prompt, toast } from "./overlays.js";
+import { pickMailbox } from "./picker.js";
+import { navigate, place } from "./route.js";
+
+/** @import {Mailbox} from "./mailboxes.js" */
+
+/** @param {Mailbox} mailbox */
+export function folderCommands(mailbox) {
+  const { myRights: rights, role, accountId, id, parentId } = mailbox;
+  const mayRename = rights.mayRename && !role;
+  /** @type {[boolean, string, string, () => Promise<void>][]} */
+  const table = [
+    [rights.maySetSeen, "read_all", "read", () => markAllRead(mailbox)],
+    [rights.mayCreateChild, "new_subfolder", "add", () => createFolder(accountId, id)],
+    [mayRename, "rename", "edit", () => rename(mailbox)],
+    [mayRename, "move", "move", () => pickParent(mailbox)],
+    [mayRename && Boolean(parentId), "move_to_top", "up", () => moveFolder(mailbox, null)],
+    [rights.mayRemoveItems && (role === "trash" || role === "junk"), "empty", "trash", () => empty(mailbox)],
+    [rights.mayDelete && !role, "delete", "trash", () => remove(mailbox)],
+  ];
+  const offered = table.filter(([isOffered]) => isOffered);
+  return offered.map(([, name, icon, run]) => ({ name, icon, run, label: t(`mail_command.${name}`) }));
+}
+
+/**
+ * @param {string} accountId
+ * @param {string | null} parentId
+ */
+export async function createFolder(accountId, parentId) {
+  const name = await prompt(t("mail_command.new_folder"), t("mail.folder_name"));
+  if (name) await set(accountId, { create: { new: { name, parentId, isSubscribed: true } } });
+}
+
+/**
+ * @param {Mailbox} mailbox
+ * @param {Mailbox} parent
+ */
+export function mayMoveFolder({ id, accountId, parentId, myRights, role }, parent) {
+  for (let above = mailboxOf(accountId, parent.id); above; above = mailboxOf(accountId, above.parentId)) {
+    if (above.id === id) return false;
+  }
+  const isAllowed = myRights.mayRename && !role && parent.myRights.mayCreateChild;
+  return isAllowed && parent.accountId === accountId && parent.id !== parentId;
+}
+
+/**
+ * @param {Mailbox} mailbox
+ * @param {string | null} to
+ */
+export async function moveFolder({ accountId, id, parentId }, to) {
+  await set(accountId, { update: { [id]: { parentId: to } } });
+  toast(t("mail_done.folder_moved"), () => set(accountId, { update: { [id]: { parentId } } }));
+}
+
+/** @param {Mailbox} mailbox */
+async function pickParent(mailbox) {
+  const parent = await pickMailbox(t("mail_command.move"), (it) => mayMoveFolder(mailbox, it));
+  if (parent) await moveFolder(mailbox, parent.id);
+}
+
+/** @param {Mailbox} mailbox */
+async function rename(mailbox) {
+  const name = await prompt(t("mail_command.rename"), t("mail.folder_name"), mailbox.name);
+  if (name) await set(mailbox.accountId, { update: { [mailbox.id]: { name } } });
+}
+
+/** @param {Mailbox} mailbox */
+async function markAllRead({ accountId, id }) {
+  const emailIds = await queryAll({ accountId, filter: { inMailbox: id, notKeyword: "$seen" } });
+  await setKeyword({ accountId, emailIds }, "$seen", true);
+}
+
+/** @param {Mailbox} mailbox */
+async function empty({ accountId, id, label }) {
+  const emailIds = await queryAll({ accountId, filter: { inMailbox: id } });
+  const question = t("mail.confirm_empty", { folder: label, count: emailIds.length });
+  if (await confirm(question, t("mail_command.empty"))) await destroy({ accountId, mailboxId: id, emailIds });
+}
+
+/** @param {Mailbox} mailbox */
+async function remove({ accountId, id, label, totalEmails, children }) {
+  if (children.length) throw new JmapError({ type: "mailboxHasChild" });
+  if (!(await confirm(t("mail.confirm_delete", { folder: label, count: totalEmails }), t("common.delete")))) return;
+  await set(accountId, { destroy: [id], onDestroyRemoveEmails: totalEmails > 0 });
+  if (place().mailboxId === id) navigate({}, true);
+}
+
+/**
+ * @param {string} accountId
+ * @param {{create?: object, update?: object, destroy?: string[], onDestroyRemoveEmails?: boolean}} change
+ */
+async function set(accountId, change) {
+  const result = await call("Mailbox/set", { accountId, ...change }, { retry: Boolean(change.update) });
+  const [error] = Object.values({ ...result.notCreated, ...result.notUpdated, ...result.notDestroyed });
+  await loadAccount(accountId);
+  if (error) throw new JmapError(error.type === "alreadyExists" ? { type: "folderExists" } : error);
+}

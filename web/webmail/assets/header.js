@@ -1,0 +1,91 @@
+// Adds search and settings to the page's header, and keeps the title and the connection's banner up to date.
+
+import { boot } from "./boot.js";
+import { h, icon, redraw, tool } from "./dom.js";
+import { formatNumber, t } from "./i18n.js";
+import { connection, events, fetchSession } from "./jmap.js";
+import { loadComposer } from "./lazy.js";
+import { findMailbox } from "./mailboxes.js";
+import { openMenu } from "./overlays.js";
+import { currentMailbox, navigate, route, urlOf } from "./route.js";
+import { showHelp } from "./shortcuts.js";
+
+/** A failover is usually over sooner, and then nobody needs to know. */
+const BANNER_DELAY_MS = 1500;
+
+const brand = /** @type {HTMLElement} */ (document.querySelector(".brand"));
+const logout = /** @type {HTMLFormElement} */ (document.querySelector(".logout"));
+const label = t("mail_command.search");
+const input = h("input", { id: "search", type: "search", placeholder: label, "aria-label": label });
+export const banner = h("div", { id: "connection", role: "status" });
+
+export function extendHeader() {
+  const drawer = { type: "button", id: "drawer", popovertarget: "folders", "aria-label": t("mail.folders") };
+  const settings = tool("settings", t("mail.settings"), () => openMenu(settings, settingsMenu()));
+  settings.id = "settings";
+  brand.before(h("button", drawer, icon("menu")));
+  brand.after(h("form", { role: "search", autocomplete: "off", onsubmit: search }, icon("search"), input), settings);
+  input.addEventListener("search", (event) => !input.value && route().q && search(event));
+  logout.addEventListener("submit", logOut);
+  showRoute();
+}
+
+function settingsMenu() {
+  /** @type {[string, string, () => unknown][]} */
+  const table = [
+    ["identities", "edit", async () => (await loadComposer()).openSettings()],
+    ["account", "person", () => location.assign("/account/")],
+    ["security", "shield", () => location.assign("/account/security")],
+    ["mailto", "unread", () => navigator.registerProtocolHandler("mailto", "/?compose=%s")],
+    ["help", "keyboard", showHelp],
+    ["log_out", "logout", () => logout.requestSubmit()],
+  ];
+  const offered = table.filter(([name]) => name !== "mailto" || "registerProtocolHandler" in navigator);
+  return offered.map(([name, icon, run]) => ({ name, icon, run, label: t(`mail_command.${name}`) }));
+}
+
+/** @param {Event} event */
+function search(event) {
+  event.preventDefault();
+  const { account, mailbox, q } = route();
+  const text = input.value.trim();
+  navigate(text ? { account, mailbox: q && mailbox, q: text } : {});
+  if (text) document.getElementById("list")?.focus();
+}
+
+/** @param {Event} event */
+async function logOut(event) {
+  event.preventDefault();
+  const composer = await loadComposer().catch(() => undefined);
+  if ((await composer?.beforeLogout()) === false) return;
+  await fetchSession().catch((error) => {
+    if (error.type !== "loggedOut") throw error;
+  });
+  sessionStorage.clear();
+  logout.querySelector("[name=_csrf]")?.setAttribute("value", boot.csrf);
+  if (connection === "loggedOut") location.assign("/");
+  else logout.submit();
+}
+
+function showRoute() {
+  input.value = route().q ?? "";
+  document.querySelector("#preferences [name=next]")?.setAttribute("value", urlOf(route()));
+  showTitle();
+}
+
+function showTitle() {
+  const unread = findMailbox("inbox")?.unreadEmails ?? 0;
+  const parts = [route().q ?? currentMailbox()?.label, brand.textContent?.trim()];
+  document.title = (unread ? `(${formatNumber(unread)}) ` : "") + parts.filter(Boolean).join(" · ");
+}
+
+function showConnection() {
+  const href = `/account/login?${new URLSearchParams({ next: urlOf(route()) })}`;
+  const link = connection === "loggedOut" && h("a", { href }, t("mail.log_in"));
+  const text = t(link ? "mail_error.loggedOut" : "mail.offline");
+  redraw(banner, connection !== "online" && h("p", { class: "warning" }, text, " ", link));
+}
+
+events.addEventListener("route", showRoute);
+events.addEventListener("mailboxes", showTitle);
+events.addEventListener("connection", () => setTimeout(showConnection, connection === "network" ? BANNER_DELAY_MS : 0));

@@ -1,0 +1,255 @@
+// The JMAP client (RFC 8620). Any node can answer, so a request that is safe to repeat outlasts a node's failure.
+
+import { boot } from "./boot.js";
+import { t } from "./i18n.js";
+
+/**
+ * @typedef {[method: string, parameters: Record<string, unknown>]} Call
+ * @typedef {"online" | "network" | "loggedOut"} Connection
+ * @typedef {{retry?: boolean, signal?: AbortSignal}} Options By default, only reads are repeated.
+ * @typedef {{state: string, csrfToken: string, capabilities: Record<string, any>,
+ *   accounts: Record<string, {name: string, isPersonal: boolean, accountCapabilities: Record<string, any>}>}} Session
+ */
+
+export const IDS_PER_CALL = 500;
+const TIMEOUT_MS = 60_000;
+const PAUSE_MS_MAX = 5000;
+/** While a server answers that it cannot do something. A server that does not answer is waited for without end. */
+const REFUSED_ATTEMPTS = 8;
+const USING = [
+  ...["core", "mail", "submission", "mdn", "quota"].map((name) => `urn:ietf:params:jmap:${name}`),
+  "urn:everpost:params:jmap:display",
+];
+
+/** Fires "mail" when emails may have changed, "mailboxes", "session" and "connection". */
+export const events = new EventTarget();
+/** @type {Connection} */
+export let connection = "online";
+/** @type {Promise<Session> | undefined} */
+let currentSession;
+let sessionState = "";
+
+export class JmapError extends Error {
+  /** @param {{type: string} & Record<string, any>} details A method's error, a SetError or problem details. */
+  constructor(details) {
+    super(boot.texts[`mail_error.${details.type}`] ?? details.description ?? details.detail ?? details.type);
+    this.type = details.type;
+    this.details = details;
+    /** Whether a later attempt may work. This one may have taken effect. */
+    this.isTransient = /^(network|loggedOut|server)/.test(this.type) || /^maxConcurrent/.test(details.limit);
+  }
+}
+
+/** @param {string} name */
+export function emit(name) {
+  events.dispatchEvent(new Event(name));
+}
+
+/**
+ * @param {string} method
+ * @param {Record<string, unknown>} parameters
+ * @param {Options} [options]
+ */
+export async function call(method, parameters, options) {
+  return (await request([[method, parameters]], options))[0];
+}
+
+/**
+ * Returns the arguments of each call's first response, or throws the first error.
+ * @param {Call[]} calls
+ * @param {Options} options
+ * @returns {Promise<any[]>}
+ */
+export function request(calls, { retry, signal } = {}) {
+  const methodCalls = calls.map(([name, rest], index) => [name, { accountId: boot.accountId, ...rest }, `${index}`]);
+  const attempt = async () => {
+    const body = JSON.stringify({ using: USING, methodCalls });
+    /** @type {{sessionState: string, methodResponses: [string, any, string][]}} */
+    const response = await post("/jmap/api", body, "application/json", signal);
+    noteSessionState(response.sessionState);
+    return calls.map((_, index) => {
+      const [[name, result]] = response.methodResponses.filter(([, , id]) => id === `${index}`);
+      if (name === "error") throw new JmapError(result);
+      return result;
+    });
+  };
+  const isRead = calls.every(([name]) => /\/(get|query|changes|queryChanges|parse)$/.test(name));
+  return (retry ?? isRead) ? repeat(attempt) : attempt();
+}
+
+/**
+ * A reference to the result of an earlier call of the request (RFC 8620 3.7).
+ * @param {number} index
+ * @param {string} name
+ * @param {string} path
+ */
+export function ref(index, name, path) {
+  return { resultOf: `${index}`, name, path };
+}
+
+/**
+ * Gets any number of objects.
+ * @param {string} type
+ * @param {string} accountId
+ * @param {string[]} ids
+ * @param {string[]} properties
+ * @param {Options} [options]
+ */
+export async function getAll(type, accountId, ids, properties, options) {
+  const objects = [];
+  for (const batch of batches(ids)) {
+    objects.push(...(await call(`${type}/get`, { accountId, ids: batch, properties }, options)).list);
+  }
+  return objects;
+}
+
+/**
+ * The ids of an Email/query, beyond the server's limit for one call.
+ * @param {Record<string, unknown>} query
+ */
+export async function queryAll(query, position = 0, count = Infinity) {
+  /** @type {string[]} */
+  const found = [];
+  while (found.length < count) {
+    const limit = Math.min(count - found.length, 10_000);
+    const { ids } = await call("Email/query", { ...query, position: position + found.length, limit });
+    if (!ids.length) break;
+    found.push(...ids);
+  }
+  return [...new Set(found)];
+}
+
+/**
+ * @template T
+ * @param {T[]} items
+ */
+export function* batches(items) {
+  for (let at = 0; at < items.length; at += IDS_PER_CALL) yield items.slice(at, at + IDS_PER_CALL);
+}
+
+export function session() {
+  currentSession ??= repeat(fetchSession).catch((error) => {
+    currentSession = undefined;
+    throw error;
+  });
+  return currentSession;
+}
+
+/**
+ * Also renews the CSRF token, which changes with each login.
+ * @returns {Promise<Session>}
+ */
+export async function fetchSession() {
+  const fresh = await exchange("/jmap/session", {});
+  // Someone else has logged in, in another tab.
+  if (!fresh.accounts[boot.accountId]?.isPersonal) throw disconnected("loggedOut");
+  boot.csrf = fresh.csrfToken;
+  return fresh;
+}
+
+/**
+ * @param {string} url
+ * @param {BodyInit} body
+ * @param {string} type
+ * @param {AbortSignal} [signal]
+ */
+export function post(url, body, type, signal) {
+  const headers = () => ({ "Content-Type": type, "X-CSRF-Token": boot.csrf });
+  return withToken(() => exchange(url, { method: "POST", body, headers: headers(), signal }));
+}
+
+/**
+ * @param {Blob} blob
+ * @param {(fraction: number) => unknown} [onProgress]
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<{blobId: string, size: number, type: string}>}
+ */
+export function upload(blob, onProgress, signal) {
+  return withToken(async () => {
+    signal?.throwIfAborted();
+    // fetch reports no progress.
+    const transfer = new XMLHttpRequest();
+    transfer.open("POST", `/jmap/upload/${boot.accountId}`);
+    transfer.responseType = "json";
+    transfer.setRequestHeader("Content-Type", blob.type || "application/octet-stream");
+    transfer.setRequestHeader("X-CSRF-Token", boot.csrf);
+    transfer.upload.onprogress = ({ loaded, total }) => onProgress?.(loaded / (total || 1));
+    signal?.addEventListener("abort", () => transfer.abort());
+    transfer.send(blob);
+    await new Promise((resolve) => (transfer.onloadend = resolve));
+    signal?.throwIfAborted();
+    return interpret(transfer.status, transfer.response);
+  });
+}
+
+/** @param {() => Promise<any>} send */
+async function withToken(send) {
+  const result = await send().catch(async (error) => {
+    if (error.type !== "urn:everpost:error:csrf") throw error;
+    await fetchSession();
+    return send();
+  });
+  setConnection("online");
+  return result;
+}
+
+/**
+ * @param {string} url
+ * @param {RequestInit} options
+ */
+async function exchange(url, options) {
+  const signal = AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), ...(options.signal ? [options.signal] : [])]);
+  const response = await fetch(url, { ...options, signal }).catch(() => null);
+  const body = await response?.json().catch(() => null);
+  options.signal?.throwIfAborted();
+  return interpret(response?.status ?? 0, body);
+}
+
+/**
+ * @param {number} status
+ * @param {any} body
+ */
+function interpret(status, body) {
+  if (status === 401) throw disconnected("loggedOut");
+  if (status >= 500 || [408, 429].includes(status) || (status < 400 && !body)) throw disconnected("network");
+  if (status >= 400) throw new JmapError({ type: "http", detail: t("mail.refused", { status }), ...body });
+  return body;
+}
+
+/**
+ * @template T
+ * @param {() => Promise<T>} attempt
+ */
+async function repeat(attempt) {
+  for (let refusals = 0, pause = 200; ; pause = Math.min(pause * 2, PAUSE_MS_MAX)) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if (!(error instanceof JmapError && error.isTransient)) throw error;
+      if (error.type.startsWith("server") && ++refusals === REFUSED_ATTEMPTS) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, pause));
+  }
+}
+
+/** @param {string} state */
+function noteSessionState(state) {
+  const hasChanged = sessionState && sessionState !== state;
+  sessionState = state;
+  if (!hasChanged) return;
+  currentSession = undefined;
+  emit("session");
+}
+
+/** @param {"network" | "loggedOut"} type */
+function disconnected(type) {
+  setConnection(type);
+  return new JmapError({ type });
+}
+
+/** @param {Connection} state */
+function setConnection(state) {
+  if (connection === state) return;
+  connection = state;
+  emit("connection");
+}

@@ -1,0 +1,130 @@
+// The mailboxes of the user's own account and of the shared ones.
+
+import { boot } from "./boot.js";
+import { locale, t } from "./i18n.js";
+import { JmapError, call, emit, getAll, session } from "./jmap.js";
+
+/**
+ * @typedef {"mayReadItems" | "mayAddItems" | "mayRemoveItems" | "maySetSeen" | "maySetKeywords" | "mayCreateChild" |
+ *   "mayRename" | "mayDelete"} Right
+ * @typedef {{id: string, name: string, parentId: string | null, role: string | null, sortOrder: number,
+ *   totalEmails: number, unreadEmails: number, myRights: Record<Right, boolean>,
+ *   accountId: string, label: string, path: string, icon: string, children: Mailbox[]}} Mailbox
+ * @typedef {{id: string, name: string, mailboxes: Map<string, Mailbox>}} Account Parents precede their children.
+ */
+
+const ROLES = ["inbox", "drafts", "sent", "archive", "junk", "trash"];
+/** Without the counts of threads, which a node must first compute. */
+const PROPERTIES = ["name", "parentId", "role", "sortOrder", "totalEmails", "unreadEmails", "myRights"];
+
+/** @type {Map<string, Account>} */
+export const accounts = new Map();
+/** The latest request for each account. @type {Map<string, {stop: AbortController, done: Promise<void>}>} */
+const loads = new Map();
+
+/**
+ * @param {string} accountId
+ * @param {string | null | undefined} id
+ */
+export function mailboxOf(accountId, id) {
+  return accounts.get(accountId)?.mailboxes.get(id ?? "");
+}
+
+/** @param {string} accountId */
+export function mailboxesOf(accountId) {
+  return [...(accounts.get(accountId)?.mailboxes.values() ?? [])];
+}
+
+/** The user's own account first. */
+export function sortedAccounts() {
+  const key = (/** @type {Account} */ { id, name }) => (id === boot.accountId ? "" : name);
+  return [...accounts.values()].sort((a, b) => key(a).localeCompare(key(b)));
+}
+
+/**
+ * The mailbox with a role, or else the one with the role's usual name.
+ * @param {string} role
+ */
+export function findMailbox(role, accountId = boot.accountId) {
+  const all = mailboxesOf(accountId);
+  return all.find((it) => it.role === role) ?? all.find((it) => !it.parentId && it.name.toLowerCase() === role);
+}
+
+/** @param {string} role */
+export async function ensureMailbox(role, accountId = boot.accountId) {
+  const known = findMailbox(role, accountId);
+  if (known) return known;
+  const create = { new: { name: role[0].toUpperCase() + role.slice(1), role, isSubscribed: true } };
+  const { notCreated } = await call("Mailbox/set", { accountId, create }, { retry: true });
+  await loadAccount(accountId);
+  const mailbox = findMailbox(role, accountId);
+  if (!mailbox) throw new JmapError(notCreated?.new ?? { type: "notFound" });
+  return mailbox;
+}
+
+/** Follows the session's list of accounts. One that is unavailable holds up no other. */
+export async function loadShared() {
+  const listed = (await session()).accounts;
+  for (const id of accounts.keys()) if (!listed[id]) accounts.delete(id);
+  emit("mailboxes");
+  const added = Object.keys(listed).filter((id) => id !== boot.accountId && !accounts.has(id));
+  await Promise.allSettled(added.map(loadAccount));
+}
+
+/**
+ * @param {string} id
+ * @returns {Promise<void>}
+ */
+export function loadAccount(id) {
+  loads.get(id)?.stop.abort();
+  const stop = new AbortController();
+  const done = fetchAccount(id, stop.signal).catch((error) => {
+    if (stop.signal.aborted) return loads.get(id)?.done;
+    if (error.type !== "accountNotFound") throw error;
+  });
+  loads.set(id, { stop, done });
+  return done;
+}
+
+/**
+ * @param {string} accountId
+ * @param {AbortSignal} signal
+ */
+async function fetchAccount(accountId, signal) {
+  const name = accountId === boot.accountId ? boot.address : (await session()).accounts[accountId]?.name;
+  /** @type {Mailbox[]} */
+  const list = await call("Mailbox/get", { accountId, ids: null, properties: PROPERTIES }, { signal }).then(
+    (result) => result.list,
+    async (error) => {
+      if (error.type !== "requestTooLarge") throw error;
+      return getAll("Mailbox", accountId, (await call("Mailbox/query", { accountId })).ids, PROPERTIES, { signal });
+    },
+  );
+  if (name) accounts.set(accountId, { id: accountId, name, mailboxes: arrange(accountId, list) });
+  emit("mailboxes");
+}
+
+/**
+ * @param {string} accountId
+ * @param {Mailbox[]} list
+ */
+function arrange(accountId, list) {
+  const rank = (/** @type {Mailbox} */ { role }) => ROLES.indexOf(role ?? "") + 1 || ROLES.length + 1;
+  const { compare } = new Intl.Collator(locale, { numeric: true });
+  list.sort((a, b) => rank(a) - rank(b) || a.sortOrder - b.sortOrder || compare(a.name, b.name));
+  /** @type {Map<string | null, Mailbox[]>} */
+  const children = new Map([null, ...list.map(({ id }) => id)].map((id) => [id, []]));
+  for (const mailbox of list) children.get(mailbox.parentId)?.push(mailbox);
+  /** @type {Map<string, Mailbox>} */
+  const arranged = new Map();
+  const visit = (/** @type {Mailbox} */ mailbox, /** @type {string} */ prefix) => {
+    const role = ROLES.find((known) => known === mailbox.role);
+    const label = role ? t(`mail_folder.${role}`) : mailbox.name;
+    const derived = { accountId, label, path: prefix + label, icon: role ?? "folder" };
+    mailbox.children = children.get(mailbox.id) ?? [];
+    arranged.set(mailbox.id, Object.assign(mailbox, derived));
+    for (const child of mailbox.children) visit(child, `${mailbox.path} / `);
+  };
+  for (const root of children.get(null) ?? []) visit(root, "");
+  return arranged;
+}

@@ -1,0 +1,101 @@
+// Starts the webmail. The list's request goes first, and what the first screen does not need waits for it.
+
+import { boot } from "./boot.js";
+import { h, icon } from "./dom.js";
+import { folders, loadQuota } from "./folders.js";
+import { banner, extendHeader } from "./header.js";
+import { t } from "./i18n.js";
+import { JmapError, emit, events } from "./jmap.js";
+import { compose, loadComposer, loadReader } from "./lazy.js";
+import { list } from "./list.js";
+import { listPane } from "./list-pane.js";
+import { accounts, loadAccount, loadShared } from "./mailboxes.js";
+import { toast } from "./overlays.js";
+import { watch } from "./push.js";
+import { readingPane, showConversation } from "./reading-pane.js";
+import { navigate, place, route } from "./route.js";
+
+const REFRESH_PAUSE_MS = 300;
+/** For each refresh in progress, whether another must follow. @type {Map<string, boolean>} */
+const refreshes = new Map();
+
+function showList() {
+  const { q, filter } = route();
+  if (q || place().mailboxId) list.show({ ...place(), q, filter });
+}
+
+function layOut() {
+  const write = { type: "button", id: "compose", class: "primary", onclick: () => compose({ mode: "new" }) };
+  const button = h("button", write, icon("edit"), t("mail_command.compose"));
+  const heading = h("h1", { class: "unseen" }, t("mail.title"));
+  const main = h("main", { id: "main", tabindex: -1 }, heading, listPane, readingPane);
+  const side = h("aside", { class: "side" }, button, folders);
+  document.querySelector(".top")?.after(banner, h("div", { class: "app" }, side, main));
+  extendHeader();
+}
+
+/**
+ * However often it is asked for, a task runs once at a time and pauses in between.
+ * @param {string} name
+ * @param {() => unknown} task
+ */
+async function refresh(name, task) {
+  const isRunning = refreshes.has(name);
+  refreshes.set(name, true);
+  if (isRunning) return;
+  try {
+    while (refreshes.get(name)) {
+      refreshes.set(name, false);
+      await task();
+      await new Promise((resolve) => setTimeout(resolve, REFRESH_PAUSE_MS));
+    }
+  } finally {
+    refreshes.delete(name);
+  }
+}
+
+/** @param {string[] | null} accountIds */
+function changed(accountIds) {
+  refresh("quota", loadQuota);
+  if (!accountIds || accountIds.some((id) => !accounts.has(id))) refresh("shared", loadShared);
+  for (const id of accountIds ?? new Set([boot.accountId, ...accounts.keys()])) {
+    if (id === place().accountId) refresh("mail", () => emit("mail"));
+    else refresh(id, () => loadAccount(id));
+  }
+}
+
+async function startComposer() {
+  const composer = await loadComposer();
+  if (Object.keys(sessionStorage).some((key) => key.startsWith("compose:"))) await composer.restore();
+  const mailto = route().compose;
+  if (!mailto) return;
+  navigate({ ...route(), compose: "" }, true);
+  await compose({ mode: "new", mailto });
+}
+
+addEventListener("unhandledrejection", (event) => {
+  toast(event.reason?.message ?? t("common.error"));
+  if (event.reason instanceof JmapError) event.preventDefault();
+});
+events.addEventListener("route", showList);
+events.addEventListener("route", showConversation);
+events.addEventListener("mailboxes", showList);
+events.addEventListener("session", loadShared);
+events.addEventListener("mail", () => {
+  const { accountId } = place();
+  list.refresh();
+  refresh(accountId, () => loadAccount(accountId));
+});
+
+showList();
+const loading = [...new Set([boot.accountId, place().accountId])].map(loadAccount);
+layOut();
+await Promise.allSettled(loading);
+showConversation();
+await list.load();
+// After the next paint. A hidden tab paints nothing.
+await new Promise((resolve) => (document.hidden ? resolve(0) : requestAnimationFrame(() => setTimeout(resolve))));
+watch(changed);
+// Loaded before they are needed, so that they are there when a node fails.
+loadReader();
+startComposer();

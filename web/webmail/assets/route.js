@@ -1,0 +1,50 @@
+// What is shown, as the URL's query. Unlike a fragment, it survives the login. A change fires "route".
+
+import { boot } from "./boot.js";
+import { emit } from "./jmap.js";
+import { findMailbox, mailboxOf } from "./mailboxes.js";
+
+/** @typedef {Partial<Record<"account" | "mailbox" | "q" | "filter" | "thread" | "email" | "compose", string>>} Route */
+
+/** @returns {Route} */
+export function route() {
+  return Object.fromEntries(new URLSearchParams(location.search));
+}
+
+/** The account and mailbox of the list. A search without a mailbox covers the account. */
+export function place() {
+  const { account, mailbox, q } = route();
+  const accountId = account || boot.accountId;
+  const inboxId = findMailbox("inbox", accountId)?.id ?? boot.inboxId ?? undefined;
+  return { accountId, mailboxId: mailbox || (q ? undefined : inboxId) };
+}
+
+export function currentMailbox() {
+  const { accountId, mailboxId } = place();
+  return mailboxOf(accountId, mailboxId);
+}
+
+/** @param {Route} to */
+export function urlOf(to) {
+  const account = to.account === boot.accountId ? "" : (to.account ?? "");
+  const entries = Object.entries({ ...to, account }).filter(([, value]) => value);
+  return entries.length ? `/?${new URLSearchParams(entries)}` : "/";
+}
+
+/** @param {Route} to */
+export function navigate(to, replace = false) {
+  const url = urlOf(to);
+  history[replace || url === urlOf(route()) ? "replaceState" : "pushState"](null, "", url);
+  emit("route");
+}
+
+/** @param {import("./mailboxes.js").Mailbox | undefined} mailbox */
+export function openMailbox(mailbox) {
+  if (mailbox) navigate({ account: mailbox.accountId, mailbox: mailbox.id });
+}
+
+export function closeThread() {
+  navigate({ ...route(), thread: "", email: "" }, true);
+}
+
+addEventListener("popstate", () => emit("route"));
