@@ -3,8 +3,7 @@
 use std::io::Write;
 use std::sync::{LazyLock, OnceLock};
 
-use axum::extract::Path;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -22,7 +21,9 @@ pub(crate) fn first_scripts() -> Vec<&'static str> {
         .collect()
 }
 
-pub(crate) async fn serve(Path((version, name)): Path<(String, String)>, request: HeaderMap) -> Response {
+pub(crate) async fn serve(uri: Uri, request: HeaderMap) -> Response {
+    let path = uri.path().strip_prefix("/mail/");
+    let (version, name) = path.and_then(|path| path.split_once('/')).unwrap_or_default();
     let Some(((_, bytes), compressed)) = FILES.iter().zip(&COMPRESSED).find(|(file, _)| file.0 == name) else {
         return StatusCode::NOT_FOUND.into_response();
     };
@@ -33,7 +34,7 @@ pub(crate) async fn serve(Path((version, name)): Path<(String, String)>, request
         "no-store"
     };
     let fields = [
-        ("content-type", media_type(&name)),
+        ("content-type", media_type(name)),
         ("cache-control", cache),
         ("vary", "accept-encoding"),
     ];
