@@ -240,13 +240,10 @@ impl Scan<'_> {
         }
         if condition.decide(&found).is_none() {
             let attachments = condition.lookup.attachments(entry.blob, self.budget);
-            find_in_body(
-                &mut Matcher::new(&condition.keys, &mut found, &mut pause),
-                &bytes,
-                &structure,
-                attachments,
-            )
-            .await?;
+            let mut matcher = Matcher::new(&condition.keys, &mut found, &mut pause);
+            // RFC 8621 4.4.1.
+            matcher.skips_markup = true;
+            find_in_body(&mut matcher, &bytes, &structure, attachments).await?;
         }
         Ok(condition.decide(&found) == Some(true))
     }

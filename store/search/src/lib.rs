@@ -23,6 +23,7 @@ mod header;
 mod index;
 mod indexer;
 mod lookup;
+mod markup;
 mod matcher;
 mod pacer;
 mod segment;

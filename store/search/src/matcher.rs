@@ -81,6 +81,8 @@ pub struct Matcher<'a, P> {
     window: Vec<u8>,
     /// Octets looked at since the last pause.
     work: usize,
+    /// Whether only the text of HTML parts is searched, and not their source.
+    pub(crate) skips_markup: bool,
 }
 
 impl<'a, P: Pause> Matcher<'a, P> {
@@ -96,6 +98,7 @@ impl<'a, P: Pause> Matcher<'a, P> {
             folder: Folder::default(),
             window: Vec::new(),
             work: 0,
+            skips_markup: false,
         }
     }
 

@@ -12,6 +12,7 @@ use mime::{BodyDecoder, Kind, Part, Scanner, Structure, TransferDecoder};
 
 use crate::attachments::Attachments;
 use crate::header::{find_in_fields, find_in_labels};
+use crate::markup::Markup;
 use crate::matcher::{Matcher, Pause, Scope, WINDOW_BYTES};
 use crate::{Budget, Search};
 
@@ -156,12 +157,28 @@ async fn find_in_text<P: Pause>(
     matcher.begin(|_| true);
     let mut decoder = BodyDecoder::new(&part.encoding, part.charset());
     let mut range = part.body_start..part.end;
+    let mut markup = (matcher.skips_markup && part.content_type.is("text", "html")).then(Markup::default);
     while !range.is_empty() && matcher.is_looking() {
         let piece = source.next(&mut range).await?;
-        matcher.push(&decoder.push(piece, range.is_empty())).await?;
+        let text = decoder.push(piece, range.is_empty());
+        match &mut markup {
+            Some(markup) => Box::pin(push_runs(matcher, markup.runs(&text))).await?,
+            None => matcher.push(&text).await?,
+        }
         matcher.spend(piece.len()).await?;
     }
     matcher.end().await
+}
+
+async fn push_runs<P: Pause>(matcher: &mut Matcher<'_, P>, mut runs: Vec<(&str, bool)>) -> Result<(), P::Error> {
+    runs.dedup_by(|(run, _), _| run.is_empty());
+    for (run, ends) in runs {
+        matcher.push(run).await?;
+        if ends {
+            matcher.separate();
+        }
+    }
+    Ok(())
 }
 
 /// The start of the part's body, without its transfer encoding.
