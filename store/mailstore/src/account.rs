@@ -353,7 +353,8 @@ impl AccountMail {
         self.append_as(guid, mailbox, message, &flags, internal_date).await
     }
 
-    pub(crate) async fn append_as(
+    /// As [`Self::append`], under a new GUID from the caller. It is also the email id.
+    pub async fn append_as(
         &self,
         guid: MessageGuid,
         mailbox: MailboxGuid,

@@ -1,5 +1,12 @@
 //! Reading and changing Email objects (RFC 8621 4). Queries and changes have their own modules.
 
+mod content;
+mod create;
 mod get;
+mod patch;
+mod set;
+mod target;
+mod update;
 
 pub(crate) use get::{get, parse};
+pub(crate) use set::{copy, import, set};

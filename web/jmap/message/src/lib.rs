@@ -4,12 +4,14 @@
 
 mod body;
 mod content;
+mod draft;
 mod file;
 mod header;
 mod reader;
 mod selection;
 
 pub use body::has_attachment;
+pub use draft::{BlobPart, Draft, Piece, base64, take};
 pub use file::{message_start, with_crlf};
 pub use reader::Reader;
 pub use selection::Selection;
