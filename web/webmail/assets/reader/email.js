@@ -1,0 +1,96 @@
+// The properties of an Email that the reading pane uses, and how it gets them.
+
+import { call } from "../jmap.js";
+import { t } from "../i18n.js";
+
+/**
+ * @typedef {{name: string | null, email: string}} Address
+ * @typedef {{partId: string, blobId: string, size: number, name: string | null, type: string, charset: string | null,
+ *   cid: string | null, disposition: string | null, "header:Content-Type": string | null}} Part
+ * @typedef {{id: string, from: Address[] | null, subject: string | null, preview: string, receivedAt: string,
+ *   keywords: Record<string, boolean>, mailboxIds: Record<string, boolean>, hasAttachment: boolean}} Summary
+ * @typedef {Record<"from" | "sender" | "replyTo" | "to" | "cc" | "bcc", Address[] | null> & {
+ *   blobId: string, size: number, subject: string | null, sentAt: string | null, htmlBody: Part[], attachments: Part[],
+ *   bodyValues: Record<string, {value: string, isTruncated: boolean}>,
+ *   "header:Disposition-Notification-To:asAddresses"?: Address[] | null,
+ *   "everpost:senderAuthentication"?: Record<"verdict" | "spf" | "dkim" | "dmarc", string> | null}} Email
+ */
+
+export const SUMMARY = ["from", "subject", "preview", "receivedAt", "keywords", "mailboxIds", "hasAttachment"];
+export const ADDRESS_FIELDS = /** @type {const} */ (["from", "sender", "replyTo", "to", "cc", "bcc"]);
+export const RECEIPT_TO = "header:Disposition-Notification-To:asAddresses";
+export const AUTHENTICATION = "everpost:senderAuthentication";
+export const TEXT_BYTES_MAX = 1 << 20;
+
+const CONTENT = {
+  properties: [...ADDRESS_FIELDS, "blobId", "size", "subject", "sentAt", "htmlBody", "attachments", "bodyValues"],
+  bodyProperties: ["partId", "blobId", "size", "name", "type", "charset", "cid", "disposition", "header:Content-Type"],
+  fetchHTMLBodyValues: true,
+  maxBodyValueBytes: TEXT_BYTES_MAX,
+};
+
+/**
+ * @param {string} accountId
+ * @param {string} id
+ * @returns {Promise<Email>}
+ */
+export async function loadEmail(accountId, id) {
+  const properties = [...CONTENT.properties, RECEIPT_TO, AUTHENTICATION];
+  const { list } = await call("Email/get", { ...CONTENT, accountId, ids: [id], properties });
+  if (!list.length) throw new Error(t("reader.gone"));
+  return list[0];
+}
+
+/**
+ * @param {string} accountId
+ * @param {string} blobId
+ * @returns {Promise<Email>}
+ */
+export async function parseEmail(accountId, blobId) {
+  const { parsed } = await call("Email/parse", { ...CONTENT, accountId, blobIds: [blobId] });
+  if (!parsed?.[blobId]) throw new Error(t("reader.no_preview"));
+  return parsed[blobId];
+}
+
+/**
+ * @param {string} accountId
+ * @param {string} blobId
+ */
+export function blobUrl(accountId, blobId, name = "file") {
+  return `/jmap/download/${accountId}/${blobId}/${encodeURIComponent(name)}`;
+}
+
+/**
+ * The first bytes of a blob, with no type.
+ * @param {string} url
+ */
+export async function readBlob(url, bytesMax = Infinity) {
+  const response = await fetch(url).catch(() => null);
+  if (!response?.ok || !response.body) throw new Error(t("reader.not_loaded"));
+  const reader = response.body.getReader();
+  const pieces = [];
+  for (let size = 0; size < bytesMax; ) {
+    const { value } = await reader.read();
+    if (!value) break;
+    pieces.push(value);
+    size += value.length;
+  }
+  await reader.cancel();
+  const blob = new Blob(pieces);
+  return blob.slice(0, Math.min(blob.size, bytesMax));
+}
+
+/**
+ * @param {Blob} blob
+ * @param {string | null} charset
+ */
+export async function decode(blob, charset) {
+  const bytes = new Uint8Array(await blob.arrayBuffer());
+  const marked = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2).join()];
+  try {
+    // A part without a charset is reported as US-ASCII, and is mostly UTF-8.
+    return new TextDecoder(marked ?? charset?.replace(/^us-ascii$/i, "utf-8")).decode(bytes);
+  } catch {
+    return new TextDecoder().decode(bytes);
+  }
+}
