@@ -1,0 +1,92 @@
+"""Words and phrases in filters (RFC 8621 4.4.1), and search snippets (5)."""
+
+import base64
+import io
+import zipfile
+
+from jmapclient import case, equal, message
+from testsite import ok
+
+
+def document(text):
+    packed = io.BytesIO()
+    with zipfile.ZipFile(packed, "w", zipfile.ZIP_DEFLATED) as package:
+        package.writestr("word/document.xml", f"<w:document><w:p><w:t>{text}</w:t></w:p></w:document>")
+    kind = "application/vnd.openxmlformats-officedocument.wordprocessingml.document"
+    fields = {"Content-Type": kind, "Content-Transfer-Encoding": "base64"}
+    return message(body=base64.encodebytes(packed.getvalue()).decode(), headers=fields)
+
+
+@case
+def text_filters_take_words_and_phrases(server):
+    user = server.user()
+    html = "<STYLE>" + "a > b { color: blue } " * 3000 + '</style ><!-- > note --><p class="wide">1 <яблоко</p> pear'
+    raws = [
+        message("Straße", "the red\n  fox isn't here", '"Lee, Ann" <ann@example.net>', headers={"X-Tag": "one two"}),
+        message("Fox", 'a fox, red, said "hi" twice', headers={"Cc": "Бат <cc@example.net>", "Bcc": "b@example.org"}),
+        document("quarterly figures"),
+        message(body=html, to="other@example.net", headers={"Content-Type": "text/html; charset=utf-8"}),
+    ]
+    ids = [user.append(raw) for raw in raws]
+    ok(user.imap().select())
+    wanted = [
+        ("text", "fox red", [0, 1]),
+        ("text", '"red fox"', [0]),
+        ("text", "'fox isn't here'", [0]),
+        ("text", r'"said \"hi\" twice"', [1]),
+        ("text", '"hi', [1]),
+        ("text", "STRASSE ann here", [0]),
+        ("text", "MIME-Version", []),
+        ("text", " ", [0, 1, 2, 3]),
+        ("body", "яблоко pear", [3]),
+        *(("body", markup, []) for markup in ("color", "note", "wide")),
+        ("body", "strasse", []),
+        ("body", "figures quarterly", [2]),
+        ("subject", "fox", [1]),
+        ("from", "ann lee", [0]),
+        ("from", "'\"Lee, Ann\" <ann'", [0]),
+        ("to", "ann", []),
+        ("to", "someone", [0, 1, 2]),
+        ("cc", "БАТ", [1]),
+        ("bcc", "example.org", [1]),
+        ("header", ["x-tag"], [0]),
+        ("header", ["X-Tag", "two one"], [0]),
+        ("header", ["X-Tag", "three"], []),
+    ]
+    # The second round, and IMAP, use what the first has cached.
+    for name, value, numbers in 2 * wanted:
+        equal(sorted(map(ids.index, user.call("Email/query", filter={name: value})["ids"])), numbers, value)
+    equal(ok(user.imap().search(None, "SUBJECT strasse HEADER X-Tag two")), [b"1"])
+    equal(ok(user.imap().search(None, "BODY color")), [b"4"])
+    for condition in ({"text": 1}, {"header": []}, {"header": ["a", "b", "c"]}):
+        equal(user.error("Email/query", filter=condition), "invalidArguments")
+    for text in ("a " * 501, "a" * 4097):
+        equal(user.error("Email/query", filter={"text": text}), "unsupportedFilter")
+
+
+@case
+def search_snippets(server):
+    user = server.user()
+
+    def snippet(email, **condition):
+        response = user.call("SearchSnippet/get", filter=condition or None, emailIds=[email])
+        equal((response["list"][0]["emailId"], response["notFound"]), (email, None))
+        return response["list"][0]["subject"], response["list"][0]["preview"]
+
+    email = user.append(message("İİ <b> Straße & co", "ﬃ cafe\u0301\n au la\u00adit <script>"))
+    subject = "İİ &lt;b&gt; <mark>Straße</mark> &amp; co"
+    preview = "ﬃ <mark>cafe\u0301 au la\u00adit</mark> &lt;script&gt;"
+    equal(snippet(email, text='strasse rass "CAFÉ au lait"'), (subject, preview))
+    for condition in ({}, {"body": "strasse", "subject": "lait"}, {"operator": "NOT", "conditions": [{"text": "a"}]}):
+        equal(snippet(email, **condition), (None, None))
+    html = user.append(message(body='<p class="fox">A <b>fox</b> &amp;</p>', headers={"Content-Type": "text/html"}))
+    equal(snippet(html, text="fox"), (None, "A <mark>fox</mark> &amp;"))
+    _, preview = snippet(user.append(message(body="слово\n" * 3000 + "лиса &\n" * 100)), body="ЛИСА")
+    assert preview.startswith("слово слово слово <mark>лиса</mark>") and 235 < len(preview.encode()) <= 255, preview
+    equal(preview.count("<mark>"), preview.count("</mark>"))
+    other = server.user()
+    user.share("Sent", other, "lr")
+    hidden = other.call("SearchSnippet/get", accountId=user.account_id, filter={"text": "fox"}, emailIds=[html, "x"])
+    equal((hidden["accountId"], hidden["list"], hidden["notFound"]), (user.account_id, [], [html, "x"]))
+    equal(user.error("SearchSnippet/get", emailIds=[html] * 1001), "requestTooLarge")
+    equal(user.error("SearchSnippet/get", emailIds=[html], filter={"colour": "red"}), "unsupportedFilter")
