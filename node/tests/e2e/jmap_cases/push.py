@@ -21,6 +21,7 @@ def event_source_pushes_states(server):
     user = server.user()
     events = EventSource(user)
     user.deliver(message())
+    until(lambda: user.call("Email/query")["ids"])
     equal(set(pushed(events, user, "Email Thread Mailbox")), {"Email", "Thread", "Mailbox", "EmailDelivery"})
     ok(user.imap().select())
     ok(user.imap().store("1", "+FLAGS", r"(\Seen)"))
