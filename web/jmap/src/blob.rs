@@ -75,6 +75,12 @@ impl Blob {
         self.slice(0..16 << 10).read_all().await
     }
 
+    /// The message in a file, without what precedes its header.
+    pub(crate) async fn message(&self) -> Result<Option<Self>, StoreError> {
+        let start = jmap_message::message_start(&self.start().await?);
+        Ok(start.map(|start| self.slice(start as u64..u64::MAX)))
+    }
+
     pub(crate) fn slice(&self, range: Range<u64>) -> Self {
         let end = range.end.min(self.size());
         let start = range.start.min(end);
@@ -171,7 +177,10 @@ async fn locate(
         blob = blob.decode(context, encoding).await?;
         let structure = match message.take() {
             Some(row) => mail.structure(&row).await?,
-            None => blob.clone().scan(context).await?,
+            None => {
+                blob = blob.message().await?.unwrap_or(blob);
+                blob.clone().scan(context).await?
+            }
         };
         let Some(part) = step.parse().ok().and_then(|index: usize| structure.parts.get(index)) else {
             return Ok(None);

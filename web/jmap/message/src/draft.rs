@@ -51,7 +51,7 @@ impl BlobPart {
     /// The whole part for an attached message. `None` if SMTP could not carry it; it then goes as an opaque file.
     #[must_use]
     pub fn embed(&self, file: &[u8]) -> Option<Vec<u8>> {
-        let message = crate::with_crlf(file.get(crate::message_start(file)?..)?, false);
+        let message = crate::FileConverter::default().push(file.get(crate::message_start(file)?..)?, true);
         let encoding = end_of_header(if message.is_ascii() { "7bit" } else { "8bit" });
         let fields = self.message_fields.as_deref().filter(|_| has_valid_lines(&message))?;
         Some([fields, &encoding, &message].concat())

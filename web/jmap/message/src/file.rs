@@ -16,19 +16,29 @@ pub fn message_start(file: &[u8]) -> Option<usize> {
     // Real mail can start with a broken line.
     let is_message = !first.name.is_empty() && first.name.iter().all(is_usual)
         || !first.raw.contains(&0) && mime::fields(rest).any(|field| field.is("From"));
-    is_message.then_some(file.len() - rest.len())
+    // With CR alone as its line end, the whole file would be one field.
+    let has_lines = rest.contains(&b'\n') || !rest.contains(&b'\r');
+    (is_message && has_lines).then_some(file.len() - rest.len())
 }
 
-/// Replaces each bare LF with CRLF, as IMAP's APPEND does. `after_cr` says whether the previous piece ended in CR.
-#[must_use]
-pub fn with_crlf(piece: &[u8], mut after_cr: bool) -> Vec<u8> {
-    let mut converted = Vec::with_capacity(piece.len());
-    for &byte in piece {
-        if byte == b'\n' && !after_cr {
-            converted.push(b'\r');
+/// Makes a file fit for storing, as IMAP's APPEND does: binary parts become base64, and each bare LF becomes CRLF.
+#[derive(Default)]
+pub struct FileConverter {
+    binary: mime::BinaryConverter,
+    after_cr: bool,
+}
+
+impl FileConverter {
+    /// Converts the next piece. Its end may be held back unless it is the `last`.
+    pub fn push(&mut self, piece: &[u8], last: bool) -> Vec<u8> {
+        let mut converted = Vec::with_capacity(piece.len());
+        for byte in self.binary.push(piece, last) {
+            if byte == b'\n' && !self.after_cr {
+                converted.push(b'\r');
+            }
+            converted.push(byte);
+            self.after_cr = byte == b'\r';
         }
-        converted.push(byte);
-        after_cr = byte == b'\r';
+        converted
     }
-    converted
 }

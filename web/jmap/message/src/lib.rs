@@ -12,6 +12,6 @@ mod selection;
 
 pub use body::has_attachment;
 pub use draft::{BlobPart, Draft, Piece, base64, take};
-pub use file::{message_start, with_crlf};
+pub use file::{FileConverter, message_start};
 pub use reader::Reader;
 pub use selection::Selection;

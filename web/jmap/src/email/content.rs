@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use core_types::UnixMillis;
 use core_types::limits::MESSAGE_BYTES_MAX;
-use jmap_message::{BlobPart, Draft, Piece};
+use jmap_message::{BlobPart, Draft, FileConverter, Piece};
 use jmap_proto::{Object, SetError};
 use mailstore::{AccountMail, Ingest, StoreError};
 use state::rows::MessageRow;
@@ -45,17 +45,20 @@ pub(super) async fn import(target: &Target<'_>, id: &str, ingest: &mut Ingest) -
     let blob = open(target, id)
         .await?
         .ok_or_else(|| SetError::invalid_property("blobId", "no such blob"))?;
-    let head = blob.start().await.map_err(set_error)?;
-    let invalid = || SetError::new("invalidEmail").describe("the blob does not start with an RFC 5322 header");
-    let start = jmap_message::message_start(&head).ok_or_else(invalid)?;
-    let (mut rest, mut after_cr) = (blob.slice(start as u64..u64::MAX), false);
+    let invalid = || {
+        SetError::new("invalidEmail")
+            .describe("the blob does not start with header fields in ASCII that end in CRLF or LF")
+    };
+    let mut rest = blob.message().await.map_err(set_error)?.ok_or_else(invalid)?;
+    let (context, head) = (&target.call.context, rest.start().await.map_err(set_error)?);
+    let (mut converter, mut converted) = (FileConverter::default(), Vec::new());
     while let Some(piece) = rest.next_piece().await.map_err(set_error)? {
-        write(&target.call.context, ingest, &jmap_message::with_crlf(&piece, after_cr))
-            .await
-            .map_err(set_error)?;
-        after_cr = piece.ends_with(b"\r");
+        context
+            .pool
+            .run_here(&mut || converted = converter.push(&piece, rest.size() == 0));
+        write(context, ingest, &converted).await.map_err(set_error)?;
     }
-    let mut received = mime::fields(head.get(start..).unwrap_or_default()).filter(|field| field.is("Received"));
+    let mut received = mime::fields(&head).filter(|field| field.is("Received"));
     Ok(received.find_map(|field| mime::parse_date(field.value.rsplit(|byte| *byte == b';').next()?)))
 }
 

@@ -103,13 +103,18 @@ pub(crate) async fn parse(call: &mut Call, mut arguments: Object) -> Reply {
             not_found.push(id);
             continue;
         };
-        if jmap_message::message_start(&blob.start().await?).is_none() {
+        // The parts of a stored email are numbered by its stored structure, which covers the whole blob.
+        let message = match emails::parse_email_id(&id) {
+            Some(_) => Some(blob.clone()),
+            None => blob.message().await?,
+        };
+        let Some(message) = message else {
             not_parsable.push(id);
             continue;
-        }
-        let structure = blob.clone().scan(context).await?;
+        };
+        let structure = message.clone().scan(context).await?;
         let mut reader = Reader::new(&selection, &structure, &id, false);
-        let fed = feed(context, &mut reader, &blob).await?;
+        let fed = feed(context, &mut reader, &message).await?;
         let mut object = finish(context, reader, fed, &mut room)?;
         object.extend(selection.metadata().map(|name| match name {
             "threadId" => thread_property(ThreadId::of(&structure)),
