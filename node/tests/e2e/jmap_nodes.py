@@ -51,6 +51,12 @@ def an_account_at_another_site(server):
     blob = away.upload(raw)
     equal([home.download(blob).body, away.download(blob).body], [raw, raw])
     equal(away.download(home.append(raw) + "-0").body, b"far away\r\n")
+    draft = {"mailboxIds": {away.mailbox("drafts"): True}, "subject": "far", "attachments": [{"blobId": blob}]}
+    moved = {"mailboxIds": {away.mailbox("sent"): True, away.mailbox("inbox"): True}, "keywords": {"$seen": True}}
+    changes = ("Email/set", {"create": {"new": draft}, "update": {"#new": moved}})
+    (_, changed, _), (_, got, _) = away.calls(changes, ("Email/get", {"ids": ["#new"]}))
+    equal(got["list"], [{**home.get("Email", changed["created"]["new"]["id"]), **moved}])
+    equal([changed["newState"], got["state"]], [home.state("Email")] * 2)
     server.site.kill(2)
     responses = away.calls(("Email/query", {}), ("Core/echo", {}))
     equal([responses[0][1].get("type"), responses[1][0]], ["serverUnavailable", "Core/echo"])
