@@ -23,9 +23,36 @@ pub(crate) struct Content<'a> {
 enum Target<'a> {
     Header,
     Body {
-        counter: Option<TransferDecoder<'a>>,
+        counter: Option<Counter<'a>>,
         keep_bytes: usize,
     },
+}
+
+/// Finds the decoded size of a body.
+enum Counter<'a> {
+    /// With the digits since the last `=`. Attachments are large, and counting is faster than decoding.
+    Base64(usize),
+    Decoder(TransferDecoder<'a>),
+}
+
+impl Counter<'_> {
+    /// The octets that the next piece adds.
+    fn push(&mut self, bytes: &[u8], last: bool) -> usize {
+        let digits = match self {
+            Self::Base64(digits) => digits,
+            Self::Decoder(decoder) => return decoder.push(bytes, last).len(),
+        };
+        let mut size = 0;
+        for byte in bytes {
+            // Without branches, which random digits would mispredict.
+            let is_digit = ((*byte | 0x20).wrapping_sub(b'a') < 26) | (byte.wrapping_sub(b'/') < 11) | (*byte == b'+');
+            *digits += usize::from(is_digit);
+            if *byte == b'=' {
+                size += std::mem::take(digits) * 3 / 4;
+            }
+        }
+        if last { size + *digits * 3 / 4 } else { size }
+    }
 }
 
 impl<'a> Content<'a> {
@@ -34,7 +61,10 @@ impl<'a> Content<'a> {
     }
 
     pub(crate) fn want_body(&mut self, (index, part): Indexed<'a>, size: bool, value_bytes_max: Option<usize>) {
-        let counter = (size && is_encoded(part)).then(|| TransferDecoder::new(&part.encoding));
+        let counter = (size && is_encoded(part)).then(|| match part.encoding {
+            Encoding::Base64 => Counter::Base64(0),
+            _ => Counter::Decoder(TransferDecoder::new(&part.encoding)),
+        });
         let keep_bytes = value_bytes_max.map_or(0, |max| max.saturating_add(256).saturating_mul(EXPANSION_MAX));
         self.texts.extend(value_bytes_max.map(|_| (index, Vec::new())));
         let end = match counter {
@@ -68,7 +98,7 @@ impl<'a> Content<'a> {
                 Target::Header => self.headers.entry(*index).or_default().extend_from_slice(bytes),
                 Target::Body { counter, keep_bytes } => {
                     if let Some(counter) = counter {
-                        *self.sizes.entry(*index).or_default() += counter.push(bytes, range.is_empty()).len() as u64;
+                        *self.sizes.entry(*index).or_default() += counter.push(bytes, range.is_empty()) as u64;
                     }
                     if let Some(text) = self.texts.get_mut(index) {
                         text.extend_from_slice(bytes.get(..*keep_bytes - text.len()).unwrap_or(bytes));
