@@ -95,22 +95,29 @@ function keepFitted(frame, inner) {
   for (const [name, value] of Object.entries(natural)) {
     for (const element of [root, body]) element.style.setProperty(name, value, "important");
   }
-  const scale = inner.head.appendChild(inner.createElement("style"));
-  let [width, shrinks] = [0, 0];
+  const style = inner.head.appendChild(inner.createElement("style"));
+  style.media = "screen";
+  style.append("body {}");
+  const rule = /** @type {CSSStyleRule} */ (style.sheet?.cssRules[0]);
+  let [width, shrinks, request] = [0, 0, 0];
   const fit = () => {
     if (!frame.clientWidth) return;
     if (width !== frame.clientWidth) [width, shrinks] = [frame.clientWidth, 0];
-    scale.textContent = "";
+    rule.style.removeProperty("zoom");
     const zoom = root.scrollWidth > width ? Math.max(ZOOM_MIN, (width - 2) / root.scrollWidth) : 1;
-    scale.textContent = `@media screen { body { zoom: ${zoom} } }`;
+    if (zoom < 1) rule.style.setProperty("zoom", String(zoom));
     const scrollbar = frame.clientHeight - root.clientHeight;
     const content = Math.max(root.getBoundingClientRect().height, body.offsetTop + body.scrollHeight * zoom);
     const height = Math.ceil(content) + scrollbar;
     if (height >= frame.clientHeight || shrinks++ < SHRINKS_MAX) frame.style.height = `${height}px`;
   };
+  const fitSoon = () => {
+    cancelAnimationFrame(request);
+    request = requestAnimationFrame(fit);
+  };
   root.style.setProperty("overflow", "auto hidden", "important");
-  new ResizeObserver(() => requestAnimationFrame(fit)).observe(root);
-  inner.addEventListener("load", () => requestAnimationFrame(fit), true);
+  new ResizeObserver(fitSoon).observe(root);
+  inner.addEventListener("load", fitSoon, true);
   frame.addEventListener("refit", fit);
   fit();
 }
