@@ -473,15 +473,15 @@ fn every_limit_is_in_the_table_of_limits() {
 
 #[test]
 fn every_bad_input_has_its_test() {
-    let names: BTreeSet<String> = sources()
-        .iter()
-        .flat_map(|source| {
-            functions(&source.text)
-                .into_iter()
-                .map(|(name, _)| name)
-                .collect::<Vec<_>>()
-        })
-        .collect();
+    let mut names = BTreeSet::new();
+    for source in sources() {
+        names.extend(functions(&source.text).into_iter().map(|(name, _)| name));
+    }
+    for path in files().iter().filter(|path| path.contains("/jmap_cases/")) {
+        for case in read(path).split("@case\ndef ").skip(1) {
+            names.extend(case.split('(').next().map(str::to_owned));
+        }
+    }
     let table = read("docs/reference/bad-inputs.tsv");
     let mut lines = table.lines();
     assert_eq!(lines.next(), Some("id\tprotocol\tinput\texpected\twaits_for"));

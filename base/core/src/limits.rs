@@ -569,3 +569,12 @@ pub const SPOOL_TAKEOVER: Duration = Duration::from_secs(60);
 pub const SPOOL_AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 // Also where the op that brings it moves the group's time on by a day.
 const _: () = assert!(SPOOL_AGE_MAX.as_secs() + OP_TIME_STEP_MAX.as_secs() < DELIVERY_MEMORY.as_secs());
+
+// JMAP.
+
+/// `maxObjectsInGet`. Reason: twice the minimum that RFC 8620 suggests.
+pub const OBJECTS_IN_GET_MAX: usize = 1000;
+/// `maxObjectsInSet`, for the same reason.
+pub const OBJECTS_IN_SET_MAX: usize = 1000;
+/// Ids in the response to one /query. Cost: about 350 kB of JSON.
+pub const QUERY_RESULTS_MAX: usize = 10_000;

@@ -14,4 +14,4 @@ pub use faulty_disk::{
     BitFlip, CallClass, CallEvent, Delay, DiskCall, DiskHook, DiskImage, Effect, FaultRule, FaultyDisk, RuleId,
 };
 pub use real_disk::{DISK_LOW_BYTES, FORMAT_VERSION, LockError, RealDisk};
-pub use system::{InlinePool, ManualClock, SeededEntropy, SystemClock, SystemEntropy, TokioPool};
+pub use system::{InlinePool, ManualClock, SeededEntropy, SystemClock, SystemEntropy, TokioPool, ecdh_key};

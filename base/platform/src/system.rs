@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use core_types::{BlockingPool, Clock, Entropy, UnixMillis};
+use ring::agreement::{ECDH_P256, EphemeralPrivateKey};
 use tokio::runtime::RuntimeFlavor;
 
 /// The system's wall clock.
@@ -44,6 +45,12 @@ impl Clock for ManualClock {
     fn now(&self) -> UnixMillis {
         UnixMillis(self.0.load(Ordering::SeqCst))
     }
+}
+
+/// A new P-256 key for ECDH. ring makes these only from the system's randomness, not from an [`Entropy`].
+#[must_use]
+pub fn ecdh_key() -> Option<EphemeralPrivateKey> {
+    EphemeralPrivateKey::generate(&ECDH_P256, &ring::rand::SystemRandom::new()).ok()
 }
 
 /// The system's randomness.

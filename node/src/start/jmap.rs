@@ -28,6 +28,7 @@ pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
         shutdown: cluster.shutdown.clone(),
         login: login.clone(),
         https: node.backend.egress.https(PUSH_TIMEOUT, PUSH_RESPONSE_BYTES_MAX),
+        ecdh_key: platform::ecdh_key,
     });
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("push"));
     let leads = move |group| cluster::leads(&groups, group);

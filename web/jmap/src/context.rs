@@ -6,6 +6,7 @@ use std::sync::Arc;
 use core_types::BlockingPool;
 use listener::Shutdown;
 use mailstore::MailStore;
+use ring::agreement::EphemeralPrivateKey;
 use tokio::sync::oneshot;
 
 use crate::authentication::RecentLogins;
@@ -27,6 +28,8 @@ pub struct Dependencies {
     pub login: login::Login,
     /// Posts to push subscriptions.
     pub https: relay::https::Client,
+    /// Generates the P-256 key of an encrypted push.
+    pub ecdh_key: fn() -> Option<EphemeralPrivateKey>,
 }
 
 /// The JMAP server of a node. Clones share everything.
@@ -40,6 +43,7 @@ pub struct Context {
     pub(crate) shutdown: Shutdown,
     pub(crate) login: login::Login,
     pub(crate) https: relay::https::Client,
+    pub(crate) ecdh_key: fn() -> Option<EphemeralPrivateKey>,
     pub(crate) recent_logins: Arc<RecentLogins>,
     pub(crate) concurrency: Arc<Concurrency>,
 }
@@ -57,6 +61,7 @@ impl Context {
             shutdown: node.shutdown,
             login: node.login,
             https: node.https,
+            ecdh_key: node.ecdh_key,
             recent_logins: Arc::default(),
             concurrency: Arc::default(),
         }

@@ -11,6 +11,7 @@ mod patch;
 mod query;
 mod request;
 
+pub use core_types::limits::{OBJECTS_IN_GET_MAX, OBJECTS_IN_SET_MAX, QUERY_RESULTS_MAX};
 pub use date::Date;
 pub use error::{MethodError, SetError};
 pub use filter::Filter;
@@ -45,10 +46,3 @@ pub mod capability {
     /// RFC 8887.
     pub const WEBSOCKET: &str = "urn:ietf:params:jmap:websocket";
 }
-
-/// `maxObjectsInGet`.
-pub const OBJECTS_IN_GET_MAX: usize = 1000;
-/// `maxObjectsInSet`.
-pub const OBJECTS_IN_SET_MAX: usize = 1000;
-/// The ids in the response to one /query.
-pub const QUERY_RESULTS_MAX: usize = 10_000;

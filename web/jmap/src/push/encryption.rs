@@ -3,10 +3,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
-use ring::agreement::{ECDH_P256, EphemeralPrivateKey, UnparsedPublicKey, agree_ephemeral};
+use ring::agreement::{ECDH_P256, UnparsedPublicKey, agree_ephemeral};
 use ring::hkdf::{HKDF_SHA256, Salt};
-use ring::rand::SystemRandom;
 use serde::{Deserialize, Serialize};
+
+use crate::Context;
 
 /// A client's keys, in base64url.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,10 +18,10 @@ pub(super) struct Keys {
 
 impl Keys {
     /// `None` if the keys are invalid.
-    pub(super) fn encrypt(&self, plaintext: &[u8], salt: [u8; 16]) -> Option<Vec<u8>> {
+    pub(super) fn encrypt(&self, context: &Context, plaintext: &[u8]) -> Option<Vec<u8>> {
         let (receiver, auth) = (decode::<PUBLIC_KEY_BYTES>(&self.p256dh)?, decode::<16>(&self.auth)?);
-        // ring generates keys only from its own source of randomness.
-        let private = EphemeralPrivateKey::generate(&ECDH_P256, &SystemRandom::new()).ok()?;
+        let salt: [u8; 16] = context.store.entropy().bytes();
+        let private = (context.ecdh_key)()?;
         let sender = private.compute_public_key().ok()?;
         // RFC 8291 3.4.
         let info = [b"WebPush: info\0", receiver.as_slice(), sender.as_ref()];

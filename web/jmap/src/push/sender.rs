@@ -154,9 +154,7 @@ async fn exchange(
     let mut body = json.into_bytes();
     if let Some(keys) = &to.keys {
         request = request.header(header::CONTENT_ENCODING, "aes128gcm");
-        body = keys
-            .encrypt(&body, context.store.entropy().bytes())
-            .ok_or("the keys are invalid")?;
+        body = keys.encrypt(context, &body).ok_or("the keys are invalid")?;
     }
     let client = relay::https::Client {
         allow_private: allows_private(context).await?,

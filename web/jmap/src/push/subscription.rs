@@ -135,7 +135,7 @@ impl Editor<'_> {
         if new
             .keys
             .as_ref()
-            .is_some_and(|keys| keys.encrypt(&[], [0; 16]).is_none())
+            .is_some_and(|keys| keys.encrypt(self.context, &[]).is_none())
         {
             return Err(SetError::invalid_property(
                 "keys",
