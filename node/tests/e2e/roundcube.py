@@ -35,38 +35,48 @@ def letter(sender, recipient, subject, body, *fields):
     return "\r\n".join([*head, "", body, ""]).encode()
 
 
+def start_roundcube(stack, directory, port, **settings):
+    """Roundcube under PHP's own web server, with its configuration, database and logs in a new directory."""
+    if not (ROUNDCUBE / "plugins/managesieve").exists():
+        raise Skipped("roundcube-core or roundcube-plugins is not installed")
+    directory.mkdir()
+    (directory / "defaults.inc.php").symlink_to(ROUNDCUBE / "config/defaults.inc.php")
+    with contextlib.closing(sqlite3.connect(directory / "db")) as database:
+        database.executescript((ROUNDCUBE / "SQL/sqlite.initial.sql").read_text())
+    config = {
+        "db_dsnw": f"sqlite:///{directory}/db",
+        "log_dir": str(directory),
+        "temp_dir": str(directory),
+        "des_key": "a key of twenty-four oct",
+        "language": "en_US",
+        "enable_spellcheck": False,
+        **settings,
+    }
+    (directory / "config.inc.php").write_text(f"<?php $config = json_decode('{json.dumps(config)}', true);")
+    php = [need("php"), "-d", f"sys_temp_dir={directory}", "-S", f"127.0.0.1:{port}", "-t", ROUNDCUBE]
+    stack.enter_context(Program(["env", f"ROUNDCUBE_CONFIG_DIR={directory}", *php], directory / "php.log"))
+    wait_for("PHP", lambda: not is_free(port), 60)
+
+
 class Webmail:
-    """Roundcube under PHP's own web server, with its configuration, database and logs in the site's directory."""
+    """Roundcube in front of the site, and a browser."""
 
     def __init__(self, site, stack):
-        if not (ROUNDCUBE / "plugins/managesieve").exists():
-            raise Skipped("roundcube-core or roundcube-plugins is not installed")
         self.dir = site.outside / "roundcube"
-        self.dir.mkdir()
-        (self.dir / "defaults.inc.php").symlink_to(ROUNDCUBE / "config/defaults.inc.php")
-        with contextlib.closing(sqlite3.connect(self.dir / "db")) as database:
-            database.executescript((ROUNDCUBE / "SQL/sqlite.initial.sql").read_text())
-        config = {
-            "db_dsnw": f"sqlite:///{self.dir}/db",
-            "log_dir": str(self.dir),
-            "temp_dir": str(self.dir),
-            "des_key": "a key of twenty-four oct",
-            "language": "en_US",
-            "enable_spellcheck": False,
-            "imap_host": site.node(1)["imap"],
-            "imap_debug": True,
-            "smtp_host": site.node(1)["submission"],
-            "plugins": ["managesieve"],
-            "managesieve_host": site.node(2)["managesieve"],
-            "managesieve_default": "",
-            "managesieve_vacation": 1,
-            "managesieve_debug": True,
-        }
-        (self.dir / "config.inc.php").write_text(f"<?php $config = json_decode('{json.dumps(config)}', true);")
         port = site.base + WEB_PORT
-        php = [need("php"), "-d", f"sys_temp_dir={self.dir}", "-S", f"127.0.0.1:{port}", "-t", ROUNDCUBE]
-        stack.enter_context(Program(["env", f"ROUNDCUBE_CONFIG_DIR={self.dir}", *php], self.dir / "php.log"))
-        wait_for("PHP", lambda: not is_free(port), 60)
+        start_roundcube(
+            stack,
+            self.dir,
+            port,
+            imap_host=site.node(1)["imap"],
+            imap_debug=True,
+            smtp_host=site.node(1)["submission"],
+            plugins=["managesieve"],
+            managesieve_host=site.node(2)["managesieve"],
+            managesieve_default="",
+            managesieve_vacation=1,
+            managesieve_debug=True,
+        )
         self.url = f"http://127.0.0.1:{port}/"
         self.browser = stack.enter_context(Browser(self.dir, site.base + DRIVER_PORT))
 
