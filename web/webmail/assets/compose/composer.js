@@ -2,7 +2,7 @@
 
 import { h, tool } from "../dom.js";
 import { t } from "../i18n.js";
-import { JmapError } from "../jmap.js";
+import { JmapError, connection } from "../jmap.js";
 import { confirm, toast } from "../overlays.js";
 import { Autosave } from "./autosave.js";
 import { learn } from "./correspondents.js";
@@ -184,7 +184,8 @@ export class Composer {
   #saved(error) {
     if (this.draft.attachments.some(({ blobId }) => !blobId)) this.form.attachments.render();
     if (this.#isBusy) return;
-    const text = error && !isTransient(error) ? `${t("compose.not_saved")}\n${explain(error)}` : "";
+    const needsUser = error && (!isTransient(error) || connection === "loggedOut");
+    const text = needsUser ? `${t("compose.not_saved")}\n${explain(error)}` : "";
     if (text !== this.#saveError) this.#errors.replaceChildren(...(text ? [h("p", {}, text)] : []));
     this.#saveError = text;
     if (isTransient(error)) this.#setStatus("offline", t("compose.offline"));

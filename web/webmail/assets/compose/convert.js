@@ -61,7 +61,7 @@ export function treeToText(root, isPreformatted = false) {
     const element = /** @type {HTMLElement} */ (node);
     const name = element.localName;
     const style = element.getAttribute("style") ?? element.getAttribute("data-style") ?? "";
-    if (/display:\s*none/.test(style)) return;
+    if (/display:\s*none/.test(style) || (name === "blockquote" && !element.textContent?.trim())) return;
     keepsSpaces ||= name === "pre" || /white-space:\s*pre/.test(style);
     if (BLOCK.test(name)) endBlock();
     if (name === "br") breakLine();

@@ -124,7 +124,7 @@ export class Form {
       field.input.focus();
       button.remove();
     });
-    this.to.element.append(button);
+    this.to.input.parentElement?.append(button);
   }
 
   #identity() {

@@ -32,6 +32,7 @@ export class Frame {
   /** @param {string} html Sanitised. */
   set html(html) {
     this.document.body.innerHTML = this.forDisplay(html);
+    this.#chooseColors();
   }
 
   /**
@@ -100,6 +101,15 @@ export class Frame {
     this.#images.forEach((url) => URL.revokeObjectURL(url));
   }
 
+  /**
+   * A sender's colours are chosen for a white page. A CSS rule would switch in the middle of an edit, and the browser
+   * would then write the dark theme's colours into the message.
+   */
+  #chooseColors() {
+    const hasColors = this.document.body.querySelector("[style*=color], [style*=background], [color], [bgcolor]");
+    this.document.documentElement.style.colorScheme = hasColors ? "light" : getComputedStyle(this.element).colorScheme;
+  }
+
   /** @returns {Promise<boolean>} */
   async #load() {
     this.element.src = new URL("editor.html", import.meta.url).href;
@@ -113,7 +123,7 @@ export class Frame {
       return this.#load();
     }
     this.document.documentElement.lang = document.documentElement.lang;
-    this.document.documentElement.style.colorScheme = getComputedStyle(this.element).colorScheme;
+    this.document.addEventListener("input", () => this.#chooseColors());
     Object.assign(this.document.body, { role: "textbox", ariaMultiLine: "true", ariaLabel: this.element.title });
     return true;
   }
