@@ -50,7 +50,7 @@ function search(event) {
   const { account, mailbox, q } = route();
   const text = input.value.trim();
   navigate(text ? { account, mailbox: q && mailbox, q: text } : {});
-  if (text) document.getElementById("list")?.focus();
+  if (text) document.getElementById("main")?.focus();
 }
 
 /** @param {Event} event */
@@ -87,5 +87,6 @@ function showConnection() {
 }
 
 events.addEventListener("route", showRoute);
+events.addEventListener("route", showConnection);
 events.addEventListener("mailboxes", showTitle);
 events.addEventListener("connection", () => setTimeout(showConnection, connection === "network" ? BANNER_DELAY_MS : 0));

@@ -6,7 +6,7 @@ const language = document.documentElement.lang;
 /** With the browser's region, which decides the order of day and month. */
 export const locale = navigator.languages.find((tag) => tag.startsWith(`${language}-`))?.split("@")[0] ?? language;
 
-/** @satisfies {Record<string, Intl.DateTimeFormatOptions>} */
+/** @type {Record<string, Intl.DateTimeFormatOptions>} */
 const DATE_STYLES = {
   today: { timeStyle: "short" },
   thisYear: { month: "short", day: "numeric" },
@@ -57,9 +57,13 @@ export function formatDateTime(text) {
 
 /**
  * @param {Date} date
- * @param {keyof DATE_STYLES} style
+ * @param {string} style
  */
 function format(date, style) {
-  dateFormats[style] ??= new Intl.DateTimeFormat(locale, DATE_STYLES[style]);
+  const { timeStyle } = DATE_STYLES[style];
+  // Chromium has no Mongolian formats. The short Swedish ones are those of ISO 8601, without words.
+  dateFormats[style] ??= Intl.DateTimeFormat.supportedLocalesOf(locale).length
+    ? new Intl.DateTimeFormat(locale, DATE_STYLES[style])
+    : new Intl.DateTimeFormat("sv", { timeStyle, dateStyle: style === "today" ? undefined : "short" });
   return Number.isNaN(date.getTime()) ? "" : dateFormats[style].format(date);
 }

@@ -21,7 +21,7 @@ class List {
   selection = new Set();
   isInverted = false;
   cursor = -1;
-  /** @type {Error | undefined} */
+  /** @type {Error & {type?: string} | undefined} */
   error;
   /** @type {Map<string | number, HTMLElement>} */
   #rows = new Map();
@@ -195,8 +195,9 @@ class List {
 
   /** @param {AbortSignal} signal */
   async #catchUp(signal) {
-    const fail = (/** @type {Error} */ error) => {
+    const fail = (/** @type {Error & {type?: string}} */ error) => {
       if (signal.aborted || error.name === "AbortError") return;
+      if (error.type === "accountNotFound") this.results = new Results(this.results.view);
       this.error = error;
       this.draw();
     };

@@ -81,6 +81,7 @@ events.addEventListener("route", showList);
 events.addEventListener("route", showConversation);
 events.addEventListener("mailboxes", showList);
 events.addEventListener("session", loadShared);
+events.addEventListener("session", () => list.refresh());
 events.addEventListener("mail", () => {
   const { accountId } = place();
   list.refresh();

@@ -52,4 +52,5 @@ export async function showConversation() {
 }
 
 events.addEventListener("list", () => redraw(commands, ...commandButtons(Rows.open)));
+events.addEventListener("list", () => list.error?.type === "accountNotFound" && route().thread && closeThread());
 events.addEventListener("mail", () => conversation?.update());

@@ -33,8 +33,10 @@ export function urlOf(to) {
 
 /** @param {Route} to */
 export function navigate(to, replace = false) {
-  const url = urlOf(to);
-  history[replace || url === urlOf(route()) ? "replaceState" : "pushState"](null, "", url);
+  const [url, current] = [urlOf(to), urlOf(route())];
+  // An entry's state is the URL before it. Closing a conversation leaves a duplicate entry, which is used again.
+  if (replace || url === current || history.state === current) history.replaceState(history.state, "", url);
+  else history.pushState(current, "", url);
   emit("route");
 }
 

@@ -1,0 +1,475 @@
+"""The webmail's login, folders, list, search and commands in headless Chromium.
+
+Needs chromium, chromium-driver, oathtool and `npm install --prefix target/clients axe-core`.
+"""
+
+import gzip
+import itertools
+import json
+import re
+import tomllib
+from pathlib import Path
+
+import webmail_sample
+from composing import Writer, files_of, mail_in, text_of
+from jmapclient import User, case, equal, message, until
+from testsite import PASSWORD, ok
+from web_login import enrol, oathtool
+from webdriver import ELEMENT, ENTER
+from webmail_support import CONTROL, DOWN, ESCAPE, main
+
+SOURCE = Path(__file__).resolve().parents[3] / "web/webmail"
+SHIFT, END, HOME = "\ue008", "\ue010", "\ue011"
+DATES = itertools.count(1_700_000_000, 60)
+SUBJECT_AT = """const box = document.getElementById("list").getBoundingClientRect();
+    const row = document.elementFromPoint(box.x + 99, arguments[0] ? box.bottom - 30 : box.top + 30).closest(".row");
+    return row?.querySelector(".row-subject")?.textContent"""
+DRAG = """const [from, to] = [...arguments].map(it => document.querySelector(it));
+    const options = {dataTransfer: new DataTransfer(), bubbles: true, cancelable: true};
+    from.dispatchEvent(new DragEvent("dragstart", options));
+    const isAccepted = !to.dispatchEvent(new DragEvent("dragover", options));
+    if (isAccepted) to.dispatchEvent(new DragEvent("drop", options));
+    return isAccepted"""
+# Stands in for a mailbox that would take too long to fill.
+MILLION = """const real = fetch, total = 1e6;
+window.fetch = async (url, options) => {
+    if (!/"(Email|Thread)\\//.test(options.body)) return real(url, options);
+    let ids = [];
+    const methodResponses = JSON.parse(options.body).methodCalls.map(([name, it, callId]) => {
+        const position = it.anchor ? Number(it.anchor) + it.anchorOffset : it.position ?? 0;
+        if (it.limit) ids = Array.from({length: Math.min(it.limit, total - position)}, (_, at) => `${position + at}`);
+        const rest = {keywords: {}, mailboxIds: {}, receivedAt: "2024-01-01T00:00:00Z"};
+        const list = (it.ids ?? ids).map(id => ({id, threadId: id, subject: id, emailIds: [id], ...rest}));
+        return [name, {ids, position, list, ...(it.calculateTotal && {total})}, callId];
+    });
+    return Response.json({methodResponses});
+}"""
+
+
+class Mail(Writer):
+    def run(self, test):
+        self.prefer(undoSeconds=0)
+        test(self, self.user)
+
+    def lists(self, *subjects):
+        self.shows("#list[aria-busy=false]")
+        self.has(".row-subject", *subjects)
+
+    def has(self, selector, *texts):
+        self.wait(selector, lambda: self.texts(selector), list(texts))
+
+    def edge_is(self, subject, bottom=False):
+        self.wait("the row at the edge", lambda: self.script(SUBJECT_AT, bottom), subject)
+
+    def fill_in(self, selector, text):
+        self.click(selector)
+        self.keys("a", CONTROL)
+        self.keys(text + ENTER)
+
+    def folder_menu(self, mailbox_id, action):
+        self.click(f"{folder(mailbox_id)} [data-tool=more]")
+        self.click(f".popup [data-action={action}]")
+
+    def undo(self, done):
+        self.shows(".toast", done)
+        self.click(".toast .undo")
+        self.shows(".toast", "Undone")
+
+    def right_click(self, selector):
+        def press(element):
+            steps = [{"type": "pointerMove", "origin": {ELEMENT: element}, "x": 0, "y": 0}]
+            steps += [{"type": kind, "button": 2} for kind in ("pointerDown", "pointerUp")]
+            self.call("POST", "/actions", actions=[{"type": "pointer", "id": "mouse", "actions": steps}])
+
+        self.act(selector, press)
+
+
+def row(email_id):
+    return f".row[data-id={email_id}]"
+
+
+def folder(mailbox_id):
+    return f".folder[data-id={mailbox_id}]"
+
+
+def add(user, subject, mailbox="INBOX", flags="", **fields):
+    return user.append(message(subject, **fields), mailbox, flags, next(DATES))
+
+
+def subjects(user, mailbox="INBOX"):
+    return sorted(str(mail["Subject"]) for mail in mail_in(user, mailbox))
+
+
+def keywords(user, email_id):
+    return set(user.get("Email", email_id, properties=["keywords"])["keywords"])
+
+
+def named_user(server, address):
+    server.admin("account", "add", address, "--password", PASSWORD)
+    return User(server, address)
+
+
+@case
+def login_with_a_second_factor_returns_to_the_wanted_view(page, user):
+    add(user, "Wanted")
+    add(user, "Other")
+    page.click("#settings")
+    page.click("[data-action=security]")
+    page.click("#navigation a[href='/']")
+    page.lists("Other", "Wanted")
+    page.click(".logout button")
+    page.shows("[name=password]")
+    secret, _, _ = enrol(user.browser().web, user.password, "/account")
+    page.open(f"{page.origin}/?q=wanted")
+    page.type("[name=name]", user.address)
+    page.type("[name=password]", user.password + ENTER)
+    page.shows("[name=code]")
+    equal(page.script("return fetch('/jmap/session').then(it => it.status)"), 401)
+    page.type("[name=code]", oathtool(secret, 30) + ENTER)
+    page.lists("Wanted")
+
+
+@case
+def read_and_reply_with_an_attachment(page, user):
+    friend = page.server.user()
+    page.shows(".list-status", "This folder is empty")
+    user.deliver(message("<b>Roof</b>", "It leaks.", to=user.address, headers={"Reply-To": friend.address}))
+    page.lists("<b>Roof</b>")
+    page.has("[data-role=inbox] .count", "1")
+    page.click(".row.unread")
+    page.shows(".message-body", "It leaks.")
+    page.lacks(".row.unread, [data-role=inbox] .count")
+    page.keys("r")
+    page.shows(".composer.ready")
+    page.write("See the estimate")
+    page.attach("estimate.bin", bytes(range(256)))
+    page.send()
+    [answer] = until(lambda: mail_in(friend))
+    assert text_of(answer).startswith("See the estimate")
+    equal(files_of(answer), {"estimate.bin": bytes(range(256))})
+    page.has(".row-count", "2")
+
+
+@case
+def search_has_operators_snippets_and_filters(page, user):
+    add(user, "Garden", body="Filler words. " * 40 + "The <apples> & pears", sender="ann@example.net")
+    add(user, "Apples sold", "Sent", r"\Seen", to="bob@example.org")
+    bill = webmail_sample.letter(user.address, 0, "Shop", "Счёт", "Pay", ["a.pdf"])
+    user.append(bill, flags=r"\Seen \Flagged", date=1_600_000_000)
+    for name, found in ("unread", "Garden"), ("flagged", "Счёт"):
+        page.click(f".chip[data-key={name}]")
+        page.lists(found)
+    for text, *found in [
+        ("From: ann", "Garden"),
+        ("to:bob@example.org", "Apples sold"),
+        ("has:attachment", "Счёт"),
+        ("subject:“apples sold”", "Apples sold"),
+        ('"sold apples"',),
+        ("is:unread", "Garden"),
+        ("before:31.12.2020", "Счёт"),
+        ("after:2021/1/1 -pears", "Apples sold"),
+        ("счёт", "Счёт"),
+        ("apples", "Apples sold", "Garden"),
+    ]:
+        page.fill_in("#search", text)
+        page.lists(*found)
+        page.lacks(".list-status .bad")
+    page.has(".row mark", "Apples", "apples")
+    page.shows(".row-preview", "<apples> & pears")
+    page.has(".row-folder", "Sent", "Inbox")
+    page.audit("search")
+    page.click("[data-key=scope]")
+    page.keys("inb\n")
+    page.lists("Garden")
+    page.fill_in("#search", "before:2023-02-30")
+    page.shows(".list-status", "2023-02-30 is not a date")
+
+
+@case
+def moving_a_conversation_leaves_sent_mail_and_can_be_undone(page, user):
+    thread = {"References": "<roof@example.net>"}
+    work = user.create("Mailbox", name="Work")
+    *_, last = [add(user, "Re: Roof", mailbox, headers=thread) for mailbox in ("INBOX", "Sent", "INBOX")]
+    add(user, "Other")
+    for action, mailbox in ("archive", "Archive"), ("junk", "Junk"), ("delete", "Trash"), ("move", "Work"):
+        page.click(f"{row(last)} .row-check")
+        page.click(f".list-pane [data-action={action}]")
+        if action == "move":
+            page.click(f".choices [value={work}]")
+        page.lists("Other")
+        equal((subjects(user, mailbox), subjects(user, "Sent")), (["Re: Roof"] * 2, ["Re: Roof"]))
+        equal("$junk" in keywords(user, last), action == "junk")
+        page.undo(f"Moved to {mailbox}")
+        page.lists("Other", "Re: Roof")
+        equal((subjects(user, mailbox), keywords(user, last)), ([], set()))
+    assert page.script(DRAG, row(last), "[data-role=trash]")
+    page.lists("Other")
+    page.click("[data-role=trash] a")
+    page.right_click(row(last))
+    page.click(".popup [data-action=delete]")
+    page.shows("dialog", "permanently")
+    equal(len(subjects(user, "Trash")), 2)
+    page.confirm()
+    page.lists()
+    equal((subjects(user, "Trash"), subjects(user, "Sent")), ([], ["Re: Roof"]))
+
+
+@case
+def folders_are_created_renamed_moved_emptied_and_deleted(page, user):
+    for name in "Work", "Счета <i>", "Work":
+        page.click("#folders [data-tool=add]")
+        page.fill_in("dialog input", name)
+        page.shows(".folder", name)
+    page.shows(".toast", "already exists")
+    work, bills = user.mailbox("Work"), user.mailbox("Счета <i>")
+    page.folder_menu(bills, "rename")
+    page.fill_in("dialog input", "Bills")
+    page.shows(".folder", "Bills")
+    page.folder_menu(bills, "move")
+    page.keys("work\n")
+    page.has(".trees ul ul bdi", "Bills")
+    assert not page.script(DRAG, f"{folder(work)} a", folder(bills))
+    add(user, "Bill", "Work/Bills")
+    page.has(f"{folder(bills)} .count", "1")
+    page.folder_menu(bills, "read_all")
+    page.lacks(".folder .count")
+    page.folder_menu(bills, "delete")
+    page.confirm()
+    page.lacks(folder(bills))
+    kept = add(user, "Kept")
+    add(user, "Rubbish", "Trash")
+    user.call("Email/set", update={kept: {f"mailboxIds/{user.mailbox('trash')}": True}})
+    page.folder_menu(user.mailbox("trash"), "empty")
+    page.confirm()
+    page.shows(".toast", "Deleted permanently")
+    equal((subjects(user, "Trash"), subjects(user)), ([], ["Kept"]))
+
+
+@case
+def a_shared_folder_follows_its_rights(page, user):
+    owner = page.server.user()
+    order, shared, own = add(owner, "Order", flags=r"\Flagged"), owner.mailbox("inbox"), user.mailbox("inbox")
+    owner.share("INBOX", user, "lr")
+    page.click(f"{folder(shared)} a")
+    page.click(row(order))
+    page.shows(".message-body", "Hello.")
+    page.lacks(".bar [data-action]")
+    assert not page.script(DRAG, row(order), folder(own))
+    owner.share("INBOX", user, "lrswite")
+    page.shows(".bar [data-action=move]")
+    assert page.script(DRAG, row(order), folder(own))
+    page.lists()
+    equal((subjects(owner), subjects(user)), ([], ["Order"]))
+    page.undo("Moved to Inbox")
+    page.has(".flagged .row-subject", "Order")
+    equal((subjects(owner), subjects(user)), (["Order"], []))
+    page.click(".row")
+    page.shows(".message-body")
+    ok(owner.imap().deleteacl("INBOX", user.address))
+    page.lacks(f"{folder(shared)}, .row, .conversation")
+
+
+@case
+def shortcuts_work_on_any_layout_and_can_be_turned_off(page, user):
+    _, second, third = [add(user, name, flags=r"\Seen") for name in ("One", "Two", "Three")]
+    page.lists("Three", "Two", "One")
+    page.keys("js")
+    page.has(".flagged .row-subject", "Three")
+    page.keys("x")
+    page.keys(DOWN, SHIFT)
+    page.has(".total", "Selected: 2")
+    page.keys("u", SHIFT)
+    page.has(".unread .row-subject", "Three", "Two")
+    page.keys("z")
+    page.lacks(".row.unread")
+    equal([keywords(user, second), keywords(user, third)], [{"$seen"}, {"$seen", "$flagged"}])
+    page.keys(ESCAPE + ENTER)
+    page.has(".conversation h2", "Two")
+    page.devtools("Input.dispatchKeyEvent", type="keyDown", key="о", code="KeyJ")
+    page.has(".conversation h2", "One")
+    page.keys("e")
+    page.lists("Three", "Two")
+    page.lacks(".conversation")
+    page.keys("gfarch\n")
+    page.lists("One")
+    for expected in "", "e":
+        page.click("#settings")
+        page.click("[data-action=help]")
+        page.click("dialog [type=checkbox]")
+        page.keys(ESCAPE)
+        page.lacks("dialog")
+        page.keys("/e")
+        equal(page.script("return document.getElementById('search').value"), expected)
+
+
+@case
+def a_phone_has_a_drawer_and_a_working_back_button(page, user):
+    add(user, "Here")
+    sent = add(user, "There", "Sent")
+    page.resize(320, 600)
+    page.click("#drawer")
+    page.click("[data-role=sent] a")
+    for _ in range(2):
+        page.click(row(sent))
+        page.click("[data-tool=back]")
+    page.click(row(sent))
+    page.has(".conversation h2", "There")
+    page.call("POST", "/back")
+    page.edge_is("There")
+    page.call("POST", "/back")
+    page.edge_is("Here")
+    page.click(".row")
+    page.click("[popovertarget=preferences]")
+    page.click("[name=language][value=ru]")
+    page.has("[lang=ru] .conversation h2", "Here")
+
+
+@case
+def a_long_list_stays_in_place_while_mail_arrives(page, user):
+    page.open("about:blank")
+    for number in range(520):
+        ok(user.imap().append("INBOX", None, next(DATES), message(f"No. {number}")))
+    page.go()
+    page.has(".total", "520")
+    page.script("document.getElementById('list').scrollTop = 300 * document.querySelector('.row').offsetHeight")
+    page.edge_is("No. 219")
+    for number in range(3):
+        add(user, f"New {number}")
+    page.has(".total", "523")
+    page.edge_is("No. 219")
+    page.type("#list", END)
+    page.edge_is("No. 0", bottom=True)
+    page.keys(HOME, SHIFT)
+    page.has(".total", "Selected: 523")
+    page.keys(ESCAPE + "*ax")
+    page.has(".total", "Selected: 522")
+    page.keys("e")
+    page.lists("New 2")
+    page.undo("Moved to Archive")
+    page.has(".total", "523")
+
+
+@case
+def a_million_rows_scroll_to_their_end(page, _):
+    page.lists()
+    page.script(MILLION)
+    page.click("[data-role=junk] a")
+    page.has(".total", "1,000,000")
+    page.script("document.getElementById('list').scrollTop = 1e9")
+    page.edge_is("999999", bottom=True)
+    assert len(page.texts(".row")) < 40
+    page.type("#list", HOME)
+    page.edge_is("0")
+
+
+@case
+def push_reaches_more_tabs_than_there_are_connections(page, user):
+    tabs = [page.call("GET", "/window")]
+    for _ in range(6):
+        tabs.append(page.call("POST", "/window/new", type="window")["handle"])
+        page.call("POST", "/window", handle=tabs[-1])
+        page.go()
+        page.lists()
+    for count, tab in enumerate(reversed(tabs), 1):
+        add(user, "News")
+        for handle in tabs[0], tab:
+            page.call("POST", "/window", handle=handle)
+            page.lists(*["News"] * count)
+        if tab != tabs[0]:
+            page.call("DELETE", "/window")
+
+
+@case
+def a_command_outlasts_an_outage_and_an_ended_session_is_shown(page, user):
+    page.click(f"{row(add(user, 'Patient'))} .row-check")
+    page.server.site.kill(1)
+    try:
+        page.keys("#")
+        page.shows("#connection", "Reconnecting")
+        page.audit("offline")
+    finally:
+        page.server.site.restart(1)
+    page.lists()
+    page.has("#connection", "")
+    page.devtools("Network.clearBrowserCookies")
+    page.click("[data-role=trash] a")
+    page.click("#connection a")
+    page.type("[name=name]", user.address)
+    page.type("[name=password]", user.password + ENTER)
+    page.lists("Patient")
+
+
+@case
+def a_tenants_webmail_is_branded_and_installable(page, _):
+    name = "</script> Shop"
+    page.server.admin("tenant", "add", "shop")
+    page.server.admin("domain", "add", "shop.example.org")
+    page.server.admin("tenant", "assign", "shop.example.org", "shop")
+    page.server.admin("tenant", "brand", "shop", "--name", name, "--color", "#800040", "--header-color", "#ffdd00")
+    page.log_in(named_user(page.server, "ann@shop.example.org"))
+    page.has("title", f"Inbox · {name}")
+    color = "return getComputedStyle(document.querySelector(arguments[0])).backgroundColor"
+    equal([page.script(color, it) for it in ("#compose", ".top")], ["rgb(128, 0, 64)", "rgb(255, 221, 0)"])
+    page.audit("branded")
+    manifest = page.devtools("Page.getAppManifest")
+    equal((manifest["errors"], manifest["manifest"]["name"]), ([], name))
+    equal(page.devtools("Page.getInstallabilityErrors")["installabilityErrors"], [])
+    page.go(json.loads(manifest["data"])["protocol_handlers"][0]["url"] % "mailto%3Abob%2Bx%40example.net")
+    page.shows(".composer.ready", "bob+x@example.net")
+
+
+@case
+def scripts_are_small_and_cached_by_version(page, user):
+    base = page.script("return new URL('.', document.querySelector('script[src]').src).pathname")
+    size = 0
+    for path in (SOURCE / "assets").rglob("*.js"):
+        url = base + str(path.relative_to(SOURCE / "assets"))
+        response = user.http("GET", url, headers={"Accept-Encoding": "gzip"}).expect(200)
+        assert "immutable" in response.headers["Cache-Control"] and gzip.decompress(response.body).startswith(b"//")
+        size += len(response.body)
+    print(f"        all scripts: {size} bytes")
+    assert 0 < size < 200_000
+    equal(user.http("GET", "/mail/another/main.js").expect(200).headers["Cache-Control"], "no-store")
+    policy = user.browser().http("GET", "/").expect(200).headers["Content-Security-Policy"]
+    assert "script-src 'self';" in policy and "unsafe" not in policy
+
+
+@case
+def every_text_exists_in_three_languages(page, _):
+    for path in SOURCE.glob("messages/*.toml"):
+        for texts in (it for table in tomllib.loads(path.read_text()).values() for it in table.values()):
+            equal(len({frozenset(re.findall(r"\{\w+\}", texts[tag])) for tag in ("en", "ru", "mn")}), 1, texts)
+    used = {key for path in SOURCE.rglob("*.js") for key in re.findall(r'\bt\("([\w.]+)"', path.read_text())}
+    assert len(used) > 100
+    equal(used - set(json.loads(page.texts("#boot")[0])["texts"]), set())
+
+
+@case
+def every_view_passes_axe_in_each_look(page, _):
+    user, colleague = (named_user(page.server, f"{name}@{page.server.domain}") for name in ("anna", "support"))
+    webmail_sample.fill(user, colleague)
+    page.log_in(user)
+    for look in (1280, "light", "en"), (390, "light", "en"), (1280, "dark", "ru"), (320, "dark", "mn"):
+        name = "-".join(map(str, look))
+        page.look(*look)
+        page.has(".row-count", "3")
+        page.shows(".tree-heading", colleague.address)
+        page.shows(".quota", " 2 ")
+        page.audit(f"{name}-list")
+        page.click(".row:has(.row-count)")
+        page.shows(".attachments", "Budget")
+        page.audit(f"{name}-reading")
+        page.keys("u")
+        for key, view in ("x", ".list-pane [data-action]"), ("v", ".choices"), ("?", ".shortcuts"):
+            page.keys(key)
+            page.shows(view)
+            page.audit(name + re.sub(r"\W+", "-", view))
+            assert "⟦" not in page.script("return document.body.innerHTML")
+            page.keys(ESCAPE)
+            page.lacks("dialog")
+        page.click("#settings" if look[0] > 1000 else "#drawer")
+        page.audit(f"{name}-menu")
+
+
+if __name__ == "__main__":
+    main(__doc__, Mail)
