@@ -107,6 +107,8 @@ fn connections_max() -> usize {
 
 /// Open files that are kept for everything but connections: blobs that are read and written, log, index, other nodes.
 const FILES_KEPT: usize = 1500;
+/// A browser opens up to six connections, and an office has one address.
+const HTTPS_CONNECTIONS_PER_ADDRESS_MAX: usize = 2000;
 
 struct Binding {
     cluster: Arc<Cluster>,
@@ -141,7 +143,10 @@ impl Binding {
                 implicit_tls,
                 plain_login,
             };
-            let limiter = self.limiter.listener();
+            let limiter = match service {
+                "https" => self.limiter.listener().raised_to(HTTPS_CONNECTIONS_PER_ADDRESS_MAX),
+                _ => self.limiter.listener(),
+            };
             self.bound.push((service, limiter.clone()));
             listeners.spawn(serve_listener(
                 listener,

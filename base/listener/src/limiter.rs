@@ -63,6 +63,13 @@ impl Limiter {
         }
     }
 
+    /// Raises the bound per address, but not beyond a quarter of all connections.
+    #[must_use]
+    pub fn raised_to(mut self, per_address_max: usize) -> Self {
+        self.per_address_max = self.per_address_max.max(per_address_max.min(self.total_max / 4));
+        self
+    }
+
     /// Counts a connection; `None` when there are too many.
     #[must_use]
     pub fn admit(&self, address: IpAddr) -> Option<Permit> {
