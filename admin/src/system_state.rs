@@ -153,8 +153,7 @@ pub(crate) async fn account_records(
     mail.sync().await?;
     let mut records = Vec::new();
     for (key, record) in mail.all_records().await? {
-        // A restored outbox would send mail that has since been sent or canceled.
-        if key.kind.starts_with("outbox") {
+        if !is_backed_up(&key.kind) {
             continue;
         }
         records.push(StoredRecord {
@@ -164,6 +163,12 @@ pub(crate) async fn account_records(
         });
     }
     Ok(Json(AccountRecords { records }))
+}
+
+/// Whether account records of a kind are backed up and restored. A restored outbox would send mail that has since been
+/// sent or canceled. Uploads are temporary, and too large for one response.
+pub(crate) fn is_backed_up(kind: &str) -> bool {
+    !kind.starts_with("outbox") && kind != "jmap-upload"
 }
 
 /// A page holds entries of one group. The cursor is `GROUP-ID`, with the last entry that was read, or `GROUP-`.

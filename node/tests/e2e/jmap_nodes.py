@@ -1,5 +1,11 @@
 """JMAP sessions and uploads across nodes and sites, after failures, and as time passes (with libfaketime)."""
 
+import contextlib
+import random
+import socket
+import tempfile
+import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from jmap_cases.core import EMPTY, limit
@@ -62,6 +68,45 @@ def an_account_at_another_site(server):
     equal([responses[0][1].get("type"), responses[1][0]], ["serverUnavailable", "Core/echo"])
 
 
+def a_backup_has_no_uploads(server):
+    user = server.user()
+    user.upload(random.Random(1).randbytes(limit(user, "maxSizeUpload")))
+    with tempfile.TemporaryDirectory() as repository:
+        server.admin("backup", "create", "--to", repository)
+        size = sum(path.stat().st_size for path in Path(repository).rglob("*"))
+    assert size < 10_000_000, size
+
+
+def a_site_fails_during_a_call(server):
+    home = server.user(node=2)
+    away, state = home.on(1), home.state("Mailbox")
+    create = {f"m{number}": {"name": str(number)} for number in range(limit(away, "maxObjectsInSet"))}
+    with ThreadPoolExecutor() as pool:
+        error = pool.submit(away.error, "Mailbox/set", create=create)
+        done = until(lambda: home.call("Mailbox/changes", sinceState=state)["created"], "the first mailbox")
+        server.site.kill(2)
+    server.site.restart(2)
+    equal(error.result(), "serverPartialFail")
+    changed = home.call("Mailbox/changes", sinceState=state)["created"]
+    assert set(done) <= set(changed) and len(changed) < len(create), changed
+
+
+def a_disk_error_is_reported(server):
+    user, temporary = server.user(), Path(server.site.node(1)["dir"], "tmp/blobs")
+    attachment = {"blobId": user.upload(os.urandom(3 << 20))}
+    draft, state = {"mailboxIds": {user.mailbox("drafts"): True}, "attachments": [attachment]}, user.state("Email")
+    kept = temporary.rename(temporary.with_name("kept"))
+    temporary.touch()
+    try:
+        done = user.call("Email/set", create={"a": draft})
+    finally:
+        temporary.unlink()
+        kept.rename(temporary)
+    failure = {"type": "serverFail", "description": "internal error; see the server's log"}
+    equal((done["notCreated"], user.state("Email")), ({"a": failure}, state))
+    user.create("Email", **draft)
+
+
 def the_oldest_upload_makes_room(server):
     user = server.user()
     size = limit(user, "maxSizeUpload")
@@ -82,13 +127,31 @@ def other_networks_are_refused(server):
         server.site.restart_with()
 
 
+def an_office_shares_one_address(server):
+    """Fifty browsers with six connections each. The PROXY header names their address, since loopback has no limit."""
+    server.site.restart_with(EVERPOST_LISTEN__PROXIES="127.0.0.2")
+    with contextlib.ExitStack() as cleanup:
+        cleanup.callback(server.site.restart_with)
+        for _ in range(300):
+            plain = socket.create_connection(server.site.address(1, "https"), 60, ("127.0.0.2", 0))
+            plain.sendall(b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c" + socket.inet_aton("192.0.2.1") + bytes(8))
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            client = cleanup.enter_context(server.tls.wrap_socket(plain, server_hostname="localhost"))
+            client.sendall(b"GET /jmap/session HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            equal(client.recv(12), b"HTTP/1.1 401")
+
+
 def uploads_expire(server):
     user, full = server.user(), server.user()
     server.admin("account", "quota", full.address, "10000")
     old, displaced = user.upload(b"old"), full.upload(bytes(6000))
+    waiting = server.user()
+    server.admin("account", "quota", waiting.address, "10000")
+    in_the_way = waiting.upload(bytes(9000))
     server.site.travel(2)
     full.upload(bytes(5000))
     full.download(displaced).expect(404)
+    until(lambda: waiting.download(in_the_way).status == 404, "the sweep of a nearly full account", 120)
     recent = user.upload(b"recent")
     user.download(old).expect(200)
     server.site.travel(25)
@@ -124,11 +187,19 @@ def renew(browser):
 def main():
     run = Run(__doc__)
     only = run.parse().only or ""
-    alone = the_oldest_upload_makes_room, other_networks_are_refused, uploads_expire, an_active_session_lasts_a_week
+    alone = (
+        a_backup_has_no_uploads,
+        the_oldest_upload_makes_room,
+        other_networks_are_refused,
+        an_office_shares_one_address,
+        uploads_expire,
+        an_active_session_lasts_a_week,
+    )
     for options, cases in (
         ({"nodes": 3}, [sessions_and_uploads_outlast_their_node]),
         ({"nodes": 1, "sites": 2}, [an_account_at_another_site]),
-        ({"nodes": 1, "kind": Adjustable}, alone),
+        ({"nodes": 1, "sites": 2}, [a_site_fails_during_a_call]),
+        ({"nodes": 1, "kind": Adjustable}, [a_disk_error_is_reported, *alone]),
     ):
         if not any(only in case.__name__ for case in cases):
             continue

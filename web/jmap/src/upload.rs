@@ -107,7 +107,13 @@ pub(crate) async fn find(user: &User, name: &str) -> Result<Option<Value>, Store
 
 /// Deletes an account's expired uploads.
 pub(crate) async fn expire(mail: &AccountMail) -> Result<(), StoreError> {
-    let changes = evictions(mail, LIFETIME, 0).await?;
+    // The user cannot delete uploads, so they must not keep mail out for a day.
+    let is_nearly_full = mail.local_quota().await.is_some_and(|quota| {
+        quota
+            .limit_bytes
+            .is_some_and(|limit| limit.saturating_sub(quota.used_bytes) < MESSAGE_BYTES_MAX)
+    });
+    let changes = evictions(mail, if is_nearly_full { LIFETIME_OVER_QUOTA } else { LIFETIME }, 0).await?;
     if !changes.is_empty() {
         mail.change_records(changes).await?;
     }
