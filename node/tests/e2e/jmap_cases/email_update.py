@@ -144,3 +144,15 @@ def email_update_trains_the_spam_filter(server):
     moved, tagged = (user.append(message(name, f"{name} casino bonus pills for you")) for name in ("one", "two"))
     user.call("Email/set", update={moved: within(user.mailbox("junk")), tagged: {"keywords/$junk": True}})
     until(lambda: json.loads(server.admin("--json", "classifier", "show", user.address))["spam"] == 2, "training")
+
+
+@case
+def concurrent_updates_never_remove_the_last_copy(server):
+    user = server.user()
+    mailboxes = [user.mailbox("inbox"), user.mailbox("archive")]
+    emails = [user.create("Email", **within(*mailboxes)) for _ in range(10)]
+    with ThreadPoolExecutor(2) as pool:
+        for email in emails:
+            list(pool.map(update, [user] * 2, [email] * 2, map(within, mailboxes)))
+    equal(user.call("Email/get", ids=emails, properties=["id"])["notFound"], [])
+    assert not any(imap_flags(user, "INBOX") + imap_flags(user, "Archive"))

@@ -2,6 +2,9 @@
 //!
 //! Each email's change is checked and planned as steps. All emails that take the same step share one op. An email
 //! takes no step after one that failed, and expunging comes last, so a failure never leaves it in no mailbox.
+//!
+//! Two clients may each remove the copy that the other keeps. So an update first hides a copy with `\Deleted`, and
+//! expunges it only if the email is still visible afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +31,7 @@ enum Step {
     AddFlags(u8, BTreeSet<Keyword>),
     CopyTo(MailboxGuid),
     MoveTo(MailboxGuid),
+    Hide,
     Expunge,
 }
 
@@ -95,6 +99,7 @@ async fn attempt<'a>(
         let result = match outage.take() {
             Some(error) => Err(error),
             None if batch.is_empty() => continue,
+            None if step == Step::Hide => remove_copies(target, mailbox, &batch).await.map_err(write_error),
             None => execute(target, step, mailbox, &batch).await.map_err(write_error),
         };
         match result {
@@ -133,7 +138,14 @@ fn plan<'a>(target: &Target<'_>, email: &'a Email, change: &Change) -> Result<Pl
         if !mailboxes.contains(mailbox) {
             let Some(to) = added.next() else {
                 allow_if(target.permissions.rights(*mailbox).contains(Rights::DELETE))?;
-                plan.push((Step::Expunge, copy));
+                plan.push((
+                    if mailboxes.is_empty() {
+                        Step::Expunge
+                    } else {
+                        Step::Hide
+                    },
+                    copy,
+                ));
                 continue;
             };
             target.require(*mailbox, Rights::DELETE)?;
@@ -167,6 +179,31 @@ async fn reserve(target: &Target<'_>, plan: &Plan<'_>, room: &mut Option<u64>) -
     Ok(())
 }
 
+/// Removes copies, unless one has become the last of its email. Returns those that are removed.
+async fn remove_copies(
+    target: &Target<'_>,
+    mailbox: MailboxGuid,
+    batch: &[(&str, &MessageRow)],
+) -> Result<BTreeSet<Uid>, StoreError> {
+    execute(target, Step::Hide, mailbox, batch).await?;
+    let snapshot = target.call.context.emails.snapshot(&target.mail).await?;
+    let (spare, last): (Vec<_>, Vec<_>) = batch
+        .iter()
+        .copied()
+        .partition(|(_, row)| snapshot.copies(row.email_id).is_some());
+    if !last.is_empty() {
+        execute(
+            target,
+            Step::RemoveFlags(Flags::DELETED, BTreeSet::new()),
+            mailbox,
+            &last,
+        )
+        .await?;
+    }
+    let guids = Vec::from_iter(spare.iter().map(|(_, row)| row.guid));
+    Ok(BTreeSet::from_iter(target.mail.expunge(mailbox, &guids, true).await?))
+}
+
 /// Returns the copies that were still in the mailbox.
 async fn execute(
     target: &Target<'_>,
@@ -179,6 +216,7 @@ async fn execute(
     let (change, system, keywords) = match step {
         Step::RemoveFlags(system, keywords) => (FlagChange::Remove, system, keywords),
         Step::AddFlags(system, keywords) => (FlagChange::Add, system, keywords),
+        Step::Hide => (FlagChange::Add, Flags::DELETED, BTreeSet::new()),
         // The store would require the rights to all flags. The plan has checked those to the email's own.
         Step::CopyTo(to) => return Ok(sources(mail.unchecked().copy(mailbox, to, guids).await?.uids)),
         Step::MoveTo(to) => return Ok(sources(mail.unchecked().move_messages(mailbox, to, guids).await?.uids)),
