@@ -230,6 +230,10 @@ async fn write_mail_records(
     };
     let mut inline = Vec::new();
     for (key, bytes) in values {
+        // A node of 0.8 backs up every kind.
+        if !crate::system_state::is_backed_up(&key.kind) {
+            continue;
+        }
         if bytes.len() <= RECORD_INLINE_BYTES_MAX {
             inline.push(put(key, Value::Bytes(bytes)));
         } else {

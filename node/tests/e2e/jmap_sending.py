@@ -139,6 +139,26 @@ def an_older_node_leads_the_group(server, old_binary):
     equal(subjects(local), ["hello"])
 
 
+def an_older_nodes_backup_restores_no_outbox(server, old_binary):
+    site, user = server.site, server.user()
+    submission = send(user, user.address, HOLDFOR="600")
+    target, new_binary = Path(site.dir) / "backup", site.binary
+
+    def restart(binary):
+        site.kill(1)
+        site.binary = binary
+        site.restart_all()
+
+    restart(old_binary)
+    server.admin("backup", "create", "--to", target)
+    restart(new_binary)
+    equal(cancel(user.on(1), submission), None)
+    server.admin("account", "remove", user.address, "--yes")
+    server.admin("backup", "restore", "--from", target, "--account", user.address, "--yes")
+    restored = user.on(1)
+    equal((len(restored.call("Email/query")["ids"]), restored.call(f"{KIND}/get")["list"]), (1, []))
+
+
 def an_account_at_another_site(server):
     user, local, far = server.user(), server.user(), remote(server)
     for node in (1, 2):
@@ -210,6 +230,7 @@ def main():
         ({"nodes": 1, "sites": 2}, [an_account_at_another_site], []),
         ({"nodes": 3, "sites": 2}, [a_survivor_at_another_site_sends], []),
         ({"nodes": 3}, [an_older_node_leads_the_group] if args.old else [], [args.old]),
+        ({"nodes": 1}, [an_older_nodes_backup_restores_no_outbox] if args.old else [], [args.old]),
     ]:
         if any((args.only or "") in case.__name__ for case in cases):
             with run.site(users=2, **options) as site:
