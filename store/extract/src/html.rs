@@ -12,7 +12,7 @@ const INLINE: [&str; 20] = [
 ];
 
 /// The longest character reference, `&CounterClockwiseContourIntegral;`.
-const REFERENCE_BYTES_MAX: usize = 33;
+pub const REFERENCE_BYTES_MAX: usize = 33;
 
 pub(crate) fn read(bytes: &[u8], charset: Option<&'static Encoding>, text: &mut Text) {
     // A byte order mark overrides the charset.
@@ -20,7 +20,7 @@ pub(crate) fn read(bytes: &[u8], charset: Option<&'static Encoding>, text: &mut 
     let mut rest = html.as_ref();
     while !rest.is_empty() && !text.is_full() {
         let (plain, markup) = rest.split_at(rest.find('<').unwrap_or(rest.len()));
-        push_plain(plain, text);
+        resolve_references(plain, |piece| text.push_str(piece));
         rest = markup.strip_prefix('<').map_or("", |markup| skip_markup(markup, text));
     }
 }
@@ -40,7 +40,8 @@ fn choose_charset(bytes: &[u8], named: Option<&'static Encoding>) -> &'static En
     declared.or(named).unwrap_or(WINDOWS_1252)
 }
 
-fn push_plain(mut plain: &str, text: &mut Text) {
+/// Passes on the text between two tags in pieces, with its character references resolved.
+pub fn resolve_references(mut plain: &str, mut push: impl FnMut(&str)) {
     let mut decoded = String::new();
     while let Some(start) = plain.find('&') {
         let (before, rest) = plain.split_at(start);
@@ -50,11 +51,11 @@ fn push_plain(mut plain: &str, text: &mut Text) {
         let (reference, after) = rest.split_at(length.map_or(1, |length| length + 2));
         decoded.clear();
         add_html_token(&mut decoded, reference.as_bytes(), false);
-        text.push_str(before);
-        text.push_str(&decoded);
+        push(before);
+        push(&decoded);
         plain = after;
     }
-    text.push_str(plain);
+    push(plain);
 }
 
 /// Skips the tag or comment that begins after a `<`, and returns what follows it.

@@ -1,6 +1,15 @@
 //! Leaves the tags, comments, style sheets and scripts out of HTML that comes in pieces.
 //!
-//! What remains are unchanged runs of the source, so the index, which has the source, rules none of them out.
+//! What remains are runs of the source, changed only where they have character references.
+
+use extract::{REFERENCE_BYTES_MAX, resolve_references};
+
+/// The text of a whole HTML part, for a snippet.
+#[must_use]
+pub fn html_text(html: &str) -> String {
+    // `strip_html` knows few references, so all are passed through it.
+    resolved(&mime::strip_html(&html.replace('&', "&amp;")))
+}
 
 /// The position in an HTML text.
 #[derive(Default)]
@@ -9,6 +18,8 @@ pub(crate) struct Markup {
     /// The first octets after `<`, and the latest ones, in lower case.
     head: Vec<u8>,
     tail: [u8; 8],
+    /// The end of the last piece, if it may be the start of a reference.
+    unresolved: String,
 }
 
 impl Markup {
@@ -21,7 +32,8 @@ impl Markup {
                 (self.is_inside, start) = (false, at);
             }
             if self.is_inside && byte == b'>' && self.is_complete() {
-                (*self, start) = (Self::default(), at + 1);
+                self.head.clear();
+                (self.is_inside, self.tail, start) = (false, [0; 8], at + 1);
             } else if self.is_inside {
                 self.head.extend((self.head.len() < self.tail.len()).then_some(byte));
                 if !byte.is_ascii_whitespace() || self.head.starts_with(b"!") {
@@ -36,10 +48,28 @@ impl Markup {
         runs
     }
 
+    /// The text of the next run. Unless it `ends`, the start of a reference is kept for the next call.
+    pub(crate) fn resolve(&mut self, run: &str, ends: bool) -> String {
+        let mut run = std::mem::take(&mut self.unresolved) + run;
+        if let Some(at) = run
+            .rfind('&')
+            .filter(|at| !ends && run.len() - at < REFERENCE_BYTES_MAX)
+        {
+            self.unresolved = run.split_off(at);
+        }
+        resolved(&run)
+    }
+
     fn is_complete(&self) -> bool {
         let enclosing = [("!--", "--"), ("style", "</style"), ("script", "</script")];
         enclosing
             .iter()
             .all(|(head, tail)| !self.head.starts_with(head.as_bytes()) || self.tail.ends_with(tail.as_bytes()))
     }
+}
+
+fn resolved(run: &str) -> String {
+    let mut text = String::with_capacity(run.len());
+    resolve_references(run, |piece| text.push_str(piece));
+    text
 }

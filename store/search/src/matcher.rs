@@ -131,6 +131,10 @@ impl<'a, P: Pause> Matcher<'a, P> {
         !self.active.is_empty() || self.document.is_some()
     }
 
+    pub(crate) fn is_indexing(&self) -> bool {
+        self.document.is_some()
+    }
+
     /// Takes the next piece of the text.
     pub(crate) async fn push(&mut self, mut text: &str) -> Result<(), P::Error> {
         while !text.is_empty() && self.is_looking() {

@@ -168,7 +168,7 @@ fn settings() -> IndexSettings {
 }
 
 /// Raise it with any change of the files, the terms, the folding, or the text that `mime` decodes from a message.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 const MANIFEST: &str = "manifest";
 const TERMS: Field = Field::from_field_id(0);
 const ATTACHMENTS: Field = Field::from_field_id(1);

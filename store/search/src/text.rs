@@ -154,31 +154,49 @@ async fn find_in_text<P: Pause>(
     source: &mut Source<'_>,
     part: &Part,
 ) -> Result<(), P::Error> {
+    let is_html = part.content_type.is("text", "html");
+    if is_html && matcher.skips_markup {
+        return Box::pin(find_in_html(matcher, source, part)).await;
+    }
     matcher.begin(|_| true);
     let mut decoder = BodyDecoder::new(&part.encoding, part.charset());
     let mut range = part.body_start..part.end;
-    let mut markup = (matcher.skips_markup && part.content_type.is("text", "html")).then(Markup::default);
+    while !range.is_empty() && matcher.is_looking() {
+        let piece = source.next(&mut range).await?;
+        matcher.push(&decoder.push(piece, range.is_empty())).await?;
+        matcher.spend(piece.len()).await?;
+    }
+    matcher.end().await?;
+    // IMAP searches the source and JMAP the text, so the index needs both.
+    if is_html && matcher.is_indexing() {
+        Box::pin(find_in_html(matcher, source, part)).await?;
+    }
+    Ok(())
+}
+
+async fn find_in_html<P: Pause>(
+    matcher: &mut Matcher<'_, P>,
+    source: &mut Source<'_>,
+    part: &Part,
+) -> Result<(), P::Error> {
+    matcher.begin(|_| true);
+    let (mut decoder, mut markup) = (BodyDecoder::new(&part.encoding, part.charset()), Markup::default());
+    let mut range = part.body_start..part.end;
     while !range.is_empty() && matcher.is_looking() {
         let piece = source.next(&mut range).await?;
         let text = decoder.push(piece, range.is_empty());
-        match &mut markup {
-            Some(markup) => Box::pin(push_runs(matcher, markup.runs(&text))).await?,
-            None => matcher.push(&text).await?,
+        let mut runs = markup.runs(&text);
+        runs.dedup_by(|(run, _), _| run.is_empty());
+        for (run, ends) in runs {
+            matcher.push(&markup.resolve(run, ends)).await?;
+            if ends {
+                matcher.separate();
+            }
         }
         matcher.spend(piece.len()).await?;
     }
+    matcher.push(&markup.resolve("", true)).await?;
     matcher.end().await
-}
-
-async fn push_runs<P: Pause>(matcher: &mut Matcher<'_, P>, mut runs: Vec<(&str, bool)>) -> Result<(), P::Error> {
-    runs.dedup_by(|(run, _), _| run.is_empty());
-    for (run, ends) in runs {
-        matcher.push(run).await?;
-        if ends {
-            matcher.separate();
-        }
-    }
-    Ok(())
 }
 
 /// The start of the part's body, without its transfer encoding.

@@ -102,7 +102,7 @@ async fn snippet(
             .zip(bodies)
             .map(|(part, body)| plain_text(part, &body));
         (
-            marked(subject.trim(), &terms.subject, usize::MAX),
+            marked(subject.trim(), &terms.subject, SUBJECT_BYTES_MAX),
             texts.find_map(|text| preview(&text, &terms.body)),
         )
     };
@@ -134,7 +134,7 @@ fn plain_text(part: &Part, body: &[u8]) -> String {
         .push(body, true)
         .to_string();
     if part.content_type.is("text", "html") {
-        text = mime::strip_html(&text);
+        text = search::html_text(&text);
     }
     let words = text.split(|char: char| char.is_whitespace() || char.is_control());
     Vec::from_iter(words.filter(|word| !word.is_empty())).join(" ")
@@ -190,6 +190,8 @@ fn marked(text: &str, keys: &[Key], bytes_max: usize) -> Option<String> {
 const END_TAG: &str = "</mark>";
 /// RFC 8621 5.
 const PREVIEW_BYTES_MAX: usize = 255;
+/// Marks can make a subject ten times as long, for each of a thousand ids.
+const SUBJECT_BYTES_MAX: usize = 32 << 10;
 /// The text before a match. Even if all of it is escaped, the start of the match fits.
 const CONTEXT_BYTES: usize = 40;
 /// The text that is mapped to its folded form at once. Windows overlap by half.

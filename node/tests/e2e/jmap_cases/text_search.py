@@ -2,9 +2,10 @@
 
 import base64
 import io
+import json
 import zipfile
 
-from jmapclient import case, equal, message
+from jmapclient import case, equal, message, until
 from testsite import ok
 
 
@@ -62,6 +63,23 @@ def text_filters_take_words_and_phrases(server):
         equal(user.error("Email/query", filter=condition), "invalidArguments")
     for text in ("a " * 501, "a" * 4097):
         equal(user.error("Email/query", filter={"text": text}), "unsupportedFilter")
+
+
+@case
+def text_filters_resolve_character_references(server):
+    user, html = server.user(), {"Content-Type": "text/html"}
+    bodies = ["<p>Gr&uuml;&szlig;e &#1041;&#x430;&#1090; AT&amp;T two&nbsp;words &lt;tag&gt; R&D</p> Q&A"]
+    # Text is read in pieces of 32 KiB, and these references lie across the end of the first.
+    bodies += ["x" * (32 * 1024 - cut) + "caf&eacute;" for cut in (4, 7, 10)]
+    ids = [user.append(message(body=body, headers=html).rstrip()) for body in bodies]
+    until(lambda: json.loads(server.admin("--json", "search", "status"))["pending"] == 0, "the index")
+    wanted = [(text, [0]) for text in ("Grüße", "Бат", "AT&T", '"two words"', "<tag>", "R&D", "Q&A")]
+    for text, numbers in [*wanted, ("café", [1, 2, 3]), ("nbsp", [])]:
+        equal(sorted(map(ids.index, user.call("Email/query", filter={"body": text})["ids"])), numbers, text)
+    (snippet,) = user.call("SearchSnippet/get", filter={"body": "Grüße"}, emailIds=ids[:1])["list"]
+    assert snippet["preview"].startswith("<mark>Grüße</mark> Бат"), snippet
+    ok(user.imap().select())
+    equal(ok(user.imap().search(None, "BODY nbsp")), [b"1"])
 
 
 @case

@@ -45,6 +45,8 @@ def vacation_replies_in_html(server):
     equal((reply["Subject"], [it.get_content() for it in reply.iter_parts()]), ("Away", [text, response["htmlBody"]]))
     server.admin("account", "vacation", user.address, "--text", "Plain")
     equal(user.get(KIND, ID), {**OFF, "isEnabled": True, "textBody": "Plain"})
+    equal(update(user, KIND, ID, textBody=None, htmlBody="Gr&uuml;&szlig;e"), None)
+    equal(setting(server, user)["text"], "Grüße")
 
 
 @case

@@ -53,7 +53,7 @@ impl Response {
     fn to_setting(&self) -> Vacation {
         let given = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
         let html = given(&self.html);
-        let text = given(&self.text).or_else(|| Some(mime::strip_html(html.as_ref()?).trim().to_owned()));
+        let text = given(&self.text).or_else(|| Some(search::html_text(html.as_ref()?).trim().to_owned()));
         Vacation {
             subject: given(&self.subject),
             text: given(&text).unwrap_or_else(|| TEXT_DEFAULT.to_owned()),
@@ -120,7 +120,7 @@ pub(crate) async fn set(call: &mut Call, arguments: Object) -> Reply {
     for id in &arguments.destroy {
         response.record_destroy(id, Err(SetError::new(if id == ID { "singleton" } else { "notFound" })));
     }
-    response.new_state = small_state::state(&[object(&mail).await?]);
+    response.new_state = small_state::state(&[object(&mail).await.map_err(|_| StoreError::Unknown)?]);
     Ok(response.into_value())
 }
 
