@@ -4,8 +4,8 @@ use std::io::Write;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{IntoResponse, Response};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::Response;
 use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -14,7 +14,7 @@ use jmap_proto::{JsonError, Request};
 use serde_json::Value;
 
 use crate::concurrency::{Permit, REQUESTS};
-use crate::{Call, Context, Problem, User, capabilities, headers, session};
+use crate::{Call, Context, Problem, User, capabilities, headers, outgoing, session};
 
 pub(crate) async fn serve(
     State(context): State<Context>,
@@ -28,9 +28,9 @@ pub(crate) async fn serve(
     }
     let permit = context.concurrency.admit(&user, REQUESTS)?;
     let request = parse_json(&context, read(body, headers::content_length(&fields)).await?).await?;
-    let response = execute(&context, &user, request, permit).await?;
+    let (response, permit) = execute(&context, &user, request, permit).await?;
     let compress = headers::text(&fields, header::ACCEPT_ENCODING).is_some_and(accepts_gzip);
-    let mut response = context.blocking(move || encode(&response, compress)).await;
+    let mut response = context.blocking(move || encode(&response, compress, permit)).await;
     if let Some(session) = &user.session {
         session.renew(response.headers_mut()).await;
     }
@@ -51,12 +51,12 @@ pub(crate) async fn parse_json(context: &Context, text: Bytes) -> Result<Value, 
     })
 }
 
-/// Turns a Request object into its Response object.
-pub(crate) async fn process(context: &Context, user: &User, request: Value) -> Result<Value, Problem> {
+/// Turns a Request object into its Response object. The caller holds the permit until that is sent.
+pub(crate) async fn process(context: &Context, user: &User, request: Value) -> Result<(Value, Permit), Problem> {
     execute(context, user, request, context.concurrency.admit(user, REQUESTS)?).await
 }
 
-async fn execute(context: &Context, user: &User, request: Value, permit: Permit) -> Result<Value, Problem> {
+async fn execute(context: &Context, user: &User, request: Value, permit: Permit) -> Result<(Value, Permit), Problem> {
     let request = check(request)?;
     let state = session::state(&session::accounts(user).await?);
     let calls = Call::run(context.clone(), user.clone(), request);
@@ -68,9 +68,9 @@ async fn execute(context: &Context, user: &User, request: Value, permit: Permit)
             "internal error; see the server's log",
         )
     };
-    let (mut response, _) = task.await.map_err(failed)?;
+    let (mut response, permit) = task.await.map_err(failed)?;
     response.insert("sessionState".to_owned(), state.into());
-    Ok(response.into())
+    Ok((response.into(), permit))
 }
 
 fn check(request: Value) -> Result<Request, Problem> {
@@ -86,6 +86,18 @@ fn check(request: Value) -> Result<Request, Problem> {
     }
     if request.method_calls.len() > CALLS_MAX {
         return Err(Problem::limit("maxCallsInRequest"));
+    }
+    // Each reference to a creation id makes a copy of its value.
+    if request
+        .created_ids
+        .iter()
+        .flatten()
+        .any(|(_, id)| id.len() > ID_BYTES_MAX)
+    {
+        return Err(Problem::request(
+            "notRequest",
+            format!("an id in createdIds exceeds {ID_BYTES_MAX} octets"),
+        ));
     }
     Ok(request)
 }
@@ -109,20 +121,26 @@ fn accepts_gzip(accepted: &str) -> bool {
     })
 }
 
-fn encode(response: &Value, compress: bool) -> Response {
-    let (content_type, text) = ((header::CONTENT_TYPE, "application/json"), response.to_string());
+fn encode(response: &Value, compress: bool, permit: Permit) -> Response {
+    let (content_type, text) = ("application/json", response.to_string());
     if compress && text.len() >= SMALL_BYTES {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
         if let Ok(compressed) = encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish()) {
-            return ([content_type, (header::CONTENT_ENCODING, "gzip")], compressed).into_response();
+            let mut response = outgoing::response(content_type, compressed, permit);
+            response
+                .headers_mut()
+                .insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            return response;
         }
     }
-    ([content_type], text).into_response()
+    outgoing::response(content_type, text, permit)
 }
 
 /// `maxSizeRequest`.
 pub(crate) const REQUEST_BYTES_MAX: usize = 10 << 20;
 /// `maxCallsInRequest`.
 pub(crate) const CALLS_MAX: usize = 64;
+/// RFC 8620 1.2.
+pub(crate) const ID_BYTES_MAX: usize = 255;
 /// Shorter JSON is worth neither compression nor another thread.
 const SMALL_BYTES: usize = 4096;

@@ -19,6 +19,7 @@ use mime::{Encoding, Structure};
 use state::records::Value;
 use state::rows::MessageRow;
 
+use crate::api::ID_BYTES_MAX;
 use crate::{Context, User, upload};
 
 pub(crate) fn message_blob_id(row: &MessageRow) -> String {
@@ -159,7 +160,11 @@ async fn locate(
     mail: &AccountMail,
     id: &str,
 ) -> Result<Option<(Blob, Encoding, Option<Structure>)>, StoreError> {
-    // In a longer id, the last step is not a number.
+    // Leading zeros could make an id of any length, which the URL of each inline image repeats.
+    if id.len() > ID_BYTES_MAX {
+        return Ok(None);
+    }
+    // In a deeper id, the last step is not a number.
     let mut steps = id.splitn(1 + NESTING_MAX, '-');
     let mut message = None;
     let root = match steps.next().and_then(|root| root.split_at_checked(1)) {

@@ -23,6 +23,11 @@ pub(crate) const UPLOADS: Limit = Limit {
     name: "maxConcurrentUpload",
     max: 8,
 };
+/// Each holds a piece of its blob in memory. The session object has no property for it.
+pub(crate) const DOWNLOADS: Limit = Limit {
+    name: "maxConcurrentDownload",
+    max: 64,
+};
 /// Event sources and WebSockets together. The session object has no property for it.
 pub(crate) const PUSH_CONNECTIONS: Limit = Limit {
     name: "maxConcurrentPush",

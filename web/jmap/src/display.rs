@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::response::{Html, IntoResponse, Response};
+use axum::response::{IntoResponse, Response};
 use mime::Structure;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use crate::concurrency::REQUESTS;
-use crate::{Context, Problem, User, blob, headers};
+use crate::{Context, Problem, User, blob, headers, outgoing};
 
 pub(crate) const CAPABILITY: &str = "urn:everpost:params:jmap:display";
 
@@ -47,7 +46,7 @@ pub(crate) async fn document(
     let (message_id, index) = part_id.rsplit_once('-').ok_or_else(not_found)?;
     let index: usize = index.parse().map_err(|_| not_found())?;
     let mail = user.open(&account).await?;
-    let _request = context.concurrency.admit(&user, REQUESTS)?;
+    let permit = context.concurrency.admit(&user, REQUESTS)?;
     let (body, structure) = blob::open_part(&context, &user, &mail, &part_id)
         .await?
         .ok_or_else(not_found)?;
@@ -72,16 +71,18 @@ pub(crate) async fn document(
     });
     let html = html.await.ok_or_else(not_found)?;
     let policy = format!("{POLICY}{}", if allows_remote { " https: http:" } else { "" });
-    Ok(([(header::CONTENT_SECURITY_POLICY, policy)], DOCUMENT_FIELDS, Html(html)).into_response())
+    let response = outgoing::response("text/html; charset=utf-8", html, permit);
+    Ok(([(header::CONTENT_SECURITY_POLICY, policy)], DOCUMENT_FIELDS, response).into_response())
 }
 
 /// Sanitises the request's body for an editor.
-pub(crate) async fn fragment(State(context): State<Context>, user: User, body: Body) -> Result<Json<Value>, Problem> {
-    let _request = context.concurrency.admit(&user, REQUESTS)?;
+pub(crate) async fn fragment(State(context): State<Context>, user: User, body: Body) -> Result<Response, Problem> {
+    let permit = context.concurrency.admit(&user, REQUESTS)?;
     let html = axum::body::to_bytes(body, FRAGMENT_BYTES_MAX).await;
     let html = html.map_err(|_| Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "the HTML is larger than 32 MiB"))?;
     Ok(run(&context, move || {
-        Json(json!({ "html": sanitize::fragment(&String::from_utf8_lossy(&html)) }))
+        let response = json!({ "html": sanitize::fragment(&String::from_utf8_lossy(&html)) });
+        outgoing::response("application/json", response.to_string(), permit)
     })
     .await)
 }

@@ -15,7 +15,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use serde::Deserialize;
 
 use crate::blob::{self, Blob};
-use crate::concurrency::{Permit, REQUESTS};
+use crate::concurrency::{DOWNLOADS, Permit, REQUESTS};
 use crate::{Context, Problem, User, headers};
 
 #[derive(Deserialize)]
@@ -44,9 +44,9 @@ pub(crate) async fn serve(
     }
     // A part of a part may need its parent decoded in memory.
     let is_nested = target.blob.matches('-').count() > 1;
-    let permit = is_nested
-        .then(|| context.concurrency.admit(&user, REQUESTS))
-        .transpose()?;
+    let permit = context
+        .concurrency
+        .admit(&user, if is_nested { REQUESTS } else { DOWNLOADS })?;
     let mail = user.open(&target.account).await?;
     let found = blob::open_encoded(&context, &user, &mail, &target.blob).await?;
     let (blob, encoding) = found.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "no such blob"))?;
@@ -63,7 +63,7 @@ pub(crate) async fn serve(
     Ok((fields, length, caching, body(blob, &encoding, permit)).into_response())
 }
 
-fn body(blob: Blob, encoding: &Encoding, permit: Option<Permit>) -> Body {
+fn body(blob: Blob, encoding: &Encoding, permit: Permit) -> Body {
     let decoder = match encoding {
         Encoding::Base64 => Some(TransferDecoder::new(const { &Encoding::Base64 })),
         Encoding::QuotedPrintable => Some(TransferDecoder::new(const { &Encoding::QuotedPrintable })),

@@ -21,6 +21,7 @@ mod headers;
 mod linger;
 mod mailbox;
 mod methods;
+mod outgoing;
 mod push;
 mod quota;
 mod sending;

@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use super::KEEPALIVE_INTERVAL;
 use super::feed::{Changes, Feed};
 use crate::api::{self, REQUEST_BYTES_MAX};
-use crate::concurrency::PUSH_CONNECTIONS;
+use crate::concurrency::{PUSH_CONNECTIONS, Permit};
 use crate::{Context, Problem, User};
 
 pub(crate) async fn serve(
@@ -69,7 +69,7 @@ pub(crate) async fn serve(
 struct Connection {
     context: Context,
     user: User,
-    requests: JoinSet<Message>,
+    requests: JoinSet<(Message, Option<Permit>)>,
     changes: BoxStream<'static, (Changes, String)>,
 }
 
@@ -90,7 +90,11 @@ impl Connection {
                 biased;
                 () = shutdown.stopped() => return Some((close_code::AWAY, "the server is stopping")),
                 () = &mut revoked => return Some((close_code::POLICY, "authenticate again")),
-                Some(response) = self.requests.join_next() => Some(response.ok()?),
+                Some(response) = self.requests.join_next() => {
+                    let (response, _permit) = response.ok()?;
+                    socket.send(response).await.ok()?;
+                    None
+                }
                 Some((changed, position)) = self.changes.next() => {
                     let change = json!({"@type": "StateChange", "changed": changed, "pushState": position});
                     Some(Message::text(change.to_string()))
@@ -124,8 +128,10 @@ impl Connection {
             Some("Request") => {
                 let (context, user) = (self.context.clone(), self.user.clone());
                 self.requests.spawn(async move {
-                    let response = api::process(&context, &user, input).await;
-                    context.blocking(|| encode(response, id)).await
+                    match api::process(&context, &user, input).await {
+                        Ok((response, permit)) => context.blocking(|| (encode(Ok(response), id), Some(permit))).await,
+                        Err(problem) => (encode(Err(problem), id), None),
+                    }
                 });
             }
             Some("WebSocketPushEnable") => {
