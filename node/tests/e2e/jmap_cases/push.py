@@ -145,3 +145,15 @@ def jmap_ws_flood(server):
     socket = WebSocket(user)
     socket.send_frame(TEXT, b"", length=2**40)
     equal(socket.close_code(), 1009)
+
+
+@case
+def email_delivery_ignores_moves(server):
+    user = server.user()
+    email = user.append(message())
+    events, archived = EventSource(user), {"mailboxIds": {user.mailbox("archive"): True}}
+    user.call("Email/set", update={email: archived})
+    assert "EmailDelivery" not in pushed(events, user, "Email Mailbox")
+    # A new email counts even if the number of messages stays the same.
+    user.calls(("Email/set", {"destroy": [email]}), ("Email/set", {"create": {"a": archived}}))
+    assert "EmailDelivery" in pushed(events, user, "Email Mailbox")

@@ -38,6 +38,8 @@ struct Source {
     synced: Option<Instant>,
     current: States,
     reported: States,
+    /// The Email state and the number of messages when `current` was read.
+    baseline: Option<(String, u64)>,
 }
 
 impl Feed {
@@ -146,6 +148,7 @@ impl Feed {
                 synced: None,
                 current: States::new(),
                 reported: States::new(),
+                baseline: None,
             });
             source
                 .synced
@@ -206,16 +209,19 @@ impl Source {
         // The account may have moved to another group.
         self.watch.add(mail);
         let wants = |names: &[&str]| names.iter().any(|name| types.contains(name));
+        // Before the mailboxes, so that the baseline has no email that EmailDelivery does not cover.
+        if wants(&["Email", "Thread", "EmailDelivery"]) {
+            let state = emails::state(mail).await?;
+            states.extend([("Email", state.clone()), ("Thread", state)]);
+        }
+        let mut message_count: u64 = 0;
         if wants(&["Mailbox", "EmailDelivery"]) {
             let tree = Tree::read(own, mail).await?;
+            message_count = tree.readable_rows().map(|row| u64::from(row.message_count)).sum();
             let used = tree.readable_rows().filter(|row| row.uid_next.0 > 1);
             let arrivals = BTreeSet::from_iter(used.map(|row| (row.guid.0, row.uid_next)));
             states.insert("EmailDelivery", hash(&json!(arrivals).to_string()));
             states.insert("Mailbox", mailbox::state(context, &tree).await?);
-        }
-        if wants(&["Email", "Thread"]) {
-            let state = emails::state(mail).await?;
-            states.extend([("Email", state.clone()), ("Thread", state)]);
         }
         if wants(&["Quota"]) {
             states.insert("Quota", quota::state(mail).await?);
@@ -223,10 +229,28 @@ impl Source {
         if wants(&SENDING_TYPES) && !mail.is_shared() && (with_records || synced.is_none()) {
             states.extend(sending::states(mail).await?);
         }
+        // RFC 8621 1.5: a move should not wake a device that only waits for new mail.
+        let [old, reported, new] = [&self.current, &self.reported, &states].map(|it| it.get("EmailDelivery").cloned());
+        if old.is_some() && old == reported && old != new && self.has_no_new_email(context, message_count).await {
+            self.reported.extend(new.map(|state| ("EmailDelivery", state)));
+        }
+        self.baseline = states.get("Email").map(|state| (state.clone(), message_count));
         self.current
             .extend(states.into_iter().filter(|(name, _)| types.contains(name)));
         self.synced = synced.or_else(|| Some(Instant::now()));
         Ok(())
+    }
+
+    /// False in any doubt, and whenever there are more messages, so that a delivery does not load the account's index.
+    async fn has_no_new_email(&self, context: &Context, message_count: u64) -> bool {
+        let Some((since, _)) = self.baseline.as_ref().filter(|(_, count)| message_count <= *count) else {
+            return false;
+        };
+        let Ok(snapshot) = Box::pin(context.emails.snapshot(&self.mail)).await else {
+            return false;
+        };
+        let changed = Box::pin(snapshot.changed_since(since)).await;
+        changed.is_ok_and(|changed| changed.values().all(|email| email.existed))
     }
 }
 
