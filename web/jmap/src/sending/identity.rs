@@ -138,7 +138,7 @@ pub(crate) async fn set(call: &mut Call, arguments: Object) -> Reply {
         let id = call.resolve(id);
         response.record_destroy(&id, destroy(&mail, &id, known.get(&id)).await);
     }
-    response.new_state = small_state::state(&objects(&mail).await?);
+    response.new_state = small_state::state(&objects(&mail).await.map_err(|_| StoreError::Unknown)?);
     Ok(response.into_value())
 }
 

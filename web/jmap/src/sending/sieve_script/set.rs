@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use jmap_proto::{MethodError, Object, SetArguments, SetError, SetResponse, check_state, take};
-use mailstore::AccountMail;
+use mailstore::{AccountMail, StoreError};
 use scripts::{ScriptError, ScriptInfo, Scripts};
 use serde_json::{Value, json};
 
@@ -45,7 +45,7 @@ pub(crate) async fn set(call: &mut Call, mut arguments: Object) -> Reply {
             .activate(activate.map(|id| call.resolve(&id)), deactivate, &mut response)
             .await?;
     }
-    response.new_state = small_state::state(&objects(&editor.mail).await?);
+    response.new_state = small_state::state(&objects(&editor.mail).await.map_err(|_| StoreError::Unknown)?);
     Ok(response.into_value())
 }
 
@@ -123,7 +123,7 @@ impl Editor {
 
     /// An unknown id is ignored. The response gets each change of `isActive`.
     async fn activate(&self, id: Option<String>, deactivate: bool, response: &mut SetResponse) -> Result<(), Error> {
-        let known = all(&self.mail).await?;
+        let known = all(&self.mail).await.map_err(|_| StoreError::Unknown)?;
         let name = id.and_then(|id| known.get(&id)).map(|script| script.name.as_str());
         if name.is_none() && !deactivate {
             return Ok(());
