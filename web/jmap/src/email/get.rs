@@ -16,7 +16,10 @@ use crate::{Call, Context, Error, Reply, verdict};
 
 pub(crate) async fn get(call: &mut Call, mut arguments: Object) -> Reply {
     let [default @ .., _] = METADATA;
-    let selection = Selection::take(&mut arguments, &METADATA, &default)?;
+    // RFC 8620 1.8.
+    let is_extended = call.uses(crate::display::CAPABILITY);
+    let known: &[&str] = if is_extended { &METADATA } else { &default };
+    let selection = Selection::take(&mut arguments, known, &default)?;
     let GetArguments { account_id, ids, .. } = GetArguments::parse(arguments)?;
     let snapshot = call.context.emails.snapshot(&call.account(&account_id).await?).await?;
     let ids = ids.unwrap_or_else(|| {
