@@ -142,3 +142,14 @@ def blob_copy(server):
     equal(user.error("Blob/copy", **back, blobIds=[]), "accountReadOnly")
     ok(owner.imap().deleteacl("INBOX", user.address))
     equal(user.download(done["copied"][part]).body, b"abc")
+
+
+@case
+def a_blob_outlasts_the_call_that_removes_its_email(server):
+    user = server.user()
+    drafts = {"mailboxIds": {user.mailbox("drafts"): True}}
+    old = user.create("Email", **drafts, attachments=[{"blobId": user.upload(b"kept")}])
+    new = {**drafts, "attachments": [{"blobId": user.get("Email", old)["attachments"][0]["blobId"]}]}
+    done = user.call("Email/set", create={"new": new}, destroy=[old])
+    (attachment,) = user.get("Email", done["created"]["new"]["id"])["attachments"]
+    equal((done["destroyed"], user.download(attachment["blobId"]).body), ([old], b"kept"))

@@ -227,3 +227,24 @@ def large_responses_are_compressed(server):
         response = user.post({**EMPTY, "methodCalls": calls}, {"Accept-Encoding": accepted})
         equal(response.headers["Content-Encoding"], coding)
         equal(json.loads(gzip.decompress(response.body) if coding else response.body)["methodResponses"], calls)
+
+
+@case
+def a_full_response_ends_the_request(server):
+    user = server.user()
+    email = user.append(message(body=("x" * 999 + "\n") * 4000))
+    read = "Email/get", {"ids": [email], "properties": ["bodyValues"], "fetchAllBodyValues": True}
+    state = user.state("Mailbox")
+    # The 17th text of 4 MB passes 64 MiB.
+    responses = user.calls(*[read] * 18, ("Mailbox/set", {"create": {"a": {"name": "Late"}}}))
+    equal([arguments.get("type") for _, arguments, _ in responses], [None] * 17 + ["requestTooLarge"] * 2)
+    equal(user.state("Mailbox"), state)
+
+
+@case
+def integers(server):
+    user = server.user()
+    email = user.append(message())
+    equal(user.call("Email/query", position=1 - 2**53, limit=2**53 - 1, filter={"maxSize": 2**53 - 1})["ids"], [email])
+    for bad in {"position": 0.5}, {"position": "1"}, {"limit": -1}, {"limit": 2**64}, {"filter": {"minSize": -1}}:
+        equal(user.error("Email/query", **bad), "invalidArguments", bad)

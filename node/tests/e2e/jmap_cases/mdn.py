@@ -148,3 +148,12 @@ def mdn_parse(server):
     equal((found["forEmailId"], found["textBody"], found["includeOriginalMessage"]), (None, "Gone", False))
     equal(user.error("MDN/parse", blobIds=[f"B{n}" for n in range(101)]), "requestTooLarge")
     equal(user.error("MDN/parse", accountId="A0", blobIds=[]), "invalidArguments")
+
+
+@case
+def mdn_from_a_full_account(server):
+    user, author = server.user(), server.user()
+    ident = asking(user, author.address)
+    server.admin("account", "quota", user.address, "100B")
+    equal(answer(user, ident), None)
+    assert b"Disposition: manual-action/MDN-sent-manually; displayed" in received(author)

@@ -18,7 +18,8 @@ def submission_invalid(server):
     user, other = server.user(), server.user()
     new = creation(user, other.address)
     for name, value in [("identityId", identity(other)), ("emailId", draft(other, user.address)), ("envelope", 1)]:
-        equal(refusal(user, KIND, **{**new, name: value})["properties"], [name])
+        error = refusal(user, KIND, **{**new, name: value})
+        equal((error["type"], error["properties"]), ("invalidProperties", [name]))
     equal(refusal_of(user, draft(user, "undisclosed-recipients:;"))["type"], "noRecipients")
     error = refusal_of(user, draft(user, other.address, sender=f"{user.address}, {other.address}"))
     equal((error["type"], error["properties"]), ("invalidEmail", ["from"]))
