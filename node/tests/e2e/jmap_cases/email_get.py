@@ -121,6 +121,8 @@ def email_header_forms(server):
     has(user, email, wanted)
     fields = user.get("Email", email, properties=["headers"])["headers"]
     equal("".join(f"{it['name']}:{it['value']}\r\n" for it in fields), HEADER.decode(errors="replace"))
+    for subject in (b"Fr\xf6sche", b"=?iso-8859-1?Q?Fr\xf6sche?="):
+        has(user, user.append(b"Subject: " + subject + b"\r\n\r\n"), {"subject": "Frösche"})
     for bad in ("From:asDate", "Received:asText", "Subject:asURLs", "X:all:asText", "X:asOther", "", "a b"):
         equal(user.error("Email/get", properties=[f"header:{bad}"]), "invalidArguments", bad)
     for bad in ({"properties": ["partId"]}, {"bodyProperties": ["from"]}, {"maxBodyValueBytes": -1}):

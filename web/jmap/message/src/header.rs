@@ -112,7 +112,10 @@ pub(crate) fn raw(value: &[u8]) -> String {
 }
 
 pub(crate) fn text(value: &[u8], charset: Option<&[u8]>) -> String {
-    normalize(mime::decode_header_text_in(value, charset))
+    // Some programs put 8-bit octets into an encoded word. Guessing their charset first would decode them twice.
+    let labelled = str::from_utf8(value).is_err().then(|| mime::decode_header_text(value));
+    let labelled = labelled.filter(|text| !text.contains('\u{fffd}'));
+    normalize(labelled.unwrap_or_else(|| mime::decode_header_text_in(value, charset)))
 }
 
 /// The text in NFC, without control characters other than tabs.
