@@ -118,7 +118,7 @@ async fn invite(context: &Context, mut record: Typed<Administrator>) -> Answer<L
     let (token, expires) = record.value.invite(&**store.entropy(), store.clock().now());
     administrators::save_invited(store.directory(), &record).await?;
     let name = record.key().name.clone();
-    // One parameter of plain characters survives shells and mail programs.
+    // One parameter of plain characters survives shells and mail clients.
     let path = format!(
         "/login/link?token={}.{token}",
         identity::secrets::encode(name.as_bytes())

@@ -262,7 +262,7 @@ pub(crate) fn subpage(visit: &Visit, title: String) -> Page {
     Page::new(&visit.cx, title).back(visit.path("/security"), visit.cx.t("security.title"))
 }
 
-/// Warns a user that the first factor locks out mail programs.
+/// Warns a user that the first factor locks out mail clients.
 pub(crate) fn mail_notice(session: &Session) -> Option<Html> {
     let is_first = session.visit.login.realm == Realm::Users && !session.person.factors.is_on();
     is_first.then(|| ui::notice(Tone::Info, session.visit.cx.t("security.mail_programs")))

@@ -85,7 +85,7 @@ impl Part {
         }
     }
 
-    /// The tree that mail programs write: mixed, alternative and related, each only where it is needed.
+    /// The tree that mail clients write: mixed, alternative and related, each only where it is needed.
     pub(super) fn assemble(text: Option<Self>, html: Option<Self>, attachments: Vec<Self>) -> Self {
         let (mut related, mut files) = (Vec::from_iter(html), Vec::new());
         for mut part in attachments {
