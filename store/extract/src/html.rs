@@ -12,7 +12,7 @@ const INLINE: [&str; 20] = [
 ];
 
 /// The longest character reference, `&CounterClockwiseContourIntegral;`.
-pub const REFERENCE_BYTES_MAX: usize = 33;
+const REFERENCE_BYTES_MAX: usize = 33;
 
 pub(crate) fn read(bytes: &[u8], charset: Option<&'static Encoding>, text: &mut Text) {
     // A byte order mark overrides the charset.
@@ -56,6 +56,12 @@ pub fn resolve_references(mut plain: &str, mut push: impl FnMut(&str)) {
         plain = after;
     }
     push(plain);
+}
+
+/// The start of a character reference that may continue after this text.
+#[must_use]
+pub fn trailing_reference(plain: &str) -> Option<usize> {
+    plain.rfind('&').filter(|at| plain.len() - at < REFERENCE_BYTES_MAX)
 }
 
 /// Skips the tag or comment that begins after a `<`, and returns what follows it.

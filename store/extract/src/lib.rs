@@ -18,7 +18,7 @@ use async_trait::async_trait;
 
 pub use child::run_if_child;
 pub use format::Format;
-pub use html::{REFERENCE_BYTES_MAX, resolve_references};
+pub use html::{resolve_references, trailing_reference};
 pub use isolated::Isolated;
 
 /// The version of the extracted text. It is raised when the same file gives other text, which outdates an index.

@@ -2,7 +2,7 @@
 //!
 //! What remains are runs of the source, changed only where they have character references.
 
-use extract::{REFERENCE_BYTES_MAX, resolve_references};
+use extract::{resolve_references, trailing_reference};
 
 /// The text of a whole HTML part, for a snippet.
 #[must_use]
@@ -51,10 +51,7 @@ impl Markup {
     /// The text of the next run. Unless it `ends`, the start of a reference is kept for the next call.
     pub(crate) fn resolve(&mut self, run: &str, ends: bool) -> String {
         let mut run = std::mem::take(&mut self.unresolved) + run;
-        if let Some(at) = run
-            .rfind('&')
-            .filter(|at| !ends && run.len() - at < REFERENCE_BYTES_MAX)
-        {
+        if let Some(at) = trailing_reference(&run).filter(|_| !ends) {
             self.unresolved = run.split_off(at);
         }
         resolved(&run)
