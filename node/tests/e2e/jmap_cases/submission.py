@@ -39,7 +39,7 @@ def submission_send(server):
         traced = json.loads(server.admin("--json", "trace", "--from", user.address))["messages"]
         return {event["event"] for it in traced for event in it["events"]}
 
-    until(lambda: {"accepted", "queued", "signed", "sent", "delivered"} <= events(), "the trace")
+    until(lambda: {"accepted", "queued", "signed", "relayed", "delivered"} <= events(), "the trace")
 
 
 @case
