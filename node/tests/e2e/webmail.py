@@ -446,7 +446,7 @@ def every_text_exists_in_three_languages(page, _):
 
 @case
 def every_view_passes_axe_in_each_look(page, _):
-    user, colleague = (named_user(page.server, f"{name}@{page.server.domain}") for name in ("anna", "support"))
+    user, colleague = (named_user(page.server, f"{name}@{page.server.domain}") for name in ("office", "support"))
     webmail_sample.fill(user, colleague)
     page.log_in(user)
     for look in (1280, "light", "en"), (390, "light", "en"), (1280, "dark", "ru"), (320, "dark", "mn"):

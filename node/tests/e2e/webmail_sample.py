@@ -8,34 +8,34 @@ from email.utils import formatdate
 from testsite import ok
 
 SEEN, FLAGGED = r"\Seen", r"\Seen \Flagged"
-PLAN = """Hi Anna,
+PLAN = """Hello,
 
 The movers confirmed Friday the 14th. The floor plan and the budget are attached. Support gets the room by the terrace.
 
 Could you approve the budget by Wednesday?
 
 Thanks,
-Maya"""
+Facilities"""
 # Hours ago, sender, subject, text, flags and attachments.
 MAIL = [
-    (170, "Lena Fischer", "Photos from the workshop", "Here are the best ones. Use any that you like.", SEEN),
-    (120, "Oyuna Bold", "Contract renewal", "Legal has no objections, so we can sign next week.", SEEN, "Contract.pdf"),
-    (75, "Sam Okafor", "Notes from the planning call", "We agreed on three goals for the quarter.", SEEN),
-    (52, "Northern Rail", "Your tickets for Tuesday", "Departure 08:15, coach 4, seat 22.", FLAGGED, "Tickets.pdf"),
-    (30, "Maya Lindqvist", "Office move", "We have the keys! Which week suits your teams?", SEEN),
-    (28, "Priya Nair", "Interview schedule", "Both candidates can come on Thursday morning.", SEEN),
-    (26, "Daniel Reyes", "Re: Office move", "The second week works for us, if the network is ready.", SEEN),
-    (7, "Harbour Print", "Invoice 2041", "Thank you for your order. Payment is due in 30 days.", SEEN, "2041.pdf"),
-    (5.4, "Igor Sokolov", "Draft of the annual report", "Chapter two still needs your numbers.", FLAGGED),
-    (3.1, "Maya Lindqvist", "Re: Office move", PLAN, SEEN, "Floor plan.pdf", "Budget.xlsx"),
-    (1.7, "Tomas Novak", "Lunch tomorrow?", "The noodle place around the corner has opened again.", ""),
-    (0.3, "Grace Chen", "Feedback on the new website", "Customers like the search. Two asked for larger type.", ""),
+    (170, "Events", "Photos from the workshop", "Here are the best ones. Use any that you like.", SEEN),
+    (120, "Legal", "Contract renewal", "We have no objections, so we can sign next week.", SEEN, "Contract.pdf"),
+    (75, "Product team", "Notes from the planning call", "We agreed on three goals for the quarter.", SEEN),
+    (52, "Travel desk", "Your tickets for Tuesday", "Departure 08:15, coach 4, seat 22.", FLAGGED, "Tickets.pdf"),
+    (30, "Facilities", "Office move", "We have the keys! Which week suits your teams?", SEEN),
+    (28, "Recruiting", "Interview schedule", "Both candidates can come on Thursday morning.", SEEN),
+    (26, "Engineering", "Re: Office move", "The second week works for us, if the network is ready.", SEEN),
+    (7, "Print shop", "Invoice 2041", "Thank you for your order. Payment is due in 30 days.", SEEN, "2041.pdf"),
+    (5.4, "Finance", "Draft of the annual report", "Chapter two still needs your numbers.", FLAGGED),
+    (3.1, "Facilities", "Re: Office move", PLAN, SEEN, "Floor plan.pdf", "Budget.xlsx"),
+    (1.7, "Reception", "Lunch tomorrow?", "The noodle place around the corner has opened again.", ""),
+    (0.3, "Design team", "Feedback on the new website", "Customers like the search. Two asked for larger type.", ""),
 ]
 
 
 def letter(to, date, name, subject, text, files):
     mail = EmailMessage(email.policy.SMTP)
-    mail["From"], mail["To"] = f"{name} <{name.split()[0].lower()}@example.net>", f"Anna Berg <{to}>"
+    mail["From"], mail["To"] = f"{name} <{name.split()[0].lower()}@example.net>", to
     mail["Subject"], mail["Date"] = subject, formatdate(date)
     topic = subject.removeprefix("Re: ")
     mail["Message-ID" if topic == subject else "References"] = f"<{topic.encode().hex()[:40]}@example.net>"
