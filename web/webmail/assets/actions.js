@@ -76,7 +76,9 @@ export async function remove(target) {
   const { mailboxId } = target;
   const places = mailboxId ? [mailboxId] : (await load(target)).flatMap((it) => Object.keys(it.mailboxIds));
   if (places.some((id) => id !== trashId)) await moveToRole(target, "trash");
-  else if (await confirm(t("mail.confirm_destroy"), t("common.delete"))) await destroy(target);
+  else if (await confirm(t("mail.confirm_destroy"), t("common.delete"))) {
+    await destroy({ ...target, mailboxId: trashId });
+  }
 }
 
 /** @param {Target} target */

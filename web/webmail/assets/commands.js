@@ -46,7 +46,7 @@ export class Rows {
       [mayMove, "move", "move", () => this.#pickAndMove()],
       [this.may("maySetSeen") && isUnread, "read", "read", () => this.setSeen(true)],
       [this.may("maySetSeen") && !isUnread, "unread", "unread", () => this.setSeen(false)],
-      [this.may("maySetKeywords"), isFlagged ? "unflag" : "flag", "flag", () => this.#setFlag(!isFlagged)],
+      [this.may("maySetKeywords"), isFlagged ? "unflag" : "flag", "flag", () => this.#mark("$flagged", !isFlagged)],
     ];
     const offered = table.filter(([isOffered]) => isOffered);
     return offered.map(([, name, icon, run]) => ({ name, icon, run, label: t(`mail_command.${name}`) }));
@@ -78,12 +78,18 @@ export class Rows {
   async setSeen(isSeen) {
     if (!this.may("maySetSeen")) return;
     if (!isSeen && this.#has(list.openKey)) closeThread();
-    await setKeyword(await this.#target(), "$seen", isSeen);
+    await this.#mark("$seen", isSeen);
   }
 
-  /** @param {boolean} isFlagged */
-  async #setFlag(isFlagged) {
-    await setKeyword(await this.#target(), "$flagged", isFlagged);
+  /**
+   * @param {"$seen" | "$flagged"} keyword
+   * @param {boolean} isSet
+   */
+  async #mark(keyword, isSet) {
+    await setKeyword(await this.#target(), keyword, isSet);
+    // The rows may leave a filtered list, and must not stay selected out of sight.
+    const { filter, q } = this.#results.view;
+    if (list.results === this.#results && (filter || /\bis:/i.test(q ?? ""))) this.#deselect();
   }
 
   async #pickAndMove() {
@@ -96,11 +102,15 @@ export class Rows {
     const { openKey } = list;
     await action(await this.#target());
     if (list.results !== this.#results) return;
-    if (this.isInverted) list.selectAll(false);
-    else list.select([...this.keys], false);
+    this.#deselect();
     await list.refresh();
     const isGone = list.results.indexOf(openKey) === undefined;
     if (openKey === list.openKey && this.#has(openKey) && isGone) closeThread();
+  }
+
+  #deselect() {
+    if (this.isInverted) list.selectAll(false);
+    else list.select([...this.keys], false);
   }
 
   #target() {

@@ -2,6 +2,9 @@
 
 import { JmapError } from "./jmap.js";
 
+/** While a composer loads, what the user types is meant for it. */
+export let composersOpening = 0;
+
 export function loadReader() {
   return import("./reader/conversation.js").catch(notLoaded);
 }
@@ -12,7 +15,12 @@ export function loadComposer() {
 
 /** @param {Parameters<typeof import("./compose/index.js").compose>[0]} options */
 export async function compose(options) {
-  await (await loadComposer()).compose(options);
+  composersOpening++;
+  try {
+    await (await loadComposer()).compose(options);
+  } finally {
+    composersOpening--;
+  }
 }
 
 /**

@@ -85,6 +85,11 @@ class List {
    */
   select(keys, isSelected) {
     for (const key of keys) this.selection[isSelected === this.isInverted ? "delete" : "add"](key);
+    if (isSelected && this.isInverted) {
+      const { results } = this;
+      const items = results.items.filter((it) => keys.includes(results.keyOf(it)));
+      results.snapshot.then((ids) => items.flatMap((it) => results.members(it)).forEach(({ id }) => ids.add(id)));
+    }
     this.draw(false);
   }
 
@@ -92,7 +97,16 @@ class List {
   selectAll(isSelected) {
     this.selection.clear();
     this.isInverted = isSelected;
+    if (isSelected) this.results.snapshot = this.results.allIds();
     this.draw(false);
+  }
+
+  async #deselectArrivals() {
+    const { results } = this;
+    const { snapshot } = results;
+    const ids = await snapshot;
+    if (!this.isInverted || snapshot !== this.results.snapshot) return;
+    this.select(results.items.filter(({ id }) => !ids.has(id)).map((it) => results.keyOf(it)), false);
   }
 
   /**
@@ -232,6 +246,7 @@ class List {
     if (results.items.length === results.total) {
       for (const key of this.selection) if (results.indexOf(key) === undefined) this.selection.delete(key);
     }
+    if (this.isInverted) this.#deselectArrivals();
     this.draw();
   }
 }

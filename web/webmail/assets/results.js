@@ -25,6 +25,8 @@ export class Results {
   total = 0;
   isCounted = false;
   isLoaded = false;
+  /** The emails that "select all" stands for. Later ones are not among them. @type {Promise<Set<string>>} */
+  snapshot = Promise.resolve(new Set());
 
   /** @param {View} view */
   constructor(view) {
@@ -149,8 +151,12 @@ export class Results {
     const threads = this.isThreaded && (await getAll("Thread", accountId, keys, ["emailIds"]));
     const named = new Set(threads ? threads.flatMap((thread) => thread.emailIds) : keys);
     if (!isInverted) return { accountId, mailboxId, emailIds: [...named] };
-    const all = await queryAll({ ...this.query, collapseThreads: false });
-    return { accountId, mailboxId, emailIds: all.filter((id) => !named.has(id)) };
+    const [then, now] = await Promise.all([this.snapshot, this.allIds()]);
+    return { accountId, mailboxId, emailIds: [...now].filter((id) => then.has(id) && !named.has(id)) };
+  }
+
+  async allIds() {
+    return new Set(await queryAll({ ...this.query, collapseThreads: false }));
   }
 
   /** @param {AbortSignal} signal */

@@ -3,7 +3,7 @@
 import { Rows, openRow, selectTo, step, toggleRow } from "./commands.js";
 import { h } from "./dom.js";
 import { t } from "./i18n.js";
-import { compose } from "./lazy.js";
+import { compose, composersOpening } from "./lazy.js";
 import { list } from "./list.js";
 import { findMailbox } from "./mailboxes.js";
 import { dialog, undoLast } from "./overlays.js";
@@ -73,7 +73,7 @@ addEventListener("keydown", (event) => {
   const hasModifier = !isAltGraph && (event.ctrlKey || event.metaKey || event.altKey);
   const isTyping = document.activeElement?.closest("input:not([type=checkbox]), textarea, select, [role=dialog]");
   if (hasModifier || isTyping || event.defaultPrevented || document.querySelector(":modal, :popover-open")) return;
-  if (event.key.length === 1 && localStorage.getItem(DISABLED)) return;
+  if (composersOpening || (event.key.length === 1 && localStorage.getItem(DISABLED))) return;
   const name = prefix + nameOf(event);
   prefix = name === "g" || name === "*" ? `${name} ` : "";
   const shortcut = SHORTCUTS.find(([keys]) => keys.includes(name));
@@ -83,6 +83,7 @@ addEventListener("keydown", (event) => {
 });
 
 list.element.addEventListener("keydown", (event) => {
+  if (composersOpening) return;
   const page = Math.max(1, list.pageSize - 3);
   const distances = { ArrowDown: 1, ArrowUp: -1, PageDown: page, PageUp: -page, Home: -Infinity, End: Infinity };
   const distance = new Map(Object.entries(distances)).get(event.key);

@@ -95,6 +95,8 @@ export class Attachments {
     const name = part.name?.replace(/\p{C}/gu, "") || part.type;
     const running = this.#uploads.get(part);
     const remove = () => {
+      // With the focus on the page, typing would run the list's shortcuts.
+      /** @type {HTMLElement | null} */ (this.element.closest(".composer"))?.focus();
       running?.controller.abort();
       this.draft.attachments = this.draft.attachments.filter((other) => other !== part);
       this.render();

@@ -65,7 +65,7 @@ export class Composer {
     }
     this.element.classList.add("ready");
     this.show();
-    if (this.draft.submission) this.#exclusively(t("compose.sending"), t("compose.not_sent"), () => this.#submit());
+    if (this.draft.submission) this.#exclusively(t("compose.sending"), t("compose.not_sent"), () => this.#submit(true));
     else if (this.draft.isUnsaved) this.#changed();
   }
 
@@ -98,10 +98,10 @@ export class Composer {
     });
   }
 
-  async #submit() {
+  async #submit(mayBeSent = false) {
     const { draft } = this;
     const onDelay = () => this.#setStatus("unconfirmed", t("compose.unconfirmed"));
-    const created = await submit(draft, onDelay).catch((error) => {
+    const created = await submit(draft, onDelay, mayBeSent).catch((error) => {
       delete draft.submission;
       remember(draft);
       if (error instanceof JmapError) this.form.markRefused(error.details.invalidRecipients ?? []);

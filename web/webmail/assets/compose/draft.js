@@ -71,16 +71,26 @@ export async function saveDraft(draft, remember) {
 }
 
 /**
+ * Touches only Drafts: another client may have sent the same Email, or filed it in another mailbox.
  * @param {Draft} draft
  * @param {string} [kept]
  */
 export async function destroyCopies(draft, kept) {
-  const filter = { inMailbox: await mailboxId("drafts"), header: ["Message-ID", draft.key] };
+  const drafts = await mailboxId("drafts");
+  const filter = { inMailbox: drafts, header: ["Message-ID", draft.key] };
   const strays = draft.hasStrays ? (await call("Email/query", { filter })).ids : [];
-  const destroy = [...new Set([...draft.emailIds, ...strays])].filter((id) => id !== kept);
-  if (destroy.length) {
-    const { notDestroyed } = await call("Email/set", { destroy });
-    const error = Object.values(notDestroyed ?? {}).find(({ type }) => type !== "notFound");
+  const ids = [...new Set([...draft.emailIds, ...strays])].filter((id) => id !== kept);
+  if (ids.length) {
+    const destroy = [];
+    /** @type {Record<string, object>} */
+    const update = {};
+    for (const { id, mailboxIds } of (await call("Email/get", { ids, properties: ["mailboxIds"] })).list) {
+      if (!mailboxIds[drafts]) continue;
+      if (Object.keys(mailboxIds).length === 1) destroy.push(id);
+      else update[id] = { [`mailboxIds/${drafts}`]: null };
+    }
+    const { notUpdated, notDestroyed } = await call("Email/set", { update, destroy });
+    const error = Object.values({ ...notUpdated, ...notDestroyed }).find(({ type }) => type !== "notFound");
     if (error) throw new JmapError(error);
   }
   draft.emailIds = kept ? [kept] : [];
@@ -88,11 +98,12 @@ export async function destroyCopies(draft, kept) {
 
 /**
  * @param {Draft} draft
- * @returns {Promise<{id: string, parts: Attachment[]}>}
+ * @returns {Promise<{id: string, parts: Attachment[]}>} The parts are in the order of the message.
  */
 async function create(draft) {
   const mailboxIds = { [await mailboxId("drafts")]: true };
-  const parts = usedAttachments(draft).filter(({ blobId }) => blobId);
+  const stored = usedAttachments(draft).filter(({ blobId }) => blobId);
+  const parts = [...stored.filter(({ cid }) => cid), ...stored.filter(({ cid }) => !cid)];
   const result = await call("Email/set", { create: { draft: { ...toEmail(draft, parts), mailboxIds } } });
   const error = result.notCreated?.draft;
   if (!error) return { id: result.created.draft.id, parts };
@@ -112,8 +123,7 @@ async function adoptParts(id, parts) {
   const { list } = await call("Email/get", { ids: [id], properties: ["bodyStructure"] });
   if (!list.length) throw new JmapError({ type: "serverUnavailable" });
   const stored = leaves(list[0].bodyStructure).slice(-parts.length);
-  const ordered = [...parts.filter(({ cid }) => cid), ...parts.filter(({ cid }) => !cid)];
-  ordered.forEach((part, index) => (part.blobId = stored[index].blobId));
+  parts.forEach((part, index) => (part.blobId = stored[index].blobId));
 }
 
 /** @type {(part: any) => any[]} */

@@ -2,7 +2,7 @@
 
 import { JmapError } from "../jmap.js";
 import { distinct, toAscii } from "./addresses.js";
-import { call, mailboxId, retry } from "./server.js";
+import { call, isTransient, mailboxId, retry } from "./server.js";
 
 /** @typedef {import("./draft.js").Draft} Draft */
 
@@ -24,12 +24,17 @@ export function newSubmission(draft, undoSeconds) {
  * Repeats `draft.submission` until the server confirms or refuses it.
  * @param {Draft} draft
  * @param {() => void} onDelay
+ * @param {boolean} mayBeSent An earlier attempt got no answer. Only a SetError then shows that it failed.
  * @returns {Promise<{id: string, undoStatus: string}>}
  */
-export async function submit(draft, onDelay) {
+export async function submit(draft, onDelay, mayBeSent) {
   const created = await retry(async () => {
     const onSuccessUpdateEmail = { "#send": await moveTo("sent") };
-    const result = await call("EmailSubmission/set", { create: { send: draft.submission }, onSuccessUpdateEmail });
+    const create = { send: draft.submission };
+    const result = await call("EmailSubmission/set", { create, onSuccessUpdateEmail }).catch((error) => {
+      mayBeSent ||= isTransient(error);
+      throw mayBeSent ? new JmapError({ type: "network" }) : error;
+    });
     if (!result.created?.send) throw new JmapError(result.notCreated.send);
     return result.created.send;
   }, onDelay);

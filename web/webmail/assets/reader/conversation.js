@@ -4,6 +4,7 @@ import { markRead } from "../actions.js";
 import { h, loadStyle } from "../dom.js";
 import { t } from "../i18n.js";
 import { call } from "../jmap.js";
+import { place, route } from "../route.js";
 import { SUMMARY } from "./email.js";
 import { Message } from "./message.js";
 
@@ -35,10 +36,12 @@ export class Conversation {
     this.emailId = emailId;
   }
 
-  /** The message that a shortcut applies to: the open one with the focus, or else the last that is no draft. */
+  /** The message that a shortcut applies to: the open one with the focus, the search result, or else the last. */
   get current() {
     const messages = [...this.#messages.values()].filter(({ summary }) => !summary.keywords.$draft);
-    return messages.find((it) => it.isOpen && it.element.contains(document.activeElement)) ?? messages.at(-1);
+    const focused = messages.find((it) => it.isOpen && it.element.contains(document.activeElement));
+    const found = messages.find(({ summary }) => route().q && summary.id === this.emailId);
+    return focused ?? found ?? messages.filter((it) => this.#isWanted(it)).at(-1);
   }
 
   async update() {
@@ -53,14 +56,32 @@ export class Conversation {
     this.#title.textContent = summaries.length ? subject : t("reader.gone");
 
     const added = [...this.#messages.values()].filter(({ summary }) => !known.has(summary.id));
-    const sent = added.filter(({ summary }) => !summary.keywords.$draft);
+    const sent = added.filter((it) => !it.summary.keywords.$draft && this.#isWanted(it));
     const unread = sent.filter(({ summary }) => !summary.keywords.$seen);
     const named = added.filter(({ summary }) => summary.id === this.emailId);
     const opened = new Set([...unread.slice(0, OPENED_MAX), ...named, ...sent.slice(-1)]);
     this.#place(added);
     const loads = [...opened].map((message) => message.setOpen(true));
     if (!known.size) this.#hideMiddle(added);
-    await Promise.all([...loads, markRead(this.accountId, unread.map(({ summary }) => summary.id))]);
+    await Promise.all([...loads, this.#markRead(unread)]);
+  }
+
+  /**
+   * Anyone can send into a thread. What is in Junk or Trash stays closed unless the user went there.
+   * @param {Message} message
+   */
+  #isWanted({ discardedIn, summary }) {
+    return !discardedIn || discardedIn.id === place().mailboxId || summary.id === this.emailId;
+  }
+
+  /**
+   * Waits until the tab is shown.
+   * @param {Message[]} messages
+   */
+  async #markRead(messages) {
+    if (!messages.length || !this.element.isConnected) return;
+    if (document.hidden) document.addEventListener("visibilitychange", () => this.#markRead(messages), { once: true });
+    else await markRead(this.accountId, messages.map(({ summary }) => summary.id));
   }
 
   async #load() {

@@ -19,6 +19,7 @@ import { button, fill } from "./widgets.js";
 export class Message {
   #content = h("div", { class: "message-content", hidden: "" });
   #toggle = h("button", { type: "button", class: "message-toggle", "aria-expanded": "false" });
+  #folder = h("span", { class: "message-folder", hidden: true });
   #tools = h("div", { class: "message-tools" });
   element = h("article", { class: "message" }, h("header", {}, this.#toggle, this.#tools), this.#content);
   /** @type {Email | undefined} */
@@ -37,10 +38,11 @@ export class Message {
     const avatar = h("span", { class: "message-avatar", "aria-hidden": "true" }, /[\p{L}\d]/u.exec(name)?.[0] ?? "?");
     const hue = [...(author?.email ?? "")].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 360, 0);
     avatar.style.setProperty("--hue", String(hue));
+    const marks = [this.#folder, hasAttachment && icon("attachment")];
     this.#toggle.append(
       avatar,
       h("bdi", { class: "message-sender" }, name),
-      h("time", { title: formatDateTime(receivedAt) }, hasAttachment && icon("attachment"), formatDate(receivedAt)),
+      h("time", { title: formatDateTime(receivedAt) }, ...marks, formatDate(receivedAt)),
       h("bdi", { class: "message-address", dir: "ltr" }, author?.name ? withoutBidi(author.email) : ""),
       h("bdi", { class: "message-preview" }, summary.preview),
     );
@@ -52,10 +54,18 @@ export class Message {
     return !this.#content.hidden;
   }
 
+  /** Junk or Trash, if the message is nowhere else. */
+  get discardedIn() {
+    const mailboxes = Object.keys(this.summary.mailboxIds).map((id) => mailboxOf(this.accountId, id));
+    return mailboxes.every((it) => it?.role === "junk" || it?.role === "trash") ? mailboxes[0] : undefined;
+  }
+
   /** @param {Summary} summary */
   update(summary) {
     const wasDraft = this.summary.keywords.$draft;
     this.summary = summary;
+    this.#folder.textContent = this.discardedIn?.label ?? "";
+    this.#folder.hidden = !this.discardedIn;
     this.element.classList.toggle("is-draft", Boolean(summary.keywords.$draft));
     this.element.classList.toggle("is-flagged", Boolean(summary.keywords.$flagged));
     if (summary.keywords.$mdnsent) this.#content.querySelector(".receipt")?.remove();
