@@ -20,7 +20,6 @@ from webdriver import ENTER, Browser
 ROUNDS, PAGE = 9, 50
 DOVECOT_CONFIG = Path(__file__).resolve().parents[3] / "bench/peers/dovecot.conf"
 PROPERTIES = ["threadId", "mailboxIds", "keywords", "from", "subject", "receivedAt", "preview", "hasAttachment"]
-THREADED = {"default_list_mode": "threads", "session_name": "threads", "session_auth_name": "threads_auth"}
 # Notes the time from the start of the navigation to the end of the first frame that has ten rows, of either program.
 STOPWATCH = """
 new MutationObserver((_, observer) => {
@@ -99,7 +98,6 @@ def measure_requests(site, node):
 def measure_screens(site, stack, dovecot, node):
     port = site.base + WEB_PORT
     start_roundcube(stack, site.outside / "roundcube", port, imap_host=dovecot)
-    start_roundcube(stack, site.outside / "threads", port + 3, imap_host=dovecot, **THREADED)
     browser = stack.enter_context(Browser(site.outside, site.base + DRIVER_PORT, hosts=["localhost"]))
     for command, parameters in (
         ("Network.enable", {}),
@@ -111,7 +109,6 @@ def measure_screens(site, stack, dovecot, node):
     # Each logs in at a page that does not list mail.
     pages = {
         "Everpost, conversations": (ours, "account"),
-        "Roundcube, conversations": (f"http://127.0.0.1:{port + 3}/", "?_task=settings"),
         "Roundcube, plain list": (f"http://127.0.0.1:{port}/", "?_task=settings"),
     }
     for url, login in pages.values():
