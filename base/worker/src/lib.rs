@@ -1,23 +1,34 @@
-//! The status of a node's background loops.
+//! The status and pacing of a node's background loops.
 //!
-//! A loop registers a [`Worker`] with its node's [`Workers`] and holds a [`Run`] during each pass. It keeps its own
-//! sleeps, wake-ups and log lines. Times come from tokio's clock.
+//! A loop registers a [`Worker`] with its node's [`Workers`] and holds a [`Run`] during each pass. A loop that polls
+//! waits with [`Worker::tick`]. Times come from tokio's clock.
+
+mod idle_gate;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
+
+pub use crate::idle_gate::IdleGate;
 
 /// The workers of one node.
 #[derive(Debug, Default)]
-pub struct Workers(Mutex<BTreeMap<String, Arc<Mutex<History>>>>);
+pub struct Workers {
+    histories: Mutex<BTreeMap<String, Arc<Mutex<History>>>>,
+    /// The time from which all workers count their ticks.
+    origin: OnceLock<Instant>,
+}
 
 /// A loop's entry in [`Workers`]. The loop counts as stopped once this is dropped.
 #[derive(Debug)]
-pub struct Worker(Arc<Mutex<History>>);
+pub struct Worker {
+    history: Arc<Mutex<History>>,
+    origin: Instant,
+}
 
 /// One pass of a loop. It ends when it is dropped.
 #[derive(Debug)]
@@ -70,7 +81,10 @@ struct History {
 impl Workers {
     /// Registers a loop. One that is started again under the same name continues the earlier counts.
     pub fn register(&self, name: &str) -> Worker {
-        Worker(Arc::clone(lock(&self.0).entry(name.to_owned()).or_default()))
+        Worker {
+            history: Arc::clone(lock(&self.histories).entry(name.to_owned()).or_default()),
+            origin: *self.origin.get_or_init(Instant::now),
+        }
     }
 
     /// The status of every worker, ordered by name.
@@ -92,14 +106,24 @@ impl Workers {
                 last_error: history.last_error.clone().map(|(at, error)| (at.elapsed(), error)),
             }
         };
-        lock(&self.0).iter().map(status).collect()
+        lock(&self.histories).iter().map(status).collect()
     }
 }
 
 impl Worker {
+    /// Sleeps until the next multiple of `period`, so for `period` at most.
+    ///
+    /// Waking a thread costs more than most idle passes. Workers whose periods are multiples of 250 ms share their
+    /// wake-ups.
+    pub fn tick(&self, period: Duration) -> Sleep {
+        let now = Instant::now();
+        let past = (now - self.origin).as_nanos() % period.as_nanos().max(1);
+        tokio::time::sleep_until(now + (period - Duration::from_nanos(u64::try_from(past).unwrap_or(0))))
+    }
+
     /// Starts a run.
     pub fn start(&self) -> Run<'_> {
-        lock(&self.0).busy_since = Some(Instant::now());
+        lock(&self.history).busy_since = Some(Instant::now());
         Run {
             worker: self,
             has_failed: AtomicBool::new(false),
@@ -111,7 +135,7 @@ impl Run<'_> {
     /// Records an error. The run goes on, and counts as one failure however many errors it has.
     pub fn fail(&self, error: &dyn Display) {
         let error = (Instant::now(), error.to_string());
-        lock(&self.worker.0).last_error = Some(error);
+        lock(&self.worker.history).last_error = Some(error);
         self.has_failed.store(true, Ordering::Relaxed);
     }
 
@@ -121,7 +145,7 @@ impl Run<'_> {
 
 impl Drop for Run<'_> {
     fn drop(&mut self) {
-        let mut history = lock(&self.worker.0);
+        let mut history = lock(&self.worker.history);
         history.busy_since = None;
         history.last_run = Some(Instant::now());
         history.is_failing = *self.has_failed.get_mut();
@@ -176,6 +200,19 @@ mod tests {
             last_error: Some((3 * SECOND, "second".to_owned())),
         };
         assert_eq!(only(&workers), expected);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn workers_tick_together_whenever_they_start() {
+        let (workers, origin) = (Workers::default(), Instant::now());
+        let first = workers.register("first");
+        assert_eq!(first.tick(SECOND).deadline(), origin + SECOND);
+        advance(Duration::from_millis(1800)).await;
+        assert_eq!(first.tick(SECOND).deadline(), origin + 2 * SECOND);
+        assert_eq!(
+            workers.register("second").tick(SECOND / 4).deadline(),
+            origin + 2 * SECOND
+        );
     }
 
     #[tokio::test]
