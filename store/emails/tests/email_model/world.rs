@@ -109,7 +109,7 @@ impl World {
             .unwrap();
     }
 
-    /// One thing that a mail program does.
+    /// One thing that a mail client does.
     pub(crate) async fn change(&self) {
         let (mail, from, to) = (&self.owner, self.any_mailbox(), self.any_mailbox());
         let rows = self.messages(from).await;
