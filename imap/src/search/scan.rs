@@ -36,7 +36,7 @@ pub(super) async fn search_page<'a>(
         }
     }
     let blobs: Vec<_> = open.iter().map(|(_, facts)| facts.entry().blob).collect();
-    let indexed = query.lookup(&client.search).page(&blobs).await;
+    let indexed = query.lookup(&client.search).page_of(mail, &blobs).await;
     let (mut position, mut rows) = (0, Vec::new());
     open.retain_mut(|(at, facts)| {
         indexed.missing_keys(position).for_each(|key| facts.rule_out(key));

@@ -245,9 +245,13 @@ impl AccountMail {
         }
     }
 
-    /// The same, where this node knows it by itself: nobody who brings mail waits for another site.
+    /// The same, where this site knows it: nobody who brings mail waits for another site.
     pub async fn local_quota(&self) -> Option<Quota> {
-        if self.is_local() { self.quota().await.ok() } else { None }
+        if self.is_local() {
+            return self.quota().await.ok();
+        }
+        self.permissions().await.ok()?.shows_quota().then_some(())?;
+        Box::pin(self.nearby_quota()).await
     }
 
     /// Sets how many octets the account may keep, or lifts the limit. What it has stays.
@@ -272,7 +276,11 @@ impl AccountMail {
     /// Watches a mailbox: messages, flags, its name, its end.
     #[must_use]
     pub fn watch_mailbox(&self, mailbox: MailboxGuid) -> Watch {
-        let watch = self.store.inner.watchers.watch(Topic::Mailbox(mailbox));
+        let watch = self
+            .store
+            .inner
+            .watchers
+            .watch(Topic::Mailbox(self.account.id, mailbox));
         watch.hearing(self.store.subscription_for(self.group(), self.account.id))
     }
 
@@ -364,6 +372,7 @@ impl AccountMail {
     ) -> Result<Placed, StoreError> {
         let flags = self.require_insert(mailbox, flags).await?;
         self.check_writable()?;
+        self.replicate_if_strict(message).await?;
         let target = DeliveryTarget {
             account: self.account.id,
             guid,

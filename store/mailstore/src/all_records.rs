@@ -1,11 +1,13 @@
 //! All records of an account, for a backup.
 
+use std::collections::BTreeSet;
+
 use state::records::{Record, RecordKey};
 
-use crate::remote::Redirects;
+use crate::remote::{Query, Redirects};
 use crate::{AccountMail, StoreError};
 
-/// The kinds that are read from another site, which lists records only by kind.
+/// The kinds that are read from another node below feature level 6, where it cannot list them.
 const KINDS: &[&str] = &[
     "delivery-ids",
     "jmap-identity",
@@ -33,7 +35,11 @@ impl AccountMail {
             }
         }
         let mut all = Vec::new();
-        for kind in KINDS {
+        let kinds = match self.store().has_partial_replication().await {
+            true => self.record_kinds().await?,
+            false => KINDS.iter().map(ToString::to_string).collect(),
+        };
+        for kind in &kinds {
             let (mut after, mut more) = (None::<String>, true);
             while more {
                 let page = self.records(kind, "", after.as_deref(), usize::MAX).await?;
@@ -43,5 +49,13 @@ impl AccountMail {
             }
         }
         Ok(all)
+    }
+
+    pub(crate) async fn record_kinds(&self) -> Result<BTreeSet<String>, StoreError> {
+        self.look(Query::RecordKinds, |reader| {
+            let all = reader.records(self.account().id).all()?;
+            Ok(all.into_iter().map(|(key, _)| key.kind).collect())
+        })
+        .await
     }
 }

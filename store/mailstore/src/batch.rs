@@ -68,6 +68,7 @@ impl AccountMail {
         internal_date: Option<UnixMillis>,
     ) -> Result<(), StoreError> {
         self.check_batch_room(batch).await?;
+        self.replicate_if_strict(&message).await?;
         let held = batch.entries.iter().rev().map_while(|entry| entry.held.as_ref());
         let (count, bytes) = held.fold((0, 0), |(count, bytes), held| (count + 1, bytes + held.size()));
         if count >= WINDOW_MESSAGES || bytes >= WINDOW_BYTES {
@@ -156,7 +157,7 @@ impl AccountMail {
                 receipts: stored.map_err(|error| unless_doubted(may_be_done, error))?,
                 replaces,
             });
-            if !store.is_local(group) {
+            if !store.writes_directly(group).await {
                 let outcome = store.propose(group, op).await;
                 if matches!(outcome, Err(StoreError::Unavailable(_))) {
                     // The other node does not say whether the receipts were the reason.
@@ -172,7 +173,7 @@ impl AccountMail {
                 op: Op::Mailbox(op),
             };
             let left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
-            let error = match store.inner.groups.propose(group, command, left).await {
+            let error = match store.propose_with_receipts(group, command, left).await {
                 Ok(Outcome::Refused(refusal)) => return Err(unless_doubted(may_be_done, refusal.into())),
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,

@@ -103,6 +103,11 @@ impl MailStore {
             let closed = StoreError::Unavailable("this site is being removed".to_owned());
             return vec![Err(closed); recipients.len()];
         };
+        let strict = match Box::pin(self.replicate_if_strict(message, from, recipients)).await {
+            Ok(strict) => strict,
+            Err(error) => return vec![Err(error); recipients.len()],
+        };
+        let message = strict.as_ref().unwrap_or(message);
         self.deliver_admitted(message, from, recipients, enforce_quota).await
     }
 
@@ -275,7 +280,7 @@ impl MailStore {
         targets: Vec<DeliveryTarget>,
         terms: DeliveryOptions,
     ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
-        if !self.is_local(group) {
+        if !self.writes_directly(group).await {
             return self.forward_delivery(group, message, targets, terms).await;
         }
         let email_id = targets
@@ -329,7 +334,7 @@ impl MailStore {
             };
             // Copying a large message may have taken all of the time. The group is asked all the same: it would be copied again for nothing.
             let left = deadline.saturating_duration_since(Instant::now()).max(PROPOSE_LEAST);
-            let error = match self.inner.groups.propose(group, command, left).await {
+            let error = match self.propose_with_receipts(group, command, left).await {
                 Ok(Outcome::Refused(refusal)) => return Err(unless_doubted(may_be_done, refusal.into())),
                 Ok(outcome) => return Ok(outcome),
                 Err(error) => error,
@@ -343,7 +348,7 @@ impl MailStore {
     }
 
     pub(crate) async fn store_blob(&self, group: GroupId, message: &Ingested) -> Result<Receipts, StoreError> {
-        let membership = self.inner.groups.membership(group)?;
+        let membership = self.blob_targets(group).await?;
         let voters: &[NodeId] = &membership.voters;
         let receipts = self
             .inner

@@ -308,7 +308,7 @@ impl MailStore {
             return Ok(());
         };
         // What a group says of the entries themselves it would say later, too.
-        if matches!(error, StoreError::TooLarge(_)) {
+        if matches!(error, StoreError::TooLarge(_)) || message.is_strict {
             return Err(error);
         }
         let Some(record) = self.record_of(step, doubted).await else {
@@ -335,7 +335,7 @@ impl MailStore {
         let [turn, ..] = entries.first().map_or([0; 16], |entry| entry.id.0);
         let first = usize::from(turn).checked_rem(groups.len()).unwrap_or(0);
         groups.rotate_left(first);
-        groups.sort_by_key(|group| homes.contains(group));
+        groups.sort_by_cached_key(|group| (homes.contains(group), !self.is_local(*group)));
         let mut last = StoreError::Unavailable("no mailbox group on this node".to_owned());
         // Usually the first one answers. Where it does not, the others are not asked one after the other.
         let first = Instant::now() + FIRST_GROUP_TIMEOUT;
@@ -348,7 +348,7 @@ impl MailStore {
                 if self.inner.last_enqueued.is_recent(*group) {
                     return Ok(*group);
                 }
-                let answer = self.inner.groups.read_barrier(*group, left).await;
+                let answer = self.confirm_queue(*group, left).await;
                 answer.map(|()| *group)
             });
             let mut answers: FuturesUnordered<_> = asked.collect();
@@ -356,7 +356,7 @@ impl MailStore {
                 let group = match answer {
                     Ok(group) => group,
                     Err(error) => {
-                        last = error.into();
+                        last = error;
                         continue;
                     }
                 };
@@ -390,6 +390,10 @@ impl MailStore {
         entries: &[QueueEntry],
         is_shared: bool,
     ) -> Result<(), StoreError> {
+        if message.is_strict {
+            self.require_copies(group, message).await?;
+        }
+        let may_forward = self.has_partial_replication().await;
         let op = |receipts: Receipts, may_be_done: bool| {
             let with_receipts = |entry: &QueueEntry| QueueEntry {
                 receipts: receipts.clone(),
@@ -397,7 +401,7 @@ impl MailStore {
             };
             let entries = entries.iter().map(with_receipts).collect();
             // With a majority it makes no difference, and nodes of the version before know only the other one.
-            if (is_shared || may_be_done) && self.inner.groups.alone(group).is_some() {
+            if (is_shared || may_be_done) && (may_forward || self.inner.groups.alone(group).is_some()) {
                 MailboxOp::EnqueueShared(entries)
             } else {
                 MailboxOp::EnqueueAll(entries)
@@ -411,7 +415,11 @@ impl MailStore {
     /// What is to be spooled: for elsewhere by the group that may have taken it, or else by any; for mailboxes here by their own groups,
     /// so that nothing waits for another one when these are back. What was taken there, too, is delivered under the same GUIDs.
     async fn record_of(&self, step: &[Pending], doubted: Option<GroupId>) -> Option<Record> {
-        let groups = self.mailbox_groups().await;
+        let mut groups = self.mailbox_groups().await;
+        // This node may come to serve one of its own groups alone.
+        if groups.iter().any(|group| self.is_local(*group)) {
+            groups.retain(|group| self.inner.groups.membership(*group).is_ok());
+        }
         let mut parts: BTreeMap<GroupId, Vec<QueueEntry>> = BTreeMap::new();
         for pending in step {
             // One for all entries of a message, and not the same for all messages.
@@ -462,6 +470,21 @@ impl MailStore {
                 &mut near
             }
             .push(group);
+        }
+        if self.has_partial_replication().await {
+            let (own, has_mirrors) = (self.own_site().await.ok().flatten(), !far.is_empty());
+            let rows = self
+                .directory()
+                .query(|reader| Ok((reader.groups()?, reader.foundings()?)));
+            let (mut rows, foundings) = rows.await.unwrap_or_default();
+            rows.retain(|row| foundings.iter().all(|founding| founding.group != row.group));
+            for row in rows.iter().filter(|row| row.site.is_some() && !row.voters.is_empty()) {
+                if row.site == own && !near.contains(&row.group) {
+                    near.push(row.group);
+                } else if row.site != own && own.is_some() && !has_mirrors {
+                    far.push(row.group);
+                }
+            }
         }
         if near.is_empty() { far } else { near }
     }

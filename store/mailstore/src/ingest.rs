@@ -30,6 +30,8 @@ struct TransportNeeds {
 pub struct Ingested {
     pub(crate) sealed: Arc<Sealed>,
     pub(crate) structure: Vec<u8>,
+    /// Whether it may be queued only with three copies, and not spooled.
+    pub(crate) is_strict: bool,
     transport: TransportNeeds,
     size: u64,
     received_at: UnixMillis,
@@ -75,6 +77,7 @@ impl MailStore {
         Ok(Ingested {
             sealed: Arc::new(sealed),
             structure,
+            is_strict: false,
             transport: ingest.transport,
             size: ingest.size,
             received_at: self.inner.clock.now(),

@@ -8,10 +8,12 @@
 
 mod account;
 pub mod acl;
+mod added_groups;
 mod all_records;
 mod batch;
 mod cache;
 mod deliver;
+mod durability;
 mod enqueue;
 mod error;
 mod expiry;
@@ -60,11 +62,11 @@ pub use plan::{PlanExtras, Reply, TrackedId};
 pub use read_ahead::ReadAhead;
 pub use redeliver::ToQueue;
 pub use references::{is_referenced, references_of};
-pub use remote::RemoteService;
+pub use remote::{RemoteService, TextIndex, TextQuery};
 pub use spool::{Spool, SpoolService, SpoolStatus};
 pub use watch::{AccountsWatch, Changed, Watch};
 
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, RwLock, Weak};
 use std::time::Duration;
 
 use blobstore::{BlobStore, Fetcher, Replicator};
@@ -90,6 +92,7 @@ struct Inner {
     spool: Spool,
     intake: Intake,
     planner: RwLock<Option<Arc<dyn Planner>>>,
+    text_index: RwLock<Option<Weak<dyn TextIndex>>>,
     rpc: Arc<dyn Rpc>,
     clock: Arc<dyn Clock>,
     entropy: Arc<dyn Entropy>,
@@ -177,6 +180,7 @@ impl MailStore {
             cache: cache::Cache::new(cache_bytes),
             intake: Intake::default(),
             planner: RwLock::default(),
+            text_index: RwLock::default(),
             counted_here: submission::LocalCounts::default(),
             last_enqueued: enqueue::LastEnqueued::default(),
             asking: remote::RemotePeers::default(),

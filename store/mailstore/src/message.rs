@@ -131,6 +131,33 @@ impl MailStore {
             .await
     }
 
+    /// The same for a blob of a local group, whose members are asked before any other node.
+    pub(crate) async fn open_blob_in(&self, group: GroupId, blob: BlobId) -> Result<MessageBytes, StoreError> {
+        let groups = &self.inner.groups;
+        let (Ok(membership), None) = (groups.membership(group), groups.alone(group)) else {
+            return self.open_blob(blob).await;
+        };
+        let members = [membership.voters, membership.learners].concat();
+        match self
+            .open_blob_of(blob, members.clone(), self.inner.fetcher.clone())
+            .await
+        {
+            Err(StoreError::BlobMissing(_)) => {}
+            opened => return opened,
+        }
+        let mut others = self.blob_nodes();
+        others.retain(|node| !members.contains(node));
+        self.open_blob_of(blob, others, self.inner.fetcher.clone()).await
+    }
+
+    /// The fetcher with the timeouts for a group's site.
+    pub(crate) async fn fetcher_for(&self, group: GroupId) -> Fetcher {
+        match self.is_remote(group).await {
+            true => self.inner.fetcher.over_wan(),
+            false => self.inner.fetcher.clone(),
+        }
+    }
+
     /// The same, where these nodes have it, and this brings it.
     pub(crate) async fn open_blob_of(
         &self,
@@ -138,12 +165,12 @@ impl MailStore {
         nodes: Vec<NodeId>,
         fetcher: Fetcher,
     ) -> Result<MessageBytes, StoreError> {
-        let reader = fetcher.open_blob(blob, &nodes).await?;
+        let reader = Box::pin(self.open_with_failover(&fetcher, blob, &nodes, true)).await?;
         Ok(MessageBytes::new(reader, fetcher, nodes))
     }
 
     /// The nodes that may have the blobs of this node's groups: first those that vote in one of them, then those that only
-    /// follow, and those of other sites last.
+    /// follow, the rest of the site, and those of other sites last.
     #[must_use]
     pub fn blob_nodes(&self) -> Vec<NodeId> {
         // The directory's voters may stand at another site, where nobody has these blobs, and nothing of this one's mail belongs. They are
@@ -160,6 +187,13 @@ impl MailStore {
         }
         let learners = learners.difference(&voters);
         let mut nodes: Vec<NodeId> = voters.iter().chain(learners).copied().collect();
+        if let Ok(cluster) = self.inner.groups.membership(GroupId::DIRECTORY) {
+            for node in cluster.voters.into_iter().chain(cluster.learners) {
+                if !self.inner.rpc.is_remote(node) && !nodes.contains(&node) {
+                    nodes.push(node);
+                }
+            }
+        }
         nodes.sort_by_key(|node| self.inner.rpc.is_remote(*node));
         nodes
     }
@@ -172,7 +206,7 @@ impl AccountMail {
     /// As [`MailStore::open_blob`].
     pub async fn open(&self, message: &MessageRow) -> Result<MessageBytes, StoreError> {
         if self.is_local() {
-            return self.store().open_blob(message.blob).await;
+            return self.store().open_blob_in(self.group(), message.blob).await;
         }
         self.open_remote(message).await
     }

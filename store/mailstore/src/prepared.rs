@@ -55,7 +55,7 @@ impl MailStore {
         is_shared: bool,
     ) -> Result<(), StoreError> {
         for mut step in steps(entries, |entry| entry) {
-            if self.is_local(group) {
+            if self.writes_directly(group).await {
                 self.enqueue_in(group, message, &step, is_shared).await?;
             } else {
                 let receipts = self.forward_blob(group, message, GROUP_TIMEOUT).await?;

@@ -71,10 +71,11 @@ impl AccountMail {
     pub async fn open_value_blob(&self, blob: BlobId) -> Result<MessageBytes, StoreError> {
         let store = self.store();
         if self.is_local() {
-            return store.open_blob(blob).await;
+            return store.open_blob_in(self.group(), blob).await;
         }
         let nodes = store.holders(self.group()).await?;
-        store.open_blob_of(blob, nodes, store.inner.fetcher.over_wan()).await
+        let fetcher = store.fetcher_for(self.group()).await;
+        store.open_blob_of(blob, nodes, fetcher).await
     }
 
     /// The whole content of a value.
@@ -173,7 +174,7 @@ impl AccountMail {
             return Err(refusal.into());
         }
         let op = |receipts| self.records_op(changes.to_vec(), Some((blob.blob(), receipts)));
-        if store.is_local(group) {
+        if store.writes_directly(group).await {
             let proposed = store.propose_with_blob(group, blob, GROUP_TIMEOUT, |receipts, _| op(receipts));
             return proposed.await;
         }

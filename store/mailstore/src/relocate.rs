@@ -334,6 +334,9 @@ impl Mover<'_> {
         let mut beats = vec![turn];
         let ended = {
             let mut rest = pin!(async {
+                // A move is abandoned by stopping it and then taking the lock. So either this sees the stop, or
+                // `Send` finds the lock taken, or the other side finds that the account has left.
+                self.check_wanted().await?;
                 let (_, now) = self.read_memories(&[]).await?;
                 // Read before the rows and brought after them: what either group lets go of meanwhile is let go of by the other one, too.
                 let (late, _) = self.read_memories(&relocation::memories_since(begun, now)).await?;

@@ -8,63 +8,41 @@
 mod bodies;
 mod cache;
 mod change_feed;
+mod direct;
 mod location;
 mod mirror;
+mod peers;
 mod service;
 mod structures;
+mod text_index;
 mod wire;
 
 pub(crate) use bodies::Bodies;
 pub(crate) use change_feed::{ChangeFeed, SubscriptionSlot, Subscriptions};
 pub(crate) use location::{AccountLocation, Redirects};
+pub(crate) use peers::RemotePeers;
 pub(crate) use service::InFlight;
 pub use service::RemoteService;
 pub(crate) use structures::Structures;
+pub use text_index::{TextIndex, TextQuery};
 pub(crate) use wire::{Messages, Query, RelocationRequest, encode};
 
-use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId, NodeId, SiteId};
 use directory::{Account, LookupError};
 use serde::de::DeserializeOwned;
 use state::command::{DeliveryTarget, Receipts};
+use state::mailbox::Quota;
 use state::outcome::Placed;
 use state::{Command, Outcome, Refusal};
 use tokio::time::Instant;
 use transport::{CallError, Class, Protocol, RequestError};
 
+use self::peers::{Holders, IDLE_PROBE_INTERVAL, PROBE_INTERVAL};
 use self::wire::{Operation, Request, StoreProtocol};
 use crate::deliver::DeliveryOptions;
-use crate::{AccountMail, Ingested, MailStore, StoreError};
-
-/// What this node knows of the nodes to which it forwards requests.
-#[derive(Default)]
-pub(crate) struct RemotePeers(Mutex<PeerHistory>);
-
-#[derive(Default)]
-struct PeerHistory {
-    /// Who answered for a site last. Reason: a message for several groups there goes to one node, once.
-    answered: BTreeMap<Option<SiteId>, NodeId>,
-    /// When a node did not do what it was asked for.
-    failed: BTreeMap<NodeId, Instant>,
-    /// When a group did not answer at all.
-    silent: BTreeMap<GroupId, (Instant, StoreError)>,
-}
-
-impl RemotePeers {
-    fn locked(&self) -> MutexGuard<'_, PeerHistory> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The least is asked first, of those that are reached alike.
-    fn rank(&self, site: Option<SiteId>, node: NodeId) -> (bool, bool) {
-        let known = self.locked();
-        let has_failed = known.failed.get(&node).is_some_and(|at| at.elapsed() < FAILURE_MEMORY);
-        (has_failed, known.answered.get(&site) != Some(&node))
-    }
-}
+use crate::{AccountMail, GROUP_TIMEOUT, Ingested, MailStore, StoreError};
 
 impl MailStore {
     /// Whether this node has a replica of the group that can answer.
@@ -188,6 +166,9 @@ impl MailStore {
         bytes: &Ingested,
         timeout: Duration,
     ) -> Result<Receipts, StoreError> {
+        if self.writes_directly(group).await {
+            return self.store_blob(group, bytes).await;
+        }
         self.inner.blobs.put(&bytes.sealed).await?;
         let (blob, size) = (bytes.blob(), bytes.size());
         self.call_group(group, Operation::StoreBlob { blob, size }, timeout)
@@ -215,36 +196,12 @@ impl MailStore {
         let node = node.ok_or_else(|| StoreError::Unavailable(format!("no other node has group {group}")))?;
         let request = Request {
             group,
-            patience: u64::try_from(ONE_NODE_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
+            timeout: u64::try_from(ONE_NODE_TIMEOUT.as_millis()).unwrap_or(u64::MAX),
             // This reads nothing, and a survivor refuses it.
             ask: Operation::OfAccount(RelocationRequest::Differing(Vec::new())),
         };
         let answer = self.call_node::<Vec<u32>>(node, &request, ONE_NODE_TIMEOUT).await;
         Ok(answer.is_err().then_some(node))
-    }
-
-    /// The nodes that have a replica of a group, as the directory says: first the one of its site that answered last, then those that are
-    /// reached.
-    pub(crate) async fn holders(&self, group: GroupId) -> Result<Vec<NodeId>, StoreError> {
-        Ok(self.home(group).await?.1)
-    }
-
-    /// The same, with the site.
-    async fn home(&self, group: GroupId) -> Result<(Option<SiteId>, Vec<NodeId>), StoreError> {
-        let row = self.inner.directory.query(|reader| reader.group(group)).await;
-        let row = row.map_err(|error| StoreError::Unavailable(error.to_string()))?;
-        let Some(row) = row else {
-            return Err(StoreError::Unavailable(format!("there is no group {group}")));
-        };
-        let mut nodes = [row.voters, row.learners].concat();
-        nodes.retain(|node| *node != self.inner.rpc.node());
-        nodes.sort_by_key(|node| {
-            (
-                !self.inner.rpc.is_reachable(*node),
-                self.inner.asking.rank(row.site, *node),
-            )
-        });
-        Ok((row.site, nodes))
     }
 
     /// Asks one node after the other that has a replica of the group, until one answers or the time is over. Once one of them may have done what it
@@ -283,19 +240,19 @@ impl MailStore {
             matches!(ask, Operation::Deliver { .. } | Operation::StoreBlob { .. }),
             matches!(ask, Operation::Changed { .. }),
         );
-        let mut request = Request {
-            group,
-            patience: 0,
-            ask,
-        };
+        let mut request = Request { group, timeout: 0, ask };
         let mut last = StoreError::Unavailable(format!("no node with group {group} is reachable"));
         loop {
-            let (site, nodes) = self.home(group).await?;
-            if nodes.is_empty() && self.inner.groups.groups().contains(&group) {
+            let mut holders = self.rank_holders(group).await?;
+            // Nodes that are known to be down do not delay the next try at a survivor.
+            if holders.is_near && holders.nodes.iter().any(|node| self.is_nearby(*node)) {
+                holders.nodes.retain(|node| self.is_nearby(*node));
+            }
+            if holders.nodes.is_empty() && self.inner.groups.groups().contains(&group) {
                 // Only this node has it.
                 return Err(last);
             }
-            for node in nodes.iter().copied() {
+            for node in holders.nodes.iter().copied() {
                 let left = deadline.saturating_duration_since(Instant::now());
                 if left.is_zero() {
                     break;
@@ -306,19 +263,20 @@ impl MailStore {
                     (_, true) => left,
                     _ => (left / 2).min(ONE_NODE_TIMEOUT),
                 };
-                request.patience = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+                request.timeout = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
                 let repeats = self.inner.rpc.repeat_count(node);
                 // Bytes that are on their way would have to begin anew at another node.
-                let may_leave = on_its_way.is_zero() && self.inner.rpc.is_remote(node);
+                let may_leave = holders.is_near || (on_its_way.is_zero() && self.inner.rpc.is_remote(node));
                 let asked = tokio::select! {
                     biased;
                     asked = self.call_node(node, &request, left) => asked,
-                    gone = self.until_gone(node, &nodes), if may_leave => Err(gone),
+                    gone = self.until_gone(node, &holders, is_wait), if may_leave => Err(gone),
                 };
+                *may_be_done |= asked.is_ok() && self.inner.rpc.repeat_count(node) != repeats;
                 match asked {
                     Ok(answer) => {
                         if !is_wait {
-                            self.inner.asking.locked().answered.insert(site, node);
+                            self.inner.asking.note_success(&holders, node);
                         }
                         return Ok(answer);
                     }
@@ -341,10 +299,13 @@ impl MailStore {
                         last = error;
                     }
                 }
-                self.inner.asking.locked().failed.insert(node, Instant::now());
+                self.inner.asking.note_failure(&holders, node);
+                if *may_be_done && request.ask.is_sent_once() {
+                    return Err(last);
+                }
             }
             // Room does not come back within seconds, and each attempt may send all of the bytes.
-            let is_full = is_delivery && matches!(last, StoreError::Full);
+            let is_full = (is_delivery || holders.is_near) && matches!(last, StoreError::Full);
             if is_full || Instant::now() + PAUSE + on_its_way >= deadline {
                 return Err(last);
             }
@@ -352,18 +313,14 @@ impl MailStore {
         }
     }
 
-    /// Returns when a node is not reached any more, and another one of these is: it has died, and its connection ends only seconds later.
-    async fn until_gone(&self, node: NodeId, holders: &[NodeId]) -> RemoteError {
-        let rpc = &self.inner.rpc;
-        let mut was_reached = false;
-        loop {
-            if rpc.is_reachable(node) {
-                was_reached = true;
-            } else if was_reached && holders.iter().any(|other| rpc.is_reachable(*other)) {
-                return RemoteError::InDoubt(StoreError::Unavailable(format!("node {node} stopped responding")));
-            }
-            tokio::time::sleep(PAUSE).await;
+    /// Returns when a request to this node is to be given up for another one.
+    async fn until_gone(&self, node: NodeId, holders: &Holders, is_wait: bool) -> RemoteError {
+        let interval = if is_wait { IDLE_PROBE_INTERVAL } else { PROBE_INTERVAL };
+        match self.inner.rpc.is_remote(node) {
+            true => self.until_unreachable(node, &holders.nodes).await,
+            false => self.until_unresponsive(node, &holders.nodes, interval).await,
         }
+        RemoteError::InDoubt(StoreError::Unavailable(format!("node {node} stopped responding")))
     }
 
     async fn call_node<T: DeserializeOwned>(
@@ -388,6 +345,16 @@ impl MailStore {
 }
 
 impl AccountMail {
+    /// The quota as another replica at this site knows it, if one answers soon.
+    pub(crate) async fn nearby_quota(&self) -> Option<Quota> {
+        let (store, group) = (self.store(), self.group());
+        if !store.has_holder_nearby(group).await || !store.has_partial_replication().await {
+            return None;
+        }
+        let ask = Operation::Quota(self.account().id);
+        store.call_group(group, ask, ONE_NODE_TIMEOUT).await.ok()?
+    }
+
     /// A look at an account whose group is elsewhere. Refused where the account has left that.
     pub(crate) async fn query_remote<T: DeserializeOwned>(&self, look: Query) -> Result<T, StoreError> {
         let Account { id, address, .. } = self.account().clone();
@@ -396,7 +363,12 @@ impl AccountMail {
             address,
             look,
         };
-        let seen = self.store().call_group(self.group(), ask, QUERY_TIMEOUT).await?;
+        // Within a site a read waits for a survivor, as a local one is not refused meanwhile either.
+        let timeout = match self.store().has_holder_nearby(self.group()).await {
+            true => GROUP_TIMEOUT,
+            false => QUERY_TIMEOUT,
+        };
+        let seen = self.store().call_group(self.group(), ask, timeout).await?;
         self.whereabouts.fallback.rule_out();
         Ok(seen)
     }
@@ -418,8 +390,6 @@ const ONE_NODE_TIMEOUT: Duration = Duration::from_secs(3);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// What an answer may take on its way beyond the time that the other node has.
 const WAY_BACK: Duration = Duration::from_secs(1);
-/// How long a node that did not do what it was asked for is asked after the others.
-const FAILURE_MEMORY: Duration = Duration::from_secs(300);
 /// How long a group that did not answer is not asked again for mail that waits.
 const SILENCE_MEMORY: Duration = Duration::from_secs(10);
 /// Between two rounds through the nodes, and two looks whether the one that is asked is still reached.

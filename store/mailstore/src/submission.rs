@@ -31,7 +31,7 @@ impl MailStore {
             limit,
         };
         // Whoever sends through another site does not wait for his own.
-        let timeout = if self.is_local(account.group) {
+        let timeout = if self.is_local(account.group) || self.has_holder_nearby(account.group).await {
             PROPOSE_TIMEOUT
         } else {
             REMOTE_TIMEOUT

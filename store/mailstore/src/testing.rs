@@ -52,8 +52,8 @@ pub struct TestStore {
     far: Far,
 }
 
-/// Nodes at another site, and whether each is reached.
-type Far = Arc<Mutex<BTreeMap<NodeId, bool>>>;
+/// For other nodes: the site if it is another one, and whether the node is reached.
+type Far = Arc<Mutex<BTreeMap<NodeId, (Option<SiteId>, bool)>>>;
 
 /// What other nodes answer.
 type Others = Arc<Mutex<BTreeMap<(NodeId, ServiceId), Arc<dyn Service>>>>;
@@ -74,7 +74,7 @@ impl Rpc for Peer {
     }
 
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
-        self.far.lock().unwrap().contains_key(&node).then_some(SiteId(2))
+        self.far.lock().unwrap().get(&node)?.0
     }
 
     fn repeat_count(&self, _: NodeId) -> u64 {
@@ -105,7 +105,14 @@ impl Rpc for Peer {
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {
-        to == self.node || (to == PEER && self.blobs.is_some()) || self.far.lock().unwrap().get(&to) == Some(&true)
+        to == self.node
+            || (to == PEER && self.blobs.is_some())
+            || self
+                .far
+                .lock()
+                .unwrap()
+                .get(&to)
+                .is_some_and(|(_, is_reached)| *is_reached)
     }
 }
 
@@ -133,7 +140,12 @@ impl TestStore {
 
     /// From now on the transport says that a node stands at another site, and whether it is reached.
     pub fn set_far(&self, node: NodeId, is_reached: bool) {
-        self.far.lock().unwrap().insert(node, is_reached);
+        self.far.lock().unwrap().insert(node, (Some(SiteId(2)), is_reached));
+    }
+
+    /// The same for a node of this site.
+    pub fn set_near(&self, node: NodeId, is_reached: bool) {
+        self.far.lock().unwrap().insert(node, (None, is_reached));
     }
 
     /// With a founded directory and this many accounts.

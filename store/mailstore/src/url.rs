@@ -130,8 +130,7 @@ impl AccountMail {
         if let Some((user, host)) = &url.server {
             let names = self.store().directory().host_names().await;
             let names = names.map_err(|error| StoreError::Unavailable(error.to_string()))?;
-            let is_ours =
-                names.is_some_and(|names| names.mx.iter().any(|name| name.as_str().eq_ignore_ascii_case(host)));
+            let is_ours = names.is_some_and(|names| names.all().any(|name| name.as_str().eq_ignore_ascii_case(host)));
             if !is_ours || !self.store().is_login_of(user, self.user()).await? {
                 return Err(UrlError::Invalid(
                     "The URL is of another user or server; use a relative one",

@@ -19,7 +19,7 @@ use crate::remote::SubscriptionSlot;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Topic {
     /// Messages of a mailbox, its name, its end.
-    Mailbox(MailboxGuid),
+    Mailbox(AccountId, MailboxGuid),
     /// Mailboxes, subscriptions and records of an account.
     Account(AccountId),
     /// The queue of the groups here.
@@ -38,7 +38,7 @@ pub struct Watch {
     topic: Topic,
     receiver: Option<watch::Receiver<u64>>,
     watchers: Arc<Watchers>,
-    /// What is watched is elsewhere.
+    /// For the times when this node has no replica of what is watched.
     _hears: Option<SubscriptionSlot>,
 }
 
@@ -66,7 +66,7 @@ impl Watchers {
         let topics = self.lock();
         for effect in effects {
             let topic = match effect {
-                Effect::Mailbox { mailbox, .. } => Topic::Mailbox(*mailbox),
+                Effect::Mailbox { account, mailbox, .. } => Topic::Mailbox(*account, *mailbox),
                 Effect::MailboxList { account } => Topic::Account(*account),
                 Effect::Queue => Topic::Queue,
                 _ => continue,
@@ -82,8 +82,19 @@ impl Watchers {
         self.accounts.publish(changes.iter().copied());
         let topics = self.lock();
         for (account, mailbox) in changes {
-            let topic = mailbox.map_or(Topic::Account(*account), Topic::Mailbox);
+            let topic = mailbox.map_or(Topic::Account(*account), |mailbox| Topic::Mailbox(*account, mailbox));
             if let Some(sender) = topics.get(&topic) {
+                sender.send_modify(|count| *count = count.wrapping_add(1));
+            }
+        }
+    }
+
+    /// Changes of these accounts may have been missed.
+    pub(crate) fn publish_accounts(&self, accounts: &[AccountId]) {
+        for &account in accounts {
+            self.publish_changes(&[(account, None)]);
+            let bound = |byte| Topic::Mailbox(account, MailboxGuid([byte; 16]));
+            for (_, sender) in self.lock().range(bound(0)..=bound(u8::MAX)) {
                 sender.send_modify(|count| *count = count.wrapping_add(1));
             }
         }
@@ -104,8 +115,8 @@ impl Watchers {
 
 impl Watch {
     /// With what has it hear of changes elsewhere.
-    pub(crate) fn hearing(mut self, hears: Option<SubscriptionSlot>) -> Self {
-        self._hears = hears;
+    pub(crate) fn hearing(mut self, hears: SubscriptionSlot) -> Self {
+        self._hears = Some(hears);
         self
     }
 
@@ -163,7 +174,7 @@ mod tests {
     async fn a_watcher_is_told_of_its_topic_and_leaves_nothing_behind() {
         let watchers = Arc::new(Watchers::default());
         let guid = MailboxGuid([1; 16]);
-        let mut watch = watchers.watch(Topic::Mailbox(guid));
+        let mut watch = watchers.watch(Topic::Mailbox(AccountId([0; 16]), guid));
         assert!(!watch.take_changed());
         let effect = |mailbox| {
             [Effect::Mailbox {

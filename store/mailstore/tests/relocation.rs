@@ -238,3 +238,36 @@ async fn an_older_copy_where_an_account_is_to_go_does_not_keep_it_from_staying()
     test.deliver(&ann, &message(2)).await;
     assert_eq!(inbox(&test.store.account(&ann)).await.1.len(), 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_mover_that_stalled_cannot_take_the_account_after_its_move_was_abandoned() {
+    for lookups in 0.. {
+        let test = TestStore::new(2).await;
+        let (ann, bob) = (test.accounts[0].clone(), test.accounts[1].clone());
+        test.deliver(&ann, &message(1)).await;
+        let row = relocation(&test, &ann, bob.group).await;
+        let mut mover = Box::pin(test.store.relocate(&row));
+        let mut ends_before_reading = async |group| {
+            test.groups.set_writing(group, true);
+            let ended = tokio::time::timeout(Duration::from_millis(25), &mut mover).await;
+            test.groups.set_writing(group, false);
+            ended.is_ok()
+        };
+        // It stalls at its first request to the source group after so many directory lookups.
+        let mut has_ended = false;
+        for group in [ann.group, GroupId::DIRECTORY].repeat(lookups) {
+            has_ended = has_ended || ends_before_reading(group).await;
+        }
+        test.groups.fall_silent(ann.group);
+        if has_ended || ends_before_reading(ann.group).await {
+            assert!(lookups > 2);
+            break;
+        }
+        test.set_available(ann.group, true);
+        test.directory_op(DirectoryOp::StopRelocation { account: ann.id }).await;
+        assert!(!test.store.abandon_relocation(&row).await.unwrap());
+        assert!(mover.await.is_err(), "after {lookups} lookups");
+        test.set_available(bob.group, false);
+        assert_eq!(inbox(&test.store.account(&ann)).await.1.len(), 1);
+    }
+}

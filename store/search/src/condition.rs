@@ -116,7 +116,7 @@ impl TextCondition {
         budget: &Budget,
     ) -> Result<Vec<bool>, StoreError> {
         let blobs = Vec::from_iter(page.iter().map(|message| message.entry.blob));
-        let indexed = self.lookup.page(&blobs).await;
+        let indexed = self.lookup.page_of(mail, &blobs).await;
         let mut matches = Vec::from_iter((0..page.len()).map(|at| indexed.missing_keys(at).next().is_none()));
         let candidates = Vec::from_iter(page.iter().zip(&mut matches).filter(|(_, may_match)| **may_match));
         let entries = || candidates.iter().map(|(message, _)| message.entry);

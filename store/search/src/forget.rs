@@ -11,7 +11,7 @@ use crate::segment::Manifest;
 impl Search {
     /// Asks the indexer to discard every segment with one of these messages. Returns whether none is left.
     pub async fn forget(&self, blobs: &[BlobId]) -> bool {
-        let Some(index) = &self.index else { return true };
+        let Some(index) = self.active_index() else { return true };
         index.loaded().await;
         let keys: BTreeSet<_> = blobs.iter().map(|blob| key_of(*blob)).collect();
         let segments: Vec<u32> = index.catalog().segments().keys().copied().collect();

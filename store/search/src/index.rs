@@ -63,6 +63,7 @@ pub(crate) struct Index {
     pub(crate) load: Arc<Load>,
     pub(crate) is_loaded: watch::Sender<bool>,
     pub(crate) is_disk_low: AtomicBool,
+    pub(crate) is_deferred: AtomicBool,
 }
 
 impl Index {
@@ -75,6 +76,7 @@ impl Index {
             backlog: Backlog::default(),
             load: Arc::default(),
             is_loaded: watch::Sender::new(false),
+            is_deferred: AtomicBool::new(false),
             is_disk_low: AtomicBool::new(false),
         }
     }

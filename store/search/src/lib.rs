@@ -27,14 +27,17 @@ mod markup;
 mod matcher;
 mod pacer;
 mod segment;
+mod service;
 mod sweep;
 #[cfg(test)]
 mod tests;
 mod text;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use extract::Extractor;
+use mailstore::TextIndex;
 use tokio::sync::Semaphore;
 use worker::Worker;
 
@@ -82,12 +85,28 @@ impl Search {
     /// Whether there is an index.
     #[must_use]
     pub fn has_index(&self) -> bool {
-        self.index.is_some()
+        self.active_index().is_some()
+    }
+
+    /// Has the node behave as one without an index, until [`Search::run`] is called.
+    pub fn defer_index(&self) {
+        if let Some(index) = &self.index {
+            index.is_deferred.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn active_index(&self) -> Option<&Arc<Index>> {
+        self.index
+            .as_ref()
+            .filter(|index| !index.is_deferred.load(Ordering::Relaxed))
     }
 
     /// Loads the index and keeps it up to date, until the future is dropped.
     pub async fn run(self, worker: Worker) {
         if let Some(index) = self.index.clone() {
+            index.is_deferred.store(false, Ordering::Relaxed);
+            let service: Arc<dyn TextIndex> = Arc::new(service::Service::new(self.clone()));
+            index.store.set_text_index(Arc::downgrade(&service));
             indexer::run(self, index, worker).await;
         }
     }
@@ -95,7 +114,7 @@ impl Search {
     /// Prepares one search for these keys.
     #[must_use]
     pub fn lookup(&self, keys: &[Key]) -> Lookup {
-        Lookup::new(self.clone(), keys)
+        Lookup::new(self.clone(), keys.iter().map(Key::needle))
     }
 
     /// Counts a client's command. The indexer slows down while there are many.
@@ -107,7 +126,7 @@ impl Search {
 
     /// How far the index is.
     pub async fn status(&self) -> Status {
-        match &self.index {
+        match self.active_index() {
             Some(index) => index.status().await,
             None => Status::default(),
         }

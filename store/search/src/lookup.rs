@@ -1,15 +1,17 @@
 //! One search's use of the index. A segment is read when the search first meets one of its messages.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use core_types::BlobId;
+use mailstore::{AccountMail, TextQuery};
 use tantivy::BitSet;
 
 use crate::catalog::{Place, key_of};
 use crate::files::Files;
 use crate::grams::Required;
-use crate::{Attachments, Budget, Key, Search, segment};
+use crate::{Attachments, Budget, Search, segment};
 
 /// By segment: for each key that is looked up, the documents that may contain it. Empty for an unreadable segment.
 type Candidates = BTreeMap<u32, Arc<[BitSet]>>;
@@ -21,36 +23,69 @@ pub struct Lookup {
     keys: Vec<usize>,
     required: Arc<[Required]>,
     candidates: Mutex<Candidates>,
+    /// The same keys as text, and the id of the search, for other nodes.
+    needles: Vec<Vec<u8>>,
+    id: OnceLock<u128>,
+    has_remote_failed: AtomicBool,
 }
 
 /// What the index knows of some messages.
+#[derive(Default)]
 pub struct Page<'a> {
     keys: &'a [usize],
     places: Vec<Option<Place>>,
     candidates: Candidates,
+    /// Another node's answer: for each message, a bit for each missing key.
+    remote: Vec<u64>,
 }
 
 impl Lookup {
-    pub(crate) fn new(search: Search, keys: &[Key]) -> Self {
-        let usable = keys.iter().enumerate().filter(|_| search.has_index());
-        let usable = usable.filter_map(|(at, key)| Some((at, Required::of(key.needle())?)));
-        let (keys, required): (Vec<_>, Vec<_>) = usable.take(KEYS_MAX).unzip();
+    pub(crate) fn new<'a>(search: Search, needles: impl Iterator<Item = &'a [u8]>) -> Self {
+        let usable = needles
+            .enumerate()
+            .filter_map(|(at, needle)| Some((at, Required::of(needle)?, needle.to_vec())));
+        let (keys, required, needles): (Vec<_>, Vec<_>, Vec<_>) = usable.take(KEYS_MAX).collect();
         Self {
             search,
             keys,
             required: required.into(),
             candidates: Mutex::default(),
+            needles,
+            id: OnceLock::new(),
+            has_remote_failed: AtomicBool::new(false),
         }
     }
 
-    /// Looks up the next messages. After a start it waits until the index is loaded.
-    pub async fn page(&self, blobs: &[BlobId]) -> Page<'_> {
+    /// Looks up the next messages of an account, on another node if this one has no replica of it.
+    pub async fn page_of(&self, mail: &AccountMail, blobs: &[BlobId]) -> Page<'_> {
+        let may_ask = !self.keys.is_empty() && !blobs.is_empty() && !self.has_remote_failed.load(Ordering::Relaxed);
+        if !may_ask || !mail.is_indexed_remotely().await {
+            return self.page(blobs).await;
+        }
+        let query = TextQuery {
+            search: *self
+                .id
+                .get_or_init(|| u128::from_le_bytes(mail.store().entropy().bytes())),
+            format: segment::version(),
+            keys: self.needles.clone(),
+            blobs: blobs.to_vec(),
+        };
+        let remote = mail.missing_keys(query).await;
+        self.has_remote_failed.store(remote.is_empty(), Ordering::Relaxed);
+        Page {
+            keys: &self.keys,
+            remote,
+            ..Page::default()
+        }
+    }
+
+    /// Looks them up in this node's index. After a start it waits until that is loaded.
+    pub(crate) async fn page(&self, blobs: &[BlobId]) -> Page<'_> {
         let mut page = Page {
             keys: &self.keys,
-            places: Vec::new(),
-            candidates: Candidates::new(),
+            ..Page::default()
         };
-        let Some(index) = self.search.index.as_ref().filter(|_| !self.keys.is_empty()) else {
+        let Some(index) = self.search.active_index().filter(|_| !self.keys.is_empty()) else {
             return page;
         };
         index.loaded().await;
@@ -100,9 +135,15 @@ impl Page<'_> {
             .iter()
             .zip(sets)
             .filter(move |(_, set)| doc < set.max_value() && !set.contains(doc));
-        lacking.map(|(key, _)| *key)
+        let bits = self.remote.get(at).copied().unwrap_or(0);
+        let remote = self
+            .keys
+            .iter()
+            .enumerate()
+            .filter(move |(bit, _)| bits & (1 << bit) != 0);
+        lacking.map(|(key, _)| *key).chain(remote.map(|(_, key)| *key))
     }
 }
 
 /// Keys of one search that are looked up. Cost: a bit for each, for every message of the segments that are read.
-const KEYS_MAX: usize = 64;
+pub(crate) const KEYS_MAX: usize = 64;

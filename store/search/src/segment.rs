@@ -48,7 +48,7 @@ impl Manifest {
 }
 
 /// Everything that decides which terms a message has. A segment of another version is rebuilt.
-fn version() -> String {
+pub(crate) fn version() -> String {
     let unicode = (char::UNICODE_VERSION, unicode_normalization::UNICODE_VERSION);
     format!("{FORMAT} {} {unicode:?}\n", extract::VERSION)
 }

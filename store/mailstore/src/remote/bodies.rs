@@ -103,7 +103,7 @@ impl AccountMail {
     /// Opens a message that is elsewhere.
     pub(crate) async fn open_remote(&self, message: &MessageRow) -> Result<MessageBytes, StoreError> {
         let nodes = self.store().holders(self.group()).await?;
-        let fetcher = self.store().inner.fetcher.over_wan();
+        let fetcher = self.store().fetcher_for(self.group()).await;
         let Some(bytes) = small(message) else {
             return self.store().open_blob_of(message.blob, nodes, fetcher).await;
         };
@@ -113,7 +113,7 @@ impl AccountMail {
         }
         let body = self.store().inner.bodies.of(message.blob, bytes);
         let bring = || async {
-            let reader = fetcher.open_remote(message.blob, &nodes).await?;
+            let reader = Box::pin(self.store().open_with_failover(&fetcher, message.blob, &nodes, false)).await?;
             // From here on the reader has all of it.
             reader.read(0..message.size, MESSAGE_BYTES_MAX).await?;
             Ok::<_, StoreError>(reader)

@@ -23,10 +23,14 @@ use crate::MailStore;
 const CHANGES_MAX: usize = 8192;
 /// How long a question waits for a change. Reason: less than a home router forgets a silent connection in.
 const WAIT: Duration = Duration::from_secs(10);
+/// The same while watchers keep joining. Reason: an abandoned request occupies a stream until it ends.
+const BUSY_WAIT: Duration = Duration::from_secs(4);
 /// How long others may join in before the question is asked anew for somebody. Reason: the node that has it forgets it only when its time is up.
 const GATHER: Duration = Duration::from_millis(500);
 /// Between two questions that were not answered.
 const AGAIN: Duration = Duration::from_secs(1);
+/// How often a subscription checks that this node still has the replica.
+const REPLICA_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Recent changes of local groups.
 pub(crate) struct ChangeFeed {
@@ -149,7 +153,7 @@ impl ChangeFeed {
     }
 }
 
-/// The remote groups to whose changes this node subscribes.
+/// The groups to whose changes this node subscribes.
 #[derive(Default)]
 pub(crate) struct Subscriptions(Mutex<BTreeMap<GroupId, Weak<Subscription>>>);
 
@@ -191,11 +195,8 @@ impl Subscription {
 }
 
 impl MailStore {
-    /// Has those who watch an account's mailboxes hear of changes, wherever it lives. `None` where it lives here.
-    pub(crate) fn subscription_for(&self, group: GroupId, account: AccountId) -> Option<SubscriptionSlot> {
-        if self.is_local(group) {
-            return None;
-        }
+    /// Has those who watch an account's mailboxes hear of changes, wherever it lives.
+    pub(crate) fn subscription_for(&self, group: GroupId, account: AccountId) -> SubscriptionSlot {
         let subscription = {
             let mut listening = self.inner.listening.0.lock().unwrap_or_else(PoisonError::into_inner);
             listening.retain(|_, subscription| subscription.strong_count() > 0);
@@ -223,39 +224,48 @@ impl MailStore {
         if is_new {
             subscription.more.notify_one();
         }
-        Some(SubscriptionSlot { subscription, account })
+        SubscriptionSlot { subscription, account }
     }
 }
 
 /// Asks for a group's changes until nobody watches any more.
 async fn listen(store: MailStore, group: GroupId, subscription: Weak<Subscription>) {
-    let mut behind = None;
+    let (mut behind, mut wait) = (None, WAIT);
     loop {
         let Some(held) = subscription.upgrade() else { return };
+        // The list below includes whoever has joined so far.
+        let _ = held.more.notified().now_or_never();
         let accounts: Vec<AccountId> = {
             let mut accounts = held.locked();
             accounts.retain(|_, count| *count > 0);
             accounts.keys().copied().collect()
         };
+        if store.is_local(group) {
+            // The local replica publishes the changes, for as long as this node has it.
+            drop(held);
+            behind = None;
+            tokio::time::sleep(REPLICA_INTERVAL).await;
+            continue;
+        }
         let ask = Operation::Changed { accounts, behind };
-        let asked = store.call_group::<ChangeBatch>(group, ask, WAIT);
+        let asked = store.call_group::<ChangeBatch>(group, ask, std::mem::replace(&mut wait, WAIT));
         let told = tokio::select! {
             biased;
             // Somebody watches another account, too: it is asked for anew, from the same place.
             () = held.more.notified() => {
                 tokio::time::sleep(GATHER).await;
-                // Whoever joined in meanwhile is asked for now.
-                let _ = held.more.notified().now_or_never();
+                wait = BUSY_WAIT;
                 continue;
             }
             told = asked => told,
         };
+        if told.as_ref().is_ok_and(|told| told.is_all) {
+            let accounts: Vec<AccountId> = held.locked().keys().copied().collect();
+            store.inner.watchers.publish_accounts(&accounts);
+        }
         drop(held);
         match told {
             Ok(told) => {
-                if told.is_all {
-                    store.inner.watchers.publish_all();
-                }
                 store.inner.watchers.publish_changes(&told.changes);
                 behind = Some(told.place);
             }

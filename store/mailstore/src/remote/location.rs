@@ -58,8 +58,8 @@ impl AccountLocation {
         self.is_abroad.store(is_abroad, Ordering::Relaxed);
     }
 
-    fn keep_subscribed(&self, hears: Option<SubscriptionSlot>) {
-        *self.hears.lock().unwrap_or_else(PoisonError::into_inner) = hears;
+    fn keep_subscribed(&self, hears: SubscriptionSlot) {
+        *self.hears.lock().unwrap_or_else(PoisonError::into_inner) = Some(hears);
     }
 }
 
@@ -126,10 +126,6 @@ impl AccountMail {
         let known = &self.whereabouts;
         if !self.store().is_local(self.group()) && !known.is_at_remote_site() {
             known.set_at_remote_site(true);
-            // Those who watch heard of changes from the replica.
-            if known.was_here() && !known.is_asked_for {
-                known.keep_subscribed(self.store().subscription_for(self.group(), self.account().id));
-            }
         }
         let is_here = !known.is_at_remote_site();
         known.was_here.fetch_or(is_here, Ordering::Relaxed);
@@ -142,7 +138,6 @@ impl AccountMail {
         let is_back = store.is_local(group) && store.sync_account(group, account, NEW_REPLICA_TIMEOUT).await.is_ok();
         if is_back {
             self.whereabouts.set_at_remote_site(false);
-            self.whereabouts.keep_subscribed(None);
         }
         is_back
     }

@@ -77,6 +77,13 @@ impl AccountMail {
         let Some(time) = store.mirror_as_of(group).await else {
             return false;
         };
+        if *self.whereabouts.fallback.locked() == Use::RuledOut || self.whereabouts.was_here() {
+            return false;
+        }
+        if let Err(error) = store.groups().record_mirror_read(group, self.account().id).await {
+            tracing::warn!(%error, "cannot record a read of the mirror, so the account is not served from it");
+            return false;
+        }
         let mut now = self.whereabouts.fallback.locked();
         let may = *now != Use::RuledOut && !self.whereabouts.was_here();
         if may {

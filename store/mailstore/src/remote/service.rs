@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use blobstore::Fetcher;
 use core_types::limits::BLOB_FRAME_BYTES;
-use core_types::{BlobId, GroupId, NodeId};
+use core_types::{BlobId, GroupId, NodeId, UnixMillis};
 use directory::Account;
 use serde_bytes::ByteBuf;
+use state::mailbox::Reader;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use transport::{Handler, Refused};
 
@@ -30,11 +31,7 @@ transport::impl_service!(RemoteService, StoreProtocol);
 
 impl MailStore {
     async fn answer(&self, from: NodeId, request: Request) -> Result<Vec<u8>, StoreError> {
-        let Request {
-            group,
-            patience: timeout,
-            ask,
-        } = request;
+        let Request { group, timeout, ask } = request;
         let timeout = Duration::from_millis(timeout);
         if group == GroupId::DIRECTORY || !self.is_local(group) {
             // Never handed on: whoever asks knows the others as well.
@@ -84,6 +81,22 @@ impl MailStore {
                 let bytes = self.take_from(blob, vec![from]).await?;
                 wire::encode(&self.store_blob(group, &bytes).await?)
             }
+            Operation::State { with_barrier: false } => {
+                self.check_formed(group).await?;
+                wire::encode(&self.local_state(group, UnixMillis::default())?)
+            }
+            Operation::State { with_barrier: true } => {
+                self.inner.groups.read_barrier(group, timeout).await?;
+                wire::encode(&self.local_state(group, self.group_time(group).await?)?)
+            }
+            Operation::ProposeWithReceipts(command) => {
+                wire::encode(&self.serve_proposal(group, command, timeout).await?)
+            }
+            Operation::Quota(account) => {
+                let quota = self.inner.groups.query(group, |view| Reader::new(view).quota(account));
+                wire::encode(&quota.await?)
+            }
+            Operation::Search(query) => wire::encode(&self.serve_text_query(query).await),
             Operation::OfAccount(question) => {
                 self.inner.groups.read_barrier(group, timeout).await?;
                 self.serve_relocation(group, question).await
@@ -202,6 +215,7 @@ async fn serve_query(mail: &AccountMail, look: Query) -> Result<Vec<u8>, StoreEr
         }
         Query::Quota => wire::encode(&mail.quota().await?),
         Query::Structures(guid) => wire::encode(&mail.structures_from(guid).await?),
+        Query::RecordKinds => wire::encode(&mail.record_kinds().await?),
         Query::Record(key) => wire::encode(&mail.record(&key).await?),
         Query::Records {
             kind,

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use core_types::codec::{self, CodecError};
 use core_types::limits::FRAME_BYTES_MAX;
-use core_types::{AccountId, Address, BlobId, GroupId, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UnixMillis};
+use core_types::{
+    AccountId, Address, BlobId, GroupId, Incarnation, MailboxGuid, MailboxName, MessageGuid, ModSeq, NodeId, Uid,
+    UnixMillis,
+};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
@@ -12,10 +15,10 @@ use state::command::DeliveryTarget;
 use state::records::{RecordKey, Version};
 use state::relocation::{Known, Span};
 use state::rows::MessageRow;
-use state::{Command, Refusal};
+use state::{Command, MailboxOp, Op, Outcome, Refusal};
 use transport::{Protocol, ServiceId};
 
-use crate::StoreError;
+use crate::{StoreError, TextQuery};
 
 const VERSION: u8 = 1;
 
@@ -24,7 +27,8 @@ const VERSION: u8 = 1;
 pub(crate) struct Request {
     pub(crate) group: GroupId,
     /// How long the answer may take, in milliseconds.
-    pub(crate) patience: u64,
+    #[serde(rename = "patience")]
+    pub(crate) timeout: u64,
     pub(crate) ask: Operation,
 }
 
@@ -57,6 +61,48 @@ pub(crate) enum Operation {
     OfAccount(RelocationRequest),
     /// Stores a blob that the sender has on the group's voters; their receipts. Needs feature level 2.
     StoreBlob { blob: BlobId, size: u64 },
+    /// The [`GroupState`]; its time only with a barrier. This and the following need feature level 6.
+    State { with_barrier: bool },
+    /// As `Propose`, with [`Proposed`] as the result.
+    ProposeWithReceipts(Command),
+    /// An account's quota if it exists, without a read barrier.
+    Quota(AccountId),
+    /// A lookup in the node's full-text index.
+    Search(TextQuery),
+}
+
+impl Operation {
+    /// Whether it must not be repeated once it may have been done. A survivor would take such queue entries for its
+    /// own, and send mail that the quorum sends too.
+    pub(super) fn is_sent_once(&self) -> bool {
+        let Self::ProposeWithReceipts(command) = self else {
+            return false;
+        };
+        matches!(command.op, Op::Mailbox(MailboxOp::EnqueueAll(_)))
+    }
+}
+
+/// What a node without a replica needs to know of a group.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct GroupState {
+    pub(crate) incarnation: Incarnation,
+    /// The log index of the membership.
+    pub(crate) index: u64,
+    /// The nodes that take new blobs.
+    pub(crate) voters: Vec<NodeId>,
+    pub(crate) time: UnixMillis,
+    /// Whether a survivor serves it.
+    pub(crate) is_alone: bool,
+}
+
+/// The result of a command with receipts.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Proposed {
+    Done(Outcome),
+    /// The blob has to be stored again. If in doubt, an earlier leader may have committed the command.
+    NeedsReceipts {
+        is_in_doubt: bool,
+    },
 }
 
 /// What is asked of a group that an account leaves, or to which it goes. Answered as the function of [`state::relocation`] with that name
@@ -113,6 +159,8 @@ pub(crate) enum Query {
         since: Version,
         limit: u32,
     },
+    /// The kinds of the account's records. Needs feature level 6.
+    RecordKinds,
 }
 
 /// Messages of one moment.
@@ -233,7 +281,7 @@ mod format_tests {
     /// A response carries one of these, encoded again; the request decides which.
     #[test]
     fn results_keep_their_bytes() {
-        FIXTURES.check::<state::Outcome>("results/propose", VERSION);
+        FIXTURES.check::<Outcome>("results/propose", VERSION);
         FIXTURES.check::<Vec<Result<Placed, Refusal>>>("results/deliver", VERSION);
         FIXTURES.check::<ChangeBatch>("results/changed", VERSION);
         FIXTURES.check::<Vec<MailboxRow>>("results/mailboxes", VERSION);
@@ -244,6 +292,13 @@ mod format_tests {
         FIXTURES.check::<Vec<(BlobId, ByteBuf)>>("results/structures", VERSION);
         FIXTURES.check::<(Vec<Row>, Span)>("results/rows", VERSION);
         FIXTURES.check::<Option<ArrivingRow>>("results/arriving", VERSION);
+    }
+
+    #[test]
+    fn results_of_level_6_keep_their_bytes() {
+        let fixtures = fixtures::v6!();
+        fixtures.check::<GroupState>("results/state", VERSION);
+        fixtures.check::<Proposed>("results/propose-with-receipts", VERSION);
     }
 
     #[test]

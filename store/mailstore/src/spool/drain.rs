@@ -83,7 +83,7 @@ impl MailStore {
                 continue;
             }
             let asked = groups.iter().map(|group| async {
-                let answer = self.inner.groups.read_barrier(*group, ANSWER_TIMEOUT).await;
+                let answer = self.confirm_queue(*group, ANSWER_TIMEOUT).await;
                 (*group, answer.is_ok())
             });
             let answered = join_all(asked).await;
@@ -111,7 +111,7 @@ impl MailStore {
 
     /// Hands over some of what waits for a group, and goes on where the last pass ended.
     async fn drain_batch(&self, group: GroupId, back: &mut Back) -> Pass {
-        let (is_alone, node) = (self.inner.groups.alone(group).is_some(), self.inner.rpc.node());
+        let (is_alone, node) = (self.may_be_alone(group).await, self.inner.rpc.node());
         let others_too = !is_alone && back.since.elapsed() >= SPOOL_TAKEOVER;
         // Where this node goes on alone it has one copy of what is in the queue. What has more of them stays as it is.
         let may_go = |kept: &Kept| (others_too || kept.owner == node) && !(is_alone && kept.is_copied);
@@ -147,6 +147,8 @@ impl MailStore {
         let Some(record) = spool.read(id).await? else {
             return Ok(());
         };
+        // Through other nodes, the one that is asked afterwards need not be the one that took the entries.
+        let was_alone = self.is_forwarded(group).await && self.may_be_alone(group).await;
         for part in record.parts.iter().filter(|part| part.group == group) {
             let now = self.brought_to(group, part.group_time).await?;
             let age = now.0.saturating_sub(part.group_time.0);
@@ -165,20 +167,24 @@ impl MailStore {
         if spool.is_done_with(id, group) {
             spool.remove(id).await?;
             // What this node took over alone is safe elsewhere only when it is merged; until then others keep what they have of it.
-            if self.inner.groups.alone(group).is_none() {
+            if !was_alone && !self.may_be_alone(group).await {
                 self.forget_copies(&record).await;
             }
         }
         Ok(())
     }
 
+    async fn may_be_alone(&self, group: GroupId) -> bool {
+        !self.group_state(group).await.is_ok_and(|state| !state.is_alone)
+    }
+
     /// Advances a group's time towards `from`, by one step for each op, and returns it.
     async fn brought_to(&self, group: GroupId, from: UnixMillis) -> Result<UnixMillis, StoreError> {
-        let mut time = self.group_time(group).await?;
+        let mut time = self.group_state(group).await?.time;
         while time < from {
             // Any op does it; this one does nothing else.
             self.propose(group, MailboxOp::Prune { limit: 0 }).await?;
-            let before = std::mem::replace(&mut time, self.group_time(group).await?);
+            let before = std::mem::replace(&mut time, self.group_state(group).await?.time);
             // Less than a whole step: the group has caught up with its leader's clock.
             if time < before.saturating_add(millis(OP_TIME_STEP_MAX)) {
                 break;

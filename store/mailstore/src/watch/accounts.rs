@@ -14,7 +14,7 @@ use crate::{AccountMail, MailStore};
 pub struct AccountsWatch {
     pending: Arc<Pending>,
     watchers: Arc<Watchers>,
-    accounts: BTreeMap<AccountId, Option<SubscriptionSlot>>,
+    accounts: BTreeMap<AccountId, SubscriptionSlot>,
 }
 
 /// What changed since the last look.
