@@ -22,7 +22,8 @@ use cluster::StartError;
 use cluster::environment::Network;
 use cluster::files::{self, FOUNDING, Founding, IDENTITY, PLACES, RETURNED, SEAL_KEYS, SEED, Seed};
 use cluster::membership::join::{
-    IS_MEMBER, JOIN_MESSAGE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinRequest, JoinResponse, RETURN_VERSION,
+    FRONT_JOIN_VERSION, IS_MEMBER, JOIN_MESSAGE_BYTES, JOIN_RESPONSE_BYTES, JOIN_VERSION, JOINED_VERSION, JoinRequest,
+    JoinResponse, RETURN_VERSION,
 };
 use config::{Config, ConfigError};
 
@@ -46,6 +47,11 @@ pub(crate) fn environment() -> impl Iterator<Item = (String, String)> {
 /// # Errors
 /// [`Exit::Exists`] when the data directory belongs to a cluster already.
 pub fn cluster_init(config: &Config, name: &str, site_name: &str, mailbox_groups: u32) -> Result<(), Failure> {
+    if config.is_front_only() {
+        let text = "roles: a front-only node cannot create a cluster: add the role `store`, or join an existing \
+             cluster with `everpost node join`";
+        return Err(Failure::new(Exit::Configuration, text));
+    }
     let disk = open(config)?;
     check_empty(&*disk, config)?;
     let newborn = JoiningNode {
@@ -102,7 +108,9 @@ pub async fn node_join(config: &Config, token: &str) -> Result<Joined, Failure> 
         .cluster_socket(unspecified)
         .or_else(|_| SystemNetwork.cluster_socket(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))))
         .map_err(failed)?;
-    let node = newborn.join_cluster(token, socket, &SystemNetwork).await?;
+    let node = newborn
+        .join_as(config.is_front_only(), token, socket, &SystemNetwork)
+        .await?;
     Ok(Joined { node, is_back })
 }
 
@@ -160,10 +168,25 @@ impl JoiningNode<'_> {
     /// # Errors
     /// [`Failure`].
     pub async fn join_cluster(&self, token: &str, socket: Socket, network: &dyn Network) -> Result<NodeId, Failure> {
+        self.join_as(false, token, socket, network).await
+    }
+
+    /// [`Self::join_cluster`] for a node that may be front-only.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn join_as(
+        &self,
+        is_front_only: bool,
+        token: &str,
+        socket: Socket,
+        network: &dyn Network,
+    ) -> Result<NodeId, Failure> {
         let token = parse_token(token)?;
         let former = former(self.disk, &token);
         let (key, version) = match &former {
             Some(identity) => (identity.key().clone(), RETURN_VERSION),
+            None if is_front_only => (self.new_key()?, FRONT_JOIN_VERSION),
             None => (self.new_key()?, JOIN_VERSION),
         };
         let request = JoinRequest {
@@ -181,7 +204,7 @@ impl JoiningNode<'_> {
         let answer = transport::join(joiner, request.into(), JOIN_TIMEOUT)
             .await
             .map_err(|error| self.not_joined(&error))?;
-        let answer: JoinResponse = codec::decode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES).map_err(failed)?;
+        let answer: JoinResponse = codec::decode(JOINED_VERSION, &answer, JOIN_RESPONSE_BYTES).map_err(failed)?;
         let identity = NodeIdentity::new(key, &answer.certificate, &answer.authority).map_err(failed)?;
         if let Some(former) = &former {
             if former.node() != identity.node() {

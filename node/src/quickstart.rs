@@ -155,7 +155,13 @@ async fn make_nodes(layout: &Layout, plan: &Plan, children: &mut process::Childr
         output::note(&format!("node {node}: started (pid {})", children.pid(node)));
     }
     output::note("replicating to every node");
-    ready::all_serve(layout, (plan.all_nodes(), plan.nodes), MAILBOX_GROUPS).await?;
+    let entry = |node| NodeEntry {
+        site: plan.site_of(node),
+        front_only: plan.is_front_only(node),
+        ..layout.entry(node, children.pid(node))
+    };
+    let nodes: Vec<NodeEntry> = (1..=plan.all_nodes()).map(entry).collect();
+    ready::all_serve(layout, &nodes, MAILBOX_GROUPS).await?;
     let client = layout.client(1);
     add_users(&client, plan).await?;
     let password = layout.password().to_owned();
@@ -167,12 +173,7 @@ async fn make_nodes(layout: &Layout, plan: &Plan, children: &mut process::Childr
     Ok(Summary {
         admin_link: first_login::link(&client, ADMINISTRATOR).await,
         ca: layout.authority_path(),
-        nodes: (1..=plan.all_nodes())
-            .map(|node| NodeEntry {
-                site: plan.site_of(node),
-                ..layout.entry(node, children.pid(node))
-            })
-            .collect(),
+        nodes,
         accounts: (1..=plan.users).map(user).collect(),
     })
 }
@@ -234,7 +235,7 @@ async fn start_existing(
     for entry in &summary.nodes {
         ready::answers(&layout, entry.id, children).await?;
     }
-    ready::all_serve(&layout, summary.extent(), MAILBOX_GROUPS).await?;
+    ready::all_serve(&layout, &summary.nodes, MAILBOX_GROUPS).await?;
     summary.admin_link = first_login::link(&layout.client(1), ADMINISTRATOR).await;
     summary.save(dir)?;
     Ok(summary)
@@ -342,7 +343,7 @@ fn print_table(dir: &Path, summary: &Summary, detach: bool) {
     let row = |node: &NodeEntry| {
         let port = |address: &str| address.rsplit_once(':').map_or("", |(_, port)| port).to_owned();
         vec![
-            node.id.to_string(),
+            format!("{}{}", node.id, if node.front_only { " (front)" } else { "" }),
             port(&node.imap),
             port(&node.imaps),
             port(&node.pop3),

@@ -4,6 +4,7 @@ mod acme;
 mod auditing;
 mod backups;
 mod filter;
+mod floating;
 mod hold;
 mod jmap;
 mod ldap;
@@ -111,7 +112,7 @@ impl Node {
         backups::start(&cluster, &mut node.tasks);
         if let Some(address) = cluster.config.listen.floating {
             node.tasks
-                .spawn(vip::run(address, Arc::clone(&node.floating), cluster.shutdown.clone()));
+                .spawn(floating::run(Arc::clone(&cluster), address, Arc::clone(&node.floating)));
         }
         tracing::info!(node = %node.cluster.identity.node(), "serving");
         Ok(node)
@@ -277,6 +278,16 @@ impl Node {
         })
     }
 
+    fn start_filter(&mut self) -> ::filter::Filter {
+        let parts = ::filter::Parts {
+            screening: self.screening.clone(),
+            classifier: self.backend.classifier.clone(),
+            scanners: self.backend.scanners.scanners(),
+        };
+        let pool = Arc::clone(&self.pool);
+        filter::start(&self.cluster, pool, parts, &self.backend.stops, &mut self.tasks)
+    }
+
     /// Starts the control plane, then outbound mail, then the listeners for clients.
     async fn run(&mut self) -> Result<(), StartError> {
         let cluster = &self.cluster;
@@ -317,18 +328,7 @@ impl Node {
             self.tls = Some(Arc::clone(&tls));
             acme::start(cluster, Some(&tls), &self.certificate, &mut self.tasks).await?;
             let checks = crate::authentication::checks(cluster, Arc::clone(&self.backend.egress.counters))?;
-            let parts = ::filter::Parts {
-                screening: self.screening.clone(),
-                classifier: self.backend.classifier.clone(),
-                scanners: self.backend.scanners.scanners(),
-            };
-            let filter = filter::start(
-                cluster,
-                Arc::clone(&self.pool),
-                parts,
-                &self.backend.stops,
-                &mut self.tasks,
-            );
+            let filter = self.start_filter();
             let pages = self.login.take().map(|login| pages::for_users(self, login, &filter));
             let (cluster, search) = (&self.cluster, &self.backend.search);
             let limiters = listen::bind_all(cluster, &tls, checks, filter, search, pages, &mut self.listeners).await?;
@@ -340,6 +340,11 @@ impl Node {
             }
         } else {
             acme::start(cluster, None, &self.certificate, &mut self.tasks).await?;
+            // The workers for pushes, scheduled mail and uploads run where the groups are.
+            if let Some(login) = self.login.take() {
+                let filter = self.start_filter();
+                jmap::start_workers(self, login, &filter);
+            }
         }
         self.backend.zones.start(&mut self.tasks).await
     }

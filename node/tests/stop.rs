@@ -67,6 +67,7 @@ fn config(data_dir: &std::path::Path) -> Config {
         data_dir: data_dir.to_owned(),
         hostname: "mx.example.test".to_owned(),
         roles: vec![Role::Store],
+        failure_domain: None,
         listen: Listen {
             cluster: Some(any),
             ..Listen::default()

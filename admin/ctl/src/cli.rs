@@ -19,6 +19,7 @@ mod local;
 mod migrate;
 mod oidc;
 mod queue;
+mod rebalance;
 mod remote;
 mod reports;
 mod restore;
@@ -56,6 +57,7 @@ pub use local::Local;
 pub use migrate::{Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls, MboxDialect};
 pub use oidc::{Oidc, OidcOptions};
 pub use queue::{Queue, QueueFilter, QueueState, Route, Selection};
+pub use rebalance::{AddGroups, Rebalance};
 pub use remote::RemoteOptions;
 pub use reports::Report;
 pub use restore::Restore;
@@ -281,7 +283,7 @@ pub enum Command {
     /// Show and rebuild this node's full-text index.
     #[command(subcommand)]
     Search(Search),
-    /// Show and set each domain's compression and cold tier.
+    /// Show and set each domain's durability, compression and cold tier.
     #[command(subcommand)]
     Storage(Storage),
     /// Manage tenants: their domains, quotas, branding and usage.
@@ -333,8 +335,11 @@ pub struct Quickstart {
     #[command(subcommand)]
     pub command: Option<QuickstartCommand>,
     /// Number of nodes per site (default: 3).
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=9))]
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..=59))]
     pub nodes: Option<u64>,
+    /// Number of additional nodes per site that serve clients and store no mail (default: 0).
+    #[arg(long, value_parser = clap::value_parser!(u64).range(0..=32))]
+    pub front_nodes: Option<u64>,
     /// Number of sites (default: 1).
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=16))]
     pub sites: Option<u64>,
@@ -387,7 +392,7 @@ pub enum Cluster {
         /// The site's name.
         #[arg(long, default_value = "site-1")]
         site: String,
-        /// Number of mailbox groups at the site. It cannot be changed later.
+        /// Number of mailbox groups at the site. `everpost group add` adds more.
         #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
         mailbox_groups: u32,
     },
@@ -545,6 +550,10 @@ pub struct Consent {
 pub enum Group {
     /// List the groups.
     List,
+    /// Add mailbox groups to a site. They cannot be removed.
+    Add(AddGroups),
+    /// Move accounts between a site's groups to even out size and load. Run it again to resume.
+    Rebalance(Rebalance),
     /// Move a group's voter from one node to another. The group stays pinned until `unpin`.
     Move {
         /// The group's number.

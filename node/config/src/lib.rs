@@ -42,6 +42,9 @@ pub struct Config {
     /// What the node does: `store` (keeps replicas), `front` (serves mail programs). Both where nothing is said.
     #[serde(default = "default_roles")]
     pub roles: Vec<Role>,
+    /// A label shared by nodes that can fail together, such as a rack or a room.
+    #[serde(default, deserialize_with = "label", skip_serializing_if = "Option::is_none")]
+    pub failure_domain: Option<String>,
     /// The sockets.
     pub listen: Listen,
     /// Certificate and key for mail programs; without them the node makes a self-signed certificate.
@@ -326,9 +329,8 @@ impl Config {
     fn checked(mut self, path: &Path) -> Result<Self, ConfigError> {
         self.hostname = values::trim(&self.hostname).to_owned();
         let PasswordHash { memory_kib, passes } = self.password;
-        let wrong = if !self.has_role(Role::Store) {
-            "roles: a node without replicas is not supported: include `store`, as in [\"store\"] or [\"store\", \
-             \"front\"]"
+        let wrong = if self.roles.is_empty() {
+            "roles: the list is empty: write [\"store\"], [\"front\"] or [\"store\", \"front\"]"
         } else if self.hostname.contains(char::is_control) {
             "hostname: it contains a line break or control character: write a name such as mx1.example.org"
         } else if !MEMORY_KIB.contains(&memory_kib) {
@@ -358,6 +360,12 @@ impl Config {
     #[must_use]
     pub fn has_role(&self, role: Role) -> bool {
         self.roles.contains(&role)
+    }
+
+    /// Whether the node serves clients without storing mail.
+    #[must_use]
+    pub fn is_front_only(&self) -> bool {
+        !self.has_role(Role::Store)
     }
 }
 
@@ -454,6 +462,21 @@ fn size<'de, D: Deserializer<'de>, T: TryFrom<u64>, const SHIFT: u32>(deserializ
     };
     let units = units.ok().and_then(|units| T::try_from(units).ok());
     units.ok_or_else(|| de::Error::custom("expected a whole number, or a size in quotes such as \"64MiB\""))
+}
+
+/// Reads a name or a number. Case is ignored, so that `Rack-1` and `rack-1` do not count as two racks.
+fn label<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let text = match toml::Value::deserialize(deserializer)? {
+        toml::Value::String(text) => values::trim(&text).to_lowercase(),
+        toml::Value::Integer(number) => number.to_string(),
+        _ => String::new(),
+    };
+    if text.is_empty() || text.len() > 64 || text.contains(char::is_control) {
+        return Err(de::Error::custom(
+            "expected a name of 1 to 64 bytes, such as \"rack-1\"",
+        ));
+    }
+    Ok(Some(text))
 }
 
 /// A warning about the `EVERPOST_*` variables that are no settings. Kubernetes sets several for a service of that name.

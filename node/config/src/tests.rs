@@ -85,11 +85,21 @@ fn mistakes_name_the_line_and_what_is_allowed() {
 }
 
 #[test]
+fn a_node_can_be_front_only_and_have_a_failure_domain() {
+    let text = "data_dir = '/x'\nroles = ['front']\nfailure_domain = ' Rack-1'\n[listen]\n";
+    let config = parse(text, &[]).unwrap();
+    assert!(config.is_front_only());
+    assert_eq!(config.failure_domain.as_deref(), Some("rack-1"));
+    let config = parse(text, &[("EVERPOST_FAILURE_DOMAIN", "7")]).unwrap();
+    assert_eq!(config.failure_domain.as_deref(), Some("7"));
+}
+
+#[test]
 fn a_value_of_no_use_is_refused() {
     for (line, key) in [
         ("roles = []", "roles"),
         ("hostname = \"a\\r\\n250 b\"", "hostname"),
-        ("roles = [\"front\"]", "roles"),
+        ("failure_domain = ' '", "rack-1"),
         ("password = { memory_kib = 7 }", "memory_kib"),
         ("password = { passes = 0 }", "passes"),
         ("relay = { ipv4 = false, ipv6 = false }", "ipv6"),

@@ -54,6 +54,8 @@ pub(crate) struct NodeEntry {
     pub(crate) cluster: String,
     #[serde(default)]
     pub(crate) site: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) front_only: bool,
 }
 
 /// One account of `quickstart.json`.
@@ -68,8 +70,10 @@ pub(crate) struct UserEntry {
 
 /// What a new quickstart is to be.
 pub(crate) struct Plan {
-    /// Of each site.
-    pub(crate) nodes: u64,
+    /// Of each site, front-only nodes included.
+    nodes: u64,
+    /// So many of each site's last nodes are front-only.
+    front_nodes: u64,
     pub(crate) sites: u64,
     pub(crate) users: u64,
     pub(crate) domain: String,
@@ -93,7 +97,7 @@ pub(crate) struct Layout {
 
 impl Summary {
     /// How many nodes there are, and how many at each site.
-    pub(crate) fn extent(&self) -> (u64, u64) {
+    fn extent(&self) -> (u64, u64) {
         let sites: BTreeSet<&String> = self.nodes.iter().map(|node| &node.site).collect();
         let count = self.nodes.len() as u64;
         (count, count / (sites.len() as u64).max(1))
@@ -107,8 +111,10 @@ impl Summary {
         let base_port = cluster.and_then(|(_, port)| port.parse::<u16>().ok()?.checked_sub(1433));
         let (count, of_site) = self.extent();
         let sites = count / of_site.max(1);
+        let front = self.nodes.iter().filter(|node| node.front_only).count() as u64 / sites.max(1);
         let differs = [
-            ("--nodes", options.nodes.is_some_and(|nodes| nodes != of_site)),
+            ("--nodes", options.nodes.is_some_and(|nodes| nodes + front != of_site)),
+            ("--front-nodes", options.front_nodes.is_some_and(|nodes| nodes != front)),
             ("--sites", options.sites.is_some_and(|wanted| wanted != sites)),
             (
                 "--users",
@@ -161,8 +167,10 @@ impl Plan {
     /// # Errors
     /// [`Exit::Usage`].
     pub(crate) fn of(options: &Quickstart, random_password: impl FnOnce() -> String) -> Result<Self, Failure> {
+        let front_nodes = options.front_nodes.unwrap_or(0);
         let plan = Self {
-            nodes: options.nodes.unwrap_or(NODES),
+            nodes: options.nodes.unwrap_or(NODES) + front_nodes,
+            front_nodes,
             sites: options.sites.unwrap_or(1),
             users: options.users.unwrap_or(USERS),
             domain: options.domain.clone().unwrap_or_else(|| DOMAIN.to_owned()),
@@ -199,6 +207,10 @@ impl Plan {
     /// Whether a node is the first one of its site.
     pub(crate) fn is_first(&self, node: u64) -> bool {
         node.saturating_sub(1).is_multiple_of(self.nodes)
+    }
+
+    pub(crate) fn is_front_only(&self, node: u64) -> bool {
+        node.saturating_sub(1) % self.nodes.max(1) + self.front_nodes >= self.nodes
     }
 
     /// Where a user's mailboxes are: each at the next site.
@@ -272,8 +284,11 @@ impl Layout {
             password: plan.password.clone(),
         };
         for node in 1..=plan.all_nodes() {
-            let text =
-                toml::to_string(&this.config(node)?).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+            let mut config = this.config(node)?;
+            if plan.is_front_only(node) {
+                config.roles = vec![Role::Front];
+            }
+            let text = toml::to_string(&config).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
             write_private(&this.config_path(node), text.as_bytes())?;
         }
         Ok(this)
@@ -342,6 +357,7 @@ impl Layout {
             metrics: text(80),
             cluster: text(433),
             site: String::new(),
+            front_only: false,
         }
     }
 
@@ -351,6 +367,7 @@ impl Layout {
             data_dir: self.dir.join(format!("node-{node}")),
             hostname: "localhost".to_owned(),
             roles: vec![Role::Store, Role::Front],
+            failure_domain: None,
             listen: Listen {
                 cluster: at(433)?,
                 cluster_advertised: None,
@@ -502,6 +519,7 @@ mod tests {
         let options = |domain: Option<&str>, base_port: Option<u16>| Quickstart {
             command: None,
             nodes: None,
+            front_nodes: None,
             sites: None,
             users: None,
             domain: domain.map(str::to_owned),

@@ -1,12 +1,13 @@
 //! Waiting until nodes answer, and until all of them serve mail.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin_api::{Status, endpoints};
 use ctl::{Exit, Failure, output};
 use tokio::time::Instant;
 
-use super::layout::Layout;
+use super::layout::{Layout, NodeEntry};
 use super::process::Children;
 
 /// Waits until a node's admin socket answers.
@@ -35,19 +36,14 @@ pub(crate) async fn answers(layout: &Layout, node: u64, children: &mut Children)
     }
 }
 
-/// With so many nodes, and so many at each site: waits until every group has its voters and every node knows a leader of every group.
-pub(crate) async fn all_serve(layout: &Layout, (all, of_site): (u64, u64), mailbox_groups: u32) -> Result<(), Failure> {
+/// Waits until every group has its replicas, and each of them knows a leader.
+pub(crate) async fn all_serve(layout: &Layout, nodes: &[NodeEntry], mailbox_groups: u32) -> Result<(), Failure> {
     let deadline = Instant::now() + SERVE_TIMEOUT;
     let mut shown = Instant::now();
     loop {
-        let mut waiting = None;
-        for node in 1..=all {
-            match layout.client(node).call(endpoints::STATUS).await {
-                Ok(status) => waiting = waiting.or_else(|| lacks(&status, (all, of_site), mailbox_groups)),
-                Err(error) => waiting = waiting.or_else(|| Some(format!("node {node}: {error}"))),
-            }
-        }
-        let Some(waiting) = waiting else { return Ok(()) };
+        let Some(waiting) = first_missing(layout, nodes, mailbox_groups).await else {
+            return Ok(());
+        };
         if Instant::now() >= deadline {
             return Err(Failure::new(
                 Exit::TryAgain,
@@ -62,20 +58,48 @@ pub(crate) async fn all_serve(layout: &Layout, (all, of_site): (u64, u64), mailb
     }
 }
 
-/// What a node still lacks.
-fn lacks(status: &Status, (all, of_site): (u64, u64), mailbox_groups: u32) -> Option<String> {
+/// Describes the first thing that the cluster still lacks.
+async fn first_missing(layout: &Layout, nodes: &[NodeEntry], mailbox_groups: u32) -> Option<String> {
+    let stores = || nodes.iter().filter(|node| !node.front_only);
+    for site in nodes.chunk_by(|a, b| a.site == b.site) {
+        let of_site = site.iter().filter(|node| !node.front_only).count();
+        let mut replicas = BTreeMap::<_, usize>::new();
+        for node in site {
+            let status = match layout.client(node.id).call(endpoints::STATUS).await {
+                Ok(status) => status,
+                Err(error) => return Some(format!("node {}: {error}", node.id)),
+            };
+            if let Some(missing) = lacks(&status, stores().count(), of_site) {
+                return Some(missing);
+            }
+            for group in status
+                .groups
+                .iter()
+                .filter(|group| group.group != 0 && group.role != "remote")
+            {
+                *replicas.entry(group.group).or_default() += 1;
+            }
+        }
+        let complete = replicas
+            .values()
+            .filter(|count| **count >= of_site.min(REPLICAS))
+            .count();
+        if (complete as u64) < u64::from(mailbox_groups) {
+            return Some(format!("{complete} of {mailbox_groups} groups have all their replicas"));
+        }
+    }
+    None
+}
+
+/// What a node still lacks, given the number of store nodes in the cluster and at its site.
+fn lacks(status: &Status, all: usize, of_site: usize) -> Option<String> {
     let node = status.node;
-    let opened = status.groups.len();
-    if opened <= usize::try_from(mailbox_groups).unwrap_or(usize::MAX) {
-        return Some(format!(
-            "node {node} has {opened} of {} groups",
-            u64::from(mailbox_groups) + 1
-        ));
+    if status.groups.iter().all(|group| group.group != 0) {
+        return Some(format!("node {node} has no replica of the directory"));
     }
     status.groups.iter().find_map(|group| {
         // The directory's may stand at any site.
-        let nodes = if group.group == 0 { all } else { of_site };
-        let voters = usize::try_from(nodes.min(3)).unwrap_or(3);
+        let voters = if group.group == 0 { all } else { of_site }.min(3);
         if group.voters.len() < voters {
             return Some(format!(
                 "group {} has {} of {voters} voters",
@@ -90,6 +114,8 @@ fn lacks(status: &Status, (all, of_site): (u64, u64), mailbox_groups: u32) -> Op
     })
 }
 
+/// Replicas of a mailbox group, where its site has enough store nodes.
+const REPLICAS: usize = 5;
 /// How long a node may take to answer: it may have a long log to read.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the site may take to become whole.

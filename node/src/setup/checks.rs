@@ -45,9 +45,12 @@ pub(super) async fn all(config: &Config, domain: Option<&Domain>, is_running: bo
         checks.extend(ports(config));
     }
     let found = match dns::Resolver::new(&config.relay.dns) {
-        Ok(resolver) => tokio::time::timeout(DNS_TIMEOUT, records(&resolver, &config.hostname, domain))
-            .await
-            .unwrap_or_else(|_| Err("timeout".to_owned())),
+        Ok(resolver) => tokio::time::timeout(
+            DNS_TIMEOUT,
+            records(&resolver, &config.hostname, config.listen.smtp.and(domain)),
+        )
+        .await
+        .unwrap_or_else(|_| Err("timeout".to_owned())),
         Err(error) => Err(error.to_string()),
     };
     checks.extend(found.unwrap_or_else(|error| {

@@ -110,15 +110,25 @@ fn render(options: &SetupFile, domain: Option<&Domain>) -> Result<String, Failur
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
     };
+    let mut placement = String::new();
+    if options.front_only {
+        placement += "roles = [\"front\"]\n";
+    } else if options.store_only {
+        placement += "roles = [\"store\"]\n";
+    }
+    if let Some(label) = &options.failure_domain {
+        placement += &format!("failure_domain = {}\n", quoted(label));
+    }
     let mut text = format!(
-        "data_dir = {}\nhostname = {}\n\n[listen]\ncluster = {}\ncluster_advertised = {}\n",
+        "data_dir = {}\nhostname = {}\n{placement}\n[listen]\ncluster = {}\ncluster_advertised = {}\n",
         quoted(&absolute(options.data_dir.as_deref(), DATA_DIR)?.to_string_lossy()),
         quoted(hostname.as_str()),
         socket(listen.unwrap_or(everywhere), CLUSTER_PORT),
         socket(advertised, CLUSTER_PORT),
     );
     for (service, port) in SERVICES {
-        if options.without.iter().all(|name| trim(name) != service) {
+        let is_served = !options.store_only || service == "metrics";
+        if is_served && options.without.iter().all(|name| trim(name) != service) {
             // Metrics have no login; a port alone means loopback for them.
             let host = listen.filter(|host| service != "metrics" || host.is_loopback());
             let value = host.map_or_else(|| (port + offset).to_string(), |host| socket(host, port));
@@ -191,8 +201,14 @@ mod tests {
         assert_eq!(config.listen.smtp, "0.0.0.0:25".parse().ok());
         assert!(config.listen.http.is_empty() && !config.listen.https.is_empty());
         options.listen = "192.0.2.1".parse().ok();
+        (options.front_only, options.failure_domain) = (true, Some("rack-2".to_owned()));
         let config = parse(&options);
+        assert!(config.is_front_only() && config.failure_domain == options.failure_domain);
         assert_eq!(config.listen.smtp, "192.0.2.1:25".parse().ok());
         assert_eq!(config.listen.metrics, "127.0.0.1:9080".parse().ok());
+        (options.front_only, options.store_only) = (false, true);
+        let config = parse(&options);
+        assert_eq!(config.roles, [config::Role::Store]);
+        assert_eq!(config.listen.clients().count(), 0);
     }
 }

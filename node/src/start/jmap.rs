@@ -14,6 +14,13 @@ use outbox::Outbox;
 use super::Node;
 
 pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
+    let (context, store) = (start_workers(node, login.clone(), filter), &node.cluster.store);
+    let webmail = webmail::router(login, store.clone()).layer(from_fn_with_state(store.clone(), if_enabled));
+    let mount = |router: Router, path| router.route(path, axum::routing::any_service(webmail.clone()));
+    webmail::PATHS.into_iter().fold(jmap::router(context), mount)
+}
+
+pub(super) fn start_workers(node: &mut Node, login: Login, filter: &Filter) -> jmap::Context {
     let outbox = start_outbox(node, filter);
     let cluster = &node.cluster;
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("uploads"));
@@ -26,17 +33,14 @@ pub(super) fn start(node: &mut Node, login: Login, filter: &Filter) -> Router {
         search: node.backend.search.clone(),
         pool: Arc::clone(&node.pool),
         shutdown: cluster.shutdown.clone(),
-        login: login.clone(),
+        login,
         https: node.backend.egress.https(PUSH_TIMEOUT, PUSH_RESPONSE_BYTES_MAX),
         ecdh_key: platform::ecdh_key,
     });
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("push"));
     let leads = move |group| cluster::leads(&groups, group);
     node.tasks.spawn(jmap::send_pushes(context.clone(), leads, worker));
-    let webmail =
-        webmail::router(login, cluster.store.clone()).layer(from_fn_with_state(cluster.store.clone(), if_enabled));
-    let mount = |router: Router, path| router.route(path, axum::routing::any_service(webmail.clone()));
-    webmail::PATHS.into_iter().fold(jmap::router(context), mount)
+    context
 }
 
 async fn if_enabled(State(store): State<mailstore::MailStore>, request: Request, next: Next) -> Response {

@@ -1,17 +1,18 @@
 //! Builds the node's full-text search, and starts its indexer.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster::Cluster;
 use config::Role;
 use core_types::BlockingPool;
+use core_types::limits::SITE_REPLICAS;
 use search::{Dependencies, Search};
 use tokio::task::JoinSet;
 
 /// The search of a real node. A simulated one has neither child processes nor an index, whose file names are random.
 pub(super) fn open(cluster: &Cluster, pool: Arc<dyn BlockingPool>) -> Search {
-    let has_index = cluster.config.search_index && cluster.config.has_role(Role::Front);
-    let index = has_index.then(|| Dependencies {
+    let index = cluster.config.search_index.then(|| Dependencies {
         store: cluster.store.clone(),
         disk: Arc::clone(&cluster.disk),
         pool,
@@ -19,8 +20,35 @@ pub(super) fn open(cluster: &Cluster, pool: Arc<dyn BlockingPool>) -> Search {
     Search::new(Arc::new(extract::Isolated::new()), index)
 }
 
-pub(super) fn start(cluster: &Cluster, search: &Search, tasks: &mut JoinSet<()>) {
-    if search.has_index() {
-        tasks.spawn(search.clone().run(cluster.workers.register("search")));
+pub(super) fn start(cluster: &Arc<Cluster>, search: &Search, tasks: &mut JoinSet<()>) {
+    if !search.has_index() {
+        return;
     }
+    let (cluster, search) = (Arc::clone(cluster), search.clone());
+    if cluster.config.has_role(Role::Front) {
+        tasks.spawn(search.run(cluster.workers.register("search")));
+        return;
+    }
+    search.defer_index();
+    tasks.spawn(async move {
+        while !is_index_needed(&cluster).await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        search.run(cluster.workers.register("search")).await;
+    });
 }
+
+/// Whether the site has nodes that lack groups, and so search through a store-only node.
+async fn is_index_needed(cluster: &Cluster) -> bool {
+    let needed = cluster.store.directory().query(|reader| {
+        let site = reader.node(cluster.identity.node())?.map(|row| row.site);
+        let mut nodes = reader.nodes()?;
+        nodes.retain(|row| Some(row.site) == site);
+        nodes.iter().try_fold(nodes.len() > SITE_REPLICAS, |any, row| {
+            Ok(any || reader.is_front_only(row)?)
+        })
+    });
+    needed.await.unwrap_or(false)
+}
+
+const POLL_INTERVAL: Duration = Duration::from_secs(10);

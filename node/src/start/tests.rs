@@ -153,6 +153,7 @@ fn alone() -> Config {
         data_dir: "/nowhere".into(),
         hostname: "node-1.example.test".to_owned(),
         roles: vec![Role::Store],
+        failure_domain: None,
         listen: Listen {
             cluster: Some(([127, 0, 0, 1], 0).into()),
             ..Listen::default()

@@ -27,6 +27,8 @@ DOMAIN = "example.test"
 SERVICES = (24, 25, 80, 110, 143, 190, 443, 444, 465, 587, 993, 995)
 # Below the range that the kernel gives to outgoing connections, and apart from the default of `quickstart`.
 BASES = [base + shift for base in (9000, 13000, 17000, 21000, 25000) for shift in (0, 200)]
+# For more than four nodes, whose ports would reach into the next of BASES.
+LARGE_BASES = [9400, 9600, 9800]
 
 imaplib._MAXLINE = 64 * 1024 * 1024
 
@@ -109,15 +111,16 @@ class Run:
 class Site:
     """The nodes of one `everpost quickstart`."""
 
-    def __init__(self, binary, nodes=3, users=4, room=None, sites=1):
+    def __init__(self, binary, nodes=3, users=4, room=None, sites=1, front_nodes=0):
         """`nodes` are those of each site; `room` is for how many nodes there have to be ports, where more will come."""
         self.binary = binary
         self.sites = sites
         self.dir = Path(tempfile.mkdtemp(prefix="everpost-e2e-"))
-        self.lock, self.base = free_base(room or nodes * sites)
+        self.lock, self.base = free_base(room or (nodes + front_nodes) * sites)
         self.pids = set()
         begin = time.monotonic()
         options = ["--sites", sites] if sites > 1 else []
+        options += ["--front-nodes", front_nodes] if front_nodes else []
         options += ["--nodes", nodes, "--users", users, "--password", PASSWORD, "--base-port", self.base]
         try:
             self.everpost("quickstart", *options, "--detach", timeout=180 + users)
@@ -129,7 +132,7 @@ class Site:
             self.show_logs()
             self.close(False)
             raise
-        print(f"        {sites * nodes} nodes, {users} users, {self.dir}, ready after {time.monotonic() - begin:.1f} s", flush=True)
+        print(f"        {self.count} nodes, {users} users, {self.dir}, ready after {time.monotonic() - begin:.1f} s", flush=True)
 
     def read(self):
         """Reads quickstart.json again: a node that was started again has another pid."""
@@ -170,6 +173,11 @@ class Site:
     def size_of_site(self, number):
         """How many nodes the site of this one has."""
         return self.count // self.sites
+
+    def replica_count(self, number):
+        """How many replicas a mailbox group has at the site of this node."""
+        front = sum(node.get("front_only", False) for node in self.info["nodes"]) // self.sites
+        return min(self.size_of_site(number) - front, 5)
 
     def node(self, number):
         return self.info["nodes"][number - 1]
@@ -229,12 +237,14 @@ class Site:
             if status["blobs"]["under_replicated"]:
                 found.append(f"node {number}: {status['blobs']['under_replicated']} blobs under-replicated")
             for group in status["groups"]:
+                if group["role"] == "remote":
+                    continue
                 if group["closed"]:
                     found.append(f"node {number}: group {group['group']} is closed: {group['closed']}")
                 groups.setdefault(group["group"], []).append((number, group["applied"], group["digest"]))
         for group, replicas in sorted(groups.items()):
             # A mailbox group is at one site.
-            count = self.count if group == 0 else self.size_of_site(replicas[0][0])
+            count = self.count if group == 0 else self.replica_count(replicas[0][0])
             if len(replicas) != count or len({replica[1:] for replica in replicas}) != 1:
                 found.append(f"group {group}: (node, applied, digest) {replicas}")
         return found
@@ -302,6 +312,16 @@ class Site:
         self.lock.close()
 
 
+class FrontSite(Site):
+    """A site whose clients all connect to one front-only node, whichever node they ask for."""
+
+    def __init__(self, binary, **options):
+        super().__init__(binary, front_nodes=1, **options)
+
+    def address(self, number, service):
+        return super().address(self.count, service)
+
+
 def alive(pid):
     """Whether a process runs; one that ended and that nobody waited for does not.
 
@@ -333,7 +353,7 @@ def free_base(nodes):
     """A base of ports that nobody uses, and the lock that keeps other tests from it."""
     bases = BASES[:]
     random.shuffle(bases)
-    for base in bases:
+    for base in LARGE_BASES + bases if nodes > 4 else bases:
         lock = open(Path(tempfile.gettempdir()) / f"everpost-e2e-{base}.lock", "w")
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

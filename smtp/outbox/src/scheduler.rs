@@ -1,6 +1,6 @@
 //! The worker that finds the messages in outboxes and advances each when it is due.
 //!
-//! Every node watches the accounts of its site, and those that submitted through it. The leader of an account's group
+//! Every node watches the accounts of its groups, and those that submitted through it. The leader of an account's group
 //! acts first. The others step in after [`STANDBY`], since the leader may be of a version without an outbox.
 
 use std::collections::{BTreeMap, BTreeSet};

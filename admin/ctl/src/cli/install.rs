@@ -49,7 +49,7 @@ pub struct Setup {
     /// The site's name.
     #[arg(long, default_value = "site-1")]
     pub site: String,
-    /// Number of mailbox groups at the site. It cannot be changed later.
+    /// Number of mailbox groups at the site. `everpost group add` adds more.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
     pub mailbox_groups: u32,
     /// The contents of the configuration file.
@@ -69,6 +69,15 @@ pub struct SetupFile {
     /// The data directory (default: /var/lib/everpost).
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
+    /// Serve clients and store no mail. Needs `--join`.
+    #[arg(long, requires = "join")]
+    pub front_only: bool,
+    /// Store mail and serve no clients.
+    #[arg(long, conflicts_with = "front_only")]
+    pub store_only: bool,
+    /// The rack or room of this machine. Copies of mail are spread over different ones.
+    #[arg(long, value_name = "NAME")]
+    pub failure_domain: Option<String>,
     /// Listen on this address only (default: all).
     #[arg(long, value_name = "IP")]
     pub listen: Option<IpAddr>,
