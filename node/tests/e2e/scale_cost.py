@@ -1,0 +1,91 @@
+"""CPU, memory and disk per node for a fixed load as a site grows, and how long clients wait after a node is killed.
+
+The figures should fall above five nodes, and the wait stay under 3 s; the program only reports them. Use an optimised
+binary.
+"""
+
+import collections
+import signal
+import statistics
+import time
+
+from machines import own_network
+from metered import MeteredSite, in_parallel
+from testsite import Run, message, ok, wait_for
+
+REPLICAS = 5
+
+
+def replica_counts(site, groups):
+    """The mailbox replicas of each node, or None while they are still being placed."""
+    held = [[group for group in site.status(number)["groups"] if group["group"]] for number in site.numbers]
+    votes = collections.Counter(dict.fromkeys(site.numbers, 0))
+    for replicas in held:
+        votes.update(voter for group in replicas if group["role"] == "leader" for voter in group["voters"])
+    is_spread = votes.total() == 3 * groups and max(votes.values()) - min(votes.values()) <= 1
+    counts = [len(replicas) for replicas in held]
+    return counts if is_spread and sum(counts) == groups * min(site.count, REPLICAS) else None
+
+
+def measure(site, nodes, args):
+    site.grow(nodes, args.groups)
+    replicas = wait_for("the placement", lambda: replica_counts(site, args.groups), 300, 1)
+    users = [f"{nodes}-{user}" for user in range(2 * args.groups)]
+    site.add_accounts(users)
+    site.settle()
+    before = {number: (site.cpu_seconds(number), site.disk_bytes(number, "blobs")) for number in site.numbers}
+    site.workload("smtp", users, args.messages, "--connections", 2 * nodes, "--seed", nodes)
+    assert site.read_inboxes(users)[0] == args.messages
+    site.settle()
+    figures = {
+        "replicas": replicas,
+        "CPU seconds": [site.cpu_seconds(number) - cpu for number, (cpu, _) in before.items()],
+        "MiB anonymous": [site.memory_mib(number, "RssAnon") for number in site.numbers],
+        "MB of new files": [(site.disk_bytes(number, "blobs") - disk) / 1e6 for number, (_, disk) in before.items()],
+    }
+    shown = (f"{statistics.mean(values):.1f} ({max(values):.1f}) {name}" for name, values in figures.items())
+    print(f"        {nodes} nodes, mean (maximum): {', '.join(shown)}", flush=True)
+    return users
+
+
+def failover(site, users):
+    """Kills the node that leads most groups. Then all users APPEND, which cannot be spooled, through the others."""
+
+    def led(number):
+        return sum(group["role"] == "leader" for group in site.status(number)["groups"] if group["group"])
+
+    def append(client):
+        with client:
+            ok(client.append("INBOX", None, None, message(id(client))))
+            return time.monotonic() - killed
+
+    groups, victim = max((led(number), number) for number in site.numbers)
+    others = [number for number in site.numbers if number != victim]
+    clients = [site.imap(others[index % len(others)], user) for index, user in enumerate(users)]
+    killed = time.monotonic()
+    site.end(victim, signal.SIGKILL)
+    longest = max(in_parallel(append, clients, len(clients)))
+    print(f"        killed the leader of {groups} groups: the longest of {len(clients)} waits is {longest:.2f} s")
+
+
+def growth(site, args):
+    for nodes in args.nodes:
+        users = measure(site, nodes, args)
+    failover(site, users)
+
+
+def main():
+    own_network()
+    run = Run(__doc__)
+    run.parser.add_argument("--nodes", type=int, nargs="+", default=[3, 6, 9, 12])
+    run.parser.add_argument("--groups", type=int, default=16)
+    run.parser.add_argument("--messages", type=int, default=1000)
+    args = run.parse()
+    with run.site(MeteredSite) as site:
+        if site:
+            run.case("a growing site", growth, site, args)
+    run.finish()
+
+
+if __name__ == "__main__":
+    main()
