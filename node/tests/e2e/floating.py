@@ -62,6 +62,16 @@ class Story:
         ip("link", "set", f"port{pulled}", "up")
         wait_for("its end", lambda: not self.told(pulled), 20, 0.2)
 
+    def is_isolated(self):
+        isolated = self.holder
+        self.site.cut([isolated], [number for number in self.site.networks if number != isolated])
+        try:
+            self.moves(20)
+        finally:
+            self.site.heal()
+        self.site.wait_equal()
+        assert self.site.holders() == [self.holder]
+
     def stops(self):
         stopped = self.holder
         self.site.processes[stopped].terminate()
@@ -89,6 +99,7 @@ def main():
         if site:
             story = Story(site, times)
             run.case("one node has the address", story.moves, 3)
+            run.case("it reaches clients, but no other node", story.is_isolated)
             run.case("its wire is pulled", story.wire_is_pulled)
             run.case("the next one stops in order", story.stops)
             run.case("the next one is killed, and one is left", story.is_killed)

@@ -2,6 +2,8 @@
 
 use std::net::Ipv4Addr;
 
+use super::Health;
+
 /// A hardware address.
 pub(super) type Mac = [u8; 6];
 
@@ -14,6 +16,8 @@ pub(super) enum Said {
     Announcement,
     /// Its system answers for it, or asks from it.
     Use,
+    /// The health of a holder that looks for a successor, or of a node that offers to be one.
+    Report(Health),
 }
 
 pub(super) fn probe(from: Mac, address: Ipv4Addr) -> Vec<u8> {
@@ -24,13 +28,27 @@ pub(super) fn announcement(from: Mac, address: Ipv4Addr) -> Vec<u8> {
     request(from, address, address)
 }
 
+/// A probe with the health in its target hardware address, which other hosts ignore (RFC 5227 2.1.1).
+pub(super) fn report(from: Mac, address: Ipv4Addr, health: Health) -> Vec<u8> {
+    encode(from, Ipv4Addr::UNSPECIFIED, tag(health), address)
+}
+
+/// A locally administered address: "EP", the version and the health.
+const fn tag(health: Health) -> Mac {
+    [2, b'E', b'P', 0, 1, health as u8]
+}
+
 fn request(from: Mac, sender: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+    encode(from, sender, [0; 6], target)
+}
+
+fn encode(from: Mac, sender: Ipv4Addr, to: Mac, target: Ipv4Addr) -> Vec<u8> {
     [
         KIND.as_slice(),
         &REQUEST,
         &from,
         &sender.octets(),
-        &[0; 6],
+        &to,
         &target.octets(),
     ]
     .concat()
@@ -45,7 +63,10 @@ pub(super) fn read(packet: &[u8], address: Ipv4Addr) -> Option<(Mac, Said)> {
     let said = match (*sender == address.octets(), asks_for_it) {
         (true, true) => Said::Announcement,
         (true, false) => Said::Use,
-        (false, true) if *sender == [0; 4] => Said::Probe,
+        (false, true) if *sender == [0; 4] => [Health::Healthy, Health::Degraded, Health::Failed]
+            .into_iter()
+            .find(|health| rest.starts_with(&tag(*health)))
+            .map_or(Said::Probe, Said::Report),
         (false, _) => return None,
     };
     Some((*from, said))
@@ -65,6 +86,10 @@ mod tests {
         let whole = announcement(from, address);
         for (packet, said) in [
             (probe(from, address), Some(Said::Probe)),
+            (
+                report(from, address, Health::Failed),
+                Some(Said::Report(Health::Failed)),
+            ),
             // As a wire fills it up.
             ([whole.as_slice(), &[0; 18]].concat(), Some(Said::Announcement)),
             (request(from, address, other), Some(Said::Use)),

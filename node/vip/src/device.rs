@@ -8,6 +8,7 @@ use core_types::limits::FLOATING_PACKETS_MAX;
 use pnet_datalink::{Channel, ChannelType, DataLinkReceiver, DataLinkSender, MacAddr, NetworkInterface};
 use socket2::{Socket, Type};
 
+use super::Health;
 use super::arp::{self, Mac, Said};
 use super::claim::LIFETIME;
 
@@ -76,6 +77,10 @@ impl Device {
 
     pub(super) fn probe(&mut self) -> io::Result<()> {
         self.say(&arp::probe(self.mac, self.address))
+    }
+
+    pub(super) fn report(&mut self, health: Health) -> io::Result<()> {
+        self.say(&arp::report(self.mac, self.address, health))
     }
 
     pub(super) fn hold(&mut self) -> io::Result<()> {

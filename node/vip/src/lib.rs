@@ -14,11 +14,23 @@ use std::time::Duration;
 
 use admin_api::{Check, HealthCode};
 use listener::Shutdown;
+use tokio::sync::watch;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 use self::claim::{Act, Claim, TICK};
 use self::device::Device;
+
+/// How well a node can serve clients, the best first. The numbers are sent to other nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Health {
+    /// It reaches a quorum of every mailbox group of its site.
+    Healthy = 0,
+    /// It serves only some groups, or without their quorum.
+    Degraded = 1,
+    /// It serves no group, or cannot take mail.
+    Failed = 2,
+}
 
 /// Why this node cannot hold the address, if it cannot.
 #[derive(Debug, Default)]
@@ -41,26 +53,38 @@ impl Trouble {
     }
 }
 
-/// Holds the address whenever nobody else does, until the node stops or this is dropped. Needs a multi-threaded runtime.
-pub async fn run(address: Ipv4Addr, trouble: Arc<Trouble>, shutdown: Shutdown) {
+/// Holds the address whenever nobody else does, and hands it over to a healthier node. Ends when the node stops.
+/// Needs a multi-threaded runtime.
+pub async fn run(address: Ipv4Addr, health: watch::Receiver<Health>, trouble: Arc<Trouble>, shutdown: Shutdown) {
     while !shutdown.is_stopped() {
-        if let Err(error) = take_part(address, &trouble, &shutdown).await {
+        if let Err(error) = take_part(address, &health, &trouble, &shutdown).await {
             trouble.set(address, Some(&error.to_string()));
             sleep(AGAIN).await;
         }
     }
 }
 
-async fn take_part(address: Ipv4Addr, trouble: &Trouble, shutdown: &Shutdown) -> io::Result<()> {
+async fn take_part(
+    address: Ipv4Addr,
+    health: &watch::Receiver<Health>,
+    trouble: &Trouble,
+    shutdown: &Shutdown,
+) -> io::Result<()> {
     // The system may have each of these calls wait for others that change its network.
     let mut device = block_in_place(|| Device::open(address))?;
     let mut claim = Claim::new(device.mac());
     while !shutdown.is_stopped() {
-        block_in_place(|| match claim.tick(&device.heard()?) {
+        let health = *health.borrow();
+        block_in_place(|| match claim.tick(&device.heard()?, health) {
             Act::Nothing => Ok(()),
             Act::Probe => device.probe(),
             Act::Hold => device.hold(),
             Act::Release => device.release(),
+            Act::Report(health) => device.report(health),
+            Act::HandOver => {
+                tracing::warn!(%address, ?health, "handing the floating address over to a healthier node");
+                device.release()
+            }
         })?;
         let why = claim
             .is_a_strangers()
