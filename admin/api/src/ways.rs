@@ -24,6 +24,9 @@ pub struct Way {
     /// Whether what crosses it is paid for.
     #[serde(default)]
     pub metered: bool,
+    /// Whether it uses the TCP fallback instead of UDP.
+    #[serde(default)]
+    pub tcp: bool,
     /// Where it leads, `address:port`; empty while it is dialled in vain.
     pub remote: String,
     /// Where the other node sees this one, `address:port`.

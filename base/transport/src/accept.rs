@@ -19,12 +19,47 @@ use crate::link::{CloseCode, write_frame};
 use crate::port::Port;
 use crate::refusals::{explain, is_given_up};
 use crate::serve::{run_link, serve_joiner};
+use crate::tcp::Tunnel;
 use crate::tls::ALPN;
 use crate::transport::Inner;
 use crate::wan::WanState;
 
 /// Accepts connections on one of the node's sockets until that is closed.
 pub(crate) async fn accept_connections(inner: Arc<Inner>, port: Arc<Port>) {
+    let Some(tcp) = &port.tcp else {
+        return accept_udp(&inner, &port).await;
+    };
+    let accept_tcp = async {
+        let serve = |tunnel| {
+            drop(tokio::spawn(accept_tunnel(
+                Arc::clone(&inner),
+                Arc::clone(&port),
+                tunnel,
+            )))
+        };
+        tcp.listen(serve).await;
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        biased;
+        () = accept_udp(&inner, &port) => {}
+        () = accept_tcp => {}
+    }
+    tcp.close(if inner.is_closing() {
+        CloseCode::Shutdown
+    } else {
+        CloseCode::Done
+    });
+}
+
+/// Serves the one QUIC connection of a TCP connection.
+async fn accept_tunnel(inner: Arc<Inner>, port: Arc<Port>, tunnel: Tunnel) {
+    if let Ok(Some(incoming)) = timeout(HANDSHAKE_TIMEOUT, tunnel.endpoint.accept()).await {
+        handshake(&inner, &port, incoming, Admission::Tcp(&tunnel)).await;
+    }
+}
+
+async fn accept_udp(inner: &Arc<Inner>, port: &Arc<Port>) {
     let pending = Arc::new(AtomicUsize::new(0));
     while let Some(incoming) = port.endpoint.accept().await {
         let count = pending.load(Ordering::Acquire);
@@ -37,9 +72,24 @@ pub(crate) async fn accept_connections(inner: Arc<Inner>, port: Arc<Port>) {
             incoming.ignore();
             continue;
         }
-        let guard = Pending::new(&pending);
-        let (inner, port) = (Arc::clone(&inner), Arc::clone(&port));
+        let guard = Admission::Udp(Pending::new(&pending));
+        let (inner, port) = (Arc::clone(inner), Arc::clone(port));
         tokio::spawn(async move { handshake(&inner, &port, incoming, guard).await });
+    }
+}
+
+/// What limits a connection until its peer is authenticated.
+enum Admission<'a> {
+    Udp(Pending),
+    Tcp(&'a Tunnel),
+}
+
+impl Admission<'_> {
+    fn grant(self) {
+        match self {
+            Self::Udp(pending) => drop(pending),
+            Self::Tcp(tunnel) => tunnel.set_authenticated(),
+        }
     }
 }
 
@@ -59,7 +109,7 @@ impl Drop for Pending {
     }
 }
 
-async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, pending: Pending) {
+async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, admission: Admission<'_>) {
     let address = incoming.remote_address();
     let refused = |reason: &str| inner.refusals.note(address, reason);
     let Ok(connecting) = incoming.accept() else { return };
@@ -88,17 +138,21 @@ async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, pending:
     };
     match name {
         CertificateName::Join { .. } => {
-            drop(pending);
+            admission.grant();
             serve_joiner(inner, &connection, key).await;
             connection.close(0_u32.into(), b"done");
         }
         CertificateName::Node { node, .. }
             if node != inner.node && inner.peers_source.member_key(node) == Some(key) =>
         {
-            welcome(inner, port, node, connection, pending).await;
+            welcome(inner, port, node, connection, admission).await;
         }
         CertificateName::Node { node, .. } if inner.peers_source.member_key(node).is_none() => {
-            close(&connection, CloseCode::NotMember);
+            if inner.peers_source.may_have_joined(node) {
+                connection.close(CloseCode::NotMember.number(), NOT_LISTED);
+            } else {
+                close(&connection, CloseCode::NotMember);
+            }
             inner
                 .refusals
                 .note_stranger(node, address, &format!("{name} is not a member"));
@@ -110,7 +164,7 @@ async fn handshake(inner: &Arc<Inner>, port: &Port, incoming: Incoming, pending:
     }
 }
 
-async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Connection, pending: Pending) {
+async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Connection, admission: Admission<'_>) {
     let Ok(Some(theirs)) = timeout(HELLO_TIMEOUT, exchange_hello(inner, node, &connection)).await else {
         if connection.close_reason().is_none() {
             close(&connection, CloseCode::BadHello);
@@ -121,12 +175,13 @@ async fn welcome(inner: &Arc<Inner>, port: &Port, node: NodeId, connection: Conn
         }
         return;
     };
-    drop(pending);
+    let is_tcp = matches!(admission, Admission::Tcp(_));
+    admission.grant();
     let Some(peer) = inner.peer(node) else {
         return close(&connection, CloseCode::Shutdown);
     };
-    let is_far = port.is_uplink() || inner.peers_source.location(node).is_some_and(|there| there.is_far);
-    let far = is_far.then(|| WanState::new(port.end(), None));
+    let is_far = is_tcp || port.is_uplink() || inner.peers_source.location(node).is_some_and(|there| there.is_far);
+    let far = is_far.then(|| WanState::new(port.end(), None, is_tcp));
     let link = inner.new_link((node, theirs), false, far, connection);
     inner.install(&peer, &link);
     run_link(inner, &link).await;
@@ -168,4 +223,6 @@ pub(crate) fn presented(connection: &Connection) -> Option<Presented> {
     Presented::parse(chain.first()?).ok()
 }
 
+/// The reason of a refusal that says nothing of the peer's membership. Peers compare it, so it never changes.
+pub(crate) const NOT_LISTED: &[u8] = b"not in this node's member list, which may be outdated";
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,6 +2,7 @@
 //! at the address that the directory has now, backs off from 50 ms to 2 s with jitter, and has each connection worked once it stands.
 //!
 //! Within a site there is one path. Between sites the node with the lower id dials, and the other one what is missing after a while.
+//! Where UDP does not work between two uplinks, their TCP path is due as well.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -11,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use quinn::{Connection, ConnectionError};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::frame::{self, FRAME_VERSION, Frame, Hello, Status};
 use crate::link::{CloseCode, Link, read_answer, write_frame};
@@ -21,6 +22,7 @@ use crate::peers::{PeerLocation, RemoteUplink};
 use crate::port::Port;
 use crate::refusals::{ValidityRefusal, explain, is_given_up};
 use crate::serve::run_link;
+use crate::tcp::Tunnel;
 use crate::tls;
 use crate::transport::Inner;
 use crate::wan::WanState;
@@ -59,6 +61,8 @@ struct DialStates {
     lacking: BTreeMap<(bool, Arc<str>), Option<Instant>>,
     /// Since when nothing has led to the other site that costs nothing.
     none: Option<Instant>,
+    /// Since when each UDP path that is due has not worked.
+    udp_down: BTreeMap<Path, Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -122,7 +126,9 @@ impl DialStates {
             let remote = there.uplinks.iter().find(|uplink| *uplink.name == *path.theirs);
             inner.port(&path.ours).is_some() && remote.is_some_and(|remote| remote.address.is_some())
         };
-        peer.set_dialled(due.iter().filter(can_dial).cloned().collect());
+        // Most firewalls drop TCP to this port, so its attempts say nothing about the peer.
+        let counts = |path: &&Path| !path.is_tcp && !is_up(&links, &path.twin());
+        peer.set_dialled(due.iter().filter(counts).filter(can_dial).cloned().collect());
         let is_first = peer.node > inner.node || links.is_empty();
         for path in due {
             let remote = there.uplinks.iter().find(|uplink| *uplink.name == *path.theirs);
@@ -138,7 +144,11 @@ impl DialStates {
             } else {
                 *course.lacks.get_or_insert(now) + OTHERS_TIMEOUT
             };
-            let begin = course.not_before.map_or(begin, |not_before| begin.max(not_before));
+            let is_probe = !path.is_tcp && is_up(&links, &path.twin());
+            let pause = if is_probe { UDP_PROBE_INTERVAL } else { Duration::ZERO };
+            let begin = course
+                .not_before
+                .map_or(begin, |not_before| begin.max(not_before + pause));
             if begin > now {
                 next.by(begin);
                 continue;
@@ -148,8 +158,10 @@ impl DialStates {
                 port,
                 remote: remote.clone(),
                 is_far: there.is_far,
+                is_counted: !path.is_tcp && !is_probe,
+                path,
             };
-            attempts.spawn(attempt(Arc::clone(inner), Arc::clone(peer), path, way));
+            attempts.spawn(attempt(Arc::clone(inner), Arc::clone(peer), way));
         }
         next.at
     }
@@ -166,7 +178,10 @@ impl DialStates {
         let theirs: Vec<End> = there.uplinks.iter().map(end_of).collect();
         let paths = Paths::between(&inner.ends(), &theirs);
         let taken: Vec<(Path, &Arc<Link>)> = links.iter().filter_map(|link| Some((link.path()?, link))).collect();
-        let works = |path: &Path| taken.iter().any(|(taken, link)| taken == path && link.is_usable());
+        let works = |path: &Path| {
+            let joins = |taken: &Path| taken.ours == path.ours && taken.theirs == path.theirs;
+            taken.iter().any(|(taken, link)| joins(taken) && link.is_usable())
+        };
         let free: Vec<&Path> = paths.cover.iter().chain(&paths.rest).collect();
         let mut lacking = BTreeSet::new();
         for (is_ours, name) in free.iter().flat_map(|path| ends_of(path)) {
@@ -193,7 +208,15 @@ impl DialStates {
             };
             free.contains(&path) && !ends_of(path).iter().all(others)
         };
-        let has_better = |path: &Path| free.contains(&path) || inner.is_reached_freely(&there.neighbours);
+        for (path, _) in taken.iter().filter(|(path, _)| path.is_tcp) {
+            if !due.contains(&path.twin()) && is_only(&path.twin()) {
+                due.push(path.twin());
+            }
+        }
+        self.add_tcp(inner, links, &mut due, next);
+        let has_better = |path: &Path| {
+            free.contains(&path) || free.contains(&&path.twin()) || inner.is_reached_freely(&there.neighbours)
+        };
         let used = peer.link(inner.node).map(|link| link.serial);
         for (path, link) in &taken {
             let is_surplus = !due.contains(path) && !is_only(path) && (due.iter().any(works) || has_better(path));
@@ -237,6 +260,23 @@ impl DialStates {
         });
         due
     }
+
+    /// Adds the TCP path of each UDP path that is due and does not work.
+    fn add_tcp(&mut self, inner: &Inner, links: &[Arc<Link>], due: &mut Vec<Path>, next: &mut Next) {
+        self.udp_down.retain(|path, _| due.contains(path));
+        for path in due.clone() {
+            let is_down = inner.port(&path.ours).is_some_and(|port| port.tcp.is_some()) && !is_up(links, &path);
+            if next.lasts(self.udp_down.entry(path.clone()).or_default(), is_down, TCP_AFTER) {
+                due.push(path.twin());
+            }
+        }
+    }
+}
+
+fn is_up(links: &[Arc<Link>], path: &Path) -> bool {
+    links
+        .iter()
+        .any(|link| link.is_usable() && link.path().as_ref() == Some(path))
 }
 
 /// Both ends of a path: whether it is this node's, and its name.
@@ -294,25 +334,35 @@ struct DialTarget {
     port: Arc<Port>,
     remote: RemoteUplink,
     is_far: bool,
+    path: Path,
+    /// Whether its failure counts towards the peer being unreachable.
+    is_counted: bool,
 }
 
 /// Dials once, and works the connection until it ends. Says how long it stood, if it did.
-async fn attempt(inner: Arc<Inner>, peer: Arc<Peer>, path: Path, way: DialTarget) -> (Path, Option<Duration>) {
-    peer.change_dial(|dial| dial.dialling = dial.dialling.saturating_add(1));
-    let link = dial(&inner, &peer, &way).await;
+async fn attempt(inner: Arc<Inner>, peer: Arc<Peer>, way: DialTarget) -> (Path, Option<Duration>) {
+    if way.is_counted {
+        peer.change_dial(|dial| dial.dialling = dial.dialling.saturating_add(1));
+    }
+    let (link, _tunnel) = dial(&inner, &peer, &way).await.unzip();
     if let Some(link) = &link {
         inner.install(&peer, link);
     }
     // Not before it is installed: a waiting request takes an attempt that ended without a link as failed.
-    peer.tried(&path, link.is_some());
+    if way.is_counted {
+        peer.tried(&way.path, link.is_some());
+    }
     inner.bump();
-    let Some(link) = link else { return (path, None) };
+    let Some(link) = link else { return (way.path, None) };
     run_link(&inner, &link).await;
     inner.uninstall(&peer, &link);
-    (path, Some(link.born.elapsed()))
+    (way.path, Some(link.born.elapsed()))
 }
 
-async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Arc<Link>> {
+/// A new link, and the TCP connection that carries it, if any.
+type Dialled = (Arc<Link>, Option<Tunnel>);
+
+async fn dial(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget) -> Option<Dialled> {
     let address = way.remote.address.as_deref()?;
     let addresses = match timeout(RESOLVE_TIMEOUT, inner.resolver.resolve(address)).await {
         Ok(Ok(addresses)) => addresses,
@@ -360,6 +410,9 @@ impl From<ConnectionError> for Failure {
         match &error {
             _ if is_given_up(&error) => Self::Quiet(error.to_string()),
             ConnectionError::TransportError(_) | ConnectionError::ConnectionClosed(_) => Self::Refusal(explain(&error)),
+            ConnectionError::ApplicationClosed(close) if close.reason == crate::accept::NOT_LISTED => {
+                Self::Quiet(error.to_string())
+            }
             ConnectionError::ApplicationClosed(close) if close.error_code == CloseCode::NotMember.number() => {
                 Self::Stranger(error.to_string())
             }
@@ -371,11 +424,26 @@ impl From<ConnectionError> for Failure {
     }
 }
 
-async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: SocketAddr) -> Result<Arc<Link>, Failure> {
-    let connecting = way
-        .port
-        .endpoint
-        .connect_with(way.port.client_config.clone(), address, &tls::server_name(peer.node))
+async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: SocketAddr) -> Result<Dialled, Failure> {
+    let tcp = way.port.tcp.as_ref().filter(|_| way.path.is_tcp);
+    let mut tunnel = None;
+    if let Some(tcp) = tcp {
+        tunnel = Some(
+            tcp.connect(address)
+                .await
+                .map_err(|error| Failure::Quiet(error.to_string()))?,
+        );
+        // The peer or the line may just have come back, and UDP with it.
+        peer.wake.notify_one();
+        sleep(UDP_HEAD_START).await;
+        if is_up(&peer.links(), &way.path.twin()) {
+            return Err(Failure::Quiet("UDP works".to_owned()));
+        }
+    }
+    let endpoint = tunnel.as_ref().map_or(&way.port.endpoint, |tunnel| &tunnel.endpoint);
+    let config = tcp.map_or(&way.port.client_config, |tcp| &tcp.client_config);
+    let connecting = endpoint
+        .connect_with(config.clone(), address, &tls::server_name(peer.node))
         .map_err(|error| Failure::Quiet(error.to_string()))?;
     let connection = match timeout(CONNECT_TIMEOUT, connecting).await {
         Ok(connected) => connected?,
@@ -400,8 +468,8 @@ async fn connect(inner: &Arc<Inner>, peer: &Peer, way: &DialTarget, address: Soc
     refuse_if_too_old(inner, peer.node, &answer, &connection).map_err(Failure::Refusal)?;
     let far = way
         .is_far
-        .then(|| WanState::new(way.port.end(), Some(end_of(&way.remote))));
-    Ok(inner.new_link((peer.node, answer), true, far, connection))
+        .then(|| WanState::new(way.port.end(), Some(end_of(&way.remote)), tcp.is_some()));
+    Ok((inner.new_link((peer.node, answer), true, far, connection), tunnel))
 }
 
 async fn send_hello(inner: &Inner, connection: &Connection) -> Option<Hello> {
@@ -467,6 +535,12 @@ const LACKING_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) const DEAD_AFTER: Duration = Duration::from_secs(2);
 /// Between two looks whether a connection that is not needed any more is idle.
 const SURPLUS_AGAIN: Duration = Duration::from_secs(5);
+/// How long a UDP path may fail before TCP is dialled.
+const TCP_AFTER: Duration = Duration::from_secs(1);
+/// How long a new TCP connection waits for UDP. QUIC repeats its first datagram after a second (RFC 9002 6.2.2).
+const UDP_HEAD_START: Duration = Duration::from_millis(1500);
+/// The pause between two attempts at UDP while TCP works.
+const UDP_PROBE_INTERVAL: Duration = Duration::from_secs(15);
 /// How long no path may work before money is spent.
 const NONE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a path keeps its connection when it is not needed any more: as long as the path that took over is on probation.

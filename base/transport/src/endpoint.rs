@@ -15,6 +15,7 @@ use quinn::{
 };
 
 use crate::link::{SEND_WINDOW, STREAM_WINDOW};
+use crate::tcp::TcpFallback;
 
 /// Where datagrams come and go.
 pub enum Socket {
@@ -22,12 +23,33 @@ pub enum Socket {
     Std(UdpSocket),
     /// Another one, with what runs it: a simulated network.
     Abstract(Arc<dyn AsyncUdpSocket>, Arc<dyn Runtime>),
+    /// One of these, with a fallback to the operating system's TCP.
+    WithTcp(Box<Self>, TcpFallback),
+}
+
+impl Socket {
+    /// Adds the TCP fallback to a socket of the operating system. A simulated network has none.
+    #[must_use]
+    pub fn with_tcp(self, fallback: TcpFallback) -> Self {
+        match self {
+            Self::Std(_) => Self::WithTcp(Box::new(self), fallback),
+            Self::Abstract(..) | Self::WithTcp(..) => self,
+        }
+    }
+
+    pub(crate) fn tcp(&self) -> Option<TcpFallback> {
+        match self {
+            Self::WithTcp(_, fallback) => Some(fallback.clone()),
+            Self::Std(_) | Self::Abstract(..) => None,
+        }
+    }
 }
 
 impl fmt::Debug for Socket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Std(socket) => f.debug_tuple("Std").field(socket).finish(),
+            Self::WithTcp(socket, _) => f.debug_tuple("WithTcp").field(socket).finish(),
             Self::Abstract(socket, _) => f.debug_tuple("Abstract").field(socket).finish(),
         }
     }
@@ -52,6 +74,7 @@ pub(crate) fn open(socket: Socket, server: Option<ServerConfig>) -> io::Result<E
             }
             Endpoint::new(config, server, socket, Arc::new(TokioRuntime))
         }
+        Socket::WithTcp(socket, _) => open(*socket, server),
         Socket::Abstract(socket, runtime) => Endpoint::new_with_abstract_socket(config, server, socket, runtime),
     }
 }

@@ -18,6 +18,7 @@ use crate::frame::{Frame, Request, Route, Status};
 use crate::link::{read_answer, write_frame};
 use crate::peers::Resolver;
 use crate::rpc::{Class, ServiceId};
+use crate::tcp::{TcpFallback, TcpPort};
 use crate::tls;
 use crate::token::JoinToken;
 
@@ -66,7 +67,8 @@ pub struct Joiner {
     pub tuning: Tuning,
 }
 
-/// Sends the request to the first of the token's addresses that answers, and gives the cluster's answer.
+/// Sends the request to the first of the token's addresses that answers, and gives the cluster's answer. TCP is
+/// tried after UDP has failed at all of them.
 ///
 /// # Errors
 /// [`JoinError`].
@@ -85,9 +87,14 @@ pub async fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> Resul
     let key = token.key().map_err(|error| local(&error))?;
     let tls = tls::join_config(&key, token.cluster(), token.fingerprint(), clock).map_err(|error| local(&error))?;
     let config = endpoint::client_config(tls, &tuning, IdleLimit::Near);
+    let socket = socket.with_tcp(TcpFallback::default());
+    let fallback = socket.tcp();
     let endpoint = endpoint::open(socket, None).map_err(|error| local(&error))?;
+    let source = endpoint.local_addr().map_err(|error| local(&error))?;
+    let tcp = fallback.map(|fallback| TcpPort::new(fallback, source, config.clone(), None));
+    let mut silent = Vec::new();
     let mut failure = JoinError::Unreachable("it has none".to_owned());
-    'all: for name in token.addresses() {
+    for name in token.addresses() {
         let addresses = match resolver.resolve(name).await {
             Ok(addresses) => addresses,
             Err(error) => {
@@ -101,13 +108,24 @@ pub async fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> Resul
                 Ok(Ok(answer)) => return finish(&endpoint, Ok(answer)).await,
                 // Another machine of this LAN may have the address, and a node that has just joined not know the token yet.
                 Ok(Err(error @ (JoinError::WrongCluster { .. } | JoinError::TokenRefused))) => failure = error,
-                Ok(Err(error)) => {
-                    failure = error;
-                    // Another node of the cluster would say the same, or may do it a second time.
-                    break 'all;
+                // Another node of the cluster would say the same, or may do it a second time.
+                Ok(Err(error)) => return finish(&endpoint, Err(error)).await,
+                Err(error) => {
+                    note_unreachable(&mut failure, name, &error);
+                    silent.extend(tcp.as_ref().map(|tcp| (tcp, name, address)));
                 }
-                Err(error) => note_unreachable(&mut failure, name, &error),
             }
+        }
+    }
+    for (tcp, name, address) in silent {
+        let asked = match tcp.connect(address).await {
+            Ok(tunnel) => ask(&tunnel.endpoint, config.clone(), address, request.clone(), time_limit).await,
+            Err(error) => Err(error),
+        };
+        match asked {
+            Ok(Err(error @ (JoinError::WrongCluster { .. } | JoinError::TokenRefused))) => failure = error,
+            Ok(result) => return finish(&endpoint, result).await,
+            Err(error) => note_unreachable(&mut failure, &format!("{name} by TCP"), &error),
         }
     }
     finish(&endpoint, Err(failure)).await

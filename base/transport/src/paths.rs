@@ -26,6 +26,18 @@ pub(crate) struct End {
 pub(crate) struct Path {
     pub(crate) ours: Arc<str>,
     pub(crate) theirs: Arc<str>,
+    /// The TCP fallback between two uplinks is a path of its own, with its own connection and probation.
+    pub(crate) is_tcp: bool,
+}
+
+impl Path {
+    /// The path between the same uplinks over the other protocol.
+    pub(crate) fn twin(&self) -> Self {
+        Self {
+            is_tcp: !self.is_tcp,
+            ..self.clone()
+        }
+    }
 }
 
 /// All paths between two nodes on which one can dial the other.
@@ -65,6 +77,7 @@ fn path(one: &End, other: &End) -> Path {
     Path {
         ours: Arc::clone(&one.name),
         theirs: Arc::clone(&other.name),
+        is_tcp: false,
     }
 }
 
@@ -94,6 +107,7 @@ fn cover(ours: &[End], theirs: &[End], possible: &[(&End, &End)]) -> Vec<Path> {
         .map(|(one, other)| Path {
             ours: Arc::clone(one),
             theirs: Arc::clone(other),
+            is_tcp: false,
         })
         .filter(|path| possible.contains(path))
         .collect();
@@ -134,6 +148,7 @@ mod tests {
         let turn = |path: &Path| Path {
             ours: Arc::clone(&path.theirs),
             theirs: Arc::clone(&path.ours),
+            is_tcp: false,
         };
         paths.iter().map(turn).collect()
     }

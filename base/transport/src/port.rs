@@ -6,6 +6,7 @@ use quinn::{ClientConfig, Endpoint};
 
 use crate::endpoint::Socket;
 use crate::paths::End;
+use crate::tcp::TcpPort;
 
 /// One of this node's ways to other sites.
 #[derive(Debug)]
@@ -25,6 +26,7 @@ pub(crate) struct Port {
     pub(crate) is_metered: bool,
     pub(crate) endpoint: Endpoint,
     pub(crate) client_config: ClientConfig,
+    pub(crate) tcp: Option<TcpPort>,
 }
 
 impl Port {

@@ -27,6 +27,8 @@ pub(crate) struct Candidate {
     pub(crate) is_metered: bool,
     /// It is there only because others did not work, and is soon closed.
     pub(crate) is_surplus: bool,
+    /// It uses the TCP fallback, where one lost packet delays all requests.
+    pub(crate) is_tcp: bool,
     pub(crate) rtt: Duration,
 }
 
@@ -37,7 +39,7 @@ impl Candidate {
     }
 
     /// The less, the better.
-    fn class(&self) -> [bool; 6] {
+    fn class(&self) -> [bool; 7] {
         [
             self.is_silent,
             self.is_late,
@@ -45,6 +47,7 @@ impl Candidate {
             !self.is_trusted,
             self.is_metered,
             self.is_surplus,
+            self.is_tcp,
         ]
     }
 }
@@ -171,6 +174,7 @@ mod tests {
             is_trusted: true,
             is_metered: false,
             is_surplus: false,
+            is_tcp: false,
             rtt: Duration::from_millis(rtt),
         }
     }

@@ -21,6 +21,8 @@ pub struct PeerStatus {
     pub node: NodeId,
     /// Whether there is a connection that is not silent.
     pub connected: bool,
+    /// Whether border nodes reach it, so that it normally has no connection.
+    pub is_on_demand: bool,
     /// The node through which requests go while there is none.
     pub via_relay: Option<NodeId>,
     /// The connection's smoothed round-trip time.
@@ -95,6 +97,8 @@ pub struct PathStatus {
     pub failures: u32,
     /// Whether it costs money.
     pub is_metered: bool,
+    /// Whether it uses the TCP fallback.
+    pub is_tcp: bool,
     /// The smoothed round-trip time.
     pub rtt: Duration,
     /// Octets of datagrams that were sent.
@@ -108,16 +112,19 @@ pub struct PathStatus {
 pub(crate) fn of_peer(inner: &Inner, peer: &Peer) -> PeerStatus {
     let link = peer.link(inner.node);
     let connected = link.as_ref().is_some_and(|link| link.is_usable());
+    let border = inner.border_route(peer.node);
+    let is_on_demand = border.is_some();
     let relay = if connected {
         None
     } else {
-        inner.relay(peer.node, &BTreeSet::new())
+        border.or_else(|| inner.relay(peer.node, &BTreeSet::new()))
     };
     let is_dialled = peer.is_wanted() && inner.peers_source.is_remote(peer.node);
     let down = if is_dialled { peer.lacking() } else { Vec::new() };
     PeerStatus {
         node: peer.node,
         connected,
+        is_on_demand,
         via_relay: relay.map(|link| link.node),
         rtt: link.as_ref().map(|link| link.connection.rtt()),
         since: link.as_ref().map(|link| link.since),
@@ -160,6 +167,7 @@ fn of_paths(peer: &Peer) -> Vec<PathStatus> {
             loss_permille: far.loss_permille(),
             failures: peer.failures(&path),
             is_metered: far.is_metered(),
+            is_tcp: far.is_tcp,
             rtt: stats.path.rtt,
             sent_bytes: stats.udp_tx.bytes,
             received_bytes: stats.udp_rx.bytes,

@@ -22,7 +22,7 @@ use core_types::{NodeId, SiteId};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};
 use tokio::time::Instant;
-use transport::{PathStatus, Rpc};
+use transport::{PathStatus, Rpc, TcpFallback};
 
 use crate::Cluster;
 use crate::environment::Network;
@@ -40,12 +40,32 @@ pub(crate) fn open(config: &Config, network: &dyn Network, are_open: &[String]) 
         });
         Some(transport::Uplink {
             name: uplink.name.clone(),
-            socket: socket.ok()?,
+            socket: socket
+                .ok()?
+                .with_tcp(tcp_fallback(config, uplink.listen, uplink.device.clone())),
             is_metered: uplink.metered,
         })
     };
     let missing = config.uplinks.iter().filter(|uplink| !are_open.contains(&uplink.name));
     missing.filter_map(open).collect()
+}
+
+/// The TCP fallback of a UDP socket. It leaves the TCP port to another service of this node, which binds it later.
+pub(crate) fn tcp_fallback(config: &Config, address: SocketAddr, device: Option<String>) -> TcpFallback {
+    let listen = &config.listen;
+    let mut services = (listen
+        .clients()
+        .chain(listen.configured_admin())
+        .map(|(_, other)| other))
+    .chain(listen.admin.is_none().then_some(config::ADMIN_DEFAULT))
+    .chain(listen.metrics)
+    .chain(listen.dns.iter().copied());
+    let overlaps = |other: IpAddr| other == address.ip() || other.is_unspecified() || address.ip().is_unspecified();
+    let listens = !services.any(|other| other.port() == address.port() && overlaps(other.ip()));
+    if !listens {
+        tracing::info!(%address, "another service has this TCP port; other sites reach this address by UDP only");
+    }
+    TcpFallback { device, listens }
 }
 
 /// The result of an inbound probe, for the admin API.
@@ -219,7 +239,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             tracing::debug!(error, "what crosses sites has no new key yet");
         }
         run.finish();
-        tokio::time::sleep(POLL_INTERVAL).await;
+        worker.tick(POLL_INTERVAL).await;
     }
 }
 
@@ -405,6 +425,7 @@ mod tests {
             loss_permille: 0,
             failures: 0,
             is_metered: false,
+            is_tcp: false,
             rtt: Duration::ZERO,
             sent_bytes: 0,
             received_bytes: 0,

@@ -19,6 +19,7 @@ pub(crate) struct PathInfo {
     pub(super) node: NodeId,
     pub(super) uplink: String,
     to: String,
+    /// Starts with [`TCP_PREFIX`] on the TCP fallback.
     remote: String,
     pub(super) observed: String,
     pub(super) is_silent: bool,
@@ -29,6 +30,8 @@ pub(crate) struct PathInfo {
     /// For how long it has carried the requests, and why it took over.
     used: Option<(Duration, String)>,
 }
+
+const TCP_PREFIX: &str = "tcp://";
 
 /// A path with or without a connection: a [`PathInfo`], and what older programs do not tell.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -74,7 +77,8 @@ impl Link {
             condition: self.condition.name().to_owned(),
             loss_permille: self.loss_permille,
             metered: self.is_metered,
-            remote: way.remote.clone(),
+            tcp: way.remote.starts_with(TCP_PREFIX),
+            remote: way.remote.trim_start_matches(TCP_PREFIX).to_owned(),
             observed: way.observed.clone(),
             rtt_micros: u64::try_from(way.rtt.as_micros()).unwrap_or(u64::MAX),
             sent_bytes: way.sent_bytes,
@@ -90,7 +94,7 @@ pub(super) fn link(node: NodeId, path: PathStatus) -> Link {
         node,
         uplink: path.uplink,
         to: path.to,
-        remote: path.remote,
+        remote: format!("{}{}", if path.is_tcp { TCP_PREFIX } else { "" }, path.remote),
         observed: path.observed,
         is_silent: path.is_silent,
         is_lossy: path.is_lossy,
