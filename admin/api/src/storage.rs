@@ -1,4 +1,4 @@
-//! Storage policies: compression and the cold tier.
+//! Storage policies: durability, compression and the cold tier.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,20 @@ pub struct StoragePolicy {
     pub tier: Option<String>,
     /// The age at which a message moves there.
     pub after_seconds: u64,
+    /// What happens to new mail while fewer than three nodes can store it.
+    #[serde(default)]
+    pub durability: Durability,
+}
+
+/// What happens to new mail while fewer than three nodes can store it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Durability {
+    /// It is accepted, and copied when the nodes return.
+    #[default]
+    Normal,
+    /// It gets a temporary error.
+    Strict,
 }
 
 impl Default for StoragePolicy {
@@ -22,6 +36,7 @@ impl Default for StoragePolicy {
             compression: true,
             tier: None,
             after_seconds: 90 * 86_400,
+            durability: Durability::Normal,
         }
     }
 }
@@ -45,6 +60,9 @@ pub struct StorageChange {
     pub tier: Option<String>,
     /// The age at which a message moves there.
     pub after_seconds: Option<u64>,
+    /// What happens to new mail while fewer than three nodes can store it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub durability: Option<Durability>,
 }
 
 /// A request for a pass.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use admin_api::storage::{DomainStorage, StorageChange, StoragePolicy};
+use admin_api::storage::{DomainStorage, Durability, StorageChange, StoragePolicy};
 use blobstore::BlobError;
-use core_types::limits::TIER_AGE_MIN;
+use core_types::limits::{BLOB_COPIES, TIER_AGE_MIN};
 use core_types::{Domain, GroupId};
 use directory::{Directory, LookupError, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
@@ -52,12 +52,24 @@ impl Tier {
     pub async fn set(&self, domain: Domain, change: StorageChange) -> Result<DomainStorage, PolicyError> {
         let (directory, scope) = (self.store.directory(), Scope::Domain(domain.clone()));
         directory.confirm().await?;
-        let level = self.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+        let is_strict = change.durability == Some(Durability::Strict);
+        let level = if is_strict { STRICT_LEVEL } else { LEVEL };
+        let level = self.store.groups().check_level(GroupId::DIRECTORY, level).await;
         if let Some(refusal) = level.map_err(|error| PolicyError::Target(error.to_string()))? {
             return Err(refusal.into());
         }
         if !directory.query(|reader| reader.is_local_domain(&domain)).await? {
             return Err(Refusal::NoSuchObject(format!("domain {domain}")).into());
+        }
+        let groups = directory.query(|reader| reader.groups()).await?;
+        if is_strict
+            && !groups
+                .iter()
+                .any(|row| row.site.is_some() && row.voters.len() >= BLOB_COPIES)
+        {
+            return Err(PolicyError::Invalid(
+                "strict durability would refuse all mail: no site has three nodes that store mail".to_owned(),
+            ));
         }
         let mut record = directory.load::<PolicyRecord>(&scope, "").await?;
         let policy = changed(record.value.0.clone(), &change).map_err(PolicyError::Invalid)?;
@@ -72,6 +84,7 @@ impl Tier {
             domain,
             compression = policy.compression,
             tier = policy.tier,
+            durability = ?policy.durability,
             "storage policy changed"
         );
         Ok(DomainStorage { domain, policy })
@@ -120,6 +133,7 @@ impl Tier {
 fn changed(mut policy: StoragePolicy, change: &StorageChange) -> Result<StoragePolicy, String> {
     policy.compression = change.compression.unwrap_or(policy.compression);
     policy.after_seconds = change.after_seconds.unwrap_or(policy.after_seconds);
+    policy.durability = change.durability.unwrap_or(policy.durability);
     if let Some(text) = &change.tier {
         policy.tier = parse_target(text)?;
     }
@@ -177,6 +191,8 @@ pub(crate) async fn read_all(directory: &Directory) -> Result<Policies, LookupEr
 
 /// Older nodes know no stubs, and answer no claims.
 const LEVEL: u32 = 5;
+/// Older nodes would accept mail with fewer copies.
+const STRICT_LEVEL: u32 = 6;
 /// A stub must fit into the 4 KiB that are read of it.
 const TARGET_BYTES_MAX: usize = 1024;
 const SAMPLE_BLOBS: usize = 2000;
@@ -193,6 +209,7 @@ mod tests {
             compression: false,
             tier: Some("/mnt/cold".to_owned()),
             after_seconds: 86_400,
+            durability: Durability::Normal,
         };
         assert_eq!((PolicyRecord::KIND, record.unwrap().value.0), ("storage", expected));
     }
@@ -202,6 +219,7 @@ mod tests {
         let change = |tier: &str, after_seconds| {
             let change = StorageChange {
                 compression: None,
+                durability: None,
                 tier: Some(tier.to_owned()),
                 after_seconds,
             };

@@ -24,6 +24,9 @@ pub enum Storage {
         /// The age at which a message moves, such as 180d. A new policy has 90 days.
         #[arg(long, group = "change", value_name = "DURATION", value_parser = parse_duration)]
         after: Option<Duration>,
+        /// With `strict`, new mail gets a temporary error while fewer than three nodes can store it.
+        #[arg(long, group = "change", value_parser = ["normal", "strict"], ignore_case = true)]
+        durability: Option<String>,
     },
     /// Apply the policies on this node now, and wait for the result.
     Apply {

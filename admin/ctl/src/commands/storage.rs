@@ -1,9 +1,9 @@
-//! `everpost storage`: compression and the cold tier of each domain.
+//! `everpost storage`: durability, compression and the cold tier of each domain.
 
 use std::time::Duration;
 
 use admin_api::endpoints;
-use admin_api::storage::{DomainStorage, StorageApply, StorageChange, StoragePass};
+use admin_api::storage::{DomainStorage, Durability, StorageApply, StorageChange, StoragePass};
 use admin_api::values::clean_address;
 
 use super::Session;
@@ -20,11 +20,16 @@ impl Session {
                 compression,
                 tier,
                 after,
+                durability,
             } => {
                 let change = StorageChange {
                     compression: compression.map(|value| value.eq_ignore_ascii_case("on")),
                     tier,
                     after_seconds: after.map(|after| after.as_secs()),
+                    durability: durability.map(|value| match value.eq_ignore_ascii_case("strict") {
+                        true => Durability::Strict,
+                        false => Durability::Normal,
+                    }),
                 };
                 let endpoint = endpoints::SET_STORAGE.at(&clean_address(&domain));
                 let changed = self.client.send(endpoint, &change).await?;
@@ -91,10 +96,20 @@ fn print_policies(domains: &[DomainStorage]) {
             (_, seconds) => format!("{}h", seconds / 3600),
         };
         let tier = policy.tier.as_deref().unwrap_or("off");
-        vec![domain.clone(), compression.to_owned(), tier.to_owned(), after]
+        let durability = match policy.durability {
+            Durability::Normal => "normal",
+            Durability::Strict => "strict",
+        };
+        [domain, compression, tier, &after, durability]
+            .map(str::to_owned)
+            .to_vec()
     };
     let rows: Vec<_> = domains.iter().map(row).collect();
-    output::table(&["DOMAIN", "COMPRESSION", "TIER", "AFTER"], &rows, "no domains");
+    output::table(
+        &["DOMAIN", "COMPRESSION", "TIER", "AFTER", "DURABILITY"],
+        &rows,
+        "no domains",
+    );
 }
 
 fn print_pass(pass: &StoragePass) {
