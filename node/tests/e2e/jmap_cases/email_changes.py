@@ -96,7 +96,7 @@ def email_changes_that_cannot_be_calculated(server):
 
 
 def change(imap, chance):
-    """One random thing that a mail program does."""
+    """One random thing that a mail client does."""
     source, target = chance.choices(["INBOX", "INBOX", "Archive"], k=2)
     ok(imap.select(source))
     uids, kind = ok(imap.uid("SEARCH", "ALL"))[0].decode().split(), chance.randrange(6)
