@@ -32,7 +32,7 @@ use crate::client::imap::{Fetched, Imap, Selected};
 use crate::client::smtp::{Smtp, Taken};
 use crate::client::{Answer, Failure, admin as ask};
 use crate::outside::Outside;
-use crate::site::Site;
+use crate::site::{MANY_NODES, REPLICAS, Site};
 use crate::workload::look::{account_of, in_home, state_view};
 use crate::workload::world::World;
 use crate::workload::{MAILBOXES, PASSWORD, address, resync};
@@ -100,14 +100,14 @@ pub async fn quiet(site: &Site) -> Result<Duration, String> {
             retry_at = tokio::time::Instant::now();
         }
         // Each answer tells of all nodes.
-        let pause = if site.is_wide() { 2000 } else { 500 };
+        let pause = if site.is_large() { 2000 } else { 500 };
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
 }
 
 /// Does one after the other; with many sites all side by side.
 async fn each<T>(site: &Site, works: impl Iterator<Item = impl Future<Output = T>>) -> Vec<T> {
-    if site.is_wide() {
+    if site.is_large() {
         return join_all(works).await;
     }
     let mut done = Vec::new();
@@ -142,7 +142,7 @@ fn complaints(body: &str, site: &Site, nodes: usize, voters: usize) -> (Vec<Stri
     let replicas = |group: u32| match group {
         0 => nodes,
         _ if group <= mirrored => 2 * nodes / places,
-        _ => nodes / places,
+        _ => (nodes / places).min(REPLICAS),
     };
     for group in status
         .groups
@@ -241,12 +241,17 @@ pub async fn everything(world: &World, outside: &Outside) -> Answer<()> {
 async fn of_user(world: &World, user: u32) -> Answer<(Vec<FinalMessage>, BTreeMap<MailboxKey, BTreeSet<u32>>)> {
     let (mut last, mut gone) = (Last::default(), BTreeMap::new());
     let mut first: Option<BTreeMap<String, Shown>> = None;
-    let mut nodes = if world.site.is_wide() {
+    let mut nodes = if world.site.is_large() {
         // Every node shows one user at home and one abroad. An account may have moved: what vanished is known only where it is now.
         let group = account_of(&world.hosts[0], &address(user))
             .await
             .map(|(_, group)| group);
-        let near = [world.home(user), world.home(user + 1)].concat();
+        let near = match world.site.is_wide() {
+            true => [world.home(user), world.home(user + 1)].concat(),
+            false => (user as usize - 1..world.hosts.len())
+                .step_by(world.users as usize)
+                .collect(),
+        };
         let has_it = |node: usize| world.hosts[node].running()?.groups.group(group?);
         world
             .members()
@@ -449,7 +454,12 @@ fn compare(world: &World, user: u32, node: usize, one: &BTreeMap<String, Shown>,
 /// The first refusal, or what is not as it has to be.
 pub async fn still_works(world: &World) -> Answer<()> {
     if !world.site.is_wide() {
-        return works_at(world, &world.site.members(), 1).await;
+        let nodes = world.site.members();
+        let users = if nodes.len() < MANY_NODES { 1 } else { world.users };
+        let shares = nodes.chunks(nodes.len().div_ceil(users as usize)).zip(1..);
+        return try_join_all(shares.map(|(nodes, user)| works_at(world, nodes, user)))
+            .await
+            .map(drop);
     }
     let users = (1..=world.users).map(|user| async move {
         let abroad = world.home(user + 1).into_iter();

@@ -32,6 +32,7 @@ use simtests::tool::{Campaign, Fixed, Job, Totals, first_of_commit, fixed, shrin
   cargo sim --outbound                       seeds in which there is always mail to other domains
   cargo sim --sites                          seeds of two sites
   cargo sim --wide=4                         seeds of four sites with four uplinks each; up to 16
+  cargo sim --nodes=8                        seeds of one site with eight nodes; 2 to 99
   cargo sim --mirrors                        seeds in which a site is away, and its mirror takes over
   cargo sim --seed 103 --trace               one seed, with a timeline that people can read
   cargo sim --seed 103 --trace=all           also every datagram and disk call
@@ -87,6 +88,10 @@ struct Cli {
     /// Three sites: a home that is away again and again, its mirror, and a witness.
     #[arg(long, conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers", "wide"])]
     mirrors: bool,
+    /// One site of this many nodes. Above five, each node holds only some groups.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(Family::SIZES))]
+    #[arg(conflicts_with_all = ["fixed", "scenario", "schedule", "survivors", "outbound", "sites", "followers", "wide", "mirrors"])]
+    nodes: Option<u64>,
     /// Runs at the same time.
     #[arg(long, default_value_t = 1)]
     jobs: usize,
@@ -147,6 +152,8 @@ impl Cli {
             Family::Sites
         } else if let Some(sites) = self.wide {
             Family::Wide(sites)
+        } else if let Some(nodes) = self.nodes {
+            Family::Nodes(nodes)
         } else if self.mirrors {
             Family::Mirrors
         } else if self.followers {

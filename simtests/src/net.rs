@@ -52,6 +52,8 @@ struct State {
     distance: Duration,
     /// How many datagrams were hit, and by what.
     hits: BTreeMap<&'static str, u64>,
+    /// What each machine has sent since [`Weather::take_sent`].
+    sent: BTreeMap<u64, Traffic>,
     /// Where sites stand behind routers.
     internet: Option<Internet>,
 }
@@ -134,6 +136,12 @@ impl Weather {
             .unwrap_or_default()
     }
 
+    /// What each machine has sent since the last call.
+    #[must_use]
+    pub fn take_sent(&self) -> Vec<Traffic> {
+        std::mem::take(&mut self.state().sent).into_values().collect()
+    }
+
     /// Sites are so far from each other.
     pub fn set_distance(&self, distance: Duration) {
         self.state().distance = distance;
@@ -142,6 +150,9 @@ impl Weather {
     /// What lies before so many octets from a socket of a machine, or the counter of what loses them.
     fn passage(&self, machine: u64, from: SocketAddr, to: SocketAddr, octets: usize) -> Result<Passage, &'static str> {
         let state = &mut *self.state();
+        let sent = state.sent.entry(machine).or_default();
+        sent.datagrams += 1;
+        sent.octets += octets as u64;
         let host = state.machines.get(&to.ip()).copied();
         let is_cut = |line| cuts_line(&state.faults, Some(line), Some(line));
         let route = match &mut state.internet {
@@ -236,7 +247,7 @@ impl Network for SimNetwork {
     }
 
     fn resolver(&self) -> Arc<dyn Resolver> {
-        Arc::new(Literal)
+        Arc::new(Literal { machine: self.machine })
     }
 
     fn outbound(&self) -> Arc<dyn Outbound> {
@@ -259,7 +270,9 @@ impl Network for SimNetwork {
     }
 }
 
-struct Literal;
+struct Literal {
+    machine: u64,
+}
 
 #[async_trait]
 impl Resolver for Literal {
@@ -268,6 +281,11 @@ impl Resolver for Literal {
             .parse()
             .map_err(|_| io::Error::new(io::ErrorKind::NotFound, "no literal address"))?;
         Ok(vec![address])
+    }
+
+    /// Odd machines are refused by every peer that they cannot reach, dead or not, as behind a firewall that rejects.
+    async fn is_refused(&self, _: SocketAddr) -> bool {
+        self.machine % 2 == 1
     }
 }
 

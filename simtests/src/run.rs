@@ -9,6 +9,7 @@ mod links;
 mod memory;
 mod mirror;
 mod report;
+mod traffic;
 mod watch;
 
 use std::collections::BTreeMap;
@@ -30,7 +31,7 @@ use crate::net::{Weather, internet};
 use crate::os::{EPOCH_SECONDS, Seeded};
 use crate::outside::{OUTSIDE, Outside};
 use crate::panics;
-use crate::site::{Site, Standing};
+use crate::site::{MANY_NODES, Site, Standing};
 use crate::trace::Trace;
 use crate::workload::Client;
 use crate::workload::world::World;
@@ -147,7 +148,7 @@ impl Run {
         let seed = self.plan.schedule.seed;
         let _seeded = Seeded::begin(seed);
         panics::watch();
-        let longest = if self.site.is_wide() {
+        let longest = if self.site.is_wide() || self.plan.schedule.nodes.len() >= MANY_NODES {
             WIDE_TICK_MILLIS
         } else {
             TICK_MILLIS_MAX
@@ -283,7 +284,7 @@ impl Run {
         let with_script = clients.iter().any(|client| client.role == ClientRole::Sieve);
         let founding = found(world.clone(), first, settings.to_vec(), with_script, outcome.clone());
         sim.client("founder", founding);
-        let within = FOUNDED_WITHIN * if self.site.is_wide() { 4 } else { 1 };
+        let within = FOUNDED_WITHIN * if self.site.is_large() { 4 } else { 1 };
         self.step_until(sim, hosts, within, || outcome.is_set())
             .map_err(|error| format!("founding: {error}"))?;
         outcome.take()?;
@@ -343,7 +344,8 @@ impl Run {
         })
         .map_err(|error| format!("I32: {error}"))?;
         outcome.take()?;
-        self.settle(sim, hosts)
+        self.settle(sim, hosts)?;
+        self.measure_traffic(sim, hosts)
     }
 
     /// Has the clients work until they are told to stop; each slot is set when those of one machine have.

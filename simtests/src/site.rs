@@ -20,6 +20,10 @@ pub enum Standing {
 
 /// Voters of a group, where there are so many members.
 const VOTERS: usize = 3;
+/// Replicas of a mailbox group at one site, at most.
+pub const REPLICAS: usize = 5;
+/// From this many machines on, a run takes longer steps and asks the nodes concurrently.
+pub const MANY_NODES: usize = 16;
 
 /// The machines. Clones are the same.
 #[derive(Clone, Debug, Default)]
@@ -54,7 +58,13 @@ impl Site {
         usize::try_from(self.places.max(1)).unwrap_or(1)
     }
 
-    /// Whether there are so many that what is done at each is done side by side: each simulated second costs much then.
+    /// Whether a simulated second is so expensive that the nodes are asked concurrently.
+    #[must_use]
+    pub fn is_large(&self) -> bool {
+        self.is_wide() || self.machines().len() >= MANY_NODES
+    }
+
+    /// Whether there are more than two sites, which are then behind routers.
     #[must_use]
     pub const fn is_wide(&self) -> bool {
         self.places > 2

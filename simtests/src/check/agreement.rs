@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 
 use crate::book::Book;
 use crate::client::{Answer, admin as ask};
+use crate::site::REPLICAS;
 
 /// How long a node may take to prove that copies agree: it asks the others again and again, for 40 s at most.
 const PROVED_WITHIN: Duration = Duration::from_secs(60);
@@ -32,13 +33,13 @@ pub struct Extent {
 
 impl Extent {
     /// How many members have a replica of a group.
-    const fn replicas(self, group: u32) -> usize {
+    fn replicas(self, group: u32) -> usize {
         if group == 0 {
             self.nodes
         } else if group <= self.mirrored {
             2 * self.nodes / self.places
         } else {
-            self.nodes / self.places
+            (self.nodes / self.places).min(REPLICAS)
         }
     }
 }

@@ -15,43 +15,32 @@ use crate::workload::address;
 use crate::workload::look::{flag_set, in_home, in_state};
 use crate::workload::world::World;
 
-/// Every row of every group, by node.
+/// Every row of every group, by node. For a group that a node does not hold, it has the rows of the first replica, so
+/// that only replicas can differ.
 pub(super) async fn all(world: &World) -> BTreeMap<u64, Dump> {
-    let mut dumps = BTreeMap::new();
-    for place in world.members() {
-        let host = &world.hosts[place];
-        let mut dump = Dump::new();
-        let groups = host.running().map(|running| running.groups.list()).unwrap_or_default();
-        for group in groups.iter().map(raft::Group::group) {
-            let Some(rows) = in_state(host, group, |view| rows(view)).await else {
+    let mut dumps: BTreeMap<u64, Dump> = BTreeMap::new();
+    for group in (0..=world.hosts[0].groups()).map(GroupId) {
+        let mut replicas = BTreeMap::new();
+        for node in world.members() {
+            let host = &world.hosts[node];
+            if host
+                .running()
+                .is_some_and(|running| running.groups.group(group).is_none())
+            {
                 continue;
-            };
-            for (key, value) in rows {
-                put(&mut dump, group, &key, &value);
+            }
+            let dump = replicas.entry(node).or_insert_with(Dump::new);
+            for (key, value) in in_state(host, group, |view| rows(view)).await.unwrap_or_default() {
+                put(dump, group, &key, &value);
             }
         }
-        dumps.insert(place as u64 + 1, dump);
-    }
-    if world.site.places() > 1 {
-        add_those_of_other_places(world, &mut dumps);
-    }
-    dumps
-}
-
-/// What a node does not have since its group is in another place is taken from there: it differs from nothing.
-fn add_those_of_other_places(world: &World, dumps: &mut BTreeMap<u64, Dump>) {
-    let of_places: BTreeMap<usize, Dump> = dumps
-        .iter()
-        .map(|(node, dump)| (world.site.place_of(*node), dump.clone()))
-        .collect();
-    for (node, dump) in dumps {
-        for (_, other) in of_places
-            .iter()
-            .filter(|(place, _)| **place != world.site.place_of(*node))
-        {
-            dump.add_missing(other);
+        for node in world.members() {
+            if let Some(replica) = replicas.get(&node).or_else(|| replicas.values().next()) {
+                dumps.entry(node as u64 + 1).or_default().add_missing(replica);
+            }
         }
     }
+    dumps
 }
 
 type Row = (Vec<u8>, Vec<u8>);

@@ -1,10 +1,11 @@
 //! What may happen to a site: the shape of the schedules that seeds give.
 
 mod mirrors;
+mod sized;
 mod wide;
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
 use oracle::rng::Rng;
@@ -28,9 +29,14 @@ pub enum Family {
     Wide(u64),
     /// Three sites: the second one is the mirror of the first, and takes over when that is away.
     Mirrors,
+    /// One site of this many nodes.
+    Nodes(u64),
 }
 
 impl Family {
+    /// The sizes of [`Self::Nodes`].
+    pub const SIZES: RangeInclusive<u64> = 2..=99;
+
     /// The word for it, in lists of seeds and as an argument (`--WORD`); none for what is run where nothing is said.
     #[must_use]
     pub fn word(self) -> Option<String> {
@@ -42,6 +48,7 @@ impl Family {
             Self::Sites => "sites",
             Self::Followers => "followers",
             Self::Wide(sites) => return Some(format!("wide={sites}")),
+            Self::Nodes(nodes) => return Some(format!("nodes={nodes}")),
         };
         Some(word.to_owned())
     }
@@ -54,12 +61,15 @@ impl Family {
         let mut rng = Rng::named(seed, "records and flags");
         add_client(&mut schedule, &mut rng, ClientRole::Record);
         add_client(&mut schedule, &mut rng, ClientRole::Record);
-        if matches!(self, Self::Survivors | Self::Followers | Self::Mirrors) {
+        if self == Self::Mirrors || schedule.knob(SURVIVOR_AFTER, 0) > 0 {
             add_client(&mut schedule, &mut rng, ClientRole::Flag);
         }
         add_client(&mut schedule, &mut rng, ClientRole::Resync);
         if schedule.clients.iter().any(|client| client.role == ClientRole::Submit) {
             add_client(&mut schedule, &mut rng, ClientRole::Sieve);
+        }
+        if matches!(self, Self::Wide(_) | Self::Nodes(_)) && seed % 5 == 1 {
+            schedule.knobs.insert(TRAFFIC.to_owned(), 1);
         }
         schedule
     }
@@ -76,6 +86,7 @@ impl Family {
             Self::Survivors => survivors(seed, seconds, NODES as u64),
             Self::Wide(sites) => wide::schedule(seed, seconds, sites),
             Self::Mirrors => mirrors::schedule(seed, seconds),
+            Self::Nodes(nodes) => sized::schedule(seed, seconds, nodes),
             Self::Sites => sites(seed, seconds),
             Self::Followers => survivors(seed, seconds, Rng::named(seed, "followers").between(4, 5)),
         }
@@ -128,7 +139,7 @@ fn add_client(schedule: &mut Schedule, rng: &mut Rng, role: ClientRole) {
         id: schedule.clients.iter().map(|client| client.id + 1).max().unwrap_or(1),
         seed: rng.word(),
         user: 1,
-        node: rng.between(1, NODES as u64),
+        node: rng.between(1, NODES.min(schedule.nodes.len()) as u64),
         role,
     });
 }
@@ -144,6 +155,9 @@ pub(super) const LINES_APART: &str = "lines_apart";
 
 /// The knob: in the end it is counted what leaves the sites while each has mail of its own. Accounts have to be where they were made.
 pub(super) const LOCAL_MAIL: &str = "local_mail";
+
+/// The knob: at the end, the traffic of the idle cluster is counted after this many seconds, and at least ten.
+pub(super) const TRAFFIC: &str = "traffic";
 
 /// The knob: the second site is the mirror of the first.
 pub(super) const MIRROR: &str = "mirror";

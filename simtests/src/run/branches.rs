@@ -116,6 +116,7 @@ const BRANCHES: &[(&str, &str, &str)] = &[
         "serving the group through a node in survivor mode",
         "branch.served_through",
     ),
+    ("raft::survivor", "early takeover", "branch.early_takeover"),
     ("raft::survivor", "succeeds the survivor", "branch.stood_in"),
     ("raft::survivor", "lost again during a merge", "branch.alone_again"),
     ("raft::survivor", "has kept the fork point", "branch.fork_found_again"),
@@ -138,8 +139,8 @@ const BRANCHES: &[(&str, &str, &str)] = &[
 #[must_use]
 pub fn expected(family: Family) -> &'static [&'static str] {
     match family {
-        Family::Faults | Family::Outbound => OF_FAULTS,
-        Family::Survivors => OF_SURVIVORS,
+        Family::Faults | Family::Outbound | Family::Nodes(3..) => OF_FAULTS,
+        Family::Survivors | Family::Nodes(_) => OF_SURVIVORS,
         Family::Wide(_) => OF_WIDE,
         Family::Mirrors => OF_MIRRORS,
         Family::Sites => OF_SITES,

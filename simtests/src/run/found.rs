@@ -13,6 +13,7 @@ use crate::client::{Answer, admin};
 use crate::host::Host;
 use crate::net::Weather;
 use crate::outside::Outside;
+use crate::site::MANY_NODES;
 use crate::workload::look::in_state;
 use crate::workload::world::World;
 use crate::workload::{PASSWORD, SENDER, address, renew, sieve};
@@ -139,6 +140,8 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
     let nodes = world.site.members();
     if world.site.is_wide() {
         join_wide(world, hosts).await?;
+    } else if world.site.is_large() {
+        try_join_all(hosts[1..].chunks(8).map(|hosts| join(world, hosts))).await?;
     } else {
         join(world, &hosts[1..]).await?;
     }
@@ -167,7 +170,7 @@ async fn founding(world: &World, hosts: &[Host]) -> Answer<()> {
         let body = format!("{{\"name\":\"{name}\",\"value\":\"{value}\"}}");
         patient(nodes[0], "PUT", "/v1/settings", &body).await?;
     }
-    if world.site.is_wide() {
+    if world.site.is_large() {
         check::quiet(&world.site)
             .await
             .map_err(crate::client::Failure::Refused)?;
@@ -232,6 +235,8 @@ pub(super) async fn last_look(
     // Each of them asks all others.
     let step = if world.site.is_wide() {
         world.site.places() + 1
+    } else if world.site.is_large() {
+        MANY_NODES
     } else {
         1
     };

@@ -46,7 +46,8 @@ pub fn fixed(text: &str) -> Result<Vec<Fixed>, String> {
                 Family::Followers,
                 Family::Mirrors,
             ];
-            let mut families = families.into_iter().chain((3..=SITES_MAX as u64).map(Family::Wide));
+            let families = families.into_iter().chain((3..=SITES_MAX as u64).map(Family::Wide));
+            let mut families = families.chain(Family::SIZES.map(Family::Nodes));
             let family = families.find(|family| family.word().as_deref() == Some(*last))?;
             Some((numbers, family))
         });
