@@ -121,9 +121,11 @@ pub const TREE_SENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 pub const ISLAND_PIECE_BYTES: usize = 512 * 1024;
 /// Octets of all of it. Reason: it is merged at once, in memory; some 500 octets each message, so this is for half a million.
 pub const ISLAND_ACCOUNT_BYTES_MAX: u64 = 256 * 1024 * 1024;
-/// Octets of changes that a group holds in memory while it goes on without its majority; then it takes no more. Some 2 KiB a message.
-/// Reason: a node has several groups, and what one made of an account is merged at once ([`ISLAND_ACCOUNT_BYTES_MAX`]).
-pub const ISLAND_BYTES_MAX: usize = 192 * 1024 * 1024;
+/// Bytes of changed rows that a group accepts in survivor mode, about 2 KiB a message. They are kept in the index.
+/// Reason: a restart reads all of them from the journal before it serves.
+pub const ISLAND_BYTES_MAX: u64 = 4 * 1024 * 1024 * 1024;
+/// The same below feature level 6, or if the index cannot take the rows. Reason: they are then merged or kept in memory.
+pub const ISLAND_MEMORY_BYTES_MAX: u64 = 192 * 1024 * 1024;
 /// Other nodes that have what was done without the majority before it is acknowledged, where so many are there. Reason: with the
 /// survivor there are as many copies as of any other change.
 pub const ISLAND_COPIES: usize = 2;
@@ -189,6 +191,12 @@ pub const JOIN_TOKEN_ADDRESSES_MAX: usize = 16;
 pub const HANDSHAKES_RETRY: usize = 64;
 /// Handshakes under way at one node; further ones are dropped. Cost: some 20 KiB each.
 pub const HANDSHAKES_MAX: usize = 1024;
+/// Unauthenticated connections to one TCP fallback port; further ones are closed. Cost: up to 256 KiB each.
+pub const TCP_HANDSHAKES_MAX: usize = 64;
+/// Those from one IPv4 address or IPv6 /64, so that one host cannot take them all.
+pub const TCP_HANDSHAKES_PER_ADDRESS_MAX: usize = 16;
+/// Bytes that such a connection may send. A handshake takes about 5 KiB.
+pub const TCP_HANDSHAKE_BYTES_MAX: usize = 64 * 1024;
 /// Sites of one cluster. Reason: it is designed for so many, and every node speaks to every other one.
 pub const SITES_MAX: usize = 16;
 /// Uplinks of one node. Reason: it is designed for so many, and each is a connection to each node of another site.
@@ -211,8 +219,13 @@ pub const INBOUND_TESTERS_MAX: usize = 4;
 pub const INBOUND_TESTS_MAX: usize = 32;
 /// ARP packets that a node with a floating address reads four times a second: a flood must not keep it from renewing the address.
 pub const FLOATING_PACKETS_MAX: usize = 1024;
-/// Replicas of one group; a slot is given to each. A site takes so many nodes; a further one is refused.
+/// Replicas of one mailbox group; each has a slot. Below feature level 6, also the nodes of a site and its mirror.
 pub const SLOTS_MAX: u8 = 31;
+/// Nodes of one site, from feature level 6. Reason: each follows the directory and connects to all the others.
+pub const SITE_NODES_MAX: usize = 128;
+/// Replicas that a mailbox group keeps at one site, from feature level 6. Reason: three voters, and two learners for
+/// the copies of survivor mode.
+pub const SITE_REPLICAS: usize = 5;
 /// How long a voter may leave a put unanswered before it is skipped.
 pub const BLOB_PUT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long puts do not wait for a voter that left one unanswered, unless there are too few copies without it. Reason: a node
@@ -480,6 +493,11 @@ pub const UNSETTLED_OPS_MAX: usize = 4096;
 
 /// How long a message waits in the queue before it is given up (RFC 5321 4.5.4.1 asks for four to five days at least).
 pub const QUEUE_EXPIRY: Duration = Duration::from_secs(5 * 24 * 3600);
+/// The same for a local account, whose site may be cut off. Its group must still remember an earlier attempt.
+pub const QUEUE_HOME_EXPIRY: Duration = Duration::from_secs(30 * 24 * 3600);
+const _: () = assert!(QUEUE_HOME_EXPIRY.as_secs() + OP_TIME_STEP_MAX.as_secs() < DELIVERY_MEMORY.as_secs());
+/// The pause between attempts at such mail after [`QUEUE_EXPIRY`], so that weeks of backlog do not delay new mail.
+pub const QUEUE_HOME_LATE_RETRY: Duration = Duration::from_secs(30 * 60);
 /// Attempts without which nothing is given up, however late it is. Reason: clocks may be wrong, and nodes away. The pauses
 /// between so many last for half a day, or for some hours where a smart host cannot be reached.
 pub const QUEUE_EXPIRY_ATTEMPTS_MIN: u32 = 24;

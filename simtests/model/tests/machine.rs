@@ -1,6 +1,8 @@
 //! The product's state machine beside the model: both go through the same histories, step by step, and clients look at the product.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+#[path = "machine/merge_steps.rs"]
+mod merge_steps;
 #[path = "machine/product.rs"]
 mod product;
 #[path = "machine/recovery.rs"]

@@ -20,6 +20,7 @@ mod mailboxes;
 mod merge;
 mod merge_queue;
 mod merge_records;
+mod merge_steps;
 mod messages;
 mod prune;
 mod queue;
@@ -362,6 +363,7 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
             pieces,
             revision,
         } => merge::apply(tx, *island, *account, *pieces, *revision),
+        MailboxOp::MergeStep(step) => merge_steps::apply(tx, step),
         MailboxOp::ShareQueue => merge_queue::share(tx),
         MailboxOp::MergeQueue { island, part } => merge_queue::apply(tx, *island, part),
         MailboxOp::Relocate(step) => relocation::apply(tx, step),
@@ -380,10 +382,12 @@ fn finish(
     view: &dyn KvRead,
     state: Overlay<'_>,
     outcome: Outcome,
-    effects: Vec<Effect>,
+    mut effects: Vec<Effect>,
     message_sums: Option<digest::MessageSums>,
 ) -> Result<Applied, ApplyError> {
     let mut batch = state.into_batch();
+    let owners = batch.iter().filter_map(|(key, _)| keys::directory_owner(key));
+    effects.extend(owners.map(Effect::DirectoryAccount));
     if !batch.is_empty() {
         digest::update(view, &mut batch, message_sums)?;
     }

@@ -360,6 +360,8 @@ pub enum MailboxOp {
     Load(crate::load::Load),
     /// Restores, drops or prunes deleted mail.
     Retention(crate::retention::Retention),
+    /// One step of the merge of a large account.
+    MergeStep(crate::island::MergeStep),
 }
 
 /// What to do with flags.
@@ -599,7 +601,7 @@ pub enum DirectoryOp {
     ChangePlacement {
         /// The group.
         group: GroupId,
-        /// Those that were to vote when the plan was made.
+        /// The voters when the plan was made. From feature level 6 the learners may follow, and then must match too.
         expected: Vec<NodeId>,
         /// Those that are to vote.
         voters: Vec<NodeId>,

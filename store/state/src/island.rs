@@ -6,9 +6,11 @@
 //!
 //! Not here: merging ([`crate::MailboxOp::MergeIsland`]), journals, who is alone.
 
+mod known_moves;
 mod queue;
 mod records;
 mod shared;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -30,6 +32,7 @@ pub use records::IslandRecords;
 pub(crate) use records::written as written_records;
 pub(crate) use shared::noted as noted_flags;
 pub use shared::{Shared, SharedFlagsRow, SharedNameRow, SharedSubscriptionRow};
+pub use steps::{Cursor, MergeStep, Plan, Sides, StagedPart};
 
 /// Names an island.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -183,6 +186,17 @@ pub struct IslandMailbox {
     pub vanished: Vec<(Uid, MessageGuid)>,
 }
 
+impl IslandMailbox {
+    /// The key range of the mailbox's changes since the fork point, on either side.
+    fn changes_since_fork(&self) -> (Vec<u8>, Vec<u8>) {
+        let since = self.fork.as_ref().map_or(ModSeq(0), |fork| fork.highest_modseq);
+        (
+            keys::change(self.guid, ModSeq(since.0.saturating_add(1)), Uid(0)),
+            Space::Change.range(&[&self.guid.0]).1,
+        )
+    }
+}
+
 /// Where a message is or was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Place {
@@ -229,6 +243,14 @@ pub(crate) fn place(view: &dyn KvRead, account: AccountId, message: MessageGuid)
 pub fn accounts(island: &dyn KvRead) -> Result<Vec<AccountId>, ReadError> {
     let keys = store::keys(island, &Space::IslandAccount.range(&[]), usize::MAX)?;
     keys.iter().map(|key| store::part(key, 1).map(AccountId)).collect()
+}
+
+/// Whether an account is among the island's [`accounts`].
+///
+/// # Errors
+/// [`ReadError`].
+pub fn has_account(island: &dyn KvRead, account: AccountId) -> Result<bool, ReadError> {
+    Ok(island.get(&keys::island_account(account))?.is_some())
 }
 
 /// The mailbox that a row belongs to, if whoever reads that row may tell a client of it.
@@ -349,11 +371,44 @@ pub fn hand_in(
     island: &dyn KvRead,
     account: AccountId,
 ) -> Result<IslandAccount, ReadError> {
-    let reader = Reader::new(island);
+    let mut part = outline(id, revision, fork, island, account)?;
+    let (mut touched, mut known) = (BTreeSet::new(), BTreeSet::new());
+    for mailbox in &mut part.mailboxes {
+        mailbox.vanished = changes(island, mailbox, &mut touched)?;
+    }
+    for guid in touched {
+        part.messages.extend(message(fork, island, account, guid, &mut known)?);
+    }
+    Ok(part)
+}
+
+/// [`hand_in`] without messages and vanished UIDs.
+fn outline(
+    id: IslandId,
+    revision: u64,
+    fork: &dyn KvRead,
+    island: &dyn KvRead,
+    account: AccountId,
+) -> Result<IslandAccount, ReadError> {
     // It may have gone to another group at the end of the log.
-    let owner = reader.account(account)?;
+    let owner = Reader::new(island).account(account)?;
+    Ok(IslandAccount {
+        island: id,
+        revision,
+        lost_episode: crate::group::Reader::new(fork).replica(id.replica)?.lost_episode,
+        account,
+        uid_validity_last: owner.map_or(UidValidity(0), |owner| owner.uid_validity_last),
+        mailboxes: mailboxes(island, account)?,
+        messages: Vec::new(),
+        subscriptions: subscriptions(fork, island, account)?,
+        records: written_records(fork, island, account)?,
+    })
+}
+
+/// The mailboxes that were changed or shown, without their vanished UIDs.
+fn mailboxes(island: &dyn KvRead, account: AccountId) -> Result<Vec<IslandMailbox>, ReadError> {
+    let reader = Reader::new(island);
     let mut mailboxes = Vec::new();
-    let mut touched = BTreeSet::new();
     let mut notes: BTreeMap<MailboxGuid, NoteRow> = BTreeMap::new();
     store::scan(island, &Space::IslandMailbox.range(&[&account.0]), &mut |key, note| {
         notes.insert(MailboxGuid(store::part(key, 17)?), note);
@@ -367,41 +422,30 @@ pub fn hand_in(
                 None => continue,
             },
         };
-        mailboxes.push(mailbox(island, row, note, is_deleted, &mut touched)?);
+        mailboxes.push(IslandMailbox {
+            guid: row.guid,
+            fork: note.fork,
+            name: row.name,
+            special_use: row.special_use,
+            uid_validity: row.uid_validity,
+            uid_next: row.uid_next,
+            highest_modseq: row.highest_modseq,
+            is_deleted,
+            is_shown: note.is_shown,
+            vanished: Vec::new(),
+        });
     }
-    let mut messages = Vec::with_capacity(touched.len());
-    let mut known = BTreeSet::new();
-    for guid in touched {
-        messages.extend(message(fork, island, account, guid, &mut known)?);
-    }
-    let lost_episode = crate::group::Reader::new(fork).replica(id.replica)?.lost_episode;
-    Ok(IslandAccount {
-        island: id,
-        revision,
-        lost_episode,
-        account,
-        uid_validity_last: owner.map_or(UidValidity(0), |owner| owner.uid_validity_last),
-        mailboxes,
-        messages,
-        subscriptions: subscriptions(fork, island, account)?,
-        records: written_records(fork, island, account)?,
-    })
+    Ok(mailboxes)
 }
 
-fn mailbox(
+/// Adds a mailbox's changed messages to `touched`, and returns its vanished UIDs.
+fn changes(
     island: &dyn KvRead,
-    row: MailboxRow,
-    note: NoteRow,
-    is_deleted: bool,
+    row: &IslandMailbox,
     touched: &mut BTreeSet<MessageGuid>,
-) -> Result<IslandMailbox, ReadError> {
-    let since = note.fork.as_ref().map_or(ModSeq(0), |fork| fork.highest_modseq);
-    let range = (
-        keys::change(row.guid, ModSeq(since.0.saturating_add(1)), Uid(0)),
-        Space::Change.range(&[&row.guid.0]).1,
-    );
+) -> Result<Vec<(Uid, MessageGuid)>, ReadError> {
     let mut vanished = Vec::new();
-    store::scan(island, &range, &mut |key, change: ChangeRow| {
+    store::scan(island, &row.changes_since_fork(), &mut |key, change: ChangeRow| {
         let uid = Uid(u32::from_be_bytes(store::part(key, 25)?));
         let (guid, is_there) = match change {
             ChangeRow::Vanished(guid) => (guid, false),
@@ -409,7 +453,7 @@ fn mailbox(
                 let key = keys::message(row.guid, uid);
                 let message: Option<MessageRow> = store::load(island, &key)?;
                 let message = message.ok_or_else(|| store::corrupt(&key, "a change of a message that is not there"))?;
-                (message.guid, !is_deleted)
+                (message.guid, !row.is_deleted)
             }
         };
         touched.insert(guid);
@@ -418,18 +462,7 @@ fn mailbox(
         }
         Ok(true)
     })?;
-    Ok(IslandMailbox {
-        guid: row.guid,
-        fork: note.fork,
-        name: row.name,
-        special_use: row.special_use,
-        uid_validity: row.uid_validity,
-        uid_next: row.uid_next,
-        highest_modseq: row.highest_modseq,
-        is_deleted,
-        is_shown: note.is_shown,
-        vanished,
-    })
+    Ok(vanished)
 }
 
 fn message(

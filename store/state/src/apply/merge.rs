@@ -11,6 +11,7 @@ use serde_bytes::{ByteBuf, Bytes};
 
 use core_types::{AccountId, Flags, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity};
 
+use crate::apply::merge_steps::Scope;
 use crate::apply::messages::Entering;
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{
@@ -114,14 +115,14 @@ pub(crate) fn apply(
         ));
     }
     tx.put(merged, &revision)?;
-    merge_all(tx, &part)
-}
-
-fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<Outcome, Halt> {
     tx.doom(
         tx.time.saturating_add(millis(DELIVERY_MEMORY)),
         Doomed::Merged(part.island, part.account),
     )?;
+    merge_all(tx, &part, Scope::Whole)
+}
+
+pub(super) fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount, scope: Scope) -> Result<Outcome, Halt> {
     let leaving = keys::leaving(part.account);
     match tx.load::<LeavingRow>(&leaving)? {
         Some(row) if row.left.is_some() => return relocation::send_on(tx, part, &row),
@@ -142,6 +143,7 @@ fn merge_all(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<Outcome, Halt> {
 
     let mut merge = Merge {
         part,
+        scope,
         is_shown,
         ours: BTreeMap::new(),
         wants: BTreeMap::new(),
@@ -183,6 +185,7 @@ fn note_shown(tx: &mut Tx<'_>, part: &IslandAccount) -> Result<bool, Halt> {
 
 struct Merge<'p> {
     part: &'p IslandAccount,
+    scope: Scope,
     /// Somebody may have been shown the trunk since the island left it.
     is_shown: bool,
     /// The trunk's mailboxes before the merge, of those that the island names.
@@ -290,7 +293,7 @@ impl Merge<'_> {
                 bury(tx, account, there)?;
                 self.counts.mailboxes_joined += 1;
             } else {
-                make(tx, account, there)?;
+                make(tx, account, there, self.scope)?;
                 self.counts.mailboxes_made += 1;
             }
         }
@@ -368,11 +371,14 @@ impl Merge<'_> {
                 Want::Ours => self.change_flags(tx, theirs)?,
             }
         }
-        for there in self.part.mailboxes.iter().filter(|there| there.is_shown) {
-            self.renumber(tx, there, &mut fresh)?;
+        if self.scope == Scope::Whole {
+            for there in self.part.mailboxes.iter().filter(|there| there.is_shown) {
+                self.renumber(tx, there, &mut fresh)?;
+            }
         }
         for there in &self.part.mailboxes {
-            if let Some(row) = tx.any_mailbox(there.guid)? {
+            let is_due = self.scope != Scope::Step || fresh.iter().any(|fresh| fresh.mailbox == there.guid);
+            if is_due && let Some(row) = tx.any_mailbox(there.guid)? {
                 row.uid_next = row.uid_next.max(there.uid_next);
             }
         }
@@ -522,11 +528,13 @@ impl Merge<'_> {
                 keys::change(there.guid, now, Uid(0)),
             );
             let mut old: Vec<(ModSeq, Uid, ChangeRow)> = Vec::new();
-            store::scan(tx.view(), &range, &mut |key, change| {
-                let modseq = ModSeq(u64::from_be_bytes(store::part(key, 17)?));
-                old.push((modseq, Uid(u32::from_be_bytes(store::part(key, 25)?)), change));
-                Ok(true)
-            })?;
+            if self.scope == Scope::Whole {
+                store::scan(tx.view(), &range, &mut |key, change| {
+                    let modseq = ModSeq(u64::from_be_bytes(store::part(key, 17)?));
+                    old.push((modseq, Uid(u32::from_be_bytes(store::part(key, 25)?)), change));
+                    Ok(true)
+                })?;
+            }
             for (modseq, uid, change) in old {
                 match change {
                     ChangeRow::Live => touch(tx, account, there.guid, uid)?,
@@ -583,7 +591,7 @@ fn merged(fork: &Flags, ours: &Flags, theirs: &Flags) -> Flags {
 }
 
 /// Puts a message into a mailbox, under a UID that it has or the next one. Where there is none left, it is retained.
-fn put(
+pub(super) fn put(
     tx: &mut Tx<'_>,
     account: AccountId,
     mailbox: MailboxGuid,
@@ -682,12 +690,15 @@ fn row(account: AccountId, there: &IslandMailbox) -> MailboxRow {
 }
 
 /// Brings a mailbox as the island made it. There may be more of them then than one may make.
-fn make(tx: &mut Tx<'_>, account: AccountId, there: &IslandMailbox) -> Result<(), Halt> {
+fn make(tx: &mut Tx<'_>, account: AccountId, there: &IslandMailbox, scope: Scope) -> Result<(), Halt> {
     tx.account(account)?.mailbox_count += 1;
     tx.put(keys::mailbox_name(account, &there.name), &there.guid)?;
     let mut made = row(account, there);
     // After a recovery: others that were lost may have given more numbers in it than this one knows.
     recovery::raise_unknown(tx, &mut made)?;
+    if scope == Scope::Step && made.uid_next == there.uid_next {
+        made.uid_next = Uid(1);
+    }
     tx.add_mailbox(made);
     tx.manifest(manifest::mailbox(account, there.guid, &there.name));
     Ok(())
@@ -750,7 +761,7 @@ fn successor(tx: &mut Tx<'_>, account: AccountId, there: &IslandMailbox) -> Resu
 }
 
 /// Gives a message the MODSEQ of this op.
-fn touch(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, uid: Uid) -> Result<(), Halt> {
+pub(super) fn touch(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, uid: Uid) -> Result<(), Halt> {
     if let Some(message) = tx.load::<MessageRow>(&keys::message(mailbox, uid))? {
         let flags = message.flags.clone();
         messages::set_flags(tx, account, mailbox, &message, flags)?;
@@ -759,7 +770,13 @@ fn touch(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid, uid: Uid) ->
 }
 
 /// Tells of a UID that is in the mailbox no more.
-fn vanish(tx: &mut Tx<'_>, mailbox: MailboxGuid, modseq: ModSeq, uid: Uid, message: MessageGuid) -> Result<(), Halt> {
+pub(super) fn vanish(
+    tx: &mut Tx<'_>,
+    mailbox: MailboxGuid,
+    modseq: ModSeq,
+    uid: Uid,
+    message: MessageGuid,
+) -> Result<(), Halt> {
     tx.put(keys::change(mailbox, modseq, uid), &ChangeRow::Vanished(message))?;
     let due = tx.time.saturating_add(millis(DELIVERY_MEMORY));
     tx.doom(due, Doomed::Vanished(mailbox, modseq, uid))?;

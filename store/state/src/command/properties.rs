@@ -6,7 +6,7 @@ use std::slice;
 
 use core_types::{Flags, MailboxName};
 
-use super::{Append, DirectoryOp, GroupOp, MailboxOp, Op, Receipts};
+use super::{Append, DirectoryOp, GroupOp, MailboxOp, Op, Receipts, SiteOp};
 use crate::records::{self, MergePolicy};
 use crate::relocation::Step;
 use crate::rows::QueueEntry;
@@ -117,9 +117,11 @@ impl DirectoryOp {
             | Self::RelocationEnded { .. }
             | Self::RotateSealKey { .. }
             | Self::SetExits { .. }
-            | Self::Site(_)
+            | Self::Site(SiteOp::SetMirror { .. } | SiteOp::RemoveMirror { .. } | SiteOp::SwitchOver { .. })
+            | Self::Site(SiteOp::SetDomainHome { .. } | SiteOp::Close { .. } | SiteOp::Dissolve { .. })
             | Self::SetInlets { .. } => 1,
             Self::ChangeRecords(_) => records::LEVEL,
+            Self::Site(SiteOp::AddGroups { .. }) => 6,
         }
     }
 }
@@ -151,6 +153,10 @@ impl MailboxOp {
             Self::MergeIsland { .. } => Properties {
                 may_take_long: true,
                 ..quorum
+            },
+            Self::MergeStep(_) => Properties {
+                may_take_long: true,
+                ..quorum.at_level(crate::island::MergeStep::LEVEL)
             },
             Self::Copy { .. } | Self::Move { .. } | Self::Show { .. } | Self::ShareQueue | Self::TakeOver { .. } => {
                 island
