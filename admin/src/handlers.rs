@@ -111,14 +111,21 @@ pub(crate) async fn describe_accounts(
         .into_iter()
         .map(|group| async move { store.is_shown(group).await.then_some(group) });
     let shown: BTreeSet<GroupId> = join_all(looks).await.into_iter().flatten().collect();
-    // Those of another site take their time.
+    let mut in_bulk = Vec::from_iter(shown.iter().copied());
+    in_bulk.retain(|group| rows.len() > ASKED_SINGLY_MAX && !store.groups().groups().contains(group));
+    let sizes = crate::account_sizes::of_available(context, in_bulk).await;
     let logins: Vec<_> = rows.iter().map(|(_, row)| login_of(row)).collect();
     let quotas = logins.into_iter().map(|account| {
         let is_shown = shown.contains(&account.group);
+        let size = sizes
+            .get(&account.group)
+            .and_then(|sizes| sizes.get(&account.id))
+            .copied();
         async move {
-            match is_shown {
-                true => store.account(&account).quota().await.ok(),
-                false => None,
+            match size {
+                Some(size) => Some(size.quota),
+                None if is_shown => store.account(&account).quota().await.ok(),
+                None => None,
             }
         }
     });
@@ -407,6 +414,8 @@ pub(crate) fn parse_domain(text: &str) -> Result<Domain, AdminError> {
 
 /// Accounts that are asked for at the same time.
 const ASKED_TOGETHER: usize = 32;
+/// For more accounts, the groups without a local replica send all their sizes at once.
+const ASKED_SINGLY_MAX: usize = 1000;
 /// How long a join token is good.
 const TOKEN_VALID: Duration = Duration::from_secs(15 * 60);
 

@@ -5,9 +5,10 @@
 
 mod filter;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use ::filter::hold::Viewer;
 use axum::Json;
 use axum::extract::State;
 use consensus::QueryError;
@@ -17,11 +18,13 @@ use futures_util::future::join_all;
 use futures_util::stream;
 use mailstore::StoreError;
 use queue::{Seen, Standing};
+use serde::{Deserialize, Serialize};
 use state::command::QueueAction;
 use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
 use state::{MailboxOp, ReadError, Refusal};
 
+use crate::group_requests::{GroupRequest, ask, fit_response, site_groups};
 use crate::handlers::Answer;
 use crate::router::Body;
 use crate::server::Context;
@@ -39,10 +42,9 @@ pub(crate) async fn search(
 ) -> Answer<api::QueuePage> {
     let now = context.store.clock().now();
     let filter = Filter::parse(&request.filter, now)?;
-    let after = request.after.as_deref().map(parse_place).transpose()?;
+    request.after.as_deref().map(parse_place).transpose()?;
     let limit = request.limit.unwrap_or(PAGE_DEFAULT).clamp(1, PAGE_MAX);
-    let groups = context.store.groups();
-    let mut asked = groups.groups_at_home();
+    let mut asked = site_groups(&context.store).await?;
     asked.retain(|group| filter.group.is_none_or(|wanted| wanted == *group));
     if let Some(GroupId(wanted)) = filter.group
         && asked.is_empty()
@@ -52,54 +54,106 @@ pub(crate) async fn search(
             format!("there is no mailbox group {wanted}"),
         ));
     }
-    // What was acknowledged anywhere is to be seen; where no majority says what that is, the list is worth having all the same.
-    let confirmed = join_all(asked.iter().map(|group| groups.read_barrier(*group, CONFIRM_TIMEOUT))).await;
-    let mut page = Page {
-        filter,
-        after,
+    let request = &SearchQueue {
+        filter: request.filter,
+        after: request.after,
         limit,
-        entries: BTreeMap::new(),
-        total: 0,
-        damaged: 0,
-        damaged_entries: Vec::new(),
+        viewer: context.reach.viewer(),
+        now,
     };
-    let (mut unconfirmed_groups, viewer) = (Vec::new(), context.reach.viewer());
-    for (group, confirmed) in asked.into_iter().zip(confirmed) {
+    let (context, mut page) = (
+        &context,
+        api::QueuePage {
+            now: now.0,
+            ..api::QueuePage::default()
+        },
+    );
+    let parts = asked
+        .into_iter()
+        .map(|group| async move { (group, ask(context, group, request).await) });
+    let mut parts = stream::iter(parts).buffered(GROUPS_AT_ONCE);
+    while let Some((group, part)) = parts.next().await {
+        match part {
+            Ok(part) => merge(&mut page, part, limit),
+            Err(_) => page.unconfirmed_groups.push(group.0),
+        }
+    }
+    if !context.reach.reads_mail() {
+        // What follows the filter's reason can quote the message.
+        for reason in page.entries.iter_mut().filter_map(|entry| entry.held.as_mut()) {
+            reason.truncate(reason.find(": ").unwrap_or(reason.len()));
+        }
+    }
+    Ok(Json(page))
+}
+
+/// Adds a group's page. The result ends where either of the two was cut off, so that the next page skips nothing.
+fn merge(page: &mut api::QueuePage, part: api::QueuePage, limit: usize) {
+    let ends = [page.next.take(), part.next];
+    page.entries.extend(part.entries);
+    page.entries
+        .sort_by(|one, other| (one.created, &one.id).cmp(&(other.created, &other.id)));
+    let end = page
+        .entries
+        .iter()
+        .position(|entry| ends.contains(&Some(cursor(entry))));
+    if end.is_some() || page.entries.len() > limit {
+        page.entries.truncate(end.map_or(limit, |end| limit.min(end + 1)));
+        page.next = page.entries.last().map(cursor);
+    }
+    page.total += part.total;
+    page.damaged += part.damaged;
+    page.damaged_entries.extend(part.damaged_entries);
+    page.damaged_entries.truncate(PAGE_MAX);
+    page.unconfirmed_groups.extend(part.unconfirmed_groups);
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SearchQueue {
+    filter: api::QueueFilter,
+    after: Option<String>,
+    limit: usize,
+    viewer: Option<Viewer>,
+    now: UnixMillis,
+}
+
+impl GroupRequest for SearchQueue {
+    type Response = api::QueuePage;
+    const NAME: &'static str = "search_queue";
+
+    async fn answer(&self, context: &Context, group: GroupId) -> Result<api::QueuePage, AdminError> {
+        let groups = context.store.groups();
+        // Without a quorum the local entries are still worth showing.
+        let confirmed = groups.read_barrier(group, CONFIRM_TIMEOUT).await;
+        let mut page = Page {
+            filter: Filter::parse(&self.filter, self.now)?,
+            after: self.after.as_deref().map(parse_place).transpose()?,
+            limit: self.limit.min(PAGE_MAX),
+            entries: BTreeMap::new(),
+            total: 0,
+            damaged: 0,
+            damaged_entries: Vec::new(),
+        };
         let ids = page.filter.ids;
-        let mut visit = |seen: Seen<'_>| match (&viewer, &seen) {
+        let mut visit = |seen: Seen<'_>| match (&self.viewer, &seen) {
             (Some(viewer), Seen::Entry(entry, _)) if !viewer.sees(entry) => {}
             (Some(_), Seen::Damaged(_)) => {}
             _ => page.visit(group, seen),
         };
         let read = queue::for_each_entry(groups.as_ref(), group, ids, READ_TIMEOUT, &mut visit).await;
-        if confirmed.is_err() || !matches!(read, Ok(true)) {
-            unconfirmed_groups.push(group.0);
-        }
+        let found = page.entries.len();
+        let mut entries: Vec<_> = page.entries.into_values().take(page.limit).collect();
+        fit_response(&mut entries);
+        Ok(api::QueuePage {
+            total: page.total,
+            next: entries.last().filter(|_| entries.len() < found).map(cursor),
+            entries,
+            now: self.now.0,
+            unconfirmed_groups: Vec::from_iter((confirmed.is_err() || !matches!(read, Ok(true))).then_some(group.0)),
+            damaged: page.damaged,
+            damaged_entries: page.damaged_entries,
+        })
     }
-    let is_last = page.entries.len() <= limit;
-    let mut entries = page.entries;
-    while entries.len() > limit {
-        entries.pop_last();
-    }
-    if !context.reach.reads_mail() {
-        // What follows the filter's reason can quote the message.
-        for reason in entries.values_mut().filter_map(|entry| entry.held.as_mut()) {
-            reason.truncate(reason.find(": ").unwrap_or(reason.len()));
-        }
-    }
-    let next = entries
-        .last_key_value()
-        .filter(|_| !is_last)
-        .map(|(place, _)| format_place(*place));
-    Ok(Json(api::QueuePage {
-        total: page.total,
-        entries: entries.into_values().collect(),
-        next,
-        now: now.0,
-        unconfirmed_groups,
-        damaged: page.damaged,
-        damaged_entries: page.damaged_entries,
-    }))
 }
 
 /// What is found goes by here; what belongs on the page stays, and one more.
@@ -159,71 +213,110 @@ pub(crate) async fn control(
         let message = format!("at most {PAGE_MAX} entries at a time");
         return Err(AdminError::new(Kind::Usage, message));
     }
-    let action = match request.action {
-        api::QueueAction::Retry => QueueAction::Retry,
-        api::QueueAction::Hold => QueueAction::Hold,
-        api::QueueAction::Release => QueueAction::Release,
-        api::QueueAction::Drop => QueueAction::Drop,
-    };
-    let mut entries = Vec::with_capacity(request.entries.len());
+    let mut by_group = BTreeMap::<GroupId, Vec<QueueId>>::new();
     for (group, id) in request.entries {
         let entry = QueueId::parse_hex(&id)
             .ok_or_else(|| AdminError::new(Kind::Usage, format!("{id:?} is not the id of a queue entry")))?;
-        entries.push((GroupId(group), entry));
+        by_group.entry(GroupId(group)).or_default().push(entry);
     }
+    let (context, action) = (&context, request.action);
+    let parts = by_group.into_iter().map(|(group, entries)| async move {
+        let request = ControlQueue {
+            action,
+            entries,
+            viewer: context.reach.viewer(),
+        };
+        ask(context, group, &request)
+            .await
+            .unwrap_or_else(|error| api::QueueControlled {
+                failed: Vec::from_iter(request.entries.iter().map(|id| (id.to_string(), error.failure().error))),
+                ..api::QueueControlled::default()
+            })
+    });
     let mut answer = api::QueueControlled::default();
-    // An op waits long for a group without a majority, and so would each of its entries, and those of the other groups behind them.
-    let silent = silent_groups(&context, &entries).await;
-    entries.retain(|(group, entry)| match silent.get(group) {
-        Some(error) => {
-            answer.failed.push((entry.to_string(), error.failure().error));
-            false
-        }
-        None => true,
-    });
-    let viewer = &context.reach.viewer();
-    let told = entries.into_iter().map(|(group, entry)| {
-        let store = context.store.clone();
-        async move {
-            let read = store.groups().query(group, |view| Reader::new(view).queue_entry(entry));
-            // To apply anything to it would close the replica.
-            let read = read.await;
-            if let Some(viewer) = viewer
-                && !matches!(&read, Ok(Some(found)) if viewer.sees(found))
-            {
-                return (entry, Ok(false));
-            }
-            if let Err(QueryError::State(error @ ReadError::Corrupt(_))) = &read {
-                let error = StoreError::Internal(format!("the entry is corrupt: {error}"));
-                return (entry, Err(AdminError::from(error)));
-            }
-            if let (QueueAction::Hold, Ok(Some(held))) = (action, &read)
-                && may_be_malware(held)
-            {
-                let text = "it may be malware, so it stays in `everpost hold list`; raise hold.expire_after to keep it";
-                return (entry, Err(AdminError::new(Kind::Usage, text)));
-            }
-            let result = store.propose(group, MailboxOp::QueueControl { entry, action }).await;
-            if let (Ok(_), Ok(Some(before))) = (&result, &read) {
-                log_action(action, before);
-            }
+    for part in join_all(parts).await {
+        answer.done += part.done;
+        answer.gone += part.gone;
+        answer.failed.extend(part.failed);
+    }
+    tracing::info!(
+        ?action,
+        done = answer.done,
+        gone = answer.gone,
+        failed = answer.failed.len(),
+        "queue action applied"
+    );
+    Ok(Json(answer))
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ControlQueue {
+    action: api::QueueAction,
+    entries: Vec<QueueId>,
+    viewer: Option<Viewer>,
+}
+
+impl GroupRequest for ControlQueue {
+    type Response = api::QueueControlled;
+    const NAME: &'static str = "control_queue";
+
+    async fn answer(&self, context: &Context, group: GroupId) -> Result<api::QueueControlled, AdminError> {
+        // Without a quorum, each op would wait for its own timeout.
+        let confirmed = context.store.groups().read_barrier(group, CONFIRM_TIMEOUT).await;
+        confirmed.map_err(StoreError::from)?;
+        let apply = |entry| async move { (entry, self.apply(context, group, entry).await) };
+        let mut results = stream::iter(self.entries.clone()).map(apply).buffered(TOLD_AT_ONCE);
+        let mut answer = api::QueueControlled::default();
+        while let Some((entry, result)) = results.next().await {
             match result {
-                Ok(_) => (entry, Ok(true)),
-                Err(StoreError::Refused(Refusal::NoSuchObject(_))) => (entry, Ok(false)),
-                Err(error) => (entry, Err(AdminError::from(error))),
+                Ok(true) => answer.done += 1,
+                Ok(false) => answer.gone += 1,
+                Err(error) => answer.failed.push((entry.to_string(), error.failure().error)),
             }
         }
-    });
-    let mut told = stream::iter(told).buffered(TOLD_AT_ONCE);
-    while let Some((entry, result)) = told.next().await {
+        Ok(answer)
+    }
+}
+
+impl ControlQueue {
+    /// Returns whether the entry was there.
+    async fn apply(&self, context: &Context, group: GroupId, entry: QueueId) -> Result<bool, AdminError> {
+        let action = match self.action {
+            api::QueueAction::Retry => QueueAction::Retry,
+            api::QueueAction::Hold => QueueAction::Hold,
+            api::QueueAction::Release => QueueAction::Release,
+            api::QueueAction::Drop => QueueAction::Drop,
+        };
+        let store = &context.store;
+        let read = store
+            .groups()
+            .query(group, |view| Reader::new(view).queue_entry(entry))
+            .await;
+        if let Some(viewer) = &self.viewer
+            && !matches!(&read, Ok(Some(found)) if viewer.sees(found))
+        {
+            return Ok(false);
+        }
+        // To apply anything to it would close the replica.
+        if let Err(QueryError::State(error @ ReadError::Corrupt(_))) = &read {
+            return Err(StoreError::Internal(format!("the entry is corrupt: {error}")).into());
+        }
+        if let (QueueAction::Hold, Ok(Some(held))) = (action, &read)
+            && may_be_malware(held)
+        {
+            let text = "it may be malware, so it stays in `everpost hold list`; raise hold.expire_after to keep it";
+            return Err(AdminError::new(Kind::Usage, text));
+        }
+        let result = store.propose(group, MailboxOp::QueueControl { entry, action }).await;
+        if let (Ok(_), Ok(Some(before))) = (&result, &read) {
+            log_action(action, before);
+        }
         match result {
-            Ok(true) => answer.done += 1,
-            Ok(false) => answer.gone += 1,
-            Err(error) => answer.failed.push((entry.to_string(), error.failure().error)),
+            Ok(_) => Ok(true),
+            Err(StoreError::Refused(Refusal::NoSuchObject(_))) => Ok(false),
+            Err(error) => Err(error.into()),
         }
     }
-    tracing::info!(action = ?request.action, done = answer.done, gone = answer.gone, failed = answer.failed.len(), "queue action applied");
-    Ok(Json(answer))
 }
 
 /// `queue hold` would replace the filter's reason, after which `queue release --all` would deliver the message.
@@ -248,16 +341,6 @@ fn log_action(action: QueueAction, entry: &QueueEntry) {
     }
 }
 
-/// The groups of these entries that do not answer now, and what is to be said of it.
-async fn silent_groups(context: &Context, entries: &[(GroupId, QueueId)]) -> BTreeMap<GroupId, AdminError> {
-    let asked: BTreeSet<GroupId> = entries.iter().map(|(group, _)| *group).collect();
-    let asked = asked.into_iter().map(|group| async move {
-        let answer = context.store.groups().read_barrier(group, CONFIRM_TIMEOUT).await;
-        Some((group, AdminError::from(StoreError::from(answer.err()?))))
-    });
-    join_all(asked).await.into_iter().flatten().collect()
-}
-
 fn shown(group: GroupId, entry: &QueueEntry, standing: Standing) -> api::QueueEntry {
     let attempt = entry.attempt.filter(|_| standing == Standing::UnderWay);
     api::QueueEntry {
@@ -275,7 +358,7 @@ fn shown(group: GroupId, entry: &QueueEntry, standing: Standing) -> api::QueueEn
         attempts: entry.attempts,
         created: entry.created.0,
         next_attempt: entry.next_attempt.0,
-        expires: entry.expires.0,
+        expires: entry.deadline().0,
         tried_by: attempt.map(|(node, _)| node.0),
         tried_until: attempt.map(|(_, until)| until.0),
         delay_told: entry.delay_told,
@@ -305,8 +388,8 @@ const fn state_of(standing: Standing) -> api::QueueState {
     }
 }
 
-fn format_place((created, id): Place) -> String {
-    format!("{}-{id}", created.0)
+fn cursor(entry: &api::QueueEntry) -> String {
+    format!("{}-{}", entry.created, entry.id)
 }
 
 fn parse_place(text: &str) -> Result<Place, AdminError> {
@@ -322,6 +405,8 @@ const LOCAL: &str = "local";
 const PAGE_DEFAULT: usize = 100;
 /// Entries of a page, and of one request to do something with them.
 const PAGE_MAX: usize = 1000;
+/// Groups that are searched at a time. Each may hold a page in memory.
+const GROUPS_AT_ONCE: usize = 64;
 /// Ops that are under way at a time: the log writes them together.
 const TOLD_AT_ONCE: usize = 64;
 /// How long a majority may take to say what it knows.

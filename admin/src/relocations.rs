@@ -47,6 +47,7 @@ pub(crate) async fn begin(
             ));
         }
     };
+    crate::new_groups::check_formed(&context, to).await?;
     let (account, number) = (row.account, u64::from_le_bytes(context.store.entropy().bytes()));
     change(&context, DirectoryOp::RelocateAccount { account, to, number }).await
 }

@@ -274,7 +274,7 @@ async fn enqueue(context: &Context, message: &QueuedMessage, bytes: &RecordValue
         return Err(corrupt());
     }
     // The same group each time, which takes an id once.
-    let (groups, [first, ..]) = (store.groups().groups_at_home(), entry.id.0);
+    let (groups, [first, ..]) = (crate::site_groups(store).await?, entry.id.0);
     let group = usize::from(first)
         .checked_rem(groups.len())
         .and_then(|at| groups.get(at));

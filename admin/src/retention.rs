@@ -25,7 +25,7 @@ use crate::{AdminError, Kind};
 /// Within the command line's timeout.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// Answers the requests that nodes of other sites forward.
+/// Answers the requests that nodes without the replica forward.
 pub struct RetentionService(pub MailStore);
 
 impl RetentionService {
@@ -135,8 +135,9 @@ async fn forward(context: &Context, group: GroupId, request: &Request) -> Result
     let json = serde_json::to_string(request).map_err(failed)?;
     let row = context.store.directory().query(|reader| reader.group(group)).await?;
     let mut problem = "it has no nodes".to_owned();
-    for node in row.map(|row| row.voters).unwrap_or_default() {
-        let rpc = context.store.rpc();
+    let (rpc, mut voters) = (context.store.rpc(), row.map(|row| row.voters).unwrap_or_default());
+    voters.sort_by_key(|node| (*node == rpc.node(), !rpc.is_reachable(*node)));
+    for node in voters {
         match RetentionProtocol::call(rpc, node, Class::Store, &json, FORWARD_TIMEOUT).await {
             Ok(Ok(json)) => return Ok(json),
             Ok(Err((code, message))) => {

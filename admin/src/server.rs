@@ -240,6 +240,11 @@ pub trait Node: Send + Sync + 'static {
         None
     }
 
+    /// The status and queue of a group, if this node serves it from its own replica.
+    async fn group_summary(&self, _group: GroupId) -> Option<crate::GroupSummary> {
+        None
+    }
+
     /// This node's background workers.
     fn workers(&self) -> Vec<api::Worker>;
 

@@ -202,12 +202,13 @@ pub(crate) async fn emptiest_group(context: &Context, site: SiteId) -> Result<Gr
         .store
         .directory()
         .query(|reader| Ok((reader.groups_of(site)?, reader.relocations()?)));
-    let (groups, moving) = read.await?;
+    let (mut groups, moving) = read.await?;
     let coming = |group| moving.iter().filter(|row| row.to == group && !row.is_there).count() as u64;
-    let emptiest = groups
-        .iter()
-        .min_by_key(|row| (row.account_count + coming(row.group), row.group));
-    emptiest
-        .map(|row| row.group)
-        .ok_or_else(|| AdminError::new(Kind::Failed, "the site has no mailbox group"))
+    groups.sort_by_cached_key(|row| (row.account_count + coming(row.group), row.group));
+    for row in groups {
+        if crate::new_groups::is_formed(context, row.group).await? {
+            return Ok(row.group);
+        }
+    }
+    Err(AdminError::new(Kind::Failed, "the site has no mailbox group"))
 }

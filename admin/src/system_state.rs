@@ -12,12 +12,14 @@ use axum::extract::{Path, State};
 use core_types::{AccountId, Address, BlobId, GroupId, QueueId, SiteId};
 use futures_util::future::join_all;
 use mailstore::StoreError;
+use serde::{Deserialize, Serialize};
 use state::ReadError;
 use state::directory::Reader;
 use state::records::{DirectoryChange, Scope};
 use state::rows::{Credential, DirectoryAccountRow, Posting, QueueEntry};
 
 use crate::auditing::versions::LEASE_KIND;
+use crate::group_requests::{GroupRequest, ask, fit_response, site_groups};
 use crate::handlers::{Answer, find_account, login_of, stored_address};
 use crate::router::Body;
 use crate::server::Context;
@@ -177,23 +179,41 @@ pub(crate) async fn queue(State(context): State<Context>, Body(cursor): Body<Sys
     let (first, after) = text.split_once('-').ok_or_else(|| bad_cursor(text))?;
     let first = GroupId(first.parse().map_err(|_| bad_cursor(text))?);
     let after = QueueId::parse_hex(after);
-    let groups = context.store.groups();
     let mut page = SystemPage::default();
-    let Some(group) = groups.groups_at_home().into_iter().filter(|it| *it >= first).min() else {
+    let Some(group) = site_groups(&context.store).await?.into_iter().find(|it| *it >= first) else {
         return Ok(Json(page));
     };
-    context.store.sync_group(group, GROUP_TIMEOUT).await?;
     let after = after.filter(|_| group == first);
-    let read = groups.query(group, |view| {
-        state::mailbox::Reader::new(view).queue(after, ENTRIES_PER_PAGE)
-    });
-    let entries = read.await.map_err(StoreError::from)?;
+    let (entries, has_more) = ask(&context, group, &ExportQueue { after }).await?;
     page.next = Some(match entries.last() {
-        Some(last) if entries.len() == ENTRIES_PER_PAGE => format!("{}-{}", group.0, last.id),
+        Some(last) if has_more => format!("{}-{}", group.0, last.id),
         _ => format!("{}-", group.0.saturating_add(1)),
     });
-    page.state.queue = entries.iter().map(queued).collect::<Result<_, _>>()?;
+    page.state.queue = entries;
     Ok(Json(page))
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ExportQueue {
+    after: Option<QueueId>,
+}
+
+impl GroupRequest for ExportQueue {
+    /// The entries, and whether more may follow.
+    type Response = (Vec<QueuedMessage>, bool);
+    const NAME: &'static str = "export_queue";
+
+    async fn answer(&self, context: &Context, group: GroupId) -> Result<Self::Response, AdminError> {
+        context.store.sync_group(group, GROUP_TIMEOUT).await?;
+        let read = context.store.groups().query(group, |view| {
+            state::mailbox::Reader::new(view).queue(self.after, ENTRIES_PER_PAGE)
+        });
+        let rows = read.await.map_err(StoreError::from)?;
+        let mut entries = rows.iter().map(queued).collect::<Result<Vec<_>, _>>()?;
+        fit_response(&mut entries);
+        let has_more = rows.len() == ENTRIES_PER_PAGE || entries.len() < rows.len();
+        Ok((entries, has_more))
+    }
 }
 
 fn queued(entry: &QueueEntry) -> Result<QueuedMessage, AdminError> {

@@ -253,6 +253,12 @@ endpoints! {
 
     /// List the groups (`group list`).
     GROUPS = Get "/v1/groups", (), () => Vec<Group>;
+    /// Add mailbox groups to a site, and return their numbers (`group add`).
+    ADD_GROUPS = Post "/v1/groups", (), rebalance::NewGroups => Vec<u32>;
+    /// Plan the account moves that even out a site's groups (`group rebalance`).
+    PLAN_REBALANCE = Post "/v1/rebalance/plan", (), rebalance::RebalanceScope => rebalance::RebalancePlan;
+    /// Start one move of that plan, unless it is out of date (`group rebalance`).
+    REBALANCE_ACCOUNT = Post "/v1/rebalance/moves", (), rebalance::PlannedMove => ();
     /// Move a voter to another node (`group move`).
     MOVE_VOTER = Post "/v1/groups/{group}/move", u32, MoveVoter => ();
     /// Pin or unpin a group (`group pin`, `group unpin`).

@@ -18,7 +18,7 @@ pub struct LostNodes {
 pub struct GroupStatus {
     /// Its id; 0 is the directory.
     pub group: u32,
-    /// `leader`, `follower`, `learner`, `candidate` or `closed`.
+    /// `leader`, `follower`, `learner`, `candidate` or `closed`; `remote` without a replica.
     pub role: String,
     /// The leader, as far as this replica knows.
     pub leader: Option<u64>,

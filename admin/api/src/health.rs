@@ -170,6 +170,11 @@ health_codes! {
     GroupNoLeader = "GROUP_NO_LEADER", Error,
         "Restore its quorum. If its voters are lost: `everpost group recover --all --dry-run` on a live node.";
 
+    /// Two of a group's three voters share a failure domain, although its site has three domains. See
+    /// [Large sites](../guides/large-sites.md).
+    SharedFailureDomain = "SHARED_FAILURE_DOMAIN", Warning,
+        "Voters move automatically while all nodes are up. If `everpost group list` shows the group as pinned, unpin it.";
+
     /// Outbound mail is waiting and `hostname` is not set. Many servers refuse a client that calls itself `localhost`.
     HostnameUnset = "HOSTNAME_UNSET", Warning,
         "Set `hostname` in its everpost.toml to a name that resolves to its address, and restart it.";

@@ -29,6 +29,7 @@ pub mod objects;
 pub mod oidc;
 pub mod policy;
 mod queue;
+pub mod rebalance;
 mod relocations;
 pub mod reports;
 pub mod restart;
@@ -87,11 +88,14 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// Every group with a replica on this node.
     pub groups: Vec<GroupStatus>,
+    /// The site's other mailbox groups, as one of their replicas reports them. The key is absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remote_groups: Vec<GroupStatus>,
     /// The blobs on this node.
     pub blobs: BlobStatus,
     /// This node's disk.
     pub disk: DiskStatus,
-    /// Entries in the queues of this node's groups.
+    /// Entries in the queues of this node's site.
     pub queue: u64,
     /// Where they stand.
     #[serde(default)]
@@ -107,6 +111,13 @@ pub struct Status {
     pub backup: Option<backup::BackupStatus>,
     /// What is not as it should be.
     pub checks: Vec<Check>,
+}
+
+impl Status {
+    /// The groups with a local replica, then the site's other groups.
+    pub fn all_groups(&self) -> impl Iterator<Item = &GroupStatus> {
+        self.groups.iter().chain(&self.remote_groups)
+    }
 }
 
 /// The TLS certificate of the answering node's mail services.
@@ -133,7 +144,7 @@ pub enum Health {
 }
 
 /// One node, as the answering node sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeStatus {
     /// Its id.
     pub node: u64,
@@ -149,6 +160,20 @@ pub struct NodeStatus {
     pub rtt_micros: Option<u64>,
     /// `active`, or `leaving`: it is drained, or being drained.
     pub duty: String,
+    /// Its configured roles. Empty below feature level 6.
+    #[serde(default)]
+    pub roles: Vec<String>,
+    /// Its configured failure domain.
+    #[serde(default)]
+    pub failure_domain: Option<String>,
+}
+
+impl NodeStatus {
+    /// Whether it is a store node that is not drained.
+    #[must_use]
+    pub fn may_vote(&self) -> bool {
+        self.duty == "active" && (self.roles.is_empty() || self.roles.iter().any(|role| role == "store"))
+    }
 }
 
 /// The blobs of the answering node.
@@ -302,7 +327,7 @@ pub struct Site {
 pub struct NewSite {
     /// Its name.
     pub name: String,
-    /// How many mailbox groups it gets. It cannot be changed later.
+    /// How many mailbox groups it gets. More can be added later.
     pub mailbox_groups: u32,
 }
 

@@ -221,6 +221,9 @@ rules! {
     RESTART_NODE: OWNER, Cluster;
 
     GROUPS: ANY, Cluster;
+    ADD_GROUPS: OWNER, Cluster;
+    PLAN_REBALANCE: OWNER, Cluster;
+    REBALANCE_ACCOUNT: OWNER, Cluster;
     MOVE_VOTER: OWNER, Cluster;
     PIN_GROUP: OWNER, Cluster;
     CONFIRM_RECOVERY: OWNER, Cluster;

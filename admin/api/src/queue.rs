@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// The queues of the answering node's groups, in short; part of [`super::Status`].
+/// The queues of the answering node's site, in short; part of [`super::Status`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueStatus {
     /// Entries that were not tried yet.

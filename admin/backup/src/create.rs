@@ -104,6 +104,10 @@ impl Backup<'_> {
         for entry in std::mem::take(&mut system.queue) {
             if !self.writer.has(Kind::Message, &entry.blob).await? {
                 let Some(bytes) = read_queued(self.client, &entry).await? else {
+                    output::note(&format!(
+                        "queue entry {} is left out: no reachable node has its message",
+                        entry.id
+                    ));
                     continue;
                 };
                 self.writer.add_message(&entry.blob, bytes).await?;

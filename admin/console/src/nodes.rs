@@ -91,6 +91,12 @@ async fn show(cx: Cx) -> Reply {
         .fact(cx.t("nodes.cpu"), cpu)
         .fact(cx.t("nodes.memory"), memory)
         .fact(cx.t("nodes.disk"), disk);
+    if !node.roles.is_empty() {
+        facts = facts.fact(cx.t("nodes.roles"), ui::code(node.roles.join(", ")));
+    }
+    if let Some(domain) = &node.failure_domain {
+        facts = facts.fact(cx.t("nodes.failure_domain"), domain);
+    }
     if let Some(load) = load {
         facts = facts
             .fact(cx.t("nodes.process"), ui::size(load.process_bytes))

@@ -161,7 +161,7 @@ fn connections(cx: &Cx, nodes: &[NodeUplinks]) -> Table {
             };
             table.push(row![
                 format!("{} {}", node.name, way.uplink),
-                format!("{peer} {}", way.to),
+                format!("{peer} {}{}", way.to, if way.tcp { " (TCP)" } else { "" }),
                 ui::badge(tone, cx.t_or(&format!("sites.connection_{}", way.state), &way.state)),
                 format!("{:.1}", way.rtt_micros as f64 / 1000.0),
                 way.loss_permille

@@ -23,6 +23,7 @@ mod mirrors;
 mod nodes;
 mod oidc;
 mod queue;
+mod rebalance;
 mod recovery;
 mod relocations;
 mod reports;

@@ -31,7 +31,7 @@ pub(super) async fn check(context: &Context, account: &DirectoryAccountRow) -> R
     let mirror_site = mirror.map(|mirror| mirror.sides(&group).1);
     let holders = nodes.into_iter().filter_map(|node| {
         let is_mirror = Some(node.site) == mirror_site;
-        (is_mirror || Some(node.site) == group.site).then(|| Holder {
+        (group.voters.contains(&node.node) || group.learners.contains(&node.node)).then(|| Holder {
             name: node.name,
             is_mirror,
             unreachable_for: context.node.unreachable_for(node.node),

@@ -1,5 +1,6 @@
 //! Requests about the queue and routes, on a mail store without other nodes.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use axum::extract::{Path, State};
@@ -269,4 +270,26 @@ async fn a_route_is_tried_out_and_nothing_is_sent() {
     assert!(!tested.taken, "{tested:?}");
     assert_eq!(tested.reply.as_deref(), Some("550 5.1.1 no such user"));
     assert_eq!((relay.attempts().len(), relay.taken().len()), (2, 0));
+}
+
+#[test]
+fn a_merged_page_ends_where_a_group_cut_off_its_part() {
+    let part = |times: &[u64], has_more: bool| {
+        let entry = |&created: &u64| api::QueueEntry {
+            created,
+            ..api::QueueEntry::default()
+        };
+        let entries: Vec<_> = times.iter().map(entry).collect();
+        let next = entries.last().filter(|_| has_more).map(cursor);
+        api::QueuePage {
+            entries,
+            next,
+            ..api::QueuePage::default()
+        }
+    };
+    let (cut, whole) = (part(&[1, 3], true), part(&[2, 10], false));
+    for (mut page, other) in [(cut.clone(), whole.clone()), (whole, cut)] {
+        merge(&mut page, other, 100);
+        assert_eq!(page, part(&[1, 2, 3], true));
+    }
 }

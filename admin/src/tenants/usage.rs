@@ -7,11 +7,11 @@ use std::time::Duration;
 use admin_api::tenants::{TenantChoice, Usage, UsageReport, ancestors};
 use axum::Json;
 use axum::extract::State;
-use core_types::{AccountId, Domain, GroupId};
+use core_types::{AccountId, Domain};
 use futures_util::future::join_all;
 use identity::tenants as stored;
 use mailstore::{MailStore, StoreError};
-use state::mailbox::{Quota, Reader};
+use state::mailbox::Quota;
 use tokio::sync::Mutex;
 
 use crate::AdminError;
@@ -156,9 +156,16 @@ async fn measure(context: &Context, domains: Vec<Domain>) -> Result<Usage, Admin
     };
     let mut accounts: BTreeMap<AccountId, usize> = accounts.into_iter().collect();
     if accounts.len() > FEW_ACCOUNTS {
-        for group in store.groups().groups_at_home() {
-            // What a group cannot show is asked for below.
-            let _ = scan_group(store, group, &mut accounts, &mut count).await;
+        let groups = crate::site_groups(store).await?;
+        // What a group cannot show is asked for below.
+        for (account, size) in crate::account_sizes::of_available(context, groups)
+            .await
+            .into_values()
+            .flatten()
+        {
+            if let Some(index) = accounts.remove(&account) {
+                count(index, size.quota, true);
+            }
         }
     }
     ask_each(store, accounts, &mut count).await?;
@@ -173,34 +180,6 @@ async fn measure(context: &Context, domains: Vec<Domain>) -> Result<Usage, Admin
 
 /// Takes a domain's index, the sizes of one of its accounts, and whether they are known.
 type Count<'a> = dyn FnMut(usize, Quota, bool) + Send + 'a;
-
-/// Counts and removes the accounts that a local group has.
-async fn scan_group(
-    store: &MailStore,
-    group: GroupId,
-    accounts: &mut BTreeMap<AccountId, usize>,
-    count: &mut Count<'_>,
-) -> Result<(), StoreError> {
-    let mut after = None;
-    loop {
-        let rows = store
-            .groups()
-            .query(group, move |view| Reader::new(view).accounts(after, READ_ROWS))
-            .await?;
-        let Some((last, _)) = rows.last() else { return Ok(()) };
-        after = Some(*last);
-        for (account, row) in rows {
-            if let Some(index) = accounts.remove(&account) {
-                let quota = Quota {
-                    used_bytes: row.used_bytes,
-                    message_count: row.message_count,
-                    limit_bytes: row.quota_bytes,
-                };
-                count(index, quota, true);
-            }
-        }
-    }
-}
 
 /// Counts accounts of any site. A group that fails is not asked again, and its accounts count with their first quota.
 async fn ask_each(
@@ -257,8 +236,6 @@ const FEW_ACCOUNTS: usize = 1000;
 const STALE_MILLIS: u64 = 10_000;
 /// The age at which it is no longer shown.
 const EXPIRED_MILLIS: u64 = 600_000;
-/// The rows of one read. The group applies nothing meanwhile.
-const READ_ROWS: usize = 1000;
 /// Requests to other sites in flight.
 const ASKED_TOGETHER: usize = 64;
 /// How long a group may take to answer.

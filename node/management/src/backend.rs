@@ -8,6 +8,7 @@ use admin_api::{
     self as api, BlobStatus, Check, DiskStatus, GroupStatus, Health, NodeStatus, QueueCounts, QueueStatus, Status,
 };
 use async_trait::async_trait;
+use cluster::membership::profile::{self, NodeProfile};
 use cluster::repair::incarnations;
 use cluster::{Cluster, report, survey, upgrade, uplinks};
 use core_types::{Domain, GroupId, NodeId, SiteId, UnixMillis};
@@ -19,7 +20,7 @@ use relay::Relay;
 use state::rows::{NodeDuty, NodeRow, UplinksRow};
 use transport::{Authority, JoinToken};
 
-use crate::health;
+use crate::{health, remote_groups};
 
 /// How long `status` waits for the digest of one group.
 const DIGEST_TIMEOUT: Duration = Duration::from_secs(1);
@@ -79,16 +80,17 @@ impl admin::Node for Backend {
     async fn status(&self) -> Result<Status, AdminError> {
         let cluster = &self.cluster;
         let read = cluster.store.directory().query(|reader| {
-            let rows = reader.nodes()?;
-            let mut leaving = std::collections::BTreeSet::new();
-            for row in &rows {
-                if reader.duty(row.node)? != NodeDuty::Active {
-                    leaving.insert(row.node);
-                }
+            let mut rows = Vec::new();
+            for row in reader.nodes()? {
+                rows.push((
+                    reader.duty(row.node)? != NodeDuty::Active,
+                    profile::read(reader, &row)?,
+                    row,
+                ));
             }
-            Ok((reader.cluster()?, rows, reader.sites()?, leaving, reader.groups()?))
+            Ok((reader.cluster()?, rows, reader.sites()?, reader.groups()?))
         });
-        let (cluster_row, rows, sites, leaving, planned) = match read.await {
+        let (cluster_row, rows, sites, planned) = match read.await {
             Ok(read) => read,
             // The rest is worth saying while the directory here is repaired.
             Err(_) if is_directory_closed(cluster).await => Default::default(),
@@ -101,34 +103,10 @@ impl admin::Node for Backend {
                 .map_or_else(|| site.to_string(), |row| row.name.clone())
         };
         let nodes: Vec<NodeStatus> = rows
-            .iter()
-            .map(|row| self.node_status(row, site_name(row.site), leaving.contains(&row.node)))
+            .into_iter()
+            .map(|(leaving, profile, row)| self.node_status(&row, site_name(row.site), leaving, profile))
             .collect();
-        let mut groups: Vec<GroupStatus> = Vec::new();
-        for group in cluster.groups.list() {
-            groups.push(group_status(&group).await);
-        }
-        for lonely in cluster.survivors.island_statuses() {
-            if let Some(group) = groups.iter_mut().find(|group| group.group == lonely.group.0) {
-                group.alone = Some(alone_status(&lonely));
-            }
-        }
-        for (id, survivor) in cluster.survivors.proxied_groups() {
-            if let Some(group) = groups.iter_mut().find(|group| group.group == id.0) {
-                group.through = Some(survivor.0);
-            }
-        }
-        for merge in cluster.survivors.merges() {
-            if let Some(group) = groups.iter_mut().find(|group| group.group == merge.group.0) {
-                group.merged = Some(merge_status(&merge));
-            }
-        }
-        for (group, text) in cluster.repairs.all() {
-            match groups.iter_mut().find(|known| known.group == group.0) {
-                Some(known) => known.closed = Some(text),
-                None => groups.push(closed_status(group, text)),
-            }
-        }
+        let groups = self.local_groups().await;
         let blobs = self.blob_status();
         let disk = DiskStatus {
             free_bytes: cluster.disk.free_bytes().unwrap_or(0),
@@ -136,12 +114,17 @@ impl admin::Node for Backend {
         };
         let routes = Routes::read(cluster.store.directory()).await.unwrap_or_default();
         let now = cluster.clock.now();
-        let queue = cluster
+        let mut queue = cluster
             .health
             .queues
             .look(cluster.store.groups().as_ref(), now, &routes)
             .await;
+        let remote_groups = remote_groups::gather(cluster, &planned, &groups, &mut queue).await;
         let mut checks = health::all(cluster, &nodes, &groups, &blobs, &disk);
+        checks.extend(remote_groups.iter().filter_map(health::of_remote_group));
+        for group in groups.iter().chain(&remote_groups) {
+            checks.extend(health::failure_domains::check(&nodes, group));
+        }
         checks.extend(health::few_voters(&planned, &sites));
         checks.extend(health::queue::all(&queue, &routes, &cluster.config.hostname));
         checks.extend(cluster.health.mirrors.checks());
@@ -165,6 +148,7 @@ impl admin::Node for Backend {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             nodes,
             groups,
+            remote_groups,
             blobs,
             disk,
             queue: queue.entries(),
@@ -174,6 +158,23 @@ impl admin::Node for Backend {
             backup,
             checks,
         })
+    }
+
+    async fn group_summary(&self, group: GroupId) -> Option<admin::GroupSummary> {
+        let (cluster, groups) = (&self.cluster, self.cluster.store.groups());
+        let mut status = group_status(&cluster.groups.group(group)?).await;
+        let mut proxied = cluster.survivors.proxied_groups().into_iter();
+        status.through = match groups.alone(group) {
+            Some(_) => Some(cluster.identity.node().0),
+            None => proxied.find_map(|(id, survivor)| (id == group).then_some(survivor.0)),
+        };
+        if !status.is_served() {
+            return None;
+        }
+        let routes = Routes::read(cluster.store.directory()).await.unwrap_or_default();
+        let scanner = cluster.health.queues.of_group(group).await;
+        let queue = scanner.look(groups.as_ref(), cluster.clock.now(), &routes).await;
+        Some(admin::GroupSummary { status, queue })
     }
 
     async fn bans(&self) -> Result<api::access::Bans, AdminError> {
@@ -399,12 +400,43 @@ impl admin::Node for Backend {
 }
 
 impl Backend {
-    fn node_status(&self, row: &NodeRow, site: String, leaving: bool) -> NodeStatus {
+    /// The replicas on this node.
+    pub(crate) async fn local_groups(&self) -> Vec<GroupStatus> {
+        let cluster = &self.cluster;
+        let mut groups: Vec<GroupStatus> = Vec::new();
+        for group in cluster.groups.list() {
+            groups.push(group_status(&group).await);
+        }
+        for lonely in cluster.survivors.island_statuses() {
+            if let Some(group) = groups.iter_mut().find(|group| group.group == lonely.group.0) {
+                group.alone = Some(alone_status(&lonely));
+            }
+        }
+        for (id, survivor) in cluster.survivors.proxied_groups() {
+            if let Some(group) = groups.iter_mut().find(|group| group.group == id.0) {
+                group.through = Some(survivor.0);
+            }
+        }
+        for merge in cluster.survivors.merges() {
+            if let Some(group) = groups.iter_mut().find(|group| group.group == merge.group.0) {
+                group.merged = Some(merge_status(&merge));
+            }
+        }
+        for (group, text) in cluster.repairs.all() {
+            match groups.iter_mut().find(|known| known.group == group.0) {
+                Some(known) => known.closed = Some(text),
+                None => groups.push(closed_status(group, text)),
+            }
+        }
+        groups
+    }
+
+    fn node_status(&self, row: &NodeRow, site: String, leaving: bool, profile: NodeProfile) -> NodeStatus {
         let peers = self.cluster.transport.peers_status();
         let peer = peers.iter().find(|peer| peer.node == row.node);
         let state = match peer {
             _ if row.node == self.cluster.identity.node() => "self",
-            Some(peer) if peer.connected => "connected",
+            Some(peer) if peer.connected || peer.is_on_demand => "connected",
             Some(peer) if peer.via_relay.is_some() => "relayed",
             _ => "unreachable",
         };
@@ -419,6 +451,8 @@ impl Backend {
             state: state.to_owned(),
             rtt_micros: rtt,
             duty: if leaving { "leaving" } else { "active" }.to_owned(),
+            roles: profile.roles,
+            failure_domain: profile.failure_domain,
         }
     }
 

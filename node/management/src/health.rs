@@ -4,6 +4,7 @@
 
 pub(crate) mod addresses;
 mod clocks;
+pub(crate) mod failure_domains;
 pub(crate) mod queue;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,9 +89,7 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
         )));
     }
     for (group, survivor) in groups.iter().filter_map(|group| Some((group.group, group.through?))) {
-        checks.push(HealthCode::GroupAlone.check(format!(
-            "group {group} has no quorum and is served through node {survivor}, in survivor mode."
-        )));
+        checks.push(served_through(group, survivor));
     }
     for lonely in cluster.survivors.island_statuses() {
         let (group, ops) = (lonely.group, lonely.ops);
@@ -135,6 +134,24 @@ fn of_groups(cluster: &Cluster, groups: &[GroupStatus], checks: &mut Vec<Check>)
             "the replica of group {group} on this node could not be opened: {reason}."
         )));
     }
+}
+
+/// The check of a group of this site that has no replica on this node.
+pub(crate) fn of_remote_group(status: &GroupStatus) -> Option<Check> {
+    let group = status.group;
+    match status.through {
+        Some(survivor) => Some(served_through(group, survivor)),
+        None if status.is_served() => None,
+        None => Some(HealthCode::GroupNoLeader.check(format!(
+            "group {group} is not served by any reachable node; the queue's figures are incomplete."
+        ))),
+    }
+}
+
+fn served_through(group: u32, survivor: u64) -> Check {
+    HealthCode::GroupAlone.check(format!(
+        "group {group} has no quorum and is served through node {survivor}, in survivor mode."
+    ))
 }
 
 /// Mail of which there cannot be three copies: more nodes are wanted.

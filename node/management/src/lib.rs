@@ -6,6 +6,7 @@ mod backend;
 mod health;
 pub mod metrics;
 mod operations;
+mod remote_groups;
 mod report_errors;
 mod search;
 mod storage;

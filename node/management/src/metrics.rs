@@ -35,35 +35,35 @@ pub fn router(backend: Arc<Backend>) -> Router {
         .with_state(backend)
 }
 
-/// Whether mail programs find their mailboxes here. The directory counts only where nothing else is: people log in without its majority.
-fn serves_mail(status: &Status) -> bool {
-    let has_mail = status.groups.iter().any(|group| group.group != GroupId::DIRECTORY.0);
-    let mut groups = status.groups.iter();
-    groups.all(|group| group.is_served() || (has_mail && group.group == GroupId::DIRECTORY.0))
+impl Backend {
+    /// Whether every local mailbox group of this site is served, if need be in survivor mode. A node without any needs
+    /// one remote group: the loss of a group must not take every node out of service. Logins need no directory quorum.
+    pub async fn serves_mail(&self) -> bool {
+        let cluster = &self.cluster;
+        let mut mirrors = cluster
+            .store
+            .directory()
+            .query(|reader| reader.mirrors())
+            .await
+            .unwrap_or_default();
+        mirrors.retain(|(_, row)| row.site != Some(cluster.identity.site()));
+        let mut groups = self.local_groups().await;
+        groups.retain(|group| mirrors.iter().all(|(_, row)| row.group.0 != group.group));
+        if groups.iter().any(|group| group.group != GroupId::DIRECTORY.0) {
+            groups.retain(|group| group.group != GroupId::DIRECTORY.0);
+        } else if let Some(is_served) = crate::remote_groups::is_any_served(cluster).await {
+            return is_served;
+        }
+        groups.iter().all(admin_api::GroupStatus::is_served)
+    }
 }
 
-/// Ready: every mailbox group of this site is served, if need be without its majority, and the node is not stopping.
+/// Ready: the node serves mail and is not stopping.
 async fn ready(State(backend): State<Arc<Backend>>) -> (StatusCode, String) {
-    let cluster = &backend.cluster;
-    let stopping = cluster.shutdown.is_stopped();
-    let status = backend.status().await;
-    let mirrors = cluster
-        .store
-        .directory()
-        .query(|reader| reader.mirrors())
-        .await
-        .unwrap_or_default();
-    let is_mirror = |group| {
-        mirrors
-            .iter()
-            .any(|(_, row)| row.group.0 == group && row.site != Some(cluster.identity.site()))
-    };
-    let own = status.map(|mut status| {
-        status.groups.retain(|group| !is_mirror(group.group));
-        status
-    });
-    match own {
-        Ok(status) if !stopping && serves_mail(&status) => (StatusCode::OK, "ok\n".to_owned()),
+    if !backend.cluster.shutdown.is_stopped() && backend.serves_mail().await {
+        return (StatusCode::OK, "ok\n".to_owned());
+    }
+    match backend.status().await {
         Ok(status) => {
             let mut text = String::new();
             for check in status.checks {

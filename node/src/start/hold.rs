@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use admin::Node as _;
+use admin::{GroupService, Node as _};
 use admin_api::Status;
 use admin_api::daily_report::Counts;
 use async_trait::async_trait;
@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use trace::Recorder;
 use transport::Rpc;
 
-/// Builds both, and registers their services before this node can lead a group.
+/// Builds both, and registers their services and that of the queues before this node can lead a group.
 pub(super) fn open(backend: &Arc<Backend>, pool: Arc<dyn BlockingPool>) {
     let cluster = &backend.cluster;
     let rpc: Arc<dyn Rpc> = cluster.transport.clone();
@@ -34,6 +34,10 @@ pub(super) fn open(backend: &Arc<Backend>, pool: Arc<dyn BlockingPool>) {
     }));
     cluster.transport.register(hold::SERVICE, Arc::new(holds.clone()));
     cluster.transport.register(daily_report::SERVICE, report.clone());
+    let (store, node) = (cluster.store.clone(), Arc::<Backend>::downgrade(backend));
+    cluster
+        .transport
+        .register(GroupService::ID, Arc::new(GroupService { store, node }));
     backend.hold.get_or_init(|| (holds, report));
 }
 

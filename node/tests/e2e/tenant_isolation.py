@@ -29,7 +29,7 @@ CLUSTER_OWNERS = """upgrade record_backup set_target remove_target set_domain_si
     system_queue queued_message account_records restore add_legal_hold remove_legal_hold oidc_providers
     set_oidc_provider test_oidc_provider remove_oidc_provider add_scanner test_scanner remove_scanner set_route
     test_route remove_route ldap_sources set_ldap_source test_ldap_source preview_ldap_sync sync_ldap_source
-    remove_ldap_source link_ldap_account"""
+    remove_ldap_source link_ldap_account add_groups plan_rebalance rebalance_account"""
 CLUSTER = {
     **dict.fromkeys(CLUSTER_VIEWS.split(), ANY),
     **CLUSTER_DUTIES,

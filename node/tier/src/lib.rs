@@ -19,7 +19,7 @@ use blobstore::{BlobError, Fetcher};
 use directory::LookupError;
 use mailstore::MailStore;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 use transport::{NodeIdentity, Rpc, Service};
 use worker::Worker;
 
@@ -131,7 +131,11 @@ impl Tier {
         let (mut applied, mut due) = (Policies::new(), Instant::now());
         let mut verified_until = self.store.clock().now();
         loop {
-            let _ = timeout(POLL, self.requested.notified()).await;
+            tokio::select! {
+                biased;
+                () = self.requested.notified() => {}
+                () = worker.tick(POLL) => {}
+            }
             let run = worker.start();
             let Ok(policies) = policy::read_all(self.store.directory()).await else {
                 continue;
@@ -175,7 +179,7 @@ impl Tier {
     /// Deletes the objects that no node of the site needs any more.
     pub async fn delete_released(self: Arc<Self>, worker: Worker) {
         loop {
-            sleep(POLL).await;
+            worker.tick(POLL).await;
             let run = worker.start();
             let error = self.mover.sweep().await.err().map(|error| error.to_string());
             if let Some(error) = &error {

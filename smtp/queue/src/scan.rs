@@ -9,12 +9,14 @@
 //! Not here: what is due now (`due`), what a person sees (`admin`).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use consensus::{Consensus, QueryError};
 use core_types::limits::QUEUE_DELAY_REPORT;
 use core_types::{AccountId, Domain, GroupId, QueueId, UnixMillis};
 use relay::Route;
+use serde::{Deserialize, Serialize};
 use state::ReadError;
 use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry, RecipientState};
@@ -25,7 +27,7 @@ use crate::routes::{Routes, SavedRoute};
 use crate::schedule::millis;
 
 /// Where an entry stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Standing {
     /// It was not tried yet.
     Waiting,
@@ -146,8 +148,9 @@ fn show(
 /// All ids.
 pub const ALL_ENTRIES: (QueueId, QueueId) = (QueueId([0; 16]), QueueId([0xff; 16]));
 
-/// A summary of the queues of all groups of a site.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// A summary of the queues of all groups of a site, or of one. It is sent between nodes as JSON.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct QueueSummary {
     /// How many entries stand where.
     pub counts: BTreeMap<Standing, u64>,
@@ -162,6 +165,7 @@ pub struct QueueSummary {
     /// Entries for mailboxes here that wait for longer than [`LATE_HERE`].
     pub late_here: u64,
     /// Recipients with mailboxes in this cluster that wait, by the group whose queue has them and their account.
+    #[serde(skip)]
     pub for_accounts: BTreeMap<(GroupId, AccountId), u64>,
     /// Entries for other domains that were tried, and wait.
     pub deferred_elsewhere: u64,
@@ -172,7 +176,7 @@ pub struct QueueSummary {
 }
 
 /// Mail that a smart host does not take.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StuckRoute {
     /// Entries that were tried [`STUCK_ATTEMPTS_MIN`] times or more.
     pub entries: u64,
@@ -185,6 +189,28 @@ impl QueueSummary {
     #[must_use]
     pub fn entries(&self) -> u64 {
         self.counts.values().sum::<u64>() + self.damaged
+    }
+
+    /// Adds the summary of other groups.
+    pub fn merge(&mut self, other: Self) {
+        for (standing, count) in other.counts {
+            *self.counts.entry(standing).or_default() += count;
+        }
+        self.filter_held += other.filter_held;
+        self.damaged += other.damaged;
+        self.damaged_ids.extend(other.damaged_ids);
+        self.damaged_ids.truncate(DAMAGED_NAMED);
+        self.oldest = self.oldest.into_iter().chain(other.oldest).min();
+        self.late_here += other.late_here;
+        self.for_accounts.extend(other.for_accounts);
+        self.deferred_elsewhere += other.deferred_elsewhere;
+        self.late_domains.extend(other.late_domains);
+        for (domain, stuck) in other.stuck_routes {
+            let known = self.stuck_routes.entry(domain);
+            known
+                .and_modify(|known| known.entries += stuck.entries)
+                .or_insert(stuck);
+        }
     }
 
     fn held(&self) -> u64 {
@@ -248,6 +274,9 @@ pub struct Scanner {
     last: Mutex<Option<(QueueSummary, Instant)>>,
     /// The groups in which a filter holds [`MUCH_HELD`] entries or more.
     much_held: Mutex<BTreeMap<GroupId, HeldCounts>>,
+    /// The one group to scan, instead of all.
+    only: Option<GroupId>,
+    by_group: Mutex<BTreeMap<GroupId, Arc<Self>>>,
 }
 
 /// The held entries of a group when all entries were last read.
@@ -259,6 +288,17 @@ struct HeldCounts {
 }
 
 impl Scanner {
+    /// The scanner of a single group.
+    pub async fn of_group(&self, group: GroupId) -> Arc<Self> {
+        let new = || {
+            Arc::new(Self {
+                only: Some(group),
+                ..Self::default()
+            })
+        };
+        Arc::clone(self.by_group.lock().await.entry(group).or_insert_with(new))
+    }
+
     /// The queues as this node knows them now, or a little while ago. What cannot be read is left out; what cannot be read for the moment is told
     /// as it was.
     pub async fn look(&self, groups: &dyn Consensus, now: UnixMillis, routes: &Routes) -> QueueSummary {
@@ -272,7 +312,7 @@ impl Scanner {
         let mut survey = QueueSummary::default();
         let mut much_held = self.much_held.lock().await;
         much_held.retain(|_, counts| begun < counts.at + RECOUNT_HELD_AFTER);
-        for group in groups.groups_at_home() {
+        for group in self.only.map_or_else(|| groups.groups_at_home(), |group| vec![group]) {
             let known = much_held.get(&group).copied();
             let (filter_held, held, damaged) = (survey.filter_held, survey.held(), survey.damaged);
             let mut visit = |seen: Seen<'_>| match seen {

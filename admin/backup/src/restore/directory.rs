@@ -236,14 +236,17 @@ const SHARED_BY: &str = "shared-by";
 const LEFT_OUT: &[&str] = &[
     "acme-lease",
     "acme-node",
+    "added-groups",
     "backup",
     "daily-report",
     "expiry-clock",
+    "front-only",
     "hold-clock",
     "job-targets",
     // Without it, no sync creates accounts that are still to be restored.
     "ldap-sync",
     "node-addresses",
+    "node-profile",
     "parent-servers",
     // The load of their messages writes these again.
     "pop3-uidl",

@@ -92,6 +92,8 @@ pub(super) const EXAMPLES: &[&str] = &[
     "node drain mx2",
     "node replace mx2 --with mx4",
     "node remove mx2 --dry-run",
+    "group add --count 16",
+    "group rebalance --dry-run",
     "group move --group 3 --from mx1 --to mx4",
     "setting set postmaster ann@example.org",
     "setting set login.default_domain example.org",

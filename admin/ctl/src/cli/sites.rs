@@ -14,7 +14,7 @@ pub enum Site {
     Add {
         /// Its name.
         name: String,
-        /// Number of mailbox groups at the site. It cannot be changed later.
+        /// Number of mailbox groups at the site. `everpost group add` adds more.
         #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u32).range(1..=256))]
         mailbox_groups: u32,
     },

@@ -261,6 +261,8 @@ impl Session {
     pub(super) async fn group(&self, command: Group) -> Result<(), Failure> {
         match command {
             Group::List => self.groups().await,
+            Group::Add(options) => self.add_groups(options).await,
+            Group::Rebalance(options) => self.rebalance(options).await,
             Group::Move {
                 group,
                 from,

@@ -75,6 +75,7 @@ impl Session {
         page.entries.append(&mut page.damaged_entries);
         if page.entries.is_empty() {
             tell_limits(&page);
+            all_seen(&page.unconfirmed_groups.iter().copied().collect())?;
             return Err(Failure::new(
                 Exit::NoSuchObject,
                 format!("{id} is not in the queue: `everpost trace --queue-id {id}` shows what happened to it"),

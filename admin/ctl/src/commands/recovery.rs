@@ -15,6 +15,24 @@ use crate::{Exit, Failure};
 impl Session {
     /// One group, or all that have lost their majority; the directory first.
     pub(super) async fn recover(&self, group: Option<u32>, consent: Consent) -> Result<(), Failure> {
+        // A recovery must not depend on the status.
+        let status = self.client.call(endpoints::STATUS).await;
+        let elsewhere = status.map(|status| elsewhere(&status, group)).unwrap_or_default();
+        if elsewhere.is_empty() {
+            return self.recover_local(group, consent).await;
+        }
+        let text = elsewhere.join("\n");
+        if group.is_some() {
+            return Err(Failure::new(Exit::NoSuchObject, text));
+        }
+        let result = self.recover_local(None, consent).await;
+        output::note(&format!(
+            "Other groups of this site have no quorum. Continue on one node at a time:\n{text}"
+        ));
+        result
+    }
+
+    async fn recover_local(&self, group: Option<u32>, consent: Consent) -> Result<(), Failure> {
         let remains = self.client.call(endpoints::REMAINS).await?;
         let lost = chosen(remains, group)?;
         if lost.is_empty() {
@@ -81,6 +99,29 @@ impl Session {
         let endpoint = endpoints::CONFIRM_RECOVERY.at(&group.group);
         self.client.send(endpoint, &api::LostNodes { cluster, nodes }).await
     }
+}
+
+/// Where to recover the wanted group, or each group without a quorum, if this node has no replica of it.
+fn elsewhere(status: &api::Status, wanted: Option<u32>) -> Vec<String> {
+    let is_up = |id: &u64| {
+        status
+            .nodes
+            .iter()
+            .any(|node| node.node == *id && node.state != "unreachable")
+    };
+    let groups = status.remote_groups.iter().filter(|group| match wanted {
+        Some(wanted) => wanted == group.group,
+        None => group.voters.iter().filter(|voter| is_up(voter)).count() <= group.voters.len() / 2,
+    });
+    let lines = groups.map(|group| {
+        let replicas = [&group.voters[..], &group.learners].concat();
+        let advice = match group.through.or_else(|| replicas.iter().copied().find(is_up)) {
+            Some(node) => format!("run the command on node {node}"),
+            None => format!("start one of nodes {}, and run the command there", numbers(&replicas)),
+        };
+        format!("group {} has no replica on this node: {advice}", group.group)
+    });
+    lines.collect()
 }
 
 fn chosen(remains: Vec<api::Remains>, group: Option<u32>) -> Result<Vec<api::Remains>, Failure> {

@@ -176,7 +176,7 @@ impl Session {
                 format!("{} {}", way.site, way.node),
                 name(&way.uplink),
                 name(&way.to),
-                way.condition.clone(),
+                format!("{}{}", way.condition, if way.tcp { " (TCP)" } else { "" }),
                 matrix::rtt(way),
                 matrix::loss(way),
                 octets(way.sent_bytes),

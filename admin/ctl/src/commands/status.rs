@@ -26,7 +26,8 @@ impl Session {
         output::line("");
         let nodes: Vec<_> = status.nodes.iter().map(node_row).collect();
         output::table(&NODE_HEADINGS, &nodes, "no nodes");
-        let mut groups = status.groups;
+        let mut groups = [status.groups, status.remote_groups].concat();
+        groups.sort_by_key(|group| group.group);
         if show_groups {
             output::line("");
             print_groups(&groups);
@@ -74,12 +75,32 @@ impl Report<'_> {
             ("Certificate:", self.certificate()),
             ("Backup:", api::backup::BackupStatus::summary(status.backup.as_ref())),
         ]);
+        let rows = rows.chain(self.few_groups().map(|advice| ("Advice:", advice)));
         lines.extend(rows.map(|(label, text)| format!("{label:<13}{text}")));
         lines
     }
 
+    /// With fewer groups than store nodes, some nodes of a large site lead none.
+    fn few_groups(&self) -> Option<String> {
+        let site = self.sites?.iter().find(|site| site.nodes.contains(&self.status.node))?;
+        let stores = self
+            .status
+            .nodes
+            .iter()
+            .filter(|node| node.site == site.name && node.may_vote());
+        let (stores, groups) = (stores.count() as u64, site.mailbox_groups);
+        (stores > 5 && groups < stores).then(|| {
+            format!(
+                "{} cannot keep {stores} store nodes busy: run `everpost group add --count {}`, then `everpost group \
+                 rebalance`",
+                count(groups, "mailbox group"),
+                2 * stores - groups
+            )
+        })
+    }
+
     fn mailbox_groups(&self) -> impl Iterator<Item = &GroupStatus> {
-        self.status.groups.iter().filter(|group| group.group != 0)
+        self.status.all_groups().filter(|group| group.group != 0)
     }
 
     fn node(&self, id: u64) -> Option<&api::NodeStatus> {

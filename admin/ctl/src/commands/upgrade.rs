@@ -38,10 +38,14 @@ impl Session {
             [
                 node_row(node.status),
                 vec![node.version.unwrap_or("-").to_owned(), level],
+                vec![
+                    node.status.roles.join(","),
+                    output::visible(node.status.failure_domain.as_deref().unwrap_or_default()),
+                ],
             ]
             .concat()
         };
-        let headings = [&NODE_HEADINGS[..], &["VERSION", "MAX LEVEL"]].concat();
+        let headings = [&NODE_HEADINGS[..], &["VERSION", "MAX LEVEL", "ROLES", "FAILURE DOMAIN"]].concat();
         output::table(&headings, &listed.iter().map(row).collect::<Vec<_>>(), "no nodes");
         if let Some(versions) = versions.filter(|versions| versions.level < versions.target_level) {
             output::note(&format!(

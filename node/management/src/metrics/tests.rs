@@ -28,8 +28,9 @@ fn status() -> Status {
             address: String::new(),
             state: "unreachable".to_owned(),
             rtt_micros: None,
-            duty: String::new(),
+            ..NodeStatus::default()
         }],
+        remote_groups: Vec::new(),
         groups: vec![GroupStatus {
             group: 3,
             applied: u64::MAX,

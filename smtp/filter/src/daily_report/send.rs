@@ -124,11 +124,15 @@ impl DailyReport {
         (self.parts.leaders)(group) == Some(self.parts.rpc.node()) && self.parts.store.groups().alone(group).is_none()
     }
 
-    /// The first mailbox group of this site that responds.
+    /// The first mailbox group of this site that responds, local ones first.
     async fn home_group(&self) -> Result<GroupId, Error> {
-        let groups = self.parts.store.groups();
-        for group in groups.groups_at_home() {
-            if groups.read_barrier(group, GROUP_TIMEOUT).await.is_ok() {
+        let store = &self.parts.store;
+        let (site, mut groups) = (store.own_site().await?, store.groups().groups_at_home());
+        let mut rows = store.directory().query(|reader| reader.groups()).await?;
+        rows.retain(|row| site.is_some() && row.site == site && !groups.contains(&row.group));
+        groups.extend(rows.iter().map(|row| row.group));
+        for group in groups {
+            if store.sync_group(group, GROUP_TIMEOUT).await.is_ok() {
                 return Ok(group);
             }
         }

@@ -37,6 +37,7 @@ impl Source for FakeNode {
             version: String::new(),
             nodes: Vec::new(),
             groups: Vec::new(),
+            remote_groups: Vec::new(),
             blobs: BlobStatus::default(),
             disk: DiskStatus::default(),
             queue: 4,

@@ -68,7 +68,13 @@ impl Holds {
         let mut nodes = VecDeque::from([self.rpc.node()]);
         if !is_home {
             let row = self.store.directory().query(|reader| reader.group(group)).await?;
-            nodes = row.map(|row| row.voters).unwrap_or_default().into();
+            let (mut replicas, learners) = row.map(|row| (row.voters, row.learners)).unwrap_or_default();
+            // A learner at the group's own site may be its survivor.
+            if replicas.iter().all(|node| !self.rpc.is_remote(*node)) {
+                replicas.extend(learners.into_iter().filter(|node| !self.rpc.is_remote(*node)));
+            }
+            replicas.sort_by_key(|node| !self.rpc.is_reachable(*node));
+            nodes = replicas.into();
         }
         let is_change = matches!(request, Request::Control(_));
         let deadline = Instant::now() + if is_change { CHANGE_TIMEOUT } else { READ_TIMEOUT };
@@ -148,8 +154,8 @@ impl Handler<HoldProtocol> for Holds {
 
 transport::impl_service!(Holds, HoldProtocol);
 
-/// A group's voters, and its leader twice.
-const NODES_ASKED_MAX: usize = 5;
+/// A group's replicas, and its leader twice.
+const NODES_ASKED_MAX: usize = 7;
 /// The time for a search or a message. `show` takes three of them within the command line's timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
 /// The time for a batch of changes, including the wait for other administrators.

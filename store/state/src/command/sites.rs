@@ -1,6 +1,6 @@
 //! What is asked of the directory about sites that have begun.
 
-use core_types::{Domain, GroupId, SiteId};
+use core_types::{Domain, GroupId, NodeId, SiteId};
 use serde::{Deserialize, Serialize};
 
 /// See the module. Each is done as a whole or not at all.
@@ -43,5 +43,14 @@ pub enum SiteOp {
     Dissolve {
         /// The site.
         site: SiteId,
+    },
+    /// Adds mailbox groups to a running site. If all its groups have a mirror at one site, the new ones do too.
+    AddGroups {
+        /// The site.
+        site: SiteId,
+        /// How many.
+        count: u32,
+        /// The node that bootstraps them. It votes in one of the site's groups.
+        founder: NodeId,
     },
 }

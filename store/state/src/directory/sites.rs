@@ -30,6 +30,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, op: &SiteOp) -> Result<Outcome, Halt> {
         SiteOp::SetDomainHome { domain, site } => set_domain_home(tx, domain, *site),
         SiteOp::Close { site } => close(tx, *site),
         SiteOp::Dissolve { site } => dissolve(tx, *site),
+        SiteOp::AddGroups { site, count, founder } => add_groups(tx, *site, *count, *founder),
     }
 }
 
@@ -71,33 +72,71 @@ pub(crate) fn add(tx: &mut Tx<'_>, name: &str, mailbox_groups: u32) -> Result<Ou
     let Some(site) = last.checked_add(1).map(SiteId) else {
         return refuse(Refusal::Limit("site numbers".to_owned()));
     };
-    let groups = reader(tx).groups()?;
-    let numbers = groups.iter().map(|row| row.group.0);
-    let last = numbers
-        .chain(removed.iter().map(|row| row.last_group.0))
-        .max()
-        .unwrap_or(0);
-    let Some(end) = last.checked_add(mailbox_groups) else {
-        return refuse(Refusal::Limit("group numbers".to_owned()));
-    };
+    let groups = next_groups(tx, mailbox_groups)?;
     let row = SiteRow {
         site,
         name: name.to_owned(),
     };
     tx.put(keys::site(site), &row)?;
-    for group in (last + 1..=end).map(GroupId) {
-        let row = GroupRow {
-            group,
-            incarnation: Incarnation(1),
-            site: Some(site),
-            voters: vec![],
-            learners: vec![],
-            account_count: 0,
-        };
-        tx.put(keys::group(group), &row)?;
-        tx.put(keys::founding(group), &FoundingRow { group, node: None })?;
+    for group in groups {
+        set_founder(tx, new_group(group, site), None)?;
     }
     Ok(Outcome::Done)
+}
+
+fn add_groups(tx: &mut Tx<'_>, site: SiteId, count: u32, founder: NodeId) -> Result<Outcome, Halt> {
+    let groups = reader(tx).groups_of(site)?;
+    if count == 0 || groups.len() as u64 + u64::from(count) > u64::from(MAILBOX_GROUPS_MAX) {
+        return refuse(Refusal::Invalid(format!(
+            "cannot add {count} mailbox groups: the site has {}, and may have {MAILBOX_GROUPS_MAX}",
+            groups.len()
+        )));
+    }
+    let votes = groups
+        .iter()
+        .any(|row| row.site == Some(site) && row.voters.contains(&founder));
+    if !votes || reader(tx).duty(founder)? != NodeDuty::Active {
+        return refuse(Refusal::InUse(format!(
+            "node {founder} is not an active voter at that site"
+        )));
+    }
+    let mut mirrors = reader(tx).mirrors()?;
+    mirrors.retain(|(mirror, _)| mirror.home == site);
+    let common = mirrors
+        .first()
+        .filter(|(first, _)| mirrors.len() == groups.len() && mirrors.iter().all(|(mirror, _)| mirror.at == first.at));
+    for group in next_groups(tx, count)? {
+        set_founder(tx, new_group(group, site), Some(founder))?;
+        if let Some((mirror, _)) = common {
+            tx.put(keys::mirror(group), &MirrorRow { group, ..*mirror })?;
+        }
+    }
+    Ok(Outcome::Done)
+}
+
+/// Group numbers that were never used.
+fn next_groups(tx: &Tx<'_>, count: u32) -> Result<Vec<GroupId>, Halt> {
+    let (groups, removed) = (reader(tx).groups()?, reader(tx).removed_sites()?);
+    let numbers = groups.iter().map(|row| row.group.0);
+    let last = numbers
+        .chain(removed.iter().map(|row| row.last_group.0))
+        .max()
+        .unwrap_or(0);
+    let Some(end) = last.checked_add(count) else {
+        return refuse(Refusal::Limit("group numbers".to_owned()));
+    };
+    Ok((last + 1..=end).map(GroupId).collect())
+}
+
+fn new_group(group: GroupId, site: SiteId) -> GroupRow {
+    GroupRow {
+        group,
+        incarnation: Incarnation(1),
+        site: Some(site),
+        voters: vec![],
+        learners: vec![],
+        account_count: 0,
+    }
 }
 
 /// A site that never began.
@@ -114,7 +153,8 @@ fn close(tx: &mut Tx<'_>, site: SiteId) -> Result<Outcome, Halt> {
     unused(tx, site)?;
     let mut is_anybody_left = false;
     for row in reader(tx).nodes()? {
-        is_anybody_left |= row.site != site && reader(tx).duty(row.node)? == NodeDuty::Active;
+        is_anybody_left |=
+            row.site != site && !reader(tx).is_front_only(&row)? && reader(tx).duty(row.node)? == NodeDuty::Active;
     }
     if !is_anybody_left {
         return refuse(Refusal::InUse("no other node would be left".to_owned()));
@@ -222,6 +262,11 @@ pub(crate) fn rotate_seal_key(tx: &mut Tx<'_>, secret: Secret) -> Result<Outcome
 
 /// Has a new node begin the groups of its site that nobody is to begin.
 pub(crate) fn found_by(tx: &mut Tx<'_>, site: SiteId, node: NodeId) -> Result<(), Halt> {
+    if let Some(row) = reader(tx).node(node)?
+        && reader(tx).is_front_only(&row)?
+    {
+        return Ok(());
+    }
     for founding in reader(tx).foundings()? {
         let row = reader(tx).group(founding.group)?;
         if let Some(row) = row.filter(|row| row.site == Some(site) && founding.node.is_none()) {
@@ -235,7 +280,7 @@ pub(crate) fn found_by(tx: &mut Tx<'_>, site: SiteId, node: NodeId) -> Result<()
 pub(crate) fn found_without(tx: &mut Tx<'_>, removed: &NodeRow) -> Result<(), Halt> {
     let mut heir = None;
     for other in reader(tx).nodes()? {
-        let may = other.site == removed.site && other.node != removed.node;
+        let may = other.site == removed.site && other.node != removed.node && !reader(tx).is_front_only(&other)?;
         if may && heir.is_none() && reader(tx).duty(other.node)? == NodeDuty::Active {
             heir = Some(other.node);
         }

@@ -103,3 +103,25 @@ fn the_certificate_is_shown_as_self_signed_or_with_its_end() {
         &["expires soon, on 2031-01-01; the new files cannot be loaded"],
     );
 }
+
+#[test]
+fn more_groups_are_advised_only_for_a_large_site_with_fewer_groups_than_store_nodes() {
+    for (stores, mailbox_groups, expected) in [(5, 4, None), (6, 6, None), (6, 4, Some(true))] {
+        let mut status = status(1, &[], |_| ());
+        status.nodes = vec![status.nodes[0].clone(); stores + 1];
+        status.nodes[0].roles = vec!["front".to_owned()];
+        let sites = [api::Site {
+            name: "home".to_owned(),
+            nodes: vec![1],
+            mailbox_groups,
+            accounts: 0,
+            state: String::new(),
+        }];
+        let advice = Report {
+            status: &status,
+            sites: Some(&sites),
+        }
+        .few_groups();
+        assert_eq!(advice.map(|text| text.contains("group add --count 8")), expected);
+    }
+}

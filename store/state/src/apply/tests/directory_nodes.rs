@@ -601,3 +601,119 @@ fn a_site_ends_with_its_nodes_once_it_was_closed_and_votes_nowhere_else() {
     assert_eq!((left, reader.removed_nodes().unwrap().len()), (vec![1, 3, 4], 3));
     assert_eq!(reader.mirrors().unwrap(), []);
 }
+
+fn mark_front_only(group: &mut Group, key: u8) {
+    let change = crate::records::DirectoryChange {
+        scope: crate::records::Scope::Cluster,
+        key: crate::directory::front_only_key(&[key; 32]),
+        expected: crate::records::Expected::Absent,
+        value: Some(b"{}".to_vec()),
+    };
+    let outcome = ask(group, DirectoryOp::ChangeRecords(vec![change]));
+    assert!(matches!(outcome, Outcome::RecordsChanged(_)), "{outcome:?}");
+}
+
+#[test]
+fn a_site_takes_31_nodes_below_level_6_and_128_from_then_on() {
+    for (level, most) in [(5, 31), (6, 128)] {
+        let mut group = with_nodes(3).at_level(level);
+        for node in 4..=most + 1 {
+            add_token(&mut group, node, SITE, &format!("n{node}"));
+            match ask(&mut group, join(node)) {
+                Outcome::NodeAdded { .. } if node <= most => {}
+                Outcome::Refused(Refusal::Limit(_)) if node > most => {}
+                outcome => panic!("level {level}, node {node}: {outcome:?}"),
+            }
+        }
+    }
+}
+
+#[test]
+fn a_front_only_node_replaces_no_voter() {
+    let move_to_4 = DirectoryOp::MoveVoter {
+        group: GroupId(1),
+        from: NodeId(1),
+        to: NodeId(4),
+    };
+    let heir = NodeDuty::Leaving {
+        heir: Some(NodeId(4)),
+        forced: true,
+    };
+    for op in [duty(1, LEAVING), duty(1, heir), move_to_4] {
+        for level in [5, 6] {
+            let mut group = with_nodes(4).at_level(level);
+            mark_front_only(&mut group, 4);
+            assert_eq!(ask(&mut group, op.clone()) == Outcome::Done, level == 5, "{op:?}");
+        }
+    }
+}
+
+#[test]
+fn a_front_only_node_bootstraps_no_group() {
+    let mut group = with_nodes(3).at_level(6);
+    let site = DirectoryOp::AddSite {
+        name: "branch".into(),
+        mailbox_groups: 1,
+    };
+    assert_eq!(ask(&mut group, site), Outcome::Done);
+    mark_front_only(&mut group, 4);
+    let founder = |group: &Group| Reader::new(&group.engine).foundings().unwrap()[0].node;
+    for (node, expected) in [(4, None), (5, Some(NodeId(5)))] {
+        add_token(&mut group, node, SiteId(2), &format!("n{node}"));
+        assert!(matches!(ask(&mut group, join(node)), Outcome::NodeAdded { .. }));
+        assert_eq!(founder(&group), expected);
+    }
+    assert_eq!(ask(&mut group, remove(5, true)), Outcome::Done);
+    assert_eq!(founder(&group), None);
+}
+
+#[test]
+fn from_level_6_a_placement_change_can_depend_on_the_learners() {
+    for level in [5, 6] {
+        let mut group = with_nodes(5).at_level(level);
+        let change = |learner| DirectoryOp::ChangePlacement {
+            group: GroupId(1),
+            expected: ids(&[1, 2, 3, 4, 5]),
+            voters: ids(&[1, 2, 3]),
+            learners: ids(&[learner]),
+        };
+        assert_eq!(ask(&mut group, change(4)) == Outcome::Done, level == 6);
+        assert!(is_in_use(&ask(&mut group, change(5))));
+    }
+}
+
+#[test]
+fn added_groups_get_new_numbers_and_the_mirror_of_a_wholly_mirrored_site() {
+    let add = |count, founder| {
+        DirectoryOp::Site(SiteOp::AddGroups {
+            site: SITE,
+            count,
+            founder: NodeId(founder),
+        })
+    };
+    assert_eq!(Op::Directory(add(1, 1)).level(), 6);
+    for is_whole in [false, true] {
+        let mut group = mirrored().at_level(6);
+        if is_whole {
+            assert_eq!(ask(&mut group, mirror(2)), Outcome::Done);
+        }
+        for refused in [add(0, 2), add(1023, 2), add(u32::MAX, 2), add(1, 4), add(1, 9)] {
+            assert!(matches!(ask(&mut group, refused), Outcome::Refused(_)));
+        }
+        let before = Reader::new(&group.engine).groups().unwrap();
+        assert_eq!(ask(&mut group, add(2, 2)), Outcome::Done);
+        let reader = Reader::new(&group.engine);
+        let (groups, foundings) = (reader.groups().unwrap(), reader.foundings().unwrap());
+        let (old, new) = groups.split_at(before.len());
+        assert_eq!((old, new.len()), (&before[..], 2));
+        for row in new {
+            assert_eq!((row.site, &row.voters), (Some(SITE), &ids(&[2])));
+            assert!(
+                foundings
+                    .iter()
+                    .any(|it| (it.group, it.node) == (row.group, Some(NodeId(2))))
+            );
+            assert_eq!(reader.mirror(row.group).unwrap().is_some(), is_whole);
+        }
+    }
+}
