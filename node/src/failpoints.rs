@@ -9,6 +9,7 @@
 //! the first half are written; and `index.batch` and `index.checkpoint`: what Raft's log holds already, and the state machine does not.
 //!
 //! With `FAILPOINTS_SCALE=small` the node has the small segments and frequent snapshots that make rare points common.
+//! With `FAILPOINTS_SCALE=collect` it deletes unreferenced blobs within a minute.
 //!
 //! Not here: a normal build has nothing of this.
 
@@ -37,6 +38,10 @@ const SCALE: &str = "FAILPOINTS_SCALE";
 pub(crate) fn arm(mut environment: Environment, data_dir: &Path) -> Result<Environment, StartError> {
     if std::env::var(SCALE).is_ok_and(|tuning| tuning == "small") {
         environment.tuning = small();
+    }
+    if std::env::var(SCALE).is_ok_and(|tuning| tuning == "collect") {
+        environment.tuning.blobs.grace = Duration::from_secs(20);
+        environment.tuning.intervals.collect = Duration::from_secs(5);
     }
     let Ok(text) = std::env::var(VARIABLE) else {
         return Ok(environment);

@@ -3,10 +3,10 @@
 //! They share one log, one index and one way to the other nodes; a group that closes does not touch the others. One task
 //! per node looks after all of them: snapshots by size, checkpoints of the index, comparison of digests.
 //!
-//! Idle groups send heartbeats like busy ones.
 //! Not here: which groups there are (the directory says so).
 
 mod maintenance;
+pub(crate) mod retire;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -28,7 +28,7 @@ use transport::{Handler, Refused, Rpc};
 
 use crate::blocking;
 use crate::config::{Config, GroupError, OpenError, Timers};
-use crate::frame::{Frame, RaftProtocol, Rejection, Reply};
+use crate::frame::{Frame, RaftProtocol, Rejection, Reply, Request};
 use crate::generation::GroupRows;
 use crate::group::{Group, MembershipStatus};
 use crate::incarnations::{Behind, LatestIncarnations};
@@ -36,6 +36,7 @@ use crate::log::{Damage, GroupKey, Record, SharedLog};
 use crate::log_store::LogStore;
 use crate::machine::{self, Machine};
 use crate::network::Network;
+use crate::node_heartbeat;
 use crate::replica::{ApplyFn, Failed, Replica, ReplicaHandles};
 use crate::snapshot;
 use crate::space::Space;
@@ -130,10 +131,12 @@ impl Groups {
         });
         let watching = maintenance::watch_index(Arc::downgrade(&inner));
         let maintaining = maintenance::maintain(Arc::downgrade(&inner));
+        let heartbeats = node_heartbeat::run(Arc::downgrade(&inner));
         let task = tokio::spawn(async {
             tokio::select! {
                 biased;
                 () = watching => {}
+                () = heartbeats => {}
                 () = maintaining => {}
             }
         });
@@ -244,7 +247,10 @@ impl Groups {
     pub async fn close_group(&self, group: GroupId) {
         // Not while it is being opened again.
         let _opening = self.inner.opening.lock().await;
-        self.inner.close_group(group).await;
+        if let Some(closed) = self.inner.close_group(group).await {
+            // Sessions look again, and turn to another node.
+            closed.inner.replica.publish_replaced();
+        }
     }
 
     /// Stops a group's replica here and removes everything of it: log, rows, snapshots. For a replica that has left its group,
@@ -331,6 +337,9 @@ impl Groups {
 
 impl Handler<RaftProtocol> for Groups {
     async fn handle(&self, from: NodeId, frame: Frame) -> Result<Reply, Refused> {
+        if let Request::NodeHeartbeat(heartbeat) = &frame.request {
+            return Ok(node_heartbeat::serve(&self.inner, from, heartbeat).await);
+        }
         let (id, incarnation) = (frame.group, frame.incarnation);
         let here = |from, request| async move {
             match self.group(id) {
@@ -587,6 +596,7 @@ impl Inner {
             tree: Arc::clone(&self.tree),
             metrics: Arc::default(),
             older: Arc::default(),
+            quiescence: Arc::default(),
         };
         let apply = self.apply;
         let replica = Arc::new(Replica::new(
@@ -602,7 +612,8 @@ impl Inner {
             ties,
             Arc::clone(&self.config),
         ));
-        let machine = Machine::open(Arc::clone(&replica))?;
+        let mut machine = Machine::open(Arc::clone(&replica))?;
+        machine.watch_for_fork_point().await;
         let last = store.get_log_state().await.map_err(|error| failed(error.to_string()))?;
         if let Some(purged) = last.last_purged_log_id
             && machine.has().is_none_or(|has| has < purged)

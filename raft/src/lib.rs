@@ -23,6 +23,7 @@ pub mod log;
 mod log_store;
 mod machine;
 mod network;
+mod node_heartbeat;
 mod older_peers;
 mod receipts;
 mod recovery;
@@ -41,5 +42,6 @@ mod tests;
 
 pub use config::{BarrierError, Config, GroupError, OpenError, Proposed, RepairError, Timers};
 pub use group::{Group, GroupStatus, MembershipStatus, Role};
+pub use groups::retire::Remains;
 pub use groups::{Dependencies, Groups};
 pub use repair::FailedReplica;

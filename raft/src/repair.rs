@@ -132,7 +132,9 @@ impl Groups {
                 }
             };
             let _opening = self.inner.opening.lock().await;
-            self.inner.rebuild(GroupKey { group, incarnation }, exit).await?;
+            let key = GroupKey { group, incarnation };
+            self.inner.keep_blobs_of_unlogged(key).await.map_err(OpenError::from)?;
+            self.inner.rebuild(key, exit).await?;
             let opened = self.inner.open(group, incarnation, kind, ties).await?;
             self.inner.lock_quarantine().remove(&group);
             tracing::info!(
@@ -181,7 +183,7 @@ impl Inner {
     }
 
     /// Asks until somebody who leads the group has committed that this node is no member.
-    async fn request_removal(
+    pub(crate) async fn request_removal(
         &self,
         group: GroupId,
         incarnation: Incarnation,
@@ -198,6 +200,7 @@ impl Inner {
             tree: Arc::clone(&self.tree),
             metrics: Arc::default(),
             older: Arc::default(),
+            quiescence: Arc::default(),
         };
         let timeout = self.config.request_timeout;
         let time_limit = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX) * 9 / 10;
@@ -235,8 +238,7 @@ impl Inner {
     }
 
     /// Removes everything of the replica, whose log then begins with the vote of the leader that took it out.
-    async fn rebuild(&self, key: GroupKey, exit: Exit) -> Result<(), OpenError> {
-        self.keep_blobs_of_unlogged(key).await?;
+    pub(crate) async fn rebuild(&self, key: GroupKey, exit: Exit) -> Result<(), OpenError> {
         let disk = Arc::clone(&self.dependencies.disk);
         blocking::run(&*self.dependencies.pool, move || {
             snapshot::note_behind(&*disk, key.group, key.incarnation, exit.index)

@@ -11,15 +11,21 @@ mod followers;
 mod forwarding;
 mod full_disk;
 mod interrupted;
+mod large_merges;
+mod late_merges;
 mod looks;
 pub(crate) mod queues;
+mod quiescence;
 mod recovery;
 mod repair;
 mod restart;
+mod retire;
 mod rows_of_the_catalogue;
+mod second_faults;
 mod sites;
 mod stand_ins;
 mod survivors;
+mod takeover;
 mod write_back;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -57,6 +63,8 @@ pub(super) struct Net {
     islands: Mutex<BTreeMap<NodeId, Arc<dyn Service>>>,
     /// Nodes that leave such requests unanswered.
     hanging: Mutex<BTreeSet<NodeId>>,
+    /// Nodes that refuse connections while they are unreachable.
+    refusing: Mutex<BTreeSet<NodeId>>,
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
     /// Nodes at another site, and how long the way there takes.
     far: Mutex<BTreeMap<NodeId, Duration>>,
@@ -215,6 +223,10 @@ impl Rpc for LocalRpc {
             }
             _ => Err(CallError::NoAnswer(to)),
         }
+    }
+
+    async fn has_stopped(&self, node: NodeId) -> bool {
+        !self.is_reachable(node) && self.net.refusing.lock().unwrap().contains(&node)
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {

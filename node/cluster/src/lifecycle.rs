@@ -65,6 +65,7 @@ impl Cluster {
             self.transport
                 .register(ServiceId::ISLAND, Arc::new(self.survivors.clone()));
             tasks.spawn(survival::run(Arc::clone(self)));
+            tasks.spawn(placement::retire::run(Arc::clone(self)));
             tasks.spawn(incarnations::run(Arc::clone(self)));
             crate::sites::offer(self, tasks);
             watch::apply_lifecycle_state(self).await;

@@ -239,14 +239,6 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
 
 /// Returns, with the reason, when a sync failed.
 pub async fn watch_syncs(cluster: &Arc<Cluster>) -> String {
-    let log = async {
-        loop {
-            if let Some(error) = cluster.log.failure() {
-                return error.to_string();
-            }
-            tokio::time::sleep(FAILURE_POLL).await;
-        }
-    };
     let mut told = cluster.sync_failure.subscribe();
     let anywhere = async move {
         let reason = told
@@ -261,7 +253,7 @@ pub async fn watch_syncs(cluster: &Arc<Cluster>) -> String {
     };
     tokio::select! {
         biased;
-        reason = log => reason,
+        error = cluster.log.failed() => error.to_string(),
         reason = anywhere => reason,
         reason = cluster.store.blobs().sync_failed() => reason,
         reason = cluster.groups.failed() => reason,
@@ -325,8 +317,9 @@ async fn collect(cluster: Arc<Cluster>) {
             && cluster.survivors.copied().await == 0
             && cluster.survivors.unmerged_groups().await == 0
             && cluster.survivors.island_statuses().is_empty();
-        let all_placed = !ids.is_empty() && is_handed_in && placed == ids.iter().copied().collect();
-        let is_referenced = mailstore::is_referenced(cluster.store.groups(), ids.clone(), cluster.store.spool());
+        let is_known = !ids.is_empty() || has_no_placement(&cluster).await;
+        let all_placed = is_known && is_handed_in && placed == ids.iter().copied().collect();
+        let is_referenced = crate::placement::retire::references(&cluster, ids.clone()).await;
         match cluster
             .store
             .blobs()
@@ -347,6 +340,16 @@ async fn collect(cluster: Arc<Cluster>) {
             }
         }
     }
+}
+
+/// Whether the directory says that other nodes hold all of the site's mailbox groups. `false` if it cannot be read.
+async fn has_no_placement(cluster: &Cluster) -> bool {
+    let (node, site) = (cluster.identity.node(), cluster.identity.site());
+    crate::placement::Known::read(cluster).await.is_ok_and(|known| {
+        let rows = known.groups.iter().filter(|row| row.group != GroupId::DIRECTORY);
+        let mut holders = rows.clone().flat_map(|row| row.voters.iter().chain(&row.learners));
+        known.is_bounded && rows.clone().any(|row| row.site == Some(site)) && holders.all(|holder| *holder != node)
+    })
 }
 
 /// Lets the groups that this node leads forget what is past its time.
@@ -375,7 +378,7 @@ async fn prune_once(store: &MailStore, group: GroupId, run: &Run<'_>) -> Result<
 async fn sync_manifest(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("manifest-sync");
     loop {
-        tokio::time::sleep(MANIFEST_SYNC_EVERY).await;
+        worker.tick(MANIFEST_SYNC_EVERY).await;
         let run = worker.start();
         if let Err(error) = cluster.manifest.sync().await {
             run.fail(&error);
@@ -395,7 +398,7 @@ async fn keep_connections(cluster: Arc<Cluster>) {
             let _ = member == cluster.identity.node() || cluster.transport.is_reachable(member);
         }
         run.finish();
-        tokio::time::sleep(CONNECTIONS_POLL).await;
+        worker.tick(CONNECTIONS_POLL).await;
     }
 }
 
@@ -416,8 +419,6 @@ async fn release_log(cluster: Arc<Cluster>) {
     }
 }
 
-/// Between two looks at the log's health. A failed write fails its requests at once; this only stops the node.
-const FAILURE_POLL: Duration = Duration::from_millis(100);
 /// How long a confirmation by the majority may take.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Damaged blobs that wait to be fetched.

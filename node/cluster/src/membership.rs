@@ -5,4 +5,5 @@ pub(crate) mod fence;
 pub(crate) mod handover;
 pub mod join;
 pub mod members;
+pub mod profile;
 pub mod watch;

@@ -1,15 +1,18 @@
 //! Where replicas are to be, and how groups get there.
 //!
-//! The leader of the directory group *plans* ([`plan`]): it writes for each group which nodes vote and which only follow. The
+//! One node of each site *plans* ([`planner`]): it writes for each group which nodes vote and which only follow. The
 //! leader of each group *reconciles* ([`steps`]): it adds learners, waits until they have caught up and verified their blobs
 //! (`CaughtUp` in the log), and exchanges voters one at a time. Who was removed from the cluster leaves its groups.
+//! A node drops its surplus replicas itself ([`retire`]).
 //!
 //! Invariant: whoever acts has first made sure that it knows the newest plan. But a site that is cut off from the directory gives a voter
 //! that was repaired its place back by the plan that it has ([`steps::only_restores`]).
 
 pub(crate) mod closed;
 pub(crate) mod plan;
+pub(crate) mod planner;
 pub(crate) mod reachability;
+pub(crate) mod retire;
 pub(crate) mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,19 +20,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::settings::REPLACE_AFTER;
-use core_types::limits::{DELIVERY_MEMORY, SLOTS_MAX};
+use core_types::limits::{DELIVERY_MEMORY, SITE_REPLICAS, SLOTS_MAX};
 use core_types::{GroupId, NodeId, SiteId, UnixMillis};
 use mailstore::StoreError;
 use raft::{Group, MembershipStatus};
 use state::rows::{GroupRow, MirrorRow, NodeDuty, NodeRow, RecoveredGroupRow, RemovedNodeRow, ReplicaRow};
 use state::{DirectoryOp, GroupOp, Outcome};
+use tokio::time::Instant;
 use transport::Rpc;
-use worker::Run;
+use worker::{IdleGate, Run};
 
-use self::plan::{Member, PlanInput, preferred_leader};
+use self::plan::{balanced_leaders, learners, preferred_leader};
+use self::planner::Planner;
 use self::steps::{Step, StepInput};
+use crate::membership::profile;
 use crate::repair::incarnations;
-use crate::{Cluster, leads};
+use crate::{Cluster, report};
 
 /// Entries that a learner may be behind and still be made a voter.
 const LAG_MAX: u64 = 64;
@@ -51,6 +57,10 @@ pub(crate) struct Known {
     pub(crate) recovered: Vec<RecoveredGroupRow>,
     /// `None` for never.
     pub(crate) replace_after: Option<Duration>,
+    /// The feature level limits the replicas of a mailbox group at each site.
+    pub(crate) is_bounded: bool,
+    pub(crate) front_only: BTreeSet<NodeId>,
+    pub(crate) failure_domains: BTreeMap<NodeId, String>,
 }
 
 impl Known {
@@ -60,11 +70,17 @@ impl Known {
         let read = cluster.store.directory().query(|reader| {
             let nodes = reader.nodes()?;
             let removed = reader.removed_nodes()?;
-            let mut duties = BTreeMap::new();
+            let (mut duties, mut front_only, mut failure_domains) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
             for row in &nodes {
                 duties.insert(row.node, reader.duty(row.node)?);
+                front_only.extend(reader.is_front_only(row)?.then_some(row.node));
+                let label = profile::read(reader, row)?.failure_domain;
+                failure_domains.extend(label.map(|label| (row.node, label)));
             }
             Ok(Self {
+                is_bounded: reader.has_large_sites()?,
+                front_only,
+                failure_domains,
                 nodes,
                 duties,
                 groups: reader.groups()?,
@@ -118,6 +134,43 @@ impl Known {
     pub(crate) fn group(&self, group: GroupId) -> Option<&GroupRow> {
         self.groups.iter().find(|row| row.group == group)
     }
+
+    /// Whether a node is to drop its replica of a group.
+    pub(crate) fn is_surplus(&self, row: &GroupRow, node: NodeId) -> bool {
+        self.is_bounded && row.site.is_some() && row.learners.contains(&node) && !self.kept(row).contains(&node)
+    }
+
+    /// Whether a site holds replicas of a mailbox group, as its home or its mirror.
+    pub(crate) fn is_held_at(&self, row: &GroupRow, site: SiteId) -> bool {
+        let mut mirrors = self.mirrors.iter();
+        row.site == Some(site) || mirrors.any(|(mirror, _)| mirror.group == row.group && mirror.concerns(site))
+    }
+
+    fn kept(&self, row: &GroupRow) -> BTreeSet<NodeId> {
+        learners::kept(row, |node| {
+            let member = self.nodes.iter().find(|member| member.node == node)?;
+            (!self.front_only.contains(&node)).then_some(member.site)
+        })
+    }
+
+    /// Replaces a group's placement, unless it has changed since `row` was read.
+    async fn change_placement(
+        &self,
+        cluster: &Cluster,
+        row: &GroupRow,
+        voters: Vec<NodeId>,
+        learners: Vec<NodeId>,
+    ) -> Result<Outcome, String> {
+        let compared = row.learners.iter().filter(|_| self.is_bounded);
+        let op = DirectoryOp::ChangePlacement {
+            group: row.group,
+            expected: row.voters.iter().chain(compared).copied().collect(),
+            voters,
+            learners,
+        };
+        let outcome = cluster.store.directory().propose(op).await;
+        outcome.map_err(|error| error.to_string())
+    }
 }
 
 /// Whether a node was removed so long ago that its slots may be another's: nobody remembers a UID that it gave alone.
@@ -160,69 +213,118 @@ impl Asked {
 /// Plans and reconciles for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("placement");
-    let mut rounds: u32 = 0;
     let asked = tokio::sync::Mutex::new(Asked::default());
+    let (mut planner, mut gate, mut known) = (Planner::default(), IdleGate::default(), Known::default());
+    let mut last_spread = Instant::now();
     loop {
         let run = worker.start();
-        rounds = rounds.wrapping_add(1);
-        if let Err(error) = round(&cluster, &asked, rounds, &run).await {
-            run.fail(&error);
-            tracing::debug!(error, "the directory could not be read now");
+        let mut reachable = Vec::new();
+        for row in &known.nodes {
+            let is_reachable = cluster.transport.is_reachable(row.node);
+            cluster.health.reach.note(row.node, is_reachable);
+            reachable.push(is_reachable);
+        }
+        // Mail changes no placement, unless a group waits for a replica to catch up.
+        let progress = |group: &Group| {
+            let is_relevant = group.group() == GroupId::DIRECTORY || cluster.health.waiting(group.group()).is_some();
+            let applied = is_relevant.then(|| group.applied_index());
+            (
+                group.group(),
+                group.is_leader().then(|| group.membership_index()),
+                applied,
+            )
+        };
+        let groups: Vec<_> = cluster.groups.list().iter().map(progress).collect();
+        if gate.is_due((reachable, groups)) {
+            closed::look(&cluster);
+            match Known::read(&cluster).await {
+                Ok(read) => {
+                    wake_new_voters(&cluster, &known, &read);
+                    known = read;
+                    round(&cluster, &known, &mut planner, &asked, &run).await;
+                    spread_leaders(&cluster, &known, &mut last_spread).await;
+                }
+                Err(error) => {
+                    run.fail(&error);
+                    tracing::debug!(error, "the directory could not be read now");
+                }
+            }
         }
         run.finish();
-        tokio::time::sleep(PAUSE).await;
+        worker.tick(PAUSE).await;
     }
 }
 
-async fn round(cluster: &Cluster, asked: &tokio::sync::Mutex<Asked>, rounds: u32, run: &Run<'_>) -> Result<(), String> {
-    closed::look(cluster);
-    let known = Known::read(cluster).await?;
-    for row in &known.nodes {
-        cluster
-            .health
-            .reach
-            .note(row.node, cluster.transport.is_reachable(row.node));
+/// Has a learner that is to vote verify its blobs now, instead of at its next comparison.
+fn wake_new_voters(cluster: &Cluster, before: &Known, now: &Known) {
+    let votes = |row: &&GroupRow| row.voters.contains(&cluster.identity.node());
+    let is_new = |row: &GroupRow| before.group(row.group).filter(votes).is_none();
+    if now.groups.iter().filter(votes).any(is_new) {
+        cluster.moves.send_modify(|count| *count = count.wrapping_add(1));
     }
-    let plans = plans_for_site(cluster, &known);
-    if !plans || rounds.is_multiple_of(CLOSED_ROUNDS) {
-        let there = known.nodes.iter().map(|row| row.node);
-        let there: Vec<NodeId> = there
-            .filter(|node| cluster.health.reach.missed(*node).is_none())
-            .collect();
-        closed::hear(cluster, plans, &there).await;
-    }
-    if plans && let Err(error) = write_plan(cluster, &known).await {
+}
+
+async fn round(
+    cluster: &Cluster,
+    known: &Known,
+    planner: &mut Planner,
+    asked: &tokio::sync::Mutex<Asked>,
+    run: &Run<'_>,
+) {
+    if let Err(error) = planner.round(cluster, known).await {
         run.fail(&error);
         tracing::debug!(error, "the placement could not be planned now");
     }
     let led: Vec<Group> = cluster.groups.list().into_iter().filter(Group::is_leader).collect();
-    let steps = led.iter().map(|group| {
-        let known = &known;
-        async move {
-            if let Err(error) = reconcile(cluster, group, known, asked).await {
-                run.fail(&error);
-                tracing::debug!(group = %group.group(), error, "the membership could not be changed now");
-            }
+    let steps = led.iter().map(|group| async move {
+        if let Err(error) = reconcile(cluster, group, known, asked).await {
+            run.fail(&error);
+            tracing::debug!(group = %group.group(), error, "the membership could not be changed now");
         }
     });
     futures_util::future::join_all(steps).await;
-    // Seldom: a node that has just come back first gets its log. A node that leaves goes sooner.
-    let leaving = known.leaving();
+}
+
+async fn spread_leaders(cluster: &Cluster, known: &Known, last: &mut Instant) {
+    let (leaving, site) = (known.leaving(), cluster.identity.site());
     let is_leaving = leaving.contains(&cluster.identity.node());
-    if rounds.is_multiple_of(if is_leaving { LEAVE_ROUNDS } else { SPREAD_ROUNDS }) {
-        for group in cluster.groups.list().iter().filter(|group| group.is_leader()) {
-            spread(cluster, group, &leaving).await;
+    if last.elapsed()
+        < if is_leaving {
+            DRAIN_SPREAD_INTERVAL
+        } else {
+            SPREAD_INTERVAL
+        }
+    {
+        return;
+    }
+    *last = Instant::now();
+    let stores = known
+        .nodes_at(site)
+        .into_iter()
+        .filter(|node| !known.front_only.contains(node));
+    let is_large = known.is_bounded && stores.count() > SITE_REPLICAS;
+    let rows: Vec<&GroupRow> = known
+        .groups
+        .iter()
+        .filter(|row| is_large && row.site == Some(site))
+        .collect();
+    let balanced = balanced_leaders(&rows, &leaving);
+    for group in cluster.groups.list().iter().filter(|group| group.is_leader()) {
+        let voters = group.membership().voters;
+        let preferred = match balanced.get(&group.group()) {
+            Some(node) if voters.contains(node) => Some(*node),
+            Some(_) if !is_leaving => None,
+            _ => preferred_leader(group.group(), &voters, &leaving),
+        };
+        if let Some(preferred) = preferred {
+            hand_over(cluster, group, preferred).await;
         }
     }
-    Ok(())
 }
 
 /// Hands a group over to the voter that should lead it, when that one is up and has everything.
-async fn spread(cluster: &Cluster, group: &Group, leaving: &BTreeSet<NodeId>) {
+async fn hand_over(cluster: &Cluster, group: &Group, preferred: NodeId) {
     let status = group.status();
-    let Some(preferred) = preferred_leader(group.group(), &status.membership.voters, leaving) else {
-        return;
-    };
     // An idle group's dead voter has no lag either.
     let is_reached = cluster
         .transport
@@ -235,106 +337,6 @@ async fn spread(cluster: &Cluster, group: &Group, leaving: &BTreeSet<NodeId>) {
     if let Err(error) = group.transfer_leader(preferred).await {
         tracing::debug!(group = %group.group(), %preferred, %error, "the group was not handed over");
     }
-}
-
-/// Whether this node plans for its site: the one that leads the directory, or, at other sites, the one that leads the site's first group
-/// that has a leader. Should two think so for a moment, the directory takes one plan of both.
-fn plans_for_site(cluster: &Cluster, known: &Known) -> bool {
-    let leader_of = |group: GroupId| cluster.groups.group(group).and_then(|group| group.status().leader);
-    let is_here = |node: NodeId| {
-        let row = known.nodes.iter().find(|row| row.node == node);
-        row.is_none_or(|row| row.site == cluster.identity.site())
-    };
-    let first_leader = || {
-        let own = known
-            .groups
-            .iter()
-            .filter(|row| row.site == Some(cluster.identity.site()));
-        let leader = own.filter_map(|row| leader_of(row.group)).next()?;
-        if is_here(leader) {
-            return Some(leader);
-        }
-        // The group is on its way back from its mirror.
-        let mut nodes = known.nodes_at(cluster.identity.site()).into_iter();
-        nodes.find(|node| cluster.transport.is_reachable(*node))
-    };
-    let planner = leader_of(GroupId::DIRECTORY)
-        .filter(|leader| is_here(*leader))
-        .or_else(first_leader);
-    planner == Some(cluster.identity.node())
-}
-
-fn picture(cluster: &Cluster, known: &Known) -> PlanInput {
-    let voting = known.groups.iter().filter_map(|row| {
-        let group = cluster.groups.group(row.group)?;
-        Some((row.group, group.membership().voters))
-    });
-    let peers = cluster.transport.peers_status();
-    let is_near = |node: NodeId| {
-        let peer = peers.iter().find(|peer| peer.node == node && peer.connected);
-        peer.and_then(|peer| peer.rtt).is_some_and(|rtt| rtt <= VOTER_RTT_MAX)
-    };
-    let member = |row: &NodeRow| {
-        let reach = &cluster.health.reach;
-        let missed = reach.missed(row.node);
-        Member {
-            node: row.node,
-            site: row.site,
-            duty: known.duty(row.node),
-            reachable: missed.is_none() && reach.away(row.node).is_none_or(|away| away < LOST_AFTER),
-            lost: missed.is_some_and(|missed| missed >= LOST_AFTER),
-            dead: missed.is_some_and(|missed| known.replace_after.is_some_and(|limit| missed >= limit)),
-            distant: row.site != cluster.identity.site() && !is_near(row.node),
-        }
-    };
-    let leads_directory = leads(&cluster.groups, GroupId::DIRECTORY);
-    let is_own = |row: &GroupRow| match row.site {
-        None => leads_directory,
-        Some(site) => site == cluster.identity.site() && !known.unfounded.contains(&row.group),
-    };
-    PlanInput {
-        groups: known.groups.clone(),
-        voting: voting.collect(),
-        pinned: known.pinned.clone(),
-        mirrors: known
-            .mirrors
-            .iter()
-            .map(|(mirror, row)| (row.group, mirror.sides(row).1))
-            .collect(),
-        members: known.nodes.iter().map(member).collect(),
-        closed: cluster.health.closed.longer_than(known.replace_after),
-        elsewhere: known
-            .groups
-            .iter()
-            .filter(|row| !is_own(row))
-            .map(|row| row.group)
-            .collect(),
-    }
-}
-
-async fn write_plan(cluster: &Cluster, known: &Known) -> Result<(), String> {
-    if plan::plan(&picture(cluster, known)).is_empty() {
-        return Ok(());
-    }
-    let known = Known::read_newest(cluster).await?;
-    for placement in plan::plan(&picture(cluster, &known)) {
-        let Some(row) = known.group(placement.group) else {
-            continue;
-        };
-        let (voters, learners) = (placement.voters, placement.learners);
-        tracing::info!(group = %row.group, ?voters, ?learners, "placement planned");
-        let op = DirectoryOp::ChangePlacement {
-            group: row.group,
-            expected: row.voters.clone(),
-            voters,
-            learners,
-        };
-        let outcome = cluster.store.directory().propose(op).await;
-        if let Outcome::Refused(refusal) = outcome.map_err(|error| error.to_string())? {
-            tracing::info!(group = %row.group, %refusal, "the placement plan was not accepted");
-        }
-    }
-    Ok(())
 }
 
 /// One step of a group towards its placement.
@@ -365,9 +367,10 @@ async fn reconcile(
         cluster.health.waits(id, None);
     }
     let was_mirror = |node: &NodeId| row.site.is_some() && cluster.transport.is_remote(*node) && !wanted.contains(node);
+    let has_left = |node: &NodeId| known.is_bounded && row.site.is_some() && !wanted.contains(node);
     let learners = membership.learners.iter().copied();
     let mut gone: BTreeSet<NodeId> = learners
-        .filter(|node| known.removed.contains(node) || was_mirror(node))
+        .filter(|node| known.removed.contains(node) || was_mirror(node) || has_left(node))
         .collect();
     let is_quiet = matches!(step, Step::Rest | Step::Wait(_)) && new.is_empty() && gone.is_empty();
     if !is_quiet {
@@ -391,15 +394,18 @@ async fn reconcile(
         group.add_learner(node).await.map_err(text)?;
     }
     if !gone.is_empty() {
-        tracing::info!(group = %id, nodes = ?gone, "removing the replicas of removed nodes or mirrors");
+        tracing::info!(group = %id, nodes = ?gone, "removing replicas that have left");
         group.remove_learners(&gone).await.map_err(text)?;
     }
     // A mirror that never took over gave no UIDs.
     let is_unused = |node: &NodeId| was_mirror(node) && row.incarnation.recoveries() == 0;
     let left: BTreeSet<NodeId> = replicas.slots.difference(&members).copied().collect();
-    let unused = left.iter().copied().filter(is_unused);
+    let mut unused: Vec<NodeId> = left.iter().copied().filter(is_unused).collect();
+    if unused.is_empty() && replicas.slots.len() > SLOTS_KEPT {
+        unused = retired(cluster, id, left.iter().copied().filter(has_left).collect()).await;
+    }
     let forgotten = left.intersection(&known.forgotten).copied();
-    for replica in slots_to_free(&replicas.slots, &wanted, unused.collect(), forgotten.collect()) {
+    for replica in slots_to_free(&replicas.slots, &wanted, unused, forgotten.collect()) {
         propose(cluster, id, GroupOp::FreeSlot { replica }).await?;
     }
     // Nobody takes mail in the directory, and it may have more replicas than there are slots.
@@ -431,6 +437,16 @@ async fn reconcile(
                 .map_err(text)
         }
     }
+}
+
+/// Those of these nodes that confirm that they have deleted their replica. Their islands are merged, so the group's UIDs
+/// are above all that they announced, and another node can use their slot.
+async fn retired(cluster: &Cluster, group: GroupId, nodes: Vec<NodeId>) -> Vec<NodeId> {
+    let ask = |node: NodeId| async move {
+        (cluster.transport.is_reachable(node) && report::has_retired(cluster, node, group).await).then_some(node)
+    };
+    let answers = futures_util::future::join_all(nodes.into_iter().map(ask)).await;
+    answers.into_iter().flatten().collect()
 }
 
 /// What the log of a group says of its replicas.
@@ -510,19 +526,14 @@ fn may_vote(caught_up: u64, needed: u64, lag: Option<u64>) -> bool {
     caught_up > 0 && caught_up >= needed && lag.is_some_and(|lag| lag <= LAG_MAX)
 }
 
-/// A node of another site votes in the directory only if a question there takes no longer. Reason: an election has 450 ms, and two such nodes may
-/// be twice as far from each other.
-const VOTER_RTT_MAX: Duration = Duration::from_millis(150);
-/// A node that is to vote and restarts meanwhile is waited for this long.
-const LOST_AFTER: Duration = Duration::from_secs(10);
-/// Looks between two questions which replicas are closed: some ten seconds.
-const CLOSED_ROUNDS: u32 = 33;
-/// Looks between two attempts to spread the leaders: some ten seconds.
-const SPREAD_ROUNDS: u32 = 33;
-/// The same of a node that is to leave.
-const LEAVE_ROUNDS: u32 = 4;
-/// Between two looks.
-const PAUSE: Duration = Duration::from_millis(300);
+/// Between two attempts to spread the leaders. A node that has just returned first gets its log.
+const SPREAD_INTERVAL: Duration = Duration::from_secs(10);
+/// The same on a node that is being drained.
+const DRAIN_SPREAD_INTERVAL: Duration = Duration::from_secs(1);
+/// A group frees the slots of retired replicas once more than these are taken. The rest is room for removed nodes.
+const SLOTS_KEPT: usize = 16;
+/// Between two rounds.
+const PAUSE: Duration = Duration::from_millis(250);
 
 #[cfg(test)]
 mod tests {

@@ -15,7 +15,8 @@ use transport::{Class, Handler, Protocol, Refused, RequestError, ServiceId};
 
 use crate::Cluster;
 use crate::membership::handover::{self, Handover};
-use crate::placement::Replicas;
+use crate::placement::planner::{self, Voters};
+use crate::placement::{Replicas, retire};
 use crate::upgrade::NodeVersion;
 use crate::uplinks::{self, Link, PathInfo, Waiting};
 
@@ -52,6 +53,12 @@ enum Request {
     Time,
     /// Has it continue to confirm its blobs with the voters of these groups.
     Handover { groups: Vec<GroupId> },
+    /// The voters of its groups.
+    Voters,
+    /// Whether it has deleted its replica of this group.
+    HasRetired { group: GroupId },
+    /// Whether it has changes of its own from survivor mode or a recovery that are not merged.
+    HasUnmerged,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -74,6 +81,9 @@ enum Response {
     Version(NodeVersion),
     Time(UnixMillis),
     Handover(Handover),
+    Voters(Vec<Voters>),
+    HasRetired(bool),
+    HasUnmerged(bool),
 }
 
 struct ReportProtocol;
@@ -203,6 +213,13 @@ async fn answer(cluster: &Cluster, request: Request) -> Response {
         Request::Resting => Response::Resting(uplinks::resting(cluster)),
         Request::Links => Response::Links(uplinks::links(cluster)),
         Request::Waiting => Response::Waiting(uplinks::waiting(cluster).await),
+        Request::Voters => Response::Voters(planner::local_voters(cluster)),
+        Request::HasRetired { group } => Response::HasRetired(Box::pin(retire::has_retired(cluster, group)).await),
+        Request::HasUnmerged => Response::HasUnmerged(
+            !cluster.survivors.island_statuses().is_empty()
+                || !cluster.groups.ended().is_empty()
+                || cluster.survivors.unmerged_groups().await > 0,
+        ),
         Request::Version => Response::Version(NodeVersion::own()),
         Request::Time => Response::Time(cluster.clocks.system_time()),
         Request::Handover { groups } => Response::Handover(Box::pin(handover::advance(cluster, &groups)).await),
@@ -404,6 +421,35 @@ pub(crate) async fn handover(cluster: &Cluster, node: NodeId, groups: Vec<GroupI
         Ok(_) => Err("unexpected response type".to_owned()),
         Err(error) => Err(error.to_string()),
     }
+}
+
+/// The voters of a node's groups; none if it does not answer.
+pub(crate) async fn voters(cluster: &Cluster, node: NodeId) -> Vec<Voters> {
+    match ask(cluster, node, Request::Voters, CLOSED_TIMEOUT).await {
+        Ok(Response::Voters(voters)) => voters,
+        _ => Vec::new(),
+    }
+}
+
+/// Whether a node confirms that it has deleted its replica of a group.
+pub(crate) async fn has_retired(cluster: &Cluster, node: NodeId, group: GroupId) -> bool {
+    let answer = ask(cluster, node, Request::HasRetired { group }, CLOSED_TIMEOUT).await;
+    matches!(answer, Ok(Response::HasRetired(true)))
+}
+
+/// The members that do not confirm that their changes are merged. A version that cannot tell counts as confirming.
+pub(crate) async fn unmerged(cluster: &Cluster, members: &[NodeId]) -> Vec<NodeId> {
+    let asked = members.iter().map(|node| async move {
+        match ask(cluster, *node, Request::HasUnmerged, TIMEOUT).await {
+            Ok(Response::HasUnmerged(false)) | Err(RequestError::Unknown(_)) => None,
+            _ => Some(*node),
+        }
+    });
+    futures_util::future::join_all(asked)
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// The paths of a node to other sites.

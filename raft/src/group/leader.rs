@@ -1,6 +1,7 @@
 //! What a replica does when it is asked as the leader.
 
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::time::Duration;
 
 use core_types::NodeId;
@@ -8,7 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
 use openraft::impls::ProgressResponder;
 use openraft::{ChangeMembers, EmptyNode, ReadPolicy};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Inner, LeaderRequest};
 use crate::config::{GroupError, Proposed};
@@ -44,6 +45,9 @@ impl Inner {
         }
         if !command.op.properties().allowed_on_full_disk && self.space.is_low().await {
             return Attempt::Refused(GroupError::Full);
+        }
+        if !self.wake_for_write(deadline).await {
+            return Attempt::NotLeader(None);
         }
         let receiver = {
             let _gate = self.gate.read().await;
@@ -115,7 +119,16 @@ impl Inner {
         if let Some(other) = self.other_leader() {
             return Attempt::NotLeader(other);
         }
-        match timeout_at(deadline, self.raft.get_read_log_id(ReadPolicy::ReadIndex)).await {
+        let mut read = pin!(timeout_at(deadline, self.raft.get_read_log_id(ReadPolicy::ReadIndex)));
+        let result = match timeout(self.timers().heartbeat, &mut read).await {
+            Ok(result) => result,
+            Err(_) => {
+                // A quiescent leader would not repeat a lost heartbeat.
+                self.wake();
+                read.await
+            }
+        };
+        match result {
             Err(_) => Attempt::Unknown,
             Ok(Ok((read, _))) => Attempt::Done(read.index().saturating_add(1)),
             Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)))) => {
@@ -128,6 +141,9 @@ impl Inner {
     async fn change_here(&self, change: Change, deadline: Instant) -> Attempt<()> {
         if let Some(other) = self.other_leader() {
             return Attempt::NotLeader(other);
+        }
+        if !self.wake_for_write(deadline).await {
+            return Attempt::NotLeader(None);
         }
         match change {
             Change::Leader(to) => self.transfer_leadership(to, deadline).await,
@@ -187,6 +203,9 @@ impl Inner {
         if let Some(other) = self.other_leader() {
             return Attempt::NotLeader(other);
         }
+        if !self.wake_for_write(deadline).await {
+            return Attempt::NotLeader(None);
+        }
         let _gate = self.gate.write().await;
         let membership = self.membership();
         let gone = BTreeSet::from([node.0]);
@@ -198,7 +217,7 @@ impl Inner {
             None
         };
         if let Some(change) = change {
-            tracing::warn!(group = self.replica.group.0, %node, "removing a failed replica from the group");
+            tracing::info!(group = self.replica.group.0, %node, "removing a failed or retired replica from the group");
             let changed = match timeout_at(deadline, self.raft.change_membership(change, false)).await {
                 Ok(result) => self.changed(result, deadline).await,
                 Err(_) => Attempt::Unknown,

@@ -44,6 +44,17 @@ impl GroupRouter {
         self.inner.groups.inner.on_disk(exists).await
     }
 
+    /// The groups of which this node has an unmerged journal: its own, or a replica of another node's.
+    ///
+    /// # Errors
+    /// [`DiskError`].
+    pub async fn groups_with_journals(&self) -> Result<std::collections::BTreeSet<GroupId>, DiskError> {
+        let mut groups = self.on_disk(journal::groups).await?;
+        let replicas = self.inner.copies.list(None).await?;
+        groups.extend(replicas.iter().map(|(header, _)| header.group));
+        Ok(groups)
+    }
+
     /// Records that every such blob is durable in [`SALVAGED`].
     ///
     /// # Errors
@@ -183,7 +194,7 @@ impl Inner {
     }
 
     /// Whether the index or a snapshot has the state of a replica.
-    async fn has_state(&self, key: GroupKey) -> Result<bool, DiskError> {
+    pub(crate) async fn has_state(&self, key: GroupKey) -> Result<bool, DiskError> {
         let engine = Arc::clone(&self.dependencies.engine);
         let is_indexed = move || inspection::kept(engine, key.group, key.incarnation).is_some();
         self.on_disk(move |disk| Ok(has_snapshot(disk, key)? || is_indexed()))

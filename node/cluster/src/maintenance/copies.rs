@@ -22,6 +22,7 @@ use transport::Rpc;
 use worker::Run;
 
 use crate::Cluster;
+use crate::placement::Known;
 
 /// Repairs one group's blobs until the group is gone.
 pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
@@ -45,7 +46,9 @@ pub(crate) async fn run(cluster: Arc<Cluster>, group: GroupId) {
     };
     while !keeper.gone {
         let pause = keeper.step(&worker.start()).await;
-        keeper.wait(pause).await;
+        // Idle groups wake together.
+        let aligned = worker.tick(PAUSE_MAX).deadline() - Instant::now();
+        keeper.wait(if pause == PAUSE_MAX { aligned } else { pause }).await;
     }
     keeper.cluster.health.forget(group);
 }
@@ -81,6 +84,14 @@ impl BlobKeeper {
         }
         self.repair.set_members(&membership.voters, &membership.learners);
         let look = self.cluster.health.look();
+        // The other nodes of a mirror may be waiting for this one to fetch from the home site.
+        if !membership.voters.contains(&node) && group.mirror().is_none() && self.is_only_handing_in(node).await {
+            self.cluster
+                .health
+                .repaired(self.group, blobstore::RepairReport::default());
+            self.cluster.health.looked(self.group, look);
+            return REPAIR_EVERY;
+        }
         if look > self.look {
             self.look = look;
             self.repair.invalidate_local();
@@ -94,6 +105,8 @@ impl BlobKeeper {
             }
             match self.repair_step().await {
                 Ok(next) => pause = next,
+                // The replica is catching up, or has just left this node.
+                Err(_) if group.read(&mut |_| ()).await.is_err() => pause = REPAIR_EVERY,
                 Err(error) => {
                     run.fail(&error);
                     tracing::warn!(group = %self.group, %error, "cannot repair blobs now");
@@ -135,7 +148,7 @@ impl BlobKeeper {
             self.mend_at = Instant::now() + pause;
         }
         let began = Instant::now();
-        let compared = self.repair.compare(references.as_ref()).await?;
+        let compared = self.repair.compare_when_due(references.as_ref()).await?;
         let pause = match compared {
             Compared::Soon => Duration::ZERO,
             Compared::Page => (began.elapsed() * COST).clamp(PAGE_PAUSE_MIN, PAUSE_MAX),
@@ -176,6 +189,17 @@ impl BlobKeeper {
             self.repair.invalidate_local();
         }
         true
+    }
+
+    /// Whether this is a surplus replica on a drained node, which copies no blobs. A removed node that returns has one
+    /// of every group, and its disk may be too small for them.
+    async fn is_only_handing_in(&self, node: NodeId) -> bool {
+        let directory = self.cluster.store.directory();
+        if !directory.query(|reader| reader.is_leaving(node)).await.unwrap_or(false) {
+            return false;
+        }
+        let known = Known::read(&self.cluster).await.unwrap_or_default();
+        known.group(self.group).is_some_and(|row| known.is_surplus(row, node))
     }
 
     /// Whether the plan wants this node to vote in the group.
@@ -275,7 +299,7 @@ fn what_moves(cluster: &Cluster) -> Moves {
     let groups = cluster.groups.list();
     let memberships = groups
         .iter()
-        .map(|group| (group.group(), group.membership().index))
+        .map(|group| (group.group(), group.membership_index()))
         .collect();
     let connected = cluster
         .transport
@@ -291,7 +315,7 @@ pub(crate) async fn watch_moves(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("blob-repair-trigger");
     let mut before = what_moves(&cluster);
     loop {
-        tokio::time::sleep(MOVES_POLL).await;
+        worker.tick(MOVES_POLL).await;
         let _run = worker.start();
         let now = what_moves(&cluster);
         if now != before {
@@ -316,4 +340,4 @@ const REPAIR_FIRST: Duration = Duration::from_millis(500);
 /// How long a confirmation by the majority may take.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two looks at memberships and connections.
-const MOVES_POLL: Duration = Duration::from_millis(200);
+const MOVES_POLL: Duration = Duration::from_millis(250);

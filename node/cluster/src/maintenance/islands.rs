@@ -22,7 +22,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     // What could not be fetched. Of more than it holds, the comparison after the merge finds the rest.
     let mut lacking: VecDeque<BlobId> = VecDeque::new();
     loop {
-        tokio::time::sleep(PAUSE).await;
+        worker.tick(PAUSE).await;
         let run = worker.start();
         let found = match cluster.survivors.copied_blobs().await {
             Ok(found) => found,

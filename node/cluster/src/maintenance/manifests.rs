@@ -20,7 +20,7 @@ use state::manifest::{self, Line, Place};
 use state::{Effect, MachineKind};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 use worker::{Run, Worker};
 
 use crate::Cluster;
@@ -116,9 +116,36 @@ pub(crate) async fn write(cluster: Arc<Cluster>, group: GroupId, incarnation: In
     writer.run(&book, &worker, &cluster.manifests).await;
 }
 
+/// Deletes the manifest of a replica that this node has deleted.
+pub(crate) async fn remove(cluster: &Cluster, group: GroupId) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let writers = &cluster.manifests.writers;
+    let writer = writers
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .get(&group)
+        .cloned();
+    // A writer holds its lock until it ends.
+    if writer.is_some_and(|writer| writer.try_lock().is_err()) {
+        return Err(format!("the manifest of group {group} is still being written").into());
+    }
+    cluster.manifest.sync().await?;
+    if cluster.manifest.groups().await?.contains(&group) {
+        let files = cluster.manifest.begin_file(group).await?;
+        cluster.manifest.remove_files(files).await?;
+    }
+    if cluster.groups.group(group).is_some() {
+        // The group has come back meanwhile.
+        cluster.manifests.request_rewrite(group);
+    } else {
+        cluster.manifests.rewrites().remove(&group);
+        cluster.health.forget(group);
+    }
+    Ok(())
+}
+
 fn applied_by(cluster: &Cluster) -> impl Fn(GroupId) -> Option<u64> + Send + Sync {
     let groups = cluster.groups.clone();
-    move |group| groups.group(group)?.status().applied
+    move |group| groups.group(group)?.applied_index()
 }
 
 /// Takes what is left when no group applies anything any more. The tasks that write have ended; `replicas` are the ones that
@@ -145,7 +172,7 @@ pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
 
 impl Writer {
     async fn run(&mut self, book: &Book<'_>, worker: &Worker, manifests: &Manifests) {
-        let mut mark_at = Instant::now() + MARK_EVERY;
+        let mut mark_at = worker.tick(MARK_EVERY).deadline();
         let mut compact_at = Instant::now() + COMPACT_POLL;
         loop {
             let run = worker.start();
@@ -166,10 +193,10 @@ impl Writer {
             }
             if Instant::now() >= mark_at {
                 self.mark(book);
-                mark_at = Instant::now() + MARK_EVERY;
+                mark_at = worker.tick(MARK_EVERY).deadline();
             }
             run.finish();
-            match timeout(MARK_EVERY, self.effects.recv()).await {
+            match timeout_at(mark_at, self.effects.recv()).await {
                 Ok(Ok(changes)) => self.take(book, &changes),
                 Ok(Err(RecvError::Lagged(missed))) => self.lagged(book, missed),
                 Ok(Err(RecvError::Closed)) => return,
@@ -252,6 +279,8 @@ impl Writer {
                 self.mark(book);
                 book.health.manifest_whole(self.group);
             }
+            // The replica is leaving this node, or is being rebuilt.
+            Err(_) if !book.groups.groups().contains(&self.group) => {}
             Err(error) => {
                 run.fail(&error);
                 tracing::warn!(group = %self.group, %error, "cannot rebuild the manifest now");

@@ -120,7 +120,7 @@ async fn erase(cluster: &Cluster, forget: &ForgetIndexed, pass: &mut Pass) -> Re
 
     // A client that stored the same bytes before the job existed has committed them by then, or stores them again.
     sleep_until(started + PURGE_DELAY / 3).await;
-    let is_referenced = mailstore::is_referenced(store.groups(), replicas.clone(), store.spool());
+    let is_referenced = crate::placement::retire::references(cluster, replicas.clone()).await;
     let (mut shared, mut unused) = (BTreeMap::new(), Vec::new());
     for (name, blobs) in jobs {
         let mut count = 0;
@@ -174,7 +174,7 @@ async fn catch_up(cluster: &Cluster, purged: &BTreeSet<GroupId>) -> Result<Vec<G
     }
     ids.remove(&GroupId::DIRECTORY);
     let placed = crate::membership::watch::placed_here(cluster).await;
-    if ids.is_empty() || ids != placed.into_iter().map(|(group, _)| group).collect::<BTreeSet<_>>() {
+    if ids != placed.into_iter().map(|(group, _)| group).collect::<BTreeSet<_>>() {
         return Err("its replicas are being opened or moved".into());
     }
     let survivors = &cluster.survivors;

@@ -19,6 +19,7 @@ use transport::RequestError;
 
 use super::handover::Handover;
 use crate::placement::Known;
+use crate::placement::plan::learners::holds;
 use crate::report::{NodeReport, ReplicaReport};
 
 /// What all nodes say, or why one says nothing.
@@ -106,7 +107,8 @@ pub(crate) fn groups_of<'a>(known: &'a Known, row: &'a NodeRow) -> impl Iterator
     known.groups.iter().filter(|group| {
         // Of another site only what it may have had before a fail-over depends on it.
         let had = group.incarnation.recoveries() > 0 && group.learners.contains(&row.node);
-        (group.site.is_none_or(|site| site == row.site) || had) && !known.unfounded.contains(&group.group)
+        let may_hold = !known.is_bounded || holds(group, row.node);
+        (group.site.is_none_or(|site| site == row.site && may_hold) || had) && !known.unfounded.contains(&group.group)
     })
 }
 
@@ -303,7 +305,8 @@ fn refusal(known: &Known, row: &NodeRow) -> Option<String> {
             .filter(|other| other.site == row.site && other.node != row.node)
     };
     let is_active = |other: &&NodeRow| known.duty(other.node) == NodeDuty::Active;
-    let others = neighbours().filter(is_active).count();
+    let stores = |other: &&NodeRow| !known.front_only.contains(&other.node);
+    let others = neighbours().filter(is_active).filter(stores).count();
     let mut going: BTreeSet<NodeId> = neighbours()
         .filter(|other| !is_active(other))
         .map(|other| other.node)

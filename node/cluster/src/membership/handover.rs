@@ -40,6 +40,8 @@ struct Cursor {
     /// The last confirmed blob.
     after: Option<BlobId>,
     is_done: bool,
+    /// A quorum is not enough.
+    needs_all_voters: bool,
 }
 
 /// Continues the comparison of these groups for about [`WORK_TIME`].
@@ -52,9 +54,12 @@ pub(crate) async fn advance(cluster: &Cluster, groups: &[GroupId]) -> Handover {
     open.retain(|group| groups.contains(&group.group()) && group.status().closed.is_none());
     for group in open {
         let cursor = cursors.entry(group.group()).or_default();
-        if let Err(reason) = compare(cluster, &group, cursor, deadline).await {
+        if let Err(reason) = compare(cluster, &group, cursor, Some(deadline)).await {
             waits.push(format!("group {}: {reason}", group.group()));
         }
+    }
+    if crate::placement::retire::has_unlisted_data(cluster).await {
+        waits.push("it has data of a group that it is leaving or joining".to_owned());
     }
     Handover {
         waits,
@@ -62,7 +67,26 @@ pub(crate) async fn advance(cluster: &Cluster, groups: &[GroupId]) -> Handover {
     }
 }
 
-async fn compare(cluster: &Cluster, group: &Group, cursor: &mut Cursor, deadline: Instant) -> Result<(), String> {
+/// Fails unless every voter has each of the group's blobs that this node has.
+pub(crate) async fn confirm_with_all_voters(cluster: &Cluster, group: &Group) -> Result<(), String> {
+    let mut cursor = Cursor {
+        needs_all_voters: true,
+        ..Cursor::default()
+    };
+    let voters = group.membership().voters;
+    compare(cluster, group, &mut cursor, None).await?;
+    match group.membership().voters == voters {
+        true => Ok(()),
+        false => Err("the voters are changing".to_owned()),
+    }
+}
+
+async fn compare(
+    cluster: &Cluster,
+    group: &Group,
+    cursor: &mut Cursor,
+    deadline: Option<Instant>,
+) -> Result<(), String> {
     let membership = group.membership();
     let basis = (
         group.incarnation(),
@@ -72,12 +96,13 @@ async fn compare(cluster: &Cluster, group: &Group, cursor: &mut Cursor, deadline
     if cursor.basis != basis {
         *cursor = Cursor {
             basis,
+            needs_all_voters: cursor.needs_all_voters,
             ..Cursor::default()
         };
     }
     let references = mailstore::references_of(cluster.store.groups())(group.group());
     while !cursor.is_done {
-        if Instant::now() >= deadline {
+        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Err("the voters are still confirming that they have its message bodies".to_owned());
         }
         if cursor.after.is_none() {
@@ -89,11 +114,11 @@ async fn compare(cluster: &Cluster, group: &Group, cursor: &mut Cursor, deadline
         if !page.is_empty() {
             let here = cluster.store.blobs().has_all(page.clone()).await;
             let here = here.map_err(|error| error.to_string())?;
-            judge(
-                &here,
-                &ask_voters(cluster, &membership.voters, &page).await,
-                membership.voters.len(),
-            )?;
+            let answers = ask_voters(cluster, &membership.voters, &page).await;
+            judge(&here, &answers, membership.voters.len())?;
+            if cursor.needs_all_voters && answers.len() < membership.voters.len() {
+                return Err("it cannot reach every voter to confirm its message bodies".to_owned());
+            }
         }
         (cursor.after, cursor.is_done) = (page.last().copied(), page.len() < BLOB_PAGE_MAX);
     }

@@ -47,7 +47,11 @@ pub const JOIN_VERSION: u8 = 2;
 pub const RETURN_VERSION: u8 = 3;
 /// Of the answer to either.
 pub const JOINED_VERSION: u8 = 4;
-/// Octets of a request or answer.
+/// Version byte of a request by a new front-only node. Versions before 0.10 refuse it.
+pub const FRONT_JOIN_VERSION: u8 = 5;
+/// Octets of a response, which lists every node of the cluster with its uplinks.
+pub const JOIN_RESPONSE_BYTES: u64 = 4 * 1024 * 1024;
+/// Octets of a request.
 pub const JOIN_MESSAGE_BYTES: u64 = 60 * 1024;
 
 /// What a machine is told that was never removed.
@@ -60,6 +64,29 @@ const IS_NOT_TAKEN_BACK: &str = "it was removed from another site, or the token'
 pub(crate) struct Joining(pub(crate) Arc<Cluster>);
 
 impl Joining {
+    /// Marks a node before it joins, so that it is never taken for a store node.
+    async fn mark_front_only(&self, token_key: [u8; 32], key: [u8; 32]) -> Result<(), Refused> {
+        let directory = self.0.store.directory();
+        directory.confirm().await.map_err(Refused::because)?;
+        let read = directory.query(|reader| {
+            let is_unspent = reader
+                .join_token(&token_key)?
+                .is_some_and(|token| token.spent.is_none());
+            let is_new = is_unspent && reader.nodes()?.iter().all(|row| row.key != key);
+            Ok((reader.has_large_sites()?, is_new))
+        });
+        let (is_supported, is_new) = read.await.map_err(Refused::because)?;
+        if !is_supported {
+            let text = "a front-only node needs feature level 6: run `everpost cluster upgrade` first";
+            return Err(Refused(text.to_owned()));
+        }
+        if is_new {
+            let marked = directory.change_records(vec![super::profile::marker(&key, true)]).await;
+            marked.map_err(Refused::because)?;
+        }
+        Ok(())
+    }
+
     /// Refuses whoever must not get the id that its key has: data goes with the id under which it was written, and with no other.
     async fn check(&self, token_key: [u8; 32], key: [u8; 32], is_back: bool) -> Result<(), String> {
         let directory = self.0.store.directory();
@@ -97,13 +124,18 @@ impl JoinService for Joining {
     async fn join(&self, token_key: [u8; 32], request: Bytes) -> Result<Bytes, Refused> {
         let cluster = &self.0;
         let refused = |error: &dyn std::fmt::Display| Refused(error.to_string());
-        let is_back = codec::version_of(&request) == Some(RETURN_VERSION);
-        let version = if is_back { RETURN_VERSION } else { JOIN_VERSION };
+        let version =
+            codec::version_of(&request).filter(|version| [RETURN_VERSION, FRONT_JOIN_VERSION].contains(version));
+        let version = version.unwrap_or(JOIN_VERSION);
+        let is_back = version == RETURN_VERSION;
         let request: JoinRequest =
             codec::decode(version, &request, JOIN_MESSAGE_BYTES).map_err(|error| refused(&error))?;
         self.check(token_key, request.node_key, is_back)
             .await
             .map_err(Refused)?;
+        if version == FRONT_JOIN_VERSION {
+            self.mark_front_only(token_key, request.node_key).await?;
+        }
         let directory = cluster.store.directory();
         let op = DirectoryOp::JoinNode {
             token_key,
@@ -155,7 +187,7 @@ impl JoinService for Joining {
             places,
             seal_keys,
         };
-        let bytes = codec::encode(JOINED_VERSION, &answer, JOIN_MESSAGE_BYTES).map_err(|error| refused(&error))?;
+        let bytes = codec::encode(JOINED_VERSION, &answer, JOIN_RESPONSE_BYTES).map_err(|error| refused(&error))?;
         Ok(bytes.into())
     }
 }
@@ -168,6 +200,7 @@ mod format_tests {
     fn messages_keep_their_bytes() {
         fixtures::v1!().check::<JoinRequest>("join-request", JOIN_VERSION);
         fixtures::v1!().check::<JoinRequest>("rejoin-request", RETURN_VERSION);
+        fixtures::v6!().check::<JoinRequest>("front-join-request", FRONT_JOIN_VERSION);
         fixtures::v1!().check::<JoinResponse>("join-response", JOINED_VERSION);
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until};
 use worker::Worker;
 
 use crate::Cluster;
@@ -73,7 +73,7 @@ pub(crate) async fn watch_membership(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("membership");
     let mut since = None;
     loop {
-        tokio::time::sleep(MEMBERSHIP_POLL).await;
+        worker.tick(MEMBERSHIP_POLL).await;
         let _run = worker.start();
         let this = cluster.identity.node();
         let others = cluster
@@ -288,8 +288,12 @@ async fn follow_replica(
     tasks: &mut JoinSet<()>,
     worker: &Worker,
 ) {
+    let mut moves = cluster.moves.subscribe();
     loop {
+        // One pass covers all changes so far.
+        effects = effects.resubscribe();
         let run = worker.start();
+        while tasks.try_join_next().is_some() {}
         apply_lifecycle_state(cluster).await;
         let again = renew_members(cluster).await;
         let mut again_at = again.then(|| Instant::now() + AGAIN);
@@ -314,12 +318,12 @@ async fn follow_replica(
         }
         run.finish();
         loop {
-            let next = match again_at {
-                Some(at) => match timeout_at(at, effects.recv()).await {
-                    Ok(next) => next,
-                    Err(_) => break,
-                },
-                None => effects.recv().await,
+            let next = tokio::select! {
+                biased;
+                next = effects.recv() => next,
+                () = sleep_until(again_at.unwrap_or_else(Instant::now)), if again_at.is_some() => break,
+                // A replica may have retired just as it was placed here again.
+                Ok(()) = moves.changed(), if again_at.is_none() => break,
             };
             match next {
                 Ok(changes)

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use core_types::{GroupId, NodeId};
 
+use super::Known;
 use super::reachability::Reachability;
 use crate::Cluster;
 use crate::report;
@@ -46,6 +47,11 @@ impl Closed {
         long.map(|(group, node, _)| (*group, *node)).collect()
     }
 
+    /// Forgets what other nodes reported.
+    pub(super) fn forget_others(&self) {
+        self.heard().clear();
+    }
+
     fn heard(&self) -> MutexGuard<'_, Vec<(GroupId, NodeId, Duration)>> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -65,12 +71,17 @@ pub(super) fn look(cluster: &Cluster) {
     cluster.health.closed.note(&closed.chain(not_opened).collect());
 }
 
-/// Asks these nodes, if this one is to plan; otherwise forgets what it heard.
-pub(super) async fn hear(cluster: &Cluster, plans: bool, nodes: &[NodeId]) {
-    let heard = match plans {
-        true => report::closed(cluster, nodes).await,
-        false => Vec::new(),
-    };
+/// Asks the nodes of this site. The directory's leader also asks its voters, and those that had a closed replica.
+pub(super) async fn hear(cluster: &Cluster, known: &Known) {
+    let mut nodes = BTreeSet::from_iter(known.nodes_at(cluster.identity.site()));
+    if let Some(directory) = known.group(GroupId::DIRECTORY)
+        && crate::leads(&cluster.groups, GroupId::DIRECTORY)
+    {
+        nodes.extend(&directory.voters);
+        nodes.extend(cluster.health.closed.heard().iter().map(|(_, node, _)| *node));
+    }
+    nodes.retain(|node| cluster.health.reach.missed(*node).is_none());
+    let heard = report::closed(cluster, &Vec::from_iter(nodes)).await;
     *cluster.health.closed.heard() = heard;
 }
 

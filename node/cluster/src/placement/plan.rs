@@ -2,8 +2,8 @@
 //!
 //! Invariants: a group gets another plan only when it has come to the last one, unless what the last one wants cannot be had
 //! or a voter that was to stay has died; one voter is exchanged at a time; the number of voters falls only where an
-//! administrator has forced it; nothing moves without need: to take the place of a node that is dead or leaves, or, one group
-//! at a time, to spread the voters evenly.
+//! administrator has forced it; nothing moves without need: to take the place of a node that is dead or leaves, or
+//! to spread the voters over failure domains and nodes (`balance`).
 //!
 //! The directory's voters stand at three sites as soon as there are so many, so that any may be lost. Of two sites one has them all: it decides
 //! without the other one.
@@ -11,9 +11,11 @@
 //! Not here: how a group gets there (`steps`); who is reached, and for how long not (`reachability`); which replicas are closed
 //! (`closed`).
 
+mod balance;
+pub(crate) mod learners;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::limits::SLOTS_MAX;
 use core_types::{GroupId, NodeId, SiteId};
 use state::rows::{GroupRow, NodeDuty};
 
@@ -34,11 +36,15 @@ pub(crate) struct Member {
     pub(crate) dead: bool,
     /// It stands at another site than the planner, and answers too late for elections, or only through another node.
     pub(crate) distant: bool,
+    /// It has the role `store`.
+    pub(crate) stores: bool,
+    /// Its failure domain, named by the first node in it. A node without a label is a domain of its own.
+    pub(crate) domain: NodeId,
 }
 
 impl Member {
     fn is_fit(&self) -> bool {
-        self.duty == NodeDuty::Active && !self.dead
+        self.duty == NodeDuty::Active && self.stores && !self.dead
     }
 
     /// Whether nothing more is to be waited for from it: it is dead, or away and to leave.
@@ -48,8 +54,10 @@ impl Member {
 }
 
 /// What the planner knows.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct PlanInput {
+    /// The feature level limits the replicas of a mailbox group at each site.
+    pub(crate) is_bounded: bool,
     /// All groups, as they are to be.
     pub(crate) groups: Vec<GroupRow>,
     /// Who votes in them now.
@@ -75,21 +83,20 @@ pub(crate) struct Placement {
 
 /// The groups that are to be placed otherwise than they are.
 pub(crate) fn plan(picture: &PlanInput) -> Vec<Placement> {
-    let mut load = picture.load();
+    let (mut load, mut replicas) = (picture.load(), picture.replica_load());
     let mut placements = Vec::new();
     for group in picture.own_groups().filter(|group| picture.is_known(group)) {
         let wanted = picture.voters_of(group, &load);
         count(&mut load, &group.voters, &wanted);
-        placements.extend(picture.placement(group, &wanted));
+        placements.extend(picture.placement(group, &wanted, &mut replicas, false));
     }
-    let at_rest = placements.is_empty() && picture.own_groups().all(|group| picture.is_settled(group));
-    if at_rest && let Some((group, wanted)) = picture.spread_out(&load).or_else(|| picture.evened(&load)) {
-        placements.extend(picture.placement(group, &wanted));
+    if placements.is_empty() && picture.own_groups().all(|group| picture.is_settled(group)) {
+        return picture.balance(load, replicas);
     }
     placements
 }
 
-/// Places of voters that each node has.
+/// How many votes, replicas or leaderships each node has.
 type Load = BTreeMap<NodeId, usize>;
 
 fn count(load: &mut Load, before: &[NodeId], after: &BTreeSet<NodeId>) {
@@ -248,8 +255,8 @@ impl PlanInput {
         }
     }
 
-    /// The node that is to vote next: the heir where it can, otherwise the one with the fewest places; of several, the next
-    /// one from the group's own place on.
+    /// The node that is to vote next: the heir where it can, otherwise one of another failure domain, then
+    /// one that has a replica, then the one with the fewest votes.
     fn candidate(
         &self,
         group: &GroupRow,
@@ -269,11 +276,16 @@ impl PlanInput {
             // Otherwise the directory stays at the site where most of its voters are.
             if is_spread { count } else { usize::MAX - count }
         };
+        let stays = |node: &NodeId| self.member(*node).is_some_and(|voter| self.is_fit(group, voter));
+        let staying: BTreeSet<NodeId> = voters.iter().copied().filter(stays).collect();
+        let is_large = group.site.is_some_and(|site| self.is_large(site));
         in_turn
             .filter(|member| may(member))
             .min_by_key(|member| {
                 let is_other = Some(member.node) != heir;
-                (is_other, member.distant, neighbours(member.site), places(member.node))
+                let needs_copy = is_large && !group.learners.contains(&member.node);
+                let spread = (neighbours(member.site), self.in_domain_of(member, &staying));
+                (is_other, member.distant, spread, needs_copy, places(member.node))
             })
             .map(|member| member.node)
     }
@@ -308,73 +320,30 @@ impl PlanInput {
         Some((group, wanted))
     }
 
-    /// One group with one voter exchanged so that the places are spread more evenly, if they are not even.
-    fn evened(&self, load: &Load) -> Option<(&GroupRow, BTreeSet<NodeId>)> {
-        let places = |member: &Member| load.get(&member.node).copied().unwrap_or(0);
-        let usable: Vec<&Member> = self
-            .members
-            .iter()
-            .filter(|member| member.is_fit() && member.reachable)
-            .collect();
-        let mut pairs: Vec<(usize, NodeId, NodeId)> = Vec::new();
-        for full in &usable {
-            for empty in &usable {
-                let difference = places(full).saturating_sub(places(empty));
-                // Where the directory's voters are has other reasons than who has the fewest places.
-                if difference >= 2 && full.site == empty.site {
-                    pairs.push((difference, full.node, empty.node));
-                }
-            }
-        }
-        pairs.sort_by_key(|(difference, full, empty)| (std::cmp::Reverse(*difference), *full, *empty));
-        for (_, full, empty) in pairs {
-            // The directory last: all others depend on it.
-            for group in self.own_groups().rev() {
-                let voters: BTreeSet<NodeId> = group.voters.iter().copied().collect();
-                let all_well = voters.iter().all(|node| {
-                    usable
-                        .iter()
-                        .any(|member| member.node == *node && self.is_fit(group, member))
-                });
-                let in_scope = self
-                    .scope(group)
-                    .any(|member| member.node == empty && self.is_fit(group, member));
-                let fits = voters.contains(&full) && !voters.contains(&empty) && in_scope;
-                if fits && all_well && voters.len() >= VOTERS && !self.pinned.contains(&group.group) {
-                    let mut wanted = voters;
-                    wanted.remove(&full);
-                    wanted.insert(empty);
-                    return Some((group, wanted));
-                }
-            }
-        }
-        None
+    /// How many of these nodes are in a member's failure domain.
+    fn in_domain_of(&self, member: &Member, nodes: &BTreeSet<NodeId>) -> usize {
+        let others = nodes.iter().filter_map(|node| self.member(*node));
+        others.filter(|other| other.domain == member.domain).count()
     }
+}
 
-    /// The group with these voters; everybody else follows. `None` when that is how it is to be already.
-    fn placement(&self, group: &GroupRow, voters: &BTreeSet<NodeId>) -> Option<Placement> {
-        let old: BTreeSet<NodeId> = group.learners.iter().copied().collect();
-        let mirror = self.mirrors.get(&group.group);
-        let mut others: Vec<NodeId> = self
-            .scope(group)
-            .chain(self.members.iter().filter(|member| Some(&member.site) == mirror))
-            .map(|member| member.node)
-            .filter(|node| !voters.contains(node))
-            .collect();
-        // Where there are more nodes than slots, those that follow go on doing so; those that vote now need theirs, too.
-        let voting = self.voting(group);
-        others.sort_by_key(|node| (!voting.contains(node), !old.contains(node), *node));
-        // The directory needs no slots: nobody takes mail in it.
-        if group.site.is_some() {
-            others.truncate(usize::from(SLOTS_MAX).saturating_sub(voters.len()));
+/// The leaders of a large site's groups, where [`preferred_leader`] alone would load some nodes much more than others.
+pub(crate) fn balanced_leaders(groups: &[&GroupRow], leaving: &BTreeSet<NodeId>) -> BTreeMap<GroupId, NodeId> {
+    let (mut leaders, mut load) = (BTreeMap::new(), Load::new());
+    // Each change evens the load, so this ends.
+    loop {
+        let before = leaders.clone();
+        for group in groups {
+            let old = leaders.get(&group.group).copied();
+            count(&mut load, old.as_slice(), &BTreeSet::new());
+            let staying = group.voters.iter().copied().filter(|node| !leaving.contains(node));
+            let new = staying.min_by_key(|node| (load.get(node).copied().unwrap_or(0), Some(*node) != old));
+            count(&mut load, &[], &new.into_iter().collect());
+            leaders.extend(new.map(|node| (group.group, node)));
         }
-        others.sort();
-        let same = old == others.iter().copied().collect() && *voters == group.voters.iter().copied().collect();
-        (!same).then(|| Placement {
-            group: group.group,
-            voters: voters.iter().copied().collect(),
-            learners: others,
-        })
+        if leaders == before {
+            return leaders;
+        }
     }
 }
 

@@ -195,7 +195,12 @@ fn ended(cluster: &Cluster, known: &Known) -> Vec<GroupKey> {
     let is_unwanted = |key: &GroupKey| {
         known.group(key.group).is_none_or(|row| {
             let is_placed = row.voters.contains(&node) || row.learners.contains(&node);
-            row.site.is_some_and(|home| home != site) && !is_placed && row.incarnation == key.incarnation
+            // While the mirror exists, `placement::retire` deletes its replicas.
+            let is_mirrored = known.is_bounded && known.is_held_at(row, site);
+            row.site.is_some_and(|home| home != site)
+                && !is_placed
+                && !is_mirrored
+                && row.incarnation == key.incarnation
         })
     };
     let is_used = |group: GroupId| {

@@ -32,7 +32,7 @@ pub(super) const MOD_SEQS: u64 = 1 << 42;
 pub(super) const UID_VALIDITIES: u32 = 32 * 1024;
 /// Jumps of a replica that has no slot.
 const SLOTLESS: u32 = core_types::limits::SLOTS_MAX as u32 + 1;
-/// Node ids, the same: a site has 31 nodes.
+/// Node ids, the same: the lost nodes cannot have admitted so many meanwhile.
 const NODES: u64 = 100;
 
 /// What changes of a group's state when its life `begun` begins as `row` says. `view` shows the state of the replica that is left,

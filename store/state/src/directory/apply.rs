@@ -270,10 +270,13 @@ fn check_place(tx: &Tx<'_>, site: SiteId, name: &str) -> Result<(), Halt> {
     if !tx.exists(&keys::site(site))? {
         return refuse(no_such("site", &site.0));
     }
-    // Every node of a site holds a replica of its groups.
-    let most = core_types::limits::SLOTS_MAX;
-    if reader(tx).nodes()?.iter().filter(|node| node.site == site).count() >= usize::from(most) {
-        return refuse(Refusal::Limit(format!("SLOTS_MAX, {most} nodes in a site")));
+    let (limit, most) = match tx.level >= nodes::LARGE_SITE_LEVEL {
+        true => ("SITE_NODES_MAX", core_types::limits::SITE_NODES_MAX),
+        // Every node of the site holds a replica of its groups.
+        false => ("SLOTS_MAX", core_types::limits::SLOTS_MAX.into()),
+    };
+    if reader(tx).nodes()?.iter().filter(|node| node.site == site).count() >= most {
+        return refuse(Refusal::Limit(format!("{limit}, {most} nodes in a site")));
     }
     for (mirror, _) in reader(tx).mirrors()?.iter().filter(|(mirror, _)| mirror.concerns(site)) {
         mirrors::check_room(tx, mirror, 1)?;

@@ -9,6 +9,7 @@ use core_types::limits::{BLOB_COPIES, SLOTS_MAX};
 use core_types::{GroupId, NodeId, SiteId};
 
 use crate::apply::tx::{Halt, Tx, refuse};
+use crate::directory::LARGE_SITE_LEVEL;
 use crate::directory::apply::{no_such, reader};
 use crate::keys;
 use crate::outcome::{Outcome, Refusal};
@@ -47,8 +48,11 @@ pub(crate) fn set(
     Ok(Outcome::Done)
 }
 
-/// Every node of both sites holds a replica, and each replica a slot: whether they are enough with `more` nodes.
+/// Below [`LARGE_SITE_LEVEL`] every node of both sites holds a replica, and each replica a slot: whether they are enough with `more` nodes.
 pub(crate) fn check_room(tx: &Tx<'_>, mirror: &MirrorRow, more: usize) -> Result<(), Halt> {
+    if tx.level >= LARGE_SITE_LEVEL {
+        return Ok(());
+    }
     let nodes = reader(tx).nodes()?;
     if nodes.iter().filter(|node| mirror.concerns(node.site)).count() + more > usize::from(SLOTS_MAX) {
         return refuse(Refusal::Limit(format!(
@@ -119,7 +123,7 @@ pub(crate) fn recovered_by(tx: &mut Tx<'_>, row: &GroupRow, by: NodeId) -> Resul
 fn active_nodes(tx: &Tx<'_>, site: SiteId) -> Result<Vec<NodeId>, Halt> {
     let mut nodes = Vec::new();
     for row in reader(tx).nodes()? {
-        if row.site == site && reader(tx).duty(row.node)? == NodeDuty::Active {
+        if row.site == site && reader(tx).duty(row.node)? == NodeDuty::Active && !reader(tx).is_front_only(&row)? {
             nodes.push(row.node);
         }
     }

@@ -17,6 +17,7 @@ use crate::directory::apply::{no_such, reader, set_placement};
 use crate::directory::sites;
 use crate::keys;
 use crate::outcome::{Outcome, Refusal};
+use crate::records::RecordKey;
 use crate::rows::{GroupRow, NodeDuty, NodeRow, RemovedNodeRow};
 
 /// For how long a removed node may rejoin below [`RETURN_ANY_TIME_LEVEL`]. Reason: older versions free its slots after
@@ -24,6 +25,25 @@ use crate::rows::{GroupRow, NodeDuty, NodeRow, RemovedNodeRow};
 const RETURN_WITHIN: Duration = DELIVERY_MEMORY.saturating_sub(OP_TIME_STEP_MAX);
 /// The feature level from which a removed node may rejoin at any time.
 const RETURN_ANY_TIME_LEVEL: u32 = 3;
+/// The feature level from which a node need not hold every mailbox group of its site.
+pub const LARGE_SITE_LEVEL: u32 = 6;
+
+/// The cluster record whose existence marks a node as front-only. It is named by the node's public key, so that it can
+/// be written before the node joins.
+#[must_use]
+pub fn front_only_key(node_key: &[u8; 32]) -> RecordKey {
+    RecordKey::new("front-only", &blake3::Hash::from_bytes(*node_key).to_hex())
+}
+
+fn check_stores(tx: &Tx<'_>, row: &NodeRow) -> Result<(), Halt> {
+    if reader(tx).is_front_only(row)? {
+        return refuse(Refusal::Invalid(format!(
+            "node {} is front-only and cannot vote: choose a node with the role `store`",
+            row.node
+        )));
+    }
+    Ok(())
+}
 
 pub(crate) fn set_address(tx: &mut Tx<'_>, node: NodeId, address: &str) -> Result<Outcome, Halt> {
     let (row, address) = (member(tx, node)?, address.to_owned());
@@ -60,7 +80,7 @@ fn check_heir(tx: &Tx<'_>, leaving: &NodeRow, heir: NodeId) -> Result<(), Halt> 
     if reader(tx).duty(heir)? != NodeDuty::Active {
         return refuse(Refusal::InUse(format!("node {heir} is to leave itself")));
     }
-    Ok(())
+    check_stores(tx, &row)
 }
 
 /// Refuses when the nodes that stay are too few for the groups in which this one votes, or another one that leaves too: that
@@ -74,7 +94,7 @@ fn check_others(tx: &Tx<'_>, leaving: &NodeRow, forced: bool) -> Result<(), Halt
             continue;
         }
         if reader.duty(row.node)? == NodeDuty::Active {
-            others += 1;
+            others += usize::from(!reader.is_front_only(&row)?);
         } else {
             going.insert(row.node);
         }
@@ -183,7 +203,8 @@ pub(crate) fn take_back(tx: &mut Tx<'_>, removed: &RemovedNodeRow, name: &str, a
         let is_mirrored = reader(tx)
             .mirror(group.group)?
             .is_some_and(|mirror| mirror.concerns(site));
-        let is_its = is_mirrored || group.site.is_none_or(|of| of == site);
+        let stores = !reader(tx).is_front_only(&row)?;
+        let is_its = group.site.is_none_or(|of| stores && (is_mirrored || of == site));
         if is_its && !group.voters.is_empty() && !tx.exists(&keys::founding(group.group))? {
             group.learners.push(node);
             tx.put(keys::group(group.group), &group)?;
@@ -199,7 +220,9 @@ pub(crate) fn change_placement(
     voters: &[NodeId],
     learners: &[NodeId],
 ) -> Result<Outcome, Halt> {
-    if placed(tx, group)?.voters != expected {
+    let row = placed(tx, group)?;
+    let matches_all = tx.level >= LARGE_SITE_LEVEL && row.voters.iter().chain(&row.learners).eq(expected);
+    if row.voters != expected && !matches_all {
         return refuse(Refusal::InUse(format!("group {group} was placed otherwise meanwhile")));
     }
     set_placement(tx, group, voters, learners)
@@ -222,6 +245,7 @@ pub(crate) fn move_voter(tx: &mut Tx<'_>, group: GroupId, from: NodeId, to: Node
     if reader(tx).duty(to)? != NodeDuty::Active {
         return refuse(Refusal::InUse(format!("node {to} is to leave")));
     }
+    check_stores(tx, &target)?;
     let exchange = |nodes: &[NodeId], old: NodeId, new: NodeId| -> Vec<NodeId> {
         let kept = nodes.iter().copied().filter(|node| *node != old && *node != new);
         kept.chain([new]).collect()

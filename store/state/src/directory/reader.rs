@@ -33,6 +33,17 @@ impl<'a> Reader<'a> {
         store::load(self.view, &keys::cluster())
     }
 
+    /// Whether the feature level allows large sites and front-only nodes.
+    pub fn has_large_sites(&self) -> Result<bool, ReadError> {
+        Ok(crate::group::Reader::new(self.view).feature_level()? >= super::LARGE_SITE_LEVEL)
+    }
+
+    /// Whether a node lacks the role `store`.
+    pub fn is_front_only(&self, node: &NodeRow) -> Result<bool, ReadError> {
+        let marker = self.record(&Scope::Cluster, &super::front_only_key(&node.key))?;
+        Ok(marker.is_some() && self.has_large_sites()?)
+    }
+
     /// A generic record.
     pub fn record(&self, scope: &Scope, key: &RecordKey) -> Result<Option<Record>, ReadError> {
         records::get(self.view, scope, key)

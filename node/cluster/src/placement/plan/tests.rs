@@ -1,5 +1,7 @@
 //! Tests of plans: named cases, and whatever may happen to a site.
 
+mod large;
+
 use core_types::Incarnation;
 
 use super::*;
@@ -25,6 +27,8 @@ fn member(node: u64) -> Member {
         lost: false,
         dead: false,
         distant: false,
+        stores: true,
+        domain: NodeId(node),
     }
 }
 
@@ -35,6 +39,7 @@ fn settled(groups: Vec<GroupRow>, members: Vec<Member>) -> PlanInput {
         .map(|group| (group.group, group.voters.iter().copied().collect()))
         .collect();
     PlanInput {
+        is_bounded: false,
         groups,
         voting,
         pinned: BTreeSet::new(),

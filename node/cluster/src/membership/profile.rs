@@ -1,0 +1,97 @@
+//! A node's roles and failure domain, which it publishes from its configuration file as directory records.
+
+use config::Role;
+use directory::{RecordError, RecordType, Typed};
+use serde::{Deserialize, Serialize};
+use state::directory::{Reader, front_only_key};
+use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
+use state::rows::{NodeDuty, NodeRow};
+use state::{DirectoryOp, ReadError};
+
+use crate::Cluster;
+
+/// What a node has published. The record is named by the node's id.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeProfile {
+    /// Empty until the node has run at feature level 6.
+    pub roles: Vec<String>,
+    /// The label that it shares with the nodes of its site that may fail together with it.
+    pub failure_domain: Option<String>,
+}
+
+impl RecordType for NodeProfile {
+    const KIND: &'static str = "node-profile";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
+}
+
+/// A node's profile, or the default if it has no valid one.
+///
+/// # Errors
+/// [`ReadError`].
+pub fn read(reader: &Reader<'_>, node: &NodeRow) -> Result<NodeProfile, ReadError> {
+    let name = node.node.to_string();
+    let record = reader.record(&Scope::Cluster, &RecordKey::new(NodeProfile::KIND, &name))?;
+    let profile = record.and_then(|record| match &record.value {
+        Value::Bytes(bytes) => Typed::<NodeProfile>::decode(&name, Some((record.version, bytes))).ok(),
+        Value::Blob { .. } => None,
+    });
+    Ok(profile.map(|profile| profile.value).unwrap_or_default())
+}
+
+/// Sets or deletes the marker of a front-only node. `apply` needs a marker because it never decodes a record.
+pub(super) fn marker(node_key: &[u8; 32], is_front_only: bool) -> DirectoryChange {
+    DirectoryChange {
+        scope: Scope::Cluster,
+        key: front_only_key(node_key),
+        expected: Expected::Any,
+        value: is_front_only.then(|| b"{}".to_vec()),
+    }
+}
+
+/// Writes this node's profile if it differs from its configuration. Needs feature level 6.
+pub(crate) async fn publish(cluster: &Cluster) -> Result<(), RecordError> {
+    let (directory, config, node) = (cluster.store.directory(), &cluster.config, cluster.identity.node());
+    let found = directory.query(|reader| {
+        let Some(row) = reader.node(node)? else { return Ok(None) };
+        let mut lacks_founder = false;
+        for founding in reader.foundings()?.iter().filter(|founding| founding.node.is_none()) {
+            lacks_founder |= reader
+                .group(founding.group)?
+                .is_some_and(|group| group.site == Some(row.site));
+        }
+        Ok(Some((
+            row.key,
+            reader.is_front_only(&row)?,
+            lacks_founder && !reader.is_leaving(node)?,
+        )))
+    });
+    let Some((key, is_marked, lacks_founder)) = found.await? else {
+        return Ok(());
+    };
+    let roles = [(Role::Store, "store"), (Role::Front, "front")];
+    let roles = roles.iter().filter(|(role, _)| config.has_role(*role));
+    let profile = NodeProfile {
+        roles: roles.map(|(_, name)| (*name).to_owned()).collect(),
+        failure_domain: config.failure_domain.clone(),
+    };
+    let mut record = directory
+        .load::<NodeProfile>(&Scope::Cluster, &node.to_string())
+        .await?;
+    if record.value != profile || is_marked != config.is_front_only() {
+        record.value = profile;
+        let change = DirectoryChange {
+            scope: Scope::Cluster,
+            key: record.key().clone(),
+            expected: record.expected(),
+            value: Some(record.encode()?),
+        };
+        directory
+            .change_records(vec![change, marker(&key, config.is_front_only())])
+            .await?;
+    } else if lacks_founder && !is_marked {
+        // The site had only front-only nodes until now. This op gives its groups to this node.
+        let duty = NodeDuty::Active;
+        directory.propose(DirectoryOp::SetNodeDuty { node, duty }).await?;
+    }
+    Ok(())
+}

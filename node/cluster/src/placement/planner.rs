@@ -1,0 +1,219 @@
+//! A site's planner: which node it is, how it learns the state of groups that it does not hold, and writing its plans.
+//!
+//! Not here: the plan itself (`plan`).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use consensus::Consensus as _;
+use core_types::{GroupId, Incarnation, NodeId};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use state::Outcome;
+use state::rows::{GroupRow, NodeRow};
+use tokio::time::Instant;
+use transport::Rpc as _;
+
+use super::plan::learners::holds;
+use super::plan::{self, Member, PlanInput};
+use super::{Known, closed};
+use crate::{Cluster, leads, report};
+
+/// A group's voters, as one replica knows them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Voters {
+    group: GroupId,
+    incarnation: Incarnation,
+    /// The log index of the membership.
+    index: u64,
+    voters: BTreeSet<NodeId>,
+}
+
+/// The voters of this node's groups. A new replica replays old memberships, so it counts only once it has caught up.
+pub(crate) fn local_voters(cluster: &Cluster) -> Vec<Voters> {
+    let mut groups = cluster.groups.list();
+    groups.retain(|group| cluster.groups.can_serve(group.group()));
+    let voters = |group: &raft::Group| {
+        let membership = group.membership();
+        Voters {
+            group: group.group(),
+            incarnation: group.incarnation(),
+            index: membership.index,
+            voters: membership.voters,
+        }
+    };
+    groups.iter().map(voters).collect()
+}
+
+/// What the planner remembers between rounds, so that a site at rest costs no requests.
+#[derive(Debug, Default)]
+pub(super) struct Planner {
+    remote: BTreeMap<GroupId, Voters>,
+    /// The last input for which there was nothing to do.
+    at_rest: PlanInput,
+    closed_asked: Option<Instant>,
+}
+
+impl Planner {
+    pub(super) async fn round(&mut self, cluster: &Cluster, known: &Known) -> Result<(), String> {
+        if !is_planner(cluster, known) {
+            *self = Self::default();
+            cluster.health.closed.forget_others();
+            return Ok(());
+        }
+        if self.closed_asked.is_none_or(|asked| asked.elapsed() >= CLOSED_INTERVAL) {
+            self.closed_asked = Some(Instant::now());
+            closed::hear(cluster, known).await;
+        }
+        let input = picture(cluster, known, &self.remote);
+        let has_news = input.members != self.at_rest.members || input.closed != self.at_rest.closed;
+        let is_settled = |row: &GroupRow| input.voting.get(&row.group) == Some(&row.voters.iter().copied().collect());
+        self.ask_voters(cluster, known, |row| has_news || !is_settled(row))
+            .await;
+        let input = picture(cluster, known, &self.remote);
+        if input == self.at_rest || plan::plan(&input).is_empty() {
+            self.at_rest = input;
+            return Ok(());
+        }
+        let known = Known::read_newest(cluster).await?;
+        self.ask_voters(cluster, &known, |_| true).await;
+        for placement in plan::plan(&picture(cluster, &known, &self.remote)) {
+            let Some(row) = known.group(placement.group) else {
+                continue;
+            };
+            let (voters, learners) = (placement.voters, placement.learners);
+            tracing::info!(group = %row.group, ?voters, ?learners, "placement planned");
+            if let Outcome::Refused(refusal) = known.change_placement(cluster, row, voters, learners).await? {
+                tracing::info!(group = %row.group, %refusal, "the placement plan was not accepted");
+            }
+        }
+        Ok(())
+    }
+
+    /// Asks the replicas of the selected groups for their voters, unless the local replica knows them.
+    async fn ask_voters(&mut self, cluster: &Cluster, known: &Known, select: impl Fn(&GroupRow) -> bool) {
+        let mut nodes = BTreeSet::new();
+        for row in known
+            .groups
+            .iter()
+            .filter(|row| row.site == Some(cluster.identity.site()))
+        {
+            if is_known_locally(cluster, known, row) {
+                self.remote.remove(&row.group);
+            } else if select(row) {
+                self.remote.remove(&row.group);
+                nodes.extend(row.voters.iter().chain(&row.learners).copied());
+            }
+        }
+        nodes.retain(|node| cluster.transport.is_reachable(*node));
+        let answers = join_all(nodes.into_iter().map(|node| report::voters(cluster, node))).await;
+        for new in answers.into_iter().flatten() {
+            let old = self.remote.get(&new.group);
+            if old.is_none_or(|old| (old.incarnation, old.index) < (new.incarnation, new.index)) {
+                self.remote.insert(new.group, new);
+            }
+        }
+    }
+}
+
+fn is_known_locally(cluster: &Cluster, known: &Known, row: &GroupRow) -> bool {
+    let is_current = holds(row, cluster.identity.node()) && cluster.groups.can_serve(row.group);
+    is_current || !known.is_bounded || row.site.is_none()
+}
+
+/// Whether this node plans for its site: it leads the directory or, at other sites, the site's first group that has a
+/// leader. If two nodes think so for a moment, the directory takes the plan of one.
+fn is_planner(cluster: &Cluster, known: &Known) -> bool {
+    let (this, site) = (cluster.identity.node(), cluster.identity.site());
+    let leader_of = |group: GroupId| cluster.groups.group(group).and_then(|group| group.status().leader);
+    let is_here = |node: &NodeId| {
+        let row = known.nodes.iter().find(|row| row.node == *node);
+        row.is_none_or(|row| row.site == site)
+    };
+    let is_reachable = |node: &NodeId| cluster.transport.is_reachable(*node);
+    if let Some(leader) = leader_of(GroupId::DIRECTORY).filter(is_here) {
+        return leader == this;
+    }
+    for row in known.groups.iter().filter(|row| row.site == Some(site)) {
+        let has_quorum = || row.voters.iter().copied().filter(is_reachable).count() * 2 > row.voters.len();
+        match leader_of(row.group) {
+            Some(leader) if is_here(&leader) => return leader == this,
+            // The group is on its way back from its mirror.
+            Some(_) => {
+                let mut nodes = known.nodes_at(site).into_iter();
+                return nodes.find(|node| holds(row, *node) && is_reachable(node)) == Some(this);
+            }
+            None if !holds(row, this) && has_quorum() => return false,
+            None => {}
+        }
+    }
+    false
+}
+
+fn picture(cluster: &Cluster, known: &Known, remote: &BTreeMap<GroupId, Voters>) -> PlanInput {
+    let voting = known.groups.iter().filter_map(|row| {
+        let voters = match is_known_locally(cluster, known, row) {
+            true => cluster.groups.group(row.group)?.membership().voters,
+            false => remote
+                .get(&row.group)
+                .filter(|of| of.incarnation == row.incarnation)?
+                .voters
+                .clone(),
+        };
+        Some((row.group, voters))
+    });
+    let peers = cluster.transport.peers_status();
+    let is_near = |node: NodeId| {
+        let peer = peers.iter().find(|peer| peer.node == node && peer.connected);
+        peer.and_then(|peer| peer.rtt).is_some_and(|rtt| rtt <= VOTER_RTT_MAX)
+    };
+    let mut domains = BTreeMap::new();
+    let member = |row: &NodeRow| {
+        let label = known.failure_domains.get(&row.node);
+        let reach = &cluster.health.reach;
+        let missed = reach.missed(row.node);
+        Member {
+            node: row.node,
+            site: row.site,
+            duty: known.duty(row.node),
+            reachable: missed.is_none() && reach.away(row.node).is_none_or(|away| away < LOST_AFTER),
+            lost: missed.is_some_and(|missed| missed >= LOST_AFTER),
+            dead: missed.is_some_and(|missed| known.replace_after.is_some_and(|limit| missed >= limit)),
+            distant: row.site != cluster.identity.site() && !is_near(row.node),
+            stores: !known.front_only.contains(&row.node),
+            domain: label.map_or(row.node, |label| *domains.entry((row.site, label)).or_insert(row.node)),
+        }
+    };
+    let leads_directory = leads(&cluster.groups, GroupId::DIRECTORY);
+    let is_own = |row: &GroupRow| match row.site {
+        None => leads_directory,
+        Some(site) => site == cluster.identity.site() && !known.unfounded.contains(&row.group),
+    };
+    PlanInput {
+        is_bounded: known.is_bounded,
+        groups: known.groups.clone(),
+        voting: voting.collect(),
+        pinned: known.pinned.clone(),
+        mirrors: known
+            .mirrors
+            .iter()
+            .map(|(mirror, row)| (row.group, mirror.sides(row).1))
+            .collect(),
+        members: known.nodes.iter().map(member).collect(),
+        closed: cluster.health.closed.longer_than(known.replace_after),
+        elsewhere: known
+            .groups
+            .iter()
+            .filter(|row| !is_own(row))
+            .map(|row| row.group)
+            .collect(),
+    }
+}
+
+/// A node of another site votes in the directory only if a question there takes no longer. Reason: an election has 450 ms, and two such nodes may
+/// be twice as far from each other.
+const VOTER_RTT_MAX: Duration = Duration::from_millis(150);
+/// A node that is to vote and restarts meanwhile is waited for this long.
+const LOST_AFTER: Duration = Duration::from_secs(10);
+/// Between two requests for the closed replicas.
+const CLOSED_INTERVAL: Duration = Duration::from_secs(10);

@@ -1,0 +1,297 @@
+//! Retires this node's surplus replicas: it leaves the group, and deletes its log, snapshots, rows and manifest.
+//!
+//! Only the node itself knows what it alone has, so it stays a learner until it has checked that, however long it is
+//! down. It then removes itself from the group's placement, closes the replica and deletes it.
+//!
+//! Invariant: data is deleted only right after those checks. A replica with data that the placement does not list, as
+//! after a crash between the steps or a recovery of the directory, joins its group again as a learner.
+//!
+//! Not here: which replicas are surplus (`plan::learners`); deleting blobs, which is left to garbage collection.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use blobstore::{BlobError, IsReferenced};
+use consensus::Consensus as _;
+use core_types::{GroupId, NodeId};
+use raft::log::GroupKey;
+use raft::{Group, Remains};
+use state::Outcome;
+use state::rows::GroupRow;
+use tokio::time::Instant;
+use transport::Rpc as _;
+use worker::IdleGate;
+
+use super::plan::learners::holds;
+use super::{Known, Replicas};
+use crate::Cluster;
+use crate::maintenance::manifests;
+use crate::membership::{handover, profile};
+
+type Error = Box<dyn std::error::Error + Send + Sync>;
+
+/// Publishes this node's profile and retires its replicas, until the future is dropped.
+pub(crate) async fn run(cluster: Arc<Cluster>) {
+    let worker = cluster.workers.register("replica-retirement");
+    let (mut gate, mut state) = (IdleGate::default(), Retirement::default());
+    loop {
+        let directory = cluster.groups.group(GroupId::DIRECTORY);
+        if gate.is_due(directory.map(|directory| directory.applied_index())) {
+            let run = worker.start();
+            if let Err(error) = state.round(&cluster).await {
+                run.fail(&error);
+                tracing::debug!(%error, "cannot retire replicas now");
+            }
+        }
+        worker.tick(INTERVAL).await;
+    }
+}
+
+/// [`mailstore::is_referenced`] for deleting blobs. It fails unless `groups` are all that may need them: a group that
+/// comes to this node relies on the blobs that it finds here.
+pub(crate) async fn references(cluster: &Cluster, groups: Vec<GroupId>) -> IsReferenced {
+    let is_complete = !has_unlisted_data(cluster).await;
+    let expected: Arc<BTreeSet<GroupId>> = Arc::new(groups.iter().copied().chain([GroupId::DIRECTORY]).collect());
+    let is_referenced = mailstore::is_referenced(cluster.store.groups(), groups, cluster.store.spool());
+    let open = cluster.groups.clone();
+    Arc::new(move |blob| {
+        let (found, open, expected) = (is_referenced(blob), open.clone(), Arc::clone(&expected));
+        Box::pin(async move {
+            let found = found.await?;
+            if found || (is_complete && open.groups().iter().eq(expected.iter())) {
+                return Ok(found);
+            }
+            Err(BlobError::Peer("this node's replicas are being moved".to_owned()))
+        })
+    })
+}
+
+/// Whether this node may have data of a group whose placement does not list it.
+pub(crate) async fn has_unlisted_data(cluster: &Cluster) -> bool {
+    let Ok(known) = Known::read(cluster).await else {
+        return true;
+    };
+    for row in unlisted(cluster, &known) {
+        if has_data(cluster, row.group).await.unwrap_or(true) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether this node has nothing of a group but a tombstone.
+pub(crate) async fn has_retired(cluster: &Cluster, group: GroupId) -> bool {
+    cluster.groups.group(group).is_none() && matches!(has_data(cluster, group).await, Ok(false))
+}
+
+#[derive(Default)]
+struct Retirement {
+    /// The surplus replicas, each with the time of its next attempt.
+    due: BTreeMap<GroupId, Instant>,
+    /// The unlisted and the open groups at the last complete sweep, and its time.
+    swept: Option<([Vec<GroupKey>; 2], Instant)>,
+}
+
+impl Retirement {
+    async fn round(&mut self, cluster: &Cluster) -> Result<(), Error> {
+        let known = Known::read(cluster).await?;
+        if !known.is_bounded {
+            return Ok(());
+        }
+        profile::publish(cluster).await?;
+        let mut due = BTreeMap::new();
+        for row in &known.groups {
+            if known.is_surplus(row, cluster.identity.node()) {
+                let first = Instant::now() + DELAY;
+                due.insert(row.group, self.due.get(&row.group).copied().unwrap_or(first));
+            }
+        }
+        self.due = due;
+        for (group, due) in &mut self.due {
+            let started = Instant::now();
+            if let Some(row) = known.group(*group).filter(|_| started >= *due) {
+                let reason = retire(cluster, &known, row).await.err().map(|error| error.to_string());
+                tracing::debug!(%group, ?reason, "tried to retire a surplus replica");
+                if !crate::leads(&cluster.groups, *group) {
+                    cluster.health.waits(*group, reason);
+                }
+                *due = Instant::now() + started.elapsed();
+            }
+        }
+        let key = |group, incarnation| GroupKey { group, incarnation };
+        let groups = [
+            Vec::from_iter(
+                unlisted(cluster, &known)
+                    .iter()
+                    .map(|row| key(row.group, row.incarnation)),
+            ),
+            Vec::from_iter(
+                cluster
+                    .groups
+                    .list()
+                    .iter()
+                    .map(|open| key(open.group(), open.incarnation())),
+            ),
+        ];
+        let is_swept = |(swept, time): &(_, Instant)| *swept == groups && time.elapsed() < SWEEP_INTERVAL;
+        if !self.swept.as_ref().is_some_and(is_swept) {
+            self.swept = None;
+            sweep(cluster).await?;
+            self.swept = Some((groups, Instant::now()));
+        }
+        Ok(())
+    }
+}
+
+async fn retire(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result<(), Error> {
+    let (id, this) = (row.group, cluster.identity.node());
+    let group = cluster
+        .groups
+        .group(id)
+        .filter(|open| open.incarnation() == row.incarnation);
+    let group = group.ok_or("the replica is not open")?;
+    let merges = cluster.survivors.merge_op_count();
+    check_replaced(cluster, known, row, &group).await?;
+    check_merged(cluster, id, merges).await?;
+    handover::confirm_with_all_voters(cluster, &group).await?;
+    check_merged(cluster, id, merges).await?;
+    drop(group);
+
+    // Other surplus replicas may have left during the comparison.
+    let newest = Known::read_newest(cluster).await?;
+    let is_same = |now: &&GroupRow| {
+        (now.incarnation, &now.voters) == (row.incarnation, &row.voters) && newest.kept(now) == known.kept(row)
+    };
+    let row = newest.group(id).filter(is_same).ok_or("the placement has changed")?;
+    let learners = row.learners.iter().copied().filter(|node| *node != this).collect();
+    set_learners(cluster, &newest, row, learners).await?;
+    cluster.groups.close_group(id).await;
+    // A journal may have arrived until it closed.
+    check_merged(cluster, id, merges).await?;
+    delete(cluster, row).await?;
+    tracing::info!(group = %id, "surplus replica deleted");
+    Ok(())
+}
+
+/// Fails until the planned voters vote, and the replicas that stay at this site have all entries and blobs.
+async fn check_replaced(cluster: &Cluster, known: &Known, row: &GroupRow, group: &Group) -> Result<(), Error> {
+    let membership = group.membership();
+    if membership.voters != row.voters.iter().copied().collect() || group.is_in_joint_change() {
+        return Err("the voters are changing".into());
+    }
+    let mut kept = known.kept(row);
+    kept.retain(|node| !cluster.transport.is_remote(*node));
+    let replicas = Replicas::read(cluster, row.group, &kept).await?;
+    for node in kept {
+        if replicas.caught_up(node) < membership.index || !cluster.transport.is_reachable(node) {
+            return Err(format!("node {node} is unreachable or has not verified all blobs yet").into());
+        }
+    }
+    Ok(())
+}
+
+/// Fails if this node has anything to merge, or has merged anything since its count of merge ops was `merges`.
+async fn check_merged(cluster: &Cluster, group: GroupId, merges: u64) -> Result<(), Error> {
+    let survivors = &cluster.survivors;
+    let is_merged = !survivors.has_unmerged_changes(group).await
+        && log_keys(cluster, group).len() == 1
+        && survivors.merge_op_count() == merges;
+    match is_merged {
+        true => Ok(()),
+        false => Err("changes from survivor mode or a recovery are not merged yet".into()),
+    }
+}
+
+/// Deals with what this node has of groups that do not list it. One group's failure does not hold up the others.
+async fn sweep(cluster: &Cluster) -> Result<(), Error> {
+    let (known, mut result) = (Known::read(cluster).await?, Ok(()));
+    for row in unlisted(cluster, &known) {
+        result = result.and(sweep_group(cluster, &known, row).await);
+    }
+    result
+}
+
+async fn sweep_group(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result<(), Error> {
+    let id = row.group;
+    if has_data(cluster, id).await? {
+        let learners = row.learners.iter().copied().chain([cluster.identity.node()]).collect();
+        confirm(cluster, row).await?;
+        tracing::info!(group = %id, "this node has data of a group that does not list it; joining as a learner");
+        return set_learners(cluster, known, row, learners).await;
+    }
+    for key in log_keys(cluster, id) {
+        let is_ended = key.incarnation < row.incarnation;
+        if is_ended || cluster.groups.remains(key).await? != Remains::Tombstone {
+            confirm(cluster, row).await?;
+            cluster.groups.close_group(id).await;
+            if cluster.repairs.contains(id) || has_data(cluster, id).await? {
+                return Err(format!("the replica of group {id} is in use").into());
+            }
+            match is_ended {
+                true => cluster.groups.remove_group(id, key.incarnation).await?,
+                false => delete(cluster, row).await?,
+            }
+        }
+        manifests::remove(cluster, id).await?;
+    }
+    // An earlier failure to open it no longer matters.
+    cluster.health.opened(id);
+    Ok(())
+}
+
+/// The groups of this site and its mirrors that do not list this node.
+fn unlisted<'a>(cluster: &Cluster, known: &'a Known) -> Vec<&'a GroupRow> {
+    let (this, site) = (cluster.identity.node(), cluster.identity.site());
+    let is_unlisted = |row: &&GroupRow| {
+        known.is_bounded && known.is_held_at(row, site) && !holds(row, this) && !known.unfounded.contains(&row.group)
+    };
+    known.groups.iter().filter(is_unlisted).collect()
+}
+
+async fn has_data(cluster: &Cluster, group: GroupId) -> Result<bool, Error> {
+    for key in log_keys(cluster, group) {
+        if cluster.groups.remains(key).await? == Remains::Data {
+            return Ok(true);
+        }
+    }
+    Ok(cluster.survivors.groups_with_journals().await?.contains(&group))
+}
+
+/// One key for each incarnation of the group that this node has.
+fn log_keys(cluster: &Cluster, group: GroupId) -> Vec<GroupKey> {
+    let keys = cluster.log.groups().into_iter();
+    keys.filter(|key| key.group == group).collect()
+}
+
+async fn confirm(cluster: &Cluster, row: &GroupRow) -> Result<(), Error> {
+    match Known::read_newest(cluster).await?.group(row.group) == Some(row) {
+        true => Ok(()),
+        false => Err(format!("the placement of group {} has changed", row.group).into()),
+    }
+}
+
+async fn set_learners(cluster: &Cluster, known: &Known, row: &GroupRow, learners: Vec<NodeId>) -> Result<(), Error> {
+    match known
+        .change_placement(cluster, row, row.voters.clone(), learners)
+        .await?
+    {
+        Outcome::Refused(refusal) => Err(refusal.into()),
+        _ => Ok(()),
+    }
+}
+
+async fn delete(cluster: &Cluster, row: &GroupRow) -> Result<(), Error> {
+    let (group, incarnation) = (row.group, row.incarnation);
+    Ok(cluster
+        .groups
+        .retire_group(GroupKey { group, incarnation }, &row.voters)
+        .await?)
+}
+
+/// Between two rounds.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a replica is surplus before it retires. After an upgrade or an outage, the planner may still choose it.
+const DELAY: Duration = Duration::from_secs(5);
+/// Between two sweeps while this node's groups stay the same.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
