@@ -38,7 +38,7 @@ const CHUNK_ROWS: usize = 512;
 pub(crate) struct IslandChanges<'a> {
     pub(crate) island: IslandId,
     pub(crate) fork: &'a Pin,
-    pub(crate) changes: Arc<Batch>,
+    pub(crate) changes: crate::survivor::Changes,
 }
 
 /// What a closed replica has: up to which entry it is applied, and the end of its log.
@@ -194,10 +194,10 @@ impl Inner {
         };
         let own;
         let (fork, changes) = match &alone {
-            Some(alone) => (alone.fork, Arc::clone(&alone.changes)),
+            Some(alone) => (alone.fork, alone.changes.to_batch().map_err(|error| error.to_string())?),
             None => {
                 own = replica.rows.pin();
-                (&own, Arc::default())
+                (&own, Batch::default())
             }
         };
         let mut changed = Err("cannot read the replica's state".to_owned());

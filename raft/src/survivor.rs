@@ -8,6 +8,7 @@
 //!
 //! The directory has no islands: what concerns it waits for its majority.
 
+mod changes;
 mod exposure;
 mod follower;
 mod fork;
@@ -16,7 +17,10 @@ mod journal;
 mod journal_replicas;
 mod lost_accounts;
 mod merge;
+mod merge_accounts;
 mod merge_barrier;
+mod merge_driver;
+mod mirror_reads;
 mod quorum_loss;
 mod recover;
 mod recovery_merge;
@@ -25,6 +29,7 @@ mod salvage;
 mod service;
 mod shipping;
 mod successor;
+mod takeover;
 mod wire;
 
 use std::collections::BTreeMap;
@@ -45,7 +50,8 @@ use island::{Island, IslandError};
 use journal_replicas::JournalReplicas;
 use merge_barrier::MergeBarriers;
 
-pub(crate) use journal::remove_all as remove_journals;
+pub(crate) use changes::Changes;
+pub(crate) use journal::{oldest as oldest_journal, remove_all as remove_journals};
 pub use journal_replicas::CopiedBlobs;
 pub use quorum_loss::Settings;
 pub use recover::{RecoverError, RecoveryPreview};
@@ -71,6 +77,11 @@ struct Inner {
     /// Of what other nodes did without their majorities.
     copies: JournalReplicas,
     doubts: MergeBarriers,
+    takeovers: takeover::Takeovers,
+    /// Groups whose replica here is ahead of their survivor's fork point, and that survivor. They are served remotely.
+    ahead_of: Mutex<BTreeMap<GroupId, NodeId>>,
+    scratch: Arc<changes::Scratch>,
+    mirror_reads: mirror_reads::MirrorReads,
     /// Since when the journal of what this node did without the others cannot be read, and why.
     unread: Mutex<BTreeMap<GroupId, (Instant, String)>>,
     /// The last merge of each group that was seen to here.
@@ -92,7 +103,7 @@ enum Mode {
     Quorate,
     /// This replica, by itself.
     Survivor(Arc<Island>),
-    /// This replica shows what it has, and takes no changes: what it did is merged.
+    /// Its island is being merged. It takes changes only during a large merge, for accounts whose turn has not come.
     Merging(Arc<Island>),
     /// Another node, by itself. This one follows it.
     Proxied(Arc<Follower>),
@@ -140,12 +151,17 @@ impl GroupRouter {
     pub fn new(groups: Groups, clock: Arc<dyn Clock>, entropy: &dyn Entropy) -> Self {
         let dependencies = &groups.inner.dependencies;
         let copies = JournalReplicas::new(Arc::clone(&dependencies.disk), Arc::clone(&dependencies.pool));
+        let boot = u128::from_le_bytes(entropy.bytes());
         let inner = Inner {
+            scratch: changes::Scratch::new(Arc::clone(&dependencies.engine), groups.inner.failed.clone(), boot),
+            mirror_reads: mirror_reads::MirrorReads::default(),
             copies,
             doubts: MergeBarriers::default(),
+            takeovers: takeover::Takeovers::default(),
+            ahead_of: Mutex::default(),
             groups,
             clock,
-            boot: u128::from_le_bytes(entropy.bytes()),
+            boot,
             seq: AtomicU64::new(0),
             standings: Mutex::default(),
             unread: Mutex::default(),
@@ -198,6 +214,29 @@ impl GroupRouter {
         groups.iter().filter(|group| !is_seen_to(group)).count() as u64 + pending
     }
 
+    /// Whether this node may have changes of the group that the trunk lacks, its own or another survivor's. Its replica
+    /// must stay in the group until they are merged.
+    pub async fn has_unmerged_changes(&self, group: GroupId) -> bool {
+        !matches!(self.mode(group), Mode::Quorate)
+            || self.inner.groups.ended().iter().any(|key| key.group == group)
+            || self.is_salvage_pending().await.unwrap_or(true)
+            || self
+                .on_disk(move |disk| journal::has_unmerged(disk, group))
+                .await
+                .unwrap_or(true)
+    }
+
+    /// Sets disk space aside for journals, or replaces what they have used. Does nothing while space is low.
+    ///
+    /// # Errors
+    /// Why the reserve file cannot be written.
+    pub async fn reserve_space(&self, bytes: u64) -> Result<(), DiskError> {
+        if self.inner.groups.inner.space.is_low().await {
+            return Ok(());
+        }
+        self.on_disk(move |disk| journal::Reserve::fill(disk, bytes)).await
+    }
+
     /// How many merge ops this process has proposed. Each may refer to blobs that only this node has.
     #[must_use]
     pub fn merge_op_count(&self) -> u64 {
@@ -222,6 +261,7 @@ impl GroupRouter {
                 Mode::Quorate | Mode::Survivor(_) | Mode::Merging(_) => None,
             });
         let rpc = &self.inner.groups.inner.dependencies.rpc;
+        let through = through.chain(self.inner.ahead_of().clone());
         through.filter(|(_, survivor)| rpc.is_reachable(*survivor)).collect()
     }
 
@@ -255,6 +295,10 @@ impl GroupRouter {
 impl Inner {
     fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<Mode>>> {
         self.standings.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn ahead_of(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
+        self.ahead_of.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn note_merge(&self, merge: Merge) {
@@ -357,7 +401,7 @@ impl Consensus for GroupRouter {
 
     fn can_serve(&self, group: GroupId) -> bool {
         match &*self.inner.mode(group).borrow() {
-            Mode::Quorate => self.inner.groups.can_serve(group),
+            Mode::Quorate => self.inner.groups.can_serve(group) && !self.inner.ahead_of().contains_key(&group),
             // It may have been taken away to be repaired.
             Mode::Survivor(_) | Mode::Merging(_) | Mode::Proxied(_) => self.inner.groups.group(group).is_some(),
         }
@@ -376,9 +420,17 @@ impl Consensus for GroupRouter {
             match now {
                 Mode::Quorate => {
                     let left = deadline.saturating_duration_since(Instant::now());
+                    let is_for_island = command.op.properties().allowed_on_island;
                     tokio::select! {
                         biased;
-                        answer = self.inner.groups.propose_by(group, &command, left) => return unless_merge_pending(is_in_doubt, answer),
+                        answer = self.inner.groups.propose_by(group, &command, left) => {
+                            // A leader without its voters says this at once, and the caller retries.
+                            if matches!(answer, Err(ProposeError::NotEnoughCopies { .. })) {
+                                self.inner.takeovers.note_waiting(group);
+                            }
+                            return unless_merge_pending(is_in_doubt, answer);
+                        }
+                        never = self.inner.takeovers.while_waiting(group), if is_for_island => match never {},
                         // Asked again under the same id: it is done once, whoever does it.
                         Ok(()) = standing.changed() => is_in_doubt = true,
                     }
@@ -404,7 +456,15 @@ impl Consensus for GroupRouter {
                     }
                     let _ = timeout(RETRY_PAUSE, standing.changed()).await;
                 }
-                Mode::Merging(_) => {
+                Mode::Merging(island) => {
+                    if island.is_open()
+                        && let Some(answer) = self
+                            .inner
+                            .propose_on_island(group, &island, &command, is_in_doubt)
+                            .await
+                    {
+                        return unless_merge_pending(is_in_doubt, answer);
+                    }
                     if !matches!(timeout_at(deadline, standing.changed()).await, Ok(Ok(()))) {
                         let reason = "survivor-mode changes are being merged";
                         let error = Unavailable(group, reason.to_owned()).into();
@@ -438,6 +498,7 @@ impl Consensus for GroupRouter {
             tokio::select! {
                 biased;
                 answer = self.inner.groups.read_barrier(group, left) => return answer,
+                never = self.inner.takeovers.while_waiting(group) => match never {},
                 Ok(()) = standing.changed() => {}
             }
         }
@@ -450,6 +511,11 @@ impl Consensus for GroupRouter {
         time_limit: Duration,
     ) -> Result<(), Unavailable> {
         self.await_merge_barrier(group, account, time_limit).await
+    }
+
+    async fn record_mirror_read(&self, group: GroupId, account: AccountId) -> Result<(), Unavailable> {
+        let saved = self.save_mirror_read(group, account).await;
+        saved.map_err(|reason| Unavailable(group, reason))
     }
 
     fn alone(&self, group: GroupId) -> Option<Alone> {
@@ -549,6 +615,14 @@ impl Inner {
             }
         })
     }
+}
+
+fn ties(inner: &Arc<Inner>) -> island::Ties {
+    (
+        own_ops(inner),
+        inner.groups.inner.failed.clone(),
+        Arc::clone(&inner.scratch),
+    )
 }
 
 /// What a node notes of its own on an island.

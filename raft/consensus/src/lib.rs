@@ -89,6 +89,14 @@ pub trait Consensus: Send + Sync + 'static {
         self.read_barrier(group, timeout).await
     }
 
+    /// Records durably that a client is about to read an account from the local mirror, which may lack mail.
+    ///
+    /// # Errors
+    /// [`Unavailable`]; the account must not be read from the mirror then.
+    async fn record_mirror_read(&self, _group: GroupId, _account: AccountId) -> Result<(), Unavailable> {
+        Ok(())
+    }
+
     /// Whether this node answers for the group by itself: then what is read and confirmed here lacks what others may have decided.
     fn alone(&self, _group: GroupId) -> Option<Alone> {
         None

@@ -12,17 +12,17 @@ use std::time::Duration;
 
 use core_types::{Batch, BlockingPool, DiskError, GroupId, KvRead, NodeId};
 use futures_util::future::join_all;
-use state::overlay::Changed;
-use state::{Command, Effect, MachineKind, Outcome, Overlay, island};
+use state::{Command, Effect, MachineKind, MemoryEngine, Outcome, Overlay, island};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 use transport::{CallError, Class};
 
+use super::changes::Changes;
 use super::exposure::{Exposure, ExposureCheck};
 use super::fork::Present;
 use super::journal::{Header, Record};
 use super::journal_replicas::{Copy, Position};
-use super::quorum_loss::POLL_INTERVAL;
+use super::quorum_loss::{POLL_INTERVAL, voting};
 use super::wire::{self, ProxyResult, Request, Response, SurvivorInfo};
 use super::{GroupRouter, Mode};
 use crate::blocking;
@@ -57,7 +57,7 @@ pub(crate) struct Follower {
 
 #[derive(Default)]
 struct State {
-    changes: Batch,
+    changes: Changes,
     place: Position,
     /// How many of the survivor's ops are among them, and the last one that changed or showed something of an account.
     ops: u64,
@@ -80,6 +80,13 @@ impl Follower {
 
     pub(super) fn holders(&self) -> Vec<NodeId> {
         self.locked().holders.clone()
+    }
+
+    /// How much the island has taken over from its predecessors, and its own number of records.
+    pub(super) fn progress(&self) -> (usize, u64) {
+        let state = self.locked();
+        let taken = state.changes.over(&MemoryEngine::default(), island::taken_over);
+        (taken.map_or(0, |taken| taken.len()), state.ops)
     }
 
     /// Shows what came to the copy since; what a watcher is told of that.
@@ -105,10 +112,7 @@ impl Follower {
                 for row in &rows {
                     let after = row.after.as_deref().map(Vec::as_slice);
                     effects.extend(island::effect_of(&row.key, after));
-                    match after {
-                        Some(after) => state.changes.put(row.key.as_slice(), after),
-                        None => state.changes.delete(row.key.as_slice()),
-                    }
+                    state.changes.set(&row.key, after);
                 }
             }
             state.place = next;
@@ -117,7 +121,7 @@ impl Follower {
     }
 
     /// Returns when so much of the journal is shown here.
-    async fn wait(&self, end: u64, deadline: Instant) -> bool {
+    pub(super) async fn wait(&self, end: u64, deadline: Instant) -> bool {
         let mut upto = self.upto.subscribe();
         matches!(
             timeout_at(deadline, upto.wait_for(|upto| *upto >= end)).await,
@@ -129,7 +133,11 @@ impl Follower {
     pub(super) async fn done(&self, pool: &dyn BlockingPool) -> Result<(Batch, u64), DiskError> {
         self.catch_up(pool).await?;
         let state = self.locked();
-        Ok((state.changes.clone(), state.last_of_accounts))
+        let changes = state
+            .changes
+            .to_batch()
+            .map_err(|error| super::journal::invalid("index", &error))?;
+        Ok((changes, state.last_of_accounts))
     }
 
     fn locked(&self) -> MutexGuard<'_, State> {
@@ -151,17 +159,26 @@ impl GroupRouter {
             }
             _ => None,
         };
-        let follows = !group.membership().voters.contains(&group.inner.config.node);
+        let follows = !voting(group).0;
         if known.is_none() && follows && group.inner.heard_leader() < 2 * POLL_INTERVAL {
+            self.set_ahead_of(group, None);
             return true;
         }
         let found = self
             .find_survivor(group, known.as_ref().map(|known| known.survivor()))
             .await;
         let is_found = found.is_some();
+        if known.is_none() && follows {
+            let island = found.as_ref().map(|found| found.header.island);
+            let behind = island.filter(|island| group.inner.replica.applied() > Some(island.fork));
+            self.set_ahead_of(group, behind.map(|island| island.replica));
+            if behind.is_some() {
+                return true;
+            }
+        }
         match (known, found) {
             (Some(known), Some(found)) if known.header == found.header => known.locked().holders = found.holders,
-            (_, Some(found)) => match self.follow(group, found).await {
+            (_, Some(found)) => match self.follow(group, found.header, found.holders).await {
                 Ok(follower) => {
                     tracing::warn!(group = id.0, survivor = %follower.survivor(), "quorum lost: serving the group through a node in survivor mode");
                     self.inner.set_mode(id, Mode::Proxied(Arc::new(follower)));
@@ -183,9 +200,26 @@ impl GroupRouter {
                 }
                 return is_back;
             }
+            (None, None) if follows => self.report_waiting(group).await,
             (None, None) => {}
         }
         is_found
+    }
+
+    /// A replica that has applied more than the survivor cannot show its island. The mail store then asks other nodes.
+    pub(super) fn set_ahead_of(&self, group: &Group, survivor: Option<NodeId>) {
+        let id = group.group();
+        let before = match survivor {
+            Some(survivor) => self.inner.ahead_of().insert(id, survivor),
+            None => self.inner.ahead_of().remove(&id),
+        };
+        if before != survivor {
+            if let Some(survivor) = survivor {
+                tracing::warn!(group = id.0, %survivor, "quorum lost: this replica is ahead of the survivor; forwarding requests");
+            }
+            self.inner.doubts.raise(id);
+            group.inner.replica.publish_replaced();
+        }
     }
 
     /// Whether the trunk can be shown to those who were shown the island. It is merged, or not there any more; or the log says that the survivor
@@ -207,15 +241,16 @@ impl GroupRouter {
             _ => None,
         };
         // Also one that has taken a survivor's place.
-        let answers = join_all(group.neighbours().into_iter().map(ask)).await;
+        let is_asked = |node: &NodeId| Some(*node) == first || group.inner.network.rpc.is_reachable(*node);
+        let answers = join_all(group.neighbours().into_iter().filter(is_asked).map(ask)).await;
         // Of several the one that has done the most; they are merged one after the other.
         let rank = |alone: &SurvivorInfo| (Some(alone.header.island.replica) == first, alone.end);
         answers.into_iter().flatten().max_by_key(rank)
     }
 
     /// Begins to show what a survivor does.
-    async fn follow(&self, group: &Group, alone: SurvivorInfo) -> Result<Follower, String> {
-        let (replica, header) = (&group.inner.replica, alone.header);
+    pub(super) async fn follow(&self, group: &Group, header: Header, holders: Vec<NodeId>) -> Result<Follower, String> {
+        let replica = &group.inner.replica;
         if replica.closed().is_some() || !replica.has_what_was_before() {
             return Err("the local replica is incomplete".to_owned());
         }
@@ -227,14 +262,18 @@ impl GroupRouter {
             .map_err(|error| error.to_string())?;
         let copy = copy.ok_or("the survivor's journal is not replicated to this node yet")?;
         let Present { pin: fork, applied, .. } = Present::of(replica).await?;
+        // Only succession after a restart depends on this.
+        let _ = self.keep_decisions(group).await;
         let missing = self.missing(&header, applied).await?;
         let mut begun = Err("cannot read the replica's state".to_owned());
         fork.read(&mut |view| begun = apply_all(view, &missing, header.island.replica))
             .await;
-        let (changes, lost_episode) = begun?;
+        let (batch, lost_episode) = begun?;
+        let mut changes = self.inner.scratch.changes();
+        batch.iter().for_each(|(key, row)| changes.set(key, row));
         let state = State {
             changes,
-            holders: alone.holders,
+            holders,
             ..State::default()
         };
         let follower = Follower {
@@ -386,11 +425,7 @@ impl GroupRouter {
             .fork
             .read(&mut |fork| {
                 let state = follower.locked();
-                let now = Changed {
-                    base: fork,
-                    batch: &state.changes,
-                };
-                look = state.shown.look(&now, true, read);
+                look = state.changes.over(fork, |now| state.shown.look(now, true, read));
             })
             .await;
         if look.to_note.is_empty() {

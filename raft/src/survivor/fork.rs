@@ -5,6 +5,7 @@
 
 use core_types::{GroupId, KvError};
 use state::digest;
+use state::island::Cursor;
 
 use super::GroupRouter;
 use super::island::Island;
@@ -59,6 +60,11 @@ impl GroupRouter {
         let mut merged = self.queue_merged_up_to(group, island).await?;
         for account in island.accounts().await.map_err(|error| error.to_string())? {
             merged = merged.max(self.merged_up_to(group, &island.id(), account).await?);
+            let trunk: &dyn consensus::Consensus = &self.inner.groups;
+            let cursor = trunk
+                .query(group, |view| Cursor::load(view, island.id(), account))
+                .await;
+            merged = merged.max(cursor.map_err(|error| error.to_string())?.map(Cursor::revision));
         }
         if merged > Some(island.ops()) || scrub::are_corrupt(fork).await.map_err(|error| error.to_string())? {
             return Ok(false);

@@ -1,34 +1,37 @@
 //! One island: the state of a group as its survivor goes on with it, from where it left the trunk.
 //!
-//! What the trunk had stands in the index, pinned; what is different is held in memory, some 2 KiB a message, and in the journal.
+//! What the trunk had stands in the index, pinned; what is different is in the journal and in [`Changes`].
 //!
 //! Not here: when an island begins and ends; what its ops do (`state`).
+
+mod turns;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use core_types::limits::ISLAND_BYTES_MAX;
+use core_types::limits::{ISLAND_BYTES_MAX, ISLAND_MEMORY_BYTES_MAX};
 use core_types::{
-    AccountId, Batch, BlockingPool, Disk, DiskError, DiskErrorKind, KvError, KvRead, MailboxGuid, NodeId, QueueId,
-    UnixMillis,
+    AccountId, BlockingPool, Disk, DiskError, DiskErrorKind, KvError, KvRead, MailboxGuid, NodeId, QueueId, UnixMillis,
 };
-use state::island::{self, IslandAccount, IslandId, Part, QueuePart, Shared};
-use state::overlay::Changed;
+use state::island::{self, IslandId, MergeStep, Part, QueuePart};
 use state::{
-    Applied, ApplyError, Command, Effect, MailboxOp, MemoryEngine, MergeCounts, Op, Outcome, ReadError,
-    apply_on_island, apply_on_island_too,
+    Applied, ApplyError, Command, Effect, MailboxOp, MergeCounts, Op, Outcome, ReadError, apply_on_island,
+    apply_on_island_too,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::changes::{Changes, Scratch};
 use super::exposure::{Exposure, ExposureCheck, Unrecorded};
-use super::journal::{Durable, Header, Journal, Record, Row};
+use super::journal::{Durable, Header, Journal, Record, Replay, Row};
 use super::shipping::JournalShipper;
+use crate::blocking;
 use crate::generation::{GroupRows, Pin};
 use crate::replica::Failed;
 use consensus::ReadFn;
+use turns::Turns;
 
 /// Why an op was not done on an island.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +61,7 @@ enum Fork {
     /// Its whole state.
     Pinned(Pin),
     /// Where the index has it no more, or never had: only what the island changed. Enough to hand it in.
-    Touched(MemoryEngine),
+    Touched(Changes),
 }
 
 pub(crate) struct Island {
@@ -73,11 +76,14 @@ pub(crate) struct Island {
     /// To be told why the node must stop.
     node: Failed,
     /// Octets of changed rows that are held.
-    bytes_max: usize,
+    bytes_max: u64,
 }
 
 /// Makes a command of an op of the node itself.
 pub(crate) type OwnOp = Arc<dyn Fn(MailboxOp) -> Option<Command> + Send + Sync>;
+
+/// What an island needs of its node.
+pub(crate) type Ties = (OwnOp, Failed, Arc<Scratch>);
 
 struct State {
     /// When this process last met the others, or began to do without them.
@@ -88,11 +94,10 @@ struct State {
     merged: Option<(u64, u64)>,
     /// What that came to.
     counts: MergeCounts,
-    /// Whoever looks at all of them has them as they are then, and does not hold up anybody.
-    changes: Arc<Batch>,
+    changes: Changes,
     /// Of which mailboxes it is noted that somebody was told.
     shown: Exposure,
-    bytes: usize,
+    turns: Turns,
     ops: u64,
     last: Last,
     is_sealed: bool,
@@ -118,9 +123,9 @@ impl Default for State {
             begun: None,
             merged: None,
             counts: MergeCounts::default(),
-            changes: Arc::default(),
+            changes: Changes::default(),
             shown: Exposure::default(),
-            bytes: 0,
+            turns: Turns::default(),
             ops: 0,
             last: Last::default(),
             is_sealed: false,
@@ -150,11 +155,12 @@ impl Island {
         header: Header,
         (fork, now): (Pin, UnixMillis),
         records: &[Record],
-        (own, node): (OwnOp, Failed),
+        (own, node, scratch): Ties,
     ) -> Result<Self, DiskError> {
         let journal = Journal::create(disk, Arc::clone(&pool), &header, records)?;
         let mut state = State {
             begun: Some(now),
+            changes: scratch.changes(),
             ..State::default()
         };
         for record in records {
@@ -183,10 +189,13 @@ impl Island {
         pool: Arc<dyn BlockingPool>,
         path: &str,
         fork: Option<Pin>,
-        (own, node): (OwnOp, Failed),
+        (own, node, scratch): Ties,
     ) -> Result<Option<Self>, DiskError> {
-        let mut state = State::default();
-        let mut before = Batch::default();
+        let mut state = State {
+            changes: scratch.changes(),
+            ..State::default()
+        };
+        let mut before = scratch.changes();
         let opened = Journal::open(disk, Arc::clone(&pool), path, &mut |record| {
             for Row {
                 key,
@@ -194,8 +203,8 @@ impl Island {
                 after,
             } in record.rows
             {
-                if let Some(Some(old)) = old {
-                    before.put(key.clone().into_vec(), old.into_vec());
+                if let (None, Some(Some(old))) = (&fork, old) {
+                    before.set(&key, Some(old.as_slice()));
                 }
                 state.change(&key, after.as_deref().map(Vec::as_slice));
             }
@@ -205,14 +214,7 @@ impl Island {
         let Some((journal, header)) = opened else {
             return Ok(None);
         };
-        let fork = match fork {
-            Some(pin) => Fork::Pinned(pin),
-            None => {
-                let touched = MemoryEngine::default();
-                core_types::KvEngine::write(&touched, &before).map_err(|error| failed(path, &error))?;
-                Fork::Touched(touched)
-            }
-        };
+        let fork = fork.map_or_else(|| Fork::Touched(before), Fork::Pinned);
         Ok(Some(Self {
             header,
             fork,
@@ -233,7 +235,8 @@ impl Island {
 
     /// Takes no more changes, or does again.
     pub(crate) fn seal(&self, is_sealed: bool) {
-        self.locked().is_sealed = is_sealed;
+        let mut state = self.locked();
+        (state.is_sealed, state.turns.is_open) = (is_sealed, false);
     }
 
     /// Takes changes again, after a merge that did not come to its end.
@@ -241,7 +244,7 @@ impl Island {
         let shown = {
             let mut state = self.locked();
             (state.is_sealed, state.returning, state.merged) = (false, None, None);
-            state.is_found_in_merge = false;
+            (state.is_found_in_merge, state.turns) = (false, Turns::default());
             if std::mem::take(&mut state.handed_in).is_empty() {
                 return;
             }
@@ -285,16 +288,16 @@ impl Island {
         match state.returning {
             // Without its fork point it does not go on: there is nothing to wait for.
             None if !may_be_merged || !self.is_whole() => Duration::ZERO,
+            Some(_) if !may_be_merged && state.turns.is_open => Duration::ZERO,
             Some(since) if !may_be_merged => awaited.saturating_sub(since.elapsed()),
             _ => Duration::MAX,
         }
     }
 
-    /// Whether others may be shown some of it as it is merged, and that is waited for.
-    pub(super) fn is_outdated(&self, longest: Duration) -> bool {
+    /// Whether other nodes may show a part of it as merged.
+    pub(super) fn is_outdated(&self) -> bool {
         let state = self.locked();
-        let may_be_merged = state.is_found_in_merge || !state.handed_in.is_empty();
-        may_be_merged && state.returning.is_some_and(|since| since.elapsed() < longest)
+        state.is_found_in_merge || !state.handed_in.is_empty()
     }
 
     /// Takes no more changes for good; on return those that it took are in its journal, as far as they ever will be.
@@ -335,9 +338,9 @@ impl Island {
     }
 
     /// Where it left the trunk, and what is different since; `None` when only what it touched is known.
-    pub(crate) fn whole(&self) -> Option<(&Pin, Arc<Batch>)> {
+    pub(crate) fn whole(&self) -> Option<(&Pin, Changes)> {
         match &self.fork {
-            Fork::Pinned(pin) => Some((pin, Arc::clone(&self.locked().changes))),
+            Fork::Pinned(pin) => Some((pin, self.changes())),
             Fork::Touched(_) => None,
         }
     }
@@ -357,6 +360,11 @@ impl Island {
     /// The last of them that changed or showed something of an account.
     pub(super) fn last_of_accounts(&self) -> u64 {
         self.locked().last.accounts
+    }
+
+    /// The last of them that changed the queue.
+    pub(super) fn last_of_queue(&self) -> u64 {
+        self.locked().last.queue
     }
 
     /// Whether they are all in the journal, as far as a crash is concerned.
@@ -451,34 +459,54 @@ impl Island {
     ) -> Result<(Outcome, Vec<Effect>, u64), IslandError> {
         let mut state = self.locked();
         // No command is made while the node ends.
-        let (false, Some(command)) = (state.is_sealed && by != By::LastWord, make()) else {
-            return Err(IslandError::Sealed);
-        };
-        // Who may not be told what is there could not even read: a few octets for each mailbox.
-        let is_small = by == By::LastWord || matches!(command.op, Op::Mailbox(MailboxOp::Show { .. }));
-        if state.bytes > self.bytes_max && !is_small {
-            return Err(IslandError::Full);
-        }
-        let view = Changed {
-            base: fork,
-            batch: &state.changes,
-        };
+        let command = make().ok_or(IslandError::Sealed)?;
+        let is_gated = state.is_sealed && by != By::LastWord;
         let Applied {
             batch,
             outcome,
             effects,
-        } = match by {
-            By::ThisAlone | By::LastWord => apply_on_island(&view, self.header.slot, &command)?,
-            By::OthersToo => apply_on_island_too(&view, self.header.slot, &command)?,
-        };
-        let record = Record::of(fork, &state.changes, &batch).map_err(ApplyError::from)?;
+        } = state.changes.over(fork, |view| {
+            let by = match is_gated {
+                true => state
+                    .turns
+                    .admit(view, &command.op, by)
+                    .map_err(ApplyError::from)?
+                    .ok_or(IslandError::Sealed)?,
+                false => by,
+            };
+            // Who may not be told what is there could not even read: a few octets for each mailbox.
+            let is_small = by == By::LastWord || matches!(command.op, Op::Mailbox(MailboxOp::Show { .. }));
+            if !is_small && self.is_full(&state.changes, view) {
+                return Err(IslandError::Full);
+            }
+            Ok(match by {
+                By::ThisAlone | By::LastWord => apply_on_island(view, self.header.slot, &command)?,
+                By::OthersToo => apply_on_island_too(view, self.header.slot, &command)?,
+            })
+        })?;
+        let record = Record::of(fork, |key| state.changes.contains(key), &batch).map_err(ApplyError::from)?;
         // Also a repetition waits for what it repeats.
         let count = self.journal.hand_over(&record)?;
         for (key, after) in batch.iter() {
             state.change(key, after);
         }
         state.ops += 1;
+        if !is_gated && state.last.accounts == state.ops {
+            // It may have changed a frozen account.
+            state.turns = Turns::default();
+        }
         Ok((outcome, effects, count))
+    }
+
+    fn is_full(&self, changes: &Changes, view: &dyn KvRead) -> bool {
+        let has_steps = || {
+            state::group::Reader::new(view)
+                .feature_level()
+                .is_ok_and(|level| level >= MergeStep::LEVEL)
+        };
+        changes.bytes() > self.bytes_max
+            || changes.memory_bytes() > ISLAND_MEMORY_BYTES_MAX
+            || changes.bytes() > ISLAND_MEMORY_BYTES_MAX && !has_steps()
     }
 
     /// Calls `read` with the island's state. On return all of that state is durable: what was shown would be gone after a crash, and its
@@ -489,11 +517,7 @@ impl Island {
             let state = self.locked();
             // Records are handed over under the same lock.
             count = self.journal.handed_over();
-            let now = Changed {
-                base: fork,
-                batch: &state.changes,
-            };
-            look = state.shown.look(&now, has_copies, read);
+            look = state.changes.over(fork, |now| state.shown.look(now, has_copies, read));
         })
         .await;
         self.wait(count).await?;
@@ -525,11 +549,7 @@ impl Island {
 
     /// The islands from which it went on, with each account and up to which op.
     pub(super) fn taken_over(&self) -> Result<Vec<(IslandId, AccountId, u64)>, ReadError> {
-        let state = self.locked();
-        island::taken_over(&Changed {
-            base: &MemoryEngine::default(),
-            batch: &state.changes,
-        })
+        self.locked().changes.alone(island::taken_over)
     }
 
     /// The accounts that it touched.
@@ -541,80 +561,58 @@ impl Island {
 
     /// Whether it did anything with its queue; also where so much was noted that what there is to hand in may come later.
     pub(super) async fn has_queue(&self) -> Result<bool, ReadError> {
-        let part = self.hand_in_queue(&Batch::default(), None).await?;
+        let part = self.hand_in_queue(&Changes::default(), None).await?;
         Ok(part.is_some_and(|part| !part.entries.is_empty() || part.last.is_some()))
     }
 
     /// What it made of its queue, above an entry. `merged`: the changes that it had when the trunk merged its queue before.
     pub(crate) async fn hand_in_queue(
         &self,
-        merged: &Batch,
+        merged: &Changes,
         after: Option<QueueId>,
     ) -> Result<Option<QueuePart>, ReadError> {
         let (mut part, last) = (Ok(None), self.locked().last.queue);
         self.with_now(&mut |base, now| {
-            let then = Changed { base, batch: merged };
-            part = island::hand_in_queue(last, &then, now, after).map(Some);
+            part = merged
+                .over(base, |then| island::hand_in_queue(last, then, now, after))
+                .map(Some);
         })
         .await;
         part
     }
 
-    /// What it made of one of them.
-    pub(crate) async fn hand_in(&self, account: AccountId) -> Result<Option<IslandAccount>, ReadError> {
-        let (mut part, last) = (Ok(None), self.last_of_accounts());
-        let mut look = |fork: &dyn KvRead, now: &dyn KvRead| {
-            let mut hand_in = || part = island::hand_in(self.id(), last, fork, now, account).map(Some);
-            self.pool.run_here(&mut hand_in);
-        };
-        self.with_now(&mut look).await;
-        part
+    /// Continues a replay of the journal up to so many ops.
+    pub(super) async fn replay(&self, from: Replay, ops: u64) -> Result<Replay, DiskError> {
+        self.journal.replay(from, ops).await
     }
 
-    /// What was different from the fork point after so many ops.
-    pub(super) async fn changes_after(&self, ops: u64) -> Result<Batch, DiskError> {
-        self.journal.rows_after(ops).await
+    /// What differs from the fork point. It stays exact for what takes no changes.
+    pub(super) fn changes(&self) -> Changes {
+        self.locked().changes.clone()
     }
 
-    /// Has a part compared with the island as it was with these changes, which the trunk has merged; and leaves of `shared` what came since.
-    pub(super) async fn rebase(
-        &self,
-        part: &mut IslandAccount,
-        shared: &mut Shared,
-        merged: &Batch,
-    ) -> Result<(), ReadError> {
-        let mut done = Ok(());
-        self.with_fork(&mut |base| {
-            self.pool.run_here(&mut || {
-                let then = Changed { base, batch: merged };
-                done = island::hand_in(self.id(), 0, base, &then, part.account).and_then(|merged| {
-                    part.rebase(&merged);
-                    Shared::of(&then, &merged).map(|settled| shared.since(&settled))
-                });
-            });
-        })
-        .await;
-        done
+    /// Checks that the index has all rows of a sealed island, because the merge retires the journal.
+    pub(super) async fn verify(&self) -> Result<(), DiskError> {
+        let mut all = vec![self.changes()];
+        if let Fork::Touched(before) = &self.fork {
+            all.push(before.clone());
+        }
+        let verified = blocking::run(&*self.pool, move || Ok(all.iter().try_for_each(Changes::verify)));
+        verified.await?.map_err(|error| failed(self.path(), &error))
     }
 
-    /// What it noted of ops that the others may have carried out, too, of what is in a part.
-    pub(super) async fn shared(&self, part: &IslandAccount) -> Result<Shared, ReadError> {
-        let mut shared = Ok(Shared::default());
-        self.with_now(&mut |_, now| shared = Shared::of(now, part)).await;
-        shared
+    /// Shows the fork point to a caller that is reading the rows on which the island [stands](Self::stands_on).
+    pub(super) fn with_locked_fork(&self, read: &mut dyn FnMut(&dyn KvRead)) {
+        match &self.fork {
+            Fork::Pinned(pin) => read(pin),
+            Fork::Touched(before) => before.alone(read),
+        }
     }
 
     /// Shows the state at the fork point, and the present one.
     async fn with_now(&self, read: &mut (dyn FnMut(&dyn KvRead, &dyn KvRead) + Send + '_)) {
-        self.with_fork(&mut |fork| {
-            let changes = Arc::clone(&self.locked().changes);
-            let now = Changed {
-                base: fork,
-                batch: &changes,
-            };
-            read(fork, &now);
-        })
-        .await;
+        self.with_fork(&mut |fork| self.changes().over(fork, |now| read(fork, now)))
+            .await;
     }
 
     pub(crate) fn id(&self) -> IslandId {
@@ -628,7 +626,7 @@ impl Island {
     async fn with_fork(&self, read: &mut ReadFn<'_>) {
         match &self.fork {
             Fork::Pinned(pin) => pin.read(read).await,
-            Fork::Touched(touched) => read(touched),
+            Fork::Touched(touched) => touched.alone(read),
         }
     }
 
@@ -645,25 +643,16 @@ impl State {
             Part::Queue => self.last.queue = self.ops + 1,
             Part::None => {}
         }
-        if let Some(before) = self.changes.get(key) {
-            self.bytes = self.bytes.saturating_sub(key.len() + before.map_or(0, <[u8]>::len));
-        }
-        self.bytes += key.len() + after.map_or(0, <[u8]>::len);
-        let changes = Arc::make_mut(&mut self.changes);
-        match after {
-            Some(after) => changes.put(key, after),
-            None => changes.delete(key),
-        }
+        self.changes.set(key, after);
     }
 }
 
 /// The group's time after these changes, where they set it.
-fn time_of(changes: &Batch) -> Option<UnixMillis> {
-    let changed = Changed {
-        base: &MemoryEngine::default(),
-        batch: changes,
-    };
-    state::group::Reader::new(&changed).time().ok().flatten()
+fn time_of(changes: &Changes) -> Option<UnixMillis> {
+    changes
+        .alone(|rows| state::group::Reader::new(rows).time())
+        .ok()
+        .flatten()
 }
 
 fn failed(path: &str, error: &KvError) -> DiskError {

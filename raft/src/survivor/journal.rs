@@ -9,6 +9,7 @@
 //! Not here: what is in the rows.
 
 mod duplicate;
+mod reserve;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -21,12 +22,14 @@ use core_types::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use state::island::IslandId;
+use state::island::{IslandId, Part, part_of};
 use tokio::sync::{Mutex, watch};
 
+use super::changes::Changes;
 use crate::blocking;
 use duplicate::Duplicate;
 pub(crate) use duplicate::bring_back;
+pub(crate) use reserve::Reserve;
 
 /// Where journals are.
 pub(crate) const DIRECTORY: &str = "islands";
@@ -56,13 +59,17 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Of an op that makes `batch` of an island which has `changes` on top of `fork`.
-    pub(crate) fn of(fork: &dyn KvRead, changes: &Batch, batch: &Batch) -> Result<Self, KvError> {
+    /// Of an op that makes `batch` of an island on top of `fork`. `is_changed`: an earlier op wrote that key.
+    pub(crate) fn of(
+        fork: &dyn KvRead,
+        is_changed: impl Fn(&[u8]) -> Result<bool, KvError>,
+        batch: &Batch,
+    ) -> Result<Self, KvError> {
         let mut rows = Vec::new();
         for (key, after) in batch.iter() {
-            let before = match changes.get(key) {
-                Some(_) => None,
-                None => Some(fork.get(key)?.map(ByteBuf::from)),
+            let before = match is_changed(key)? {
+                true => None,
+                false => Some(fork.get(key)?.map(ByteBuf::from)),
             };
             rows.push(Row {
                 key: ByteBuf::from(key),
@@ -92,6 +99,25 @@ pub(crate) struct Row {
     pub(crate) before: Option<Option<ByteBuf>>,
     /// What stands there now.
     pub(crate) after: Option<ByteBuf>,
+}
+
+/// The rows that the first records of a journal leave.
+#[derive(Default)]
+pub(crate) struct Replay {
+    pub(crate) changes: Changes,
+    pub(crate) records: u64,
+    /// Leaves out the rows of other parts.
+    pub(crate) only: Option<Part>,
+    position: (u64, Hash),
+}
+
+impl Replay {
+    pub(crate) fn new(changes: Changes) -> Self {
+        Self {
+            changes,
+            ..Self::default()
+        }
+    }
 }
 
 /// An open journal.
@@ -129,6 +155,7 @@ pub(super) struct Writer {
     /// A write or a sync failed: what was handed over since may be anywhere, so nothing is written any more.
     pub(super) failed: Option<DiskError>,
     twin: Option<Duplicate>,
+    reserve: Reserve,
 }
 
 /// The name of a journal: they sort by group, then by age.
@@ -207,6 +234,15 @@ pub(crate) fn groups(disk: &dyn Disk) -> Result<BTreeSet<GroupId>, DiskError> {
     Ok(open
         .filter_map(|name| name.split_once('-')?.0.parse().ok().map(GroupId))
         .collect())
+}
+
+/// Whether there is an unmerged journal of the group, a second copy or a replica. Makes a disk call.
+pub(crate) fn has_unmerged(disk: &dyn Disk, group: GroupId) -> Result<bool, DiskError> {
+    let prefix = format!("{:0>8}-", group.0);
+    let is_over = |name: &str| name.ends_with(MERGED) || name.ends_with(DAMAGED);
+    Ok(names(disk)?
+        .iter()
+        .any(|name| name.starts_with(&prefix) && !is_over(name)))
 }
 
 /// Removes all journals of a life that has ended, and whose islands are merged. Makes disk calls.
@@ -334,7 +370,9 @@ impl Journal {
         remove_begun(disk, header.group, header.incarnation)?;
         let path = path(header);
         let begun = format!("{path}{BEGUN}");
-        let mut writer = Writer::new(disk.open(&begun, OpenMode::CreateNew)?);
+        let reserve = Reserve::open(disk);
+        let mut writer = Writer::new(reserve.with_room(|| disk.open(&begun, OpenMode::CreateNew))?);
+        writer.reserve = reserve;
         let written = encoded(&path, header)
             .and_then(|bytes| writer.write(&[bytes]))
             .and_then(|()| {
@@ -343,7 +381,7 @@ impl Journal {
                     writer.write(&payloads?)
                 })
             });
-        if let Err(error) = written.and_then(|()| disk.rename(&begun, &path)) {
+        if let Err(error) = written.and_then(|()| writer.reserve.with_room(|| disk.rename(&begun, &path))) {
             // What is left of it is removed when the next one begins.
             let _ = disk.remove(&begun);
             return Err(error);
@@ -385,20 +423,28 @@ impl Journal {
         read.await
     }
 
-    /// Its first records, as far as they are durable, as the rows that they leave.
-    pub(crate) async fn rows_after(&self, records: u64) -> Result<Batch, DiskError> {
+    /// Continues a replay until it has so many records, which must be durable.
+    pub(crate) async fn replay(&self, mut replay: Replay, records: u64) -> Result<Replay, DiskError> {
         let (mut reader, path) = (Writer::new(Arc::clone(&self.file)), self.path.clone());
         let (end, twin) = (self.durable.borrow().end, self.twin.clone());
+        (reader.end, reader.last) = replay.position;
         let read = blocking::run(&*self.pool, move || {
             let mut next = || {
                 duplicate::next(twin.as_ref(), &mut reader, end)?.ok_or_else(|| invalid(&path, &"a record is missing"))
             };
-            let _header = next()?;
-            let mut rows = Batch::default();
-            for _ in 0..records {
-                decoded::<Record>(&path, &next()?)?.add_to(&mut rows);
+            if replay.position.0 == 0 {
+                let _header = next()?;
             }
-            Ok(rows)
+            while replay.records < records {
+                let mut record: Record = decoded(&path, &next()?)?;
+                record
+                    .rows
+                    .retain(|row| replay.only.is_none_or(|only| part_of(&row.key) == only));
+                replay.changes.add(&record);
+                replay.records += 1;
+            }
+            replay.position = (reader.end, reader.last);
+            Ok(replay)
         });
         read.await
     }
@@ -415,6 +461,7 @@ impl Journal {
         let file = disk.open(path, OpenMode::Write)?;
         let length = file.len()?;
         let mut writer = Writer::new(file);
+        writer.reserve = Reserve::open(disk);
         let mut header: Option<Header> = None;
         let twin = Duplicate::open(disk, path)?;
         while let Some(payload) = duplicate::next(twin.as_ref(), &mut writer, length)? {
@@ -509,15 +556,16 @@ impl Writer {
             last: [0; 32],
             failed: None,
             twin: None,
+            reserve: Reserve::default(),
         }
     }
 
     fn write(&mut self, payloads: &[Vec<u8>]) -> Result<(), DiskError> {
         let (bytes, last) = framed(self.last, payloads);
-        self.file.write_at(self.end, &bytes)?;
+        self.reserve.with_room(|| self.file.write_at(self.end, &bytes))?;
         self.file.sync_data()?;
         if let Some(twin) = &self.twin {
-            twin.write(self.end, &bytes);
+            twin.write(self.end, &bytes)?;
         }
         self.end += bytes.len() as u64;
         self.last = last;

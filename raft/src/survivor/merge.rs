@@ -1,16 +1,19 @@
 //! Submits an island for merge into the trunk: first its queue, then each account.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use core_types::limits::ISLAND_PIECE_BYTES;
-use core_types::{Batch, GroupId, KvRead, codec};
-use state::island::{IslandAccount, merged_queue};
+use core_types::{GroupId, KvRead, codec};
+use state::island::{IslandAccount, Part, merged_queue};
 use state::{Command, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::time::Instant;
 
 use super::GroupRouter;
+use super::changes::Changes;
 use super::island::Island;
+use super::journal::Replay;
 use super::merge_barrier::MERGE_AWAITED;
 use super::quorum_loss::has_quorum_contact;
 use consensus::Consensus;
@@ -39,37 +42,21 @@ impl GroupRouter {
         Ok((accounts, queue, counts))
     }
 
-    pub(super) async fn merge_accounts(&self, group: GroupId, island: &Island) -> Result<(usize, MergeCounts), String> {
-        let accounts = island.accounts().await.map_err(|error| error.to_string())?;
-        let mut counts = MergeCounts::default();
-        self.catch_up(group).await?;
-        // The island as it was when it was merged before; mostly the same for all accounts.
-        let mut before = (0, Batch::default());
-        for (done, account) in accounts.iter().enumerate() {
-            island.note_merged(done, accounts.len());
-            let merged = self.merged_up_to(group, &island.id(), *account).await?;
-            if merged >= Some(island.last_of_accounts()) {
-                island.note_submitted(*account);
-                continue;
-            }
-            let part = island.hand_in(*account).await.map_err(|error| error.to_string())?;
-            let mut part = part.ok_or("the island does not answer")?;
-            let mut shared = island.shared(&part).await.map_err(|error| error.to_string())?;
-            if let Some(ops) = merged {
-                if before.0 != ops {
-                    before = (ops, island.changes_after(ops).await.map_err(|error| error.to_string())?);
-                }
-                let rebased = island.rebase(&mut part, &mut shared, &before.1).await;
-                rebased.map_err(|error| error.to_string())?;
-                tracing::info!(group = group.0, %account, ops, "an already merged account is being merged again");
-            }
-            self.settle_shared(group, &shared, &mut part).await?;
-            let begin = || island.note_submitted(*account);
-            let found = self.merge_account(group, &part, &begin).await?;
-            island.count(&found);
-            counts.add(&found);
+    /// Settles reads of a mirror, and deletes some index rows of merged islands.
+    pub(super) async fn clean_up(&self, group: GroupId) {
+        if let Err(error) = self.settle_mirror_reads(group).await {
+            tracing::warn!(
+                group = group.0,
+                error,
+                "mail that a mirror lacked is not renumbered yet"
+            );
         }
-        Ok((accounts.len(), counts))
+        if self.inner.scratch.has_garbage() {
+            let scratch = Arc::clone(&self.inner.scratch);
+            if let Ok(Err(error)) = self.on_disk(move |_| Ok(scratch.collect())).await {
+                tracing::warn!(%error, "cannot delete old survivor-mode rows from the index");
+            }
+        }
     }
 
     pub(super) async fn merge_queue(&self, group: GroupId, island: &Island) -> Result<QueueCounts, String> {
@@ -93,18 +80,26 @@ impl GroupRouter {
     }
 
     /// The replica here may have come back a moment ago, and not know yet what the others have done and merged.
-    async fn catch_up(&self, group: GroupId) -> Result<(), String> {
+    pub(super) async fn catch_up(&self, group: GroupId) -> Result<(), String> {
         let known = self.inner.groups.read_barrier(group, MERGE_TIMEOUT).await;
         known.map_err(|error| error.to_string())
     }
 
     /// The island's changes of the time when the group last merged its queue: what was held or released until then is no news.
-    async fn as_its_queue_was_merged(&self, group: GroupId, island: &Island) -> Result<Batch, String> {
+    async fn as_its_queue_was_merged(&self, group: GroupId, island: &Island) -> Result<Changes, String> {
         self.catch_up(group).await?;
         match self.queue_merged_up_to(group, island).await? {
-            Some(ops) if ops < island.ops() => island.changes_after(ops).await.map_err(|error| error.to_string()),
+            Some(ops) if ops < island.ops() => {
+                let mut start = Replay::new(self.inner.scratch.changes());
+                start.only = Some(Part::Queue);
+                Ok(island
+                    .replay(start, ops)
+                    .await
+                    .map_err(|error| error.to_string())?
+                    .changes)
+            }
             // Never; or so far that the group takes nothing of this journal any more.
-            _ => Ok(Batch::default()),
+            _ => Ok(Changes::default()),
         }
     }
 
@@ -150,7 +145,7 @@ impl GroupRouter {
         .await
     }
 
-    async fn done(&self, group: GroupId, op: MailboxOp) -> Result<MergeCounts, String> {
+    pub(super) async fn done(&self, group: GroupId, op: MailboxOp) -> Result<MergeCounts, String> {
         let command = self.inner.own(Op::Mailbox(op));
         let begun = Instant::now();
         let answer = loop {

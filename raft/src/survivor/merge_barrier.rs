@@ -7,17 +7,19 @@
 //!
 //! The other way round, a survivor that hands in what it did shows nobody an account as it was before, once others may show it as it is now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId, Incarnation, NodeId};
 use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use state::island::MergeStep;
 use state::{GroupOp, Op, Outcome};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use transport::CallError;
 
-use super::follower::RETRY_PAUSE;
+use super::follower::{Follower, RETRY_PAUSE};
 use super::journal;
 use super::quorum_loss::POLL_INTERVAL;
 use super::wire::{Request, Response};
@@ -26,7 +28,7 @@ use crate::blocking;
 use crate::group::Group;
 use consensus::{Consensus, Unavailable};
 
-/// How long a merge is waited for before people are shown what is there. Reason: one of 100,000 changes takes 22 s.
+/// How long reads wait for a merge that reports no progress. Reason: a single op with 100,000 changes takes 22 s.
 pub(super) const MERGE_AWAITED: Duration = Duration::from_secs(30);
 /// The same at the survivor, for accounts whose turn has not come. Reason: most merges are done by then.
 pub(super) const TURN_AWAITED: Duration = Duration::from_secs(5);
@@ -42,8 +44,13 @@ struct MergeBarrier {
     /// How often there was reason to doubt, and how much of that is settled.
     raised: u64,
     settled: u64,
+    raised_at: Option<Instant>,
     /// Since when it is being settled.
     since: Option<Instant>,
+    /// Voters that have nothing to merge or are recorded as lost, since it was last raised.
+    cleared: BTreeSet<NodeId>,
+    /// When a voter last reported that its merge is under way.
+    progress: Option<Instant>,
     /// Held by who does it.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
@@ -55,6 +62,25 @@ impl MergeBarriers {
         let doubt = doubts.entry(group).or_default();
         // Who was waited for before may have gone on alone since.
         (doubt.raised, doubt.since) = (doubt.raised + 1, None);
+        doubt.cleared.clear();
+        doubt.raised_at = Some(Instant::now());
+    }
+
+    /// The time since it was last raised; zero for a group that this process has not served yet.
+    pub(super) fn age(&self, group: GroupId) -> Duration {
+        let raised_at = self.locked().get(&group).and_then(|doubt| doubt.raised_at);
+        raised_at.map_or(Duration::ZERO, |at| at.elapsed())
+    }
+
+    fn clear(&self, group: GroupId, raised: u64, voter: NodeId) {
+        if let Some(doubt) = self.locked().get_mut(&group).filter(|doubt| doubt.raised == raised) {
+            doubt.cleared.insert(voter);
+        }
+    }
+
+    fn is_progressing(&self, group: GroupId) -> bool {
+        let progress = self.locked().get(&group).and_then(|doubt| doubt.progress);
+        progress.is_some_and(|at| at.elapsed() < MERGE_AWAITED)
     }
 
     fn of(&self, group: GroupId) -> Option<MergeBarrier> {
@@ -101,7 +127,11 @@ impl GroupRouter {
                     let shown = async {
                         self.inner.groups.read_barrier(group, left()).await?;
                         if self.inner.doubts.of(group).is_some() {
-                            self.resolve_barrier(group, deadline).await?;
+                            tokio::select! {
+                                biased;
+                                () = self.await_account(group, account) => {}
+                                resolved = self.resolve_barrier(group, deadline) => resolved?,
+                            }
                             // What was merged meanwhile is to be seen.
                             self.inner.groups.read_barrier(group, left()).await?;
                         }
@@ -110,6 +140,7 @@ impl GroupRouter {
                     tokio::select! {
                         biased;
                         shown = shown => return shown,
+                        never = self.inner.takeovers.while_waiting(group) => match never {},
                         Ok(()) = standing.changed() => {}
                     }
                 }
@@ -124,9 +155,87 @@ impl GroupRouter {
                     }
                     let _ = timeout(held.min(left()).min(POLL_INTERVAL), standing.changed()).await;
                 }
-                Mode::Survivor(_) | Mode::Proxied(_) => return self.read_barrier(group, left()).await,
+                Mode::Survivor(_) => return Ok(()),
+                Mode::Proxied(follower) => {
+                    if self.proxy_account_barrier(&follower, account, deadline).await {
+                        return Ok(());
+                    }
+                    if left().is_zero() {
+                        return Err(super::silent(group));
+                    }
+                    let _ = timeout(RETRY_PAUSE, standing.changed()).await;
+                }
             }
         }
+    }
+
+    async fn has_steps(&self, group: GroupId) -> bool {
+        let level = self.inner.groups.group_level(group).await;
+        level.is_ok_and(|level| level >= MergeStep::LEVEL)
+    }
+
+    /// Whether the survivor still serves an account, and this node has all that it has acknowledged.
+    async fn proxy_account_barrier(&self, follower: &Follower, account: AccountId, deadline: Instant) -> bool {
+        if !self.has_steps(follower.header.group).await {
+            return self.proxy_barrier(follower, deadline).await;
+        }
+        let request = Request::AccountEnd(follower.header, account);
+        let limit = deadline.saturating_duration_since(Instant::now()).min(TURN_AWAITED);
+        match self.ask_island(follower.survivor(), &request, limit).await {
+            Ok(Response::End(Some(end))) => follower.wait(end, deadline).await,
+            _ => false,
+        }
+    }
+
+    /// Returns only during a large merge, when no voter has anything of this account left to merge.
+    async fn await_account(&self, id: GroupId, account: AccountId) {
+        let doubts = &self.inner.doubts;
+        if !doubts.is_progressing(id) {
+            sleep(RETRY_PAUSE).await;
+        }
+        loop {
+            if self.has_steps(id).await
+                && let (Some(doubt), Some(group)) = (doubts.of(id), self.inner.groups.group(id))
+            {
+                let request = Request::AccountUnmerged(id, group.incarnation(), account);
+                let mut voters = group.membership().voters;
+                voters.retain(|voter| *voter != group.inner.config.node && !doubt.cleared.contains(voter));
+                let answers = join_all(
+                    voters
+                        .into_iter()
+                        .map(|voter| self.ask_island(voter, &request, POLL_INTERVAL)),
+                )
+                .await;
+                if answers.iter().any(Result::is_ok) {
+                    doubts.locked().entry(id).or_default().progress = Some(Instant::now());
+                    if answers
+                        .iter()
+                        .all(|answer| matches!(answer, Ok(Response::Unmerged(false))))
+                    {
+                        return;
+                    }
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Answers [`Request::AccountUnmerged`].
+    pub(super) async fn is_account_unmerged(
+        &self,
+        group: GroupId,
+        life: Incarnation,
+        account: AccountId,
+    ) -> Result<bool, String> {
+        if let Mode::Merging(island) = self.mode(group)
+            // A later journal may have more of the account.
+            && let Ok(journals) = self.on_disk(move |disk| journal::open_ones(disk, group, life)).await
+            && journals == [island.path()]
+            && let Some(is_merged) = island.request_turn(account)
+        {
+            return Ok(!is_merged);
+        }
+        Err("no large merge is under way".to_owned())
     }
 
     /// Returns when nobody who goes on alone has anything that people may have been shown and that the majority lacks.
@@ -143,12 +252,16 @@ impl GroupRouter {
         let since = self.inner.doubts.begin(id);
         let node = group.inner.config.node;
         let others = group.membership().voters.into_iter().filter(|voter| *voter != node);
-        let asked = others.map(|voter| self.await_merge(&group, voter, since));
-        let answers = timeout_at(deadline, join_all(asked)).await.map_err(|_| unmerged(id))?;
-        for lost in answers.into_iter().flatten() {
-            self.note_lost_one(id, lost)
-                .await
-                .map_err(|reason| Unavailable(id, reason))?;
+        let group = &group;
+        let ask = |voter| async move { (voter, self.await_merge(group, voter, since).await) };
+        let mut answers: FuturesUnordered<_> = others.filter(|voter| !doubt.cleared.contains(voter)).map(ask).collect();
+        while let Some((voter, lost)) = timeout_at(deadline, answers.next()).await.map_err(|_| unmerged(id))? {
+            if let Some(lost) = lost {
+                self.note_lost_one(id, lost)
+                    .await
+                    .map_err(|reason| Unavailable(id, reason))?;
+            }
+            self.inner.doubts.clear(id, doubt.raised, voter);
         }
         self.inner.doubts.settle(id, doubt.raised);
         Ok(())
@@ -163,6 +276,10 @@ impl GroupRouter {
             match self.ask_island(voter, &request, POLL_INTERVAL).await {
                 Ok(Response::Unmerged(false)) => return None,
                 Ok(_) if since.elapsed() < MERGE_AWAITED => heard = Instant::now(),
+                // The first second lets `await_account` find out.
+                Ok(_) if asked.elapsed() < POLL_INTERVAL || self.inner.doubts.is_progressing(group.group()) => {
+                    heard = Instant::now()
+                }
                 Err(CallError::Refused(_)) if asked.elapsed() < START_AWAITED => heard = Instant::now(),
                 Err(_) if heard.elapsed() < POLL_INTERVAL => {}
                 _ => return Some(voter),

@@ -13,7 +13,6 @@ use core_types::limits::{ISLAND_HAND_IN_AFTER, SURVIVOR_DELAY_MAX};
 use core_types::{Batch, DiskError, DiskErrorKind, GroupId, KvRead, NodeId, Slot};
 use futures_util::future::BoxFuture;
 use futures_util::future::join_all;
-use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use state::island::IslandId;
 use state::overlay::Changed;
@@ -27,11 +26,11 @@ use super::follower::Follower;
 use super::fork::{self, Present};
 use super::island::Island;
 use super::journal::{self, Header, Record};
-use super::merge::MERGE_TIMEOUT;
 use super::merge_barrier::TURN_AWAITED;
 use super::replica_merge::AbsentSurvivors;
 use super::shipping::JournalShipper;
-use super::{GroupRouter, Merge, Mode, own_ops};
+use super::takeover::lost_after;
+use super::{GroupRouter, Mode, ties};
 use crate::blocking;
 use crate::frame::Request;
 use crate::group::Group;
@@ -130,7 +129,7 @@ impl GroupRouter {
             // One task for each group: a merge takes its time, and holds up no other group.
             let mut tasks = JoinSet::new();
             let mut attended: BTreeMap<GroupId, AbortHandle> = BTreeMap::new();
-            let mut looks = looks();
+            let mut looks = looks(self.inner.begun);
             loop {
                 looks.tick().await;
                 while tasks.try_join_next().is_some() {}
@@ -139,6 +138,7 @@ impl GroupRouter {
                     let is_here = groups.contains(group) && !task.is_finished();
                     if !is_here {
                         task.abort();
+                        self.inner.ahead_of().remove(group);
                     }
                     is_here
                 });
@@ -156,7 +156,7 @@ impl GroupRouter {
         let mut known = Known::new();
         self.inner.doubts.raise(id);
         let mut awaited = AbsentSurvivors::new();
-        let mut looks = looks();
+        let mut looks = looks(self.inner.begun);
         loop {
             looks.tick().await;
             let now = *settings.borrow();
@@ -189,9 +189,10 @@ impl GroupRouter {
     }
 }
 
-fn looks() -> Interval {
-    let mut looks = tokio::time::interval(POLL_INTERVAL);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+/// Ticks at once, and then together with all others of the same origin, so that an idle node wakes only once.
+fn looks(origin: Instant) -> Interval {
+    let mut looks = tokio::time::interval_at(origin, POLL_INTERVAL);
+    looks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     looks
 }
 
@@ -224,11 +225,11 @@ impl GroupRouter {
         }
         let mode = self.mode(id);
         if (after.is_none() || group.inner.is_mirror()) && matches!(mode, Mode::Quorate) {
+            self.set_ahead_of(group, None);
             known.heard = Instant::now();
             return;
         }
-        let node = group.inner.config.node;
-        let follows = matches!(mode, Mode::Quorate) && !group.membership().voters.contains(&node);
+        let follows = matches!(mode, Mode::Quorate) && !voting(group).0;
         if follows || matches!(mode, Mode::Proxied(_)) {
             let asked = Instant::now();
             let is_answered = self.look_for_survivor(group).await;
@@ -240,10 +241,15 @@ impl GroupRouter {
             }
             return;
         }
+        self.set_ahead_of(group, None);
         let is_closed = group.inner.replica.closed().is_some();
         let asked = Instant::now();
         let is_island = !matches!(mode, Mode::Quorate);
-        let heard = has_quorum_contact(group, is_island).await;
+        let (heard, is_early) = tokio::select! {
+            biased;
+            heard = has_quorum_contact(group, is_island) => (heard, false),
+            () = self.until_takeover(group, known, settings), if !is_island => (None, true),
+        };
         known.heard = known.heard.max(heard.unwrap_or(known.heard));
         let is_heard = heard.is_some();
         if is_closed {
@@ -262,7 +268,7 @@ impl GroupRouter {
         match mode {
             Mode::Quorate if is_heard => {
                 if let Some(after) = after {
-                    self.note_lost(group, known, after / 3).await;
+                    self.note_lost(group, known, lost_after(after)).await;
                 }
             }
             // In a larger site a node that follows may have taken the place of a survivor that died.
@@ -272,8 +278,14 @@ impl GroupRouter {
             Mode::Quorate => {
                 let silence = known.heard.elapsed();
                 let is_alone = after.is_some_and(|at| silence >= known.quorum_timeout(at, settings.after_if_behind));
-                if is_alone && known.is_resumed && !settings.is_stranger && self.begin(group, None).await {
-                    known.parted.push(Instant::now());
+                if (is_alone || is_early) && known.is_resumed && !settings.is_stranger {
+                    let predecessor = self.restore_follower(group).await;
+                    if self.begin(group, predecessor.as_ref()).await {
+                        if !is_alone {
+                            tracing::info!(group = id.0, ?silence, "early takeover: the other voters have stopped");
+                        }
+                        known.parted.push(Instant::now());
+                    }
                 }
             }
             Mode::Survivor(island) | Mode::Merging(island) if is_heard => {
@@ -306,10 +318,10 @@ impl GroupRouter {
         let Some(after) = after else {
             return std::future::pending().await;
         };
-        let mut looks = looks();
+        let mut looks = looks(self.inner.begun);
         loop {
             looks.tick().await;
-            self.note_lost(group, known, after / 3).await;
+            self.note_lost(group, known, lost_after(after)).await;
         }
     }
 
@@ -320,14 +332,12 @@ impl GroupRouter {
             known.lost.clear();
             return;
         }
-        let metrics = group.inner.raft.metrics();
-        let heartbeats = metrics.borrow_watched().heartbeat.clone().unwrap_or_default();
         let (rpc, membership) = (&group.inner.network.rpc, group.membership());
         let voters = membership.voters.iter().map(|voter| {
-            let heard = heartbeats.get(&voter.0).copied().flatten();
+            let heard = group.inner.heard_voter(*voter);
             (
                 *voter,
-                *voter != rpc.node() && heard.is_none_or(|heard| heard.elapsed() >= silence),
+                *voter != rpc.node() && heard.is_none_or(|heard| heard >= silence),
             )
         });
         // A mirror may take over. Its heartbeats may be too slow to count.
@@ -368,6 +378,7 @@ impl GroupRouter {
         match self.try_begin(group, survivor).await {
             Ok(Some(island)) => {
                 let island = Arc::new(island);
+                self.inner.takeovers.set_unchecked(group.group(), Some(Instant::now()));
                 self.feed(group, &island);
                 island.feeds.gather().await;
                 tracing::warn!(
@@ -391,23 +402,14 @@ impl GroupRouter {
         }
     }
 
-    /// Goes on alone with an island whose merge did not come to its end.
-    async fn go_on(&self, group: &Group, island: &Arc<Island>) {
-        tracing::warn!(group = group.group().0, "quorum lost again during a merge");
-        self.feed(group, island);
-        island.feeds.gather().await;
-        island.go_on().await;
-        self.inner.set_mode(group.group(), Mode::Survivor(Arc::clone(island)));
-    }
-
     /// Has others copy what is done here.
-    fn feed(&self, group: &Group, island: &Arc<Island>) {
+    pub(super) fn feed(&self, group: &Group, island: &Arc<Island>) {
         let rpc = &self.inner.groups.inner.dependencies.rpc;
         JournalShipper::add(island, rpc, Self::copiers(group));
     }
 
     /// On return it is durable here how far the group is known to have decided: after a crash this replica comes as far by itself.
-    async fn keep_decisions(&self, group: &Group) -> Result<(), LogError> {
+    pub(super) async fn keep_decisions(&self, group: &Group) -> Result<(), LogError> {
         let (id, incarnation) = (group.group(), group.incarnation());
         let key = GroupKey { group: id, incarnation };
         self.inner.groups.inner.dependencies.log.write(key, Vec::new()).await
@@ -448,7 +450,7 @@ impl GroupRouter {
         replayed.map_err(|error| error.to_string())?;
         let (disk, pool) = (Arc::clone(&replica.disk), Arc::clone(&replica.pool));
         let (id, incarnation, for_island) = (replica.group, replica.incarnation, Arc::clone(&pool));
-        let ties = (own_ops(&self.inner), replica.ties.failed.clone());
+        let ties = ties(&self.inner);
         let (pin, now) = (present.keep(replica).await, self.inner.clock.now());
         let begun = blocking::run(&*pool, move || {
             let number = journal::next_number(&*disk, id, incarnation, applied)?;
@@ -514,7 +516,7 @@ impl GroupRouter {
             None
         };
         let (disk, for_island) = (Arc::clone(&replica.disk), Arc::clone(&pool));
-        let ties = (own_ops(&self.inner), replica.ties.failed.clone());
+        let ties = ties(&self.inner);
         let resumed = blocking::run(&*pool, move || {
             let resumed = Island::resume(&*disk, for_island, &path, pin, ties)?;
             if resumed.is_none() {
@@ -558,89 +560,6 @@ impl GroupRouter {
             }
         }
     }
-
-    /// Has the group merge what the island did, and goes on with the others; whether it is done.
-    async fn merge(&self, group: &Group, island: &Arc<Island>) -> bool {
-        let id = group.group();
-        island.seal(true);
-        island.note_others(true);
-        self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
-        let merged = async {
-            island.share_queue().await.map_err(|error| error.to_string())?;
-            if !island.is_submitted() {
-                self.note_absence(group).await?;
-            }
-            let merged = self.submit_for_merge(id, island).await?;
-            self.note_taken_over(id, island).await?;
-            // If all nodes lose their power now, and this one comes back alone, it has to know of the merge: it would give those numbers
-            // again.
-            let known = group.read_barrier(MERGE_TIMEOUT).await;
-            known.map_err(|error| error.to_string())?;
-            self.keep_decisions(group).await.map_err(|error| error.to_string())?;
-            Ok::<_, String>(merged)
-        };
-        let merged = merged.await;
-        match merged {
-            Ok((accounts, queue, _)) => {
-                // Those of earlier attempts, too.
-                let (ops, counts) = (island.ops(), island.counts());
-                tracing::info!(
-                    group = id.0,
-                    ops,
-                    accounts,
-                    queue_entries = queue.entries,
-                    queue_settled = queue.settled,
-                    brought = counts.brought,
-                    brought_anew = counts.brought_anew,
-                    renumbered = counts.renumbered,
-                    expunged = counts.expunged,
-                    moved_and_expunged = counts.moved_and_expunged,
-                    moved_twice = counts.moved_twice,
-                    flagged = counts.flagged,
-                    rehomed = counts.rehomed,
-                    mailboxes_made = counts.mailboxes_made,
-                    mailboxes_joined = counts.mailboxes_joined,
-                    mailboxes_renamed = counts.mailboxes_renamed,
-                    mailboxes_deleted = counts.mailboxes_deleted,
-                    mailboxes_kept = counts.mailboxes_kept,
-                    "this node's survivor-mode changes were merged"
-                );
-                self.inner.note_merge(Merge {
-                    group: id,
-                    survivor: island.id().replica,
-                    time: self.inner.clock.now(),
-                    ops,
-                    accounts: accounts as u64,
-                    counts,
-                });
-                self.inner.set_mode(id, Mode::Quorate);
-                let (disk, path) = (Arc::clone(&group.inner.replica.disk), island.path().to_owned());
-                let retired = blocking::run(&*group.inner.replica.pool, move || journal::retire(&*disk, &path)).await;
-                if let Err(error) = retired {
-                    tracing::warn!(group = id.0, %error, "a merged journal will be merged again at the next start, which is harmless");
-                }
-                true
-            }
-            Err(reason) => {
-                tracing::warn!(
-                    group = id.0,
-                    reason,
-                    "this node's survivor-mode changes are not merged yet"
-                );
-                // Where a majority answers that only has no room, this node does not part from it again.
-                let is_alone = has_quorum_contact(group, true).await.is_none();
-                if is_alone {
-                    island.note_others(false);
-                    // Whoever waits for the merge looks again.
-                    self.inner.set_mode(id, Mode::Merging(Arc::clone(island)));
-                }
-                if island.is_whole() && is_alone {
-                    self.go_on(group, island).await;
-                }
-                false
-            }
-        }
-    }
 }
 
 /// A failed sync stops the node.
@@ -670,33 +589,43 @@ fn replay(fork: &dyn KvRead, slot: Slot, tail: &[Logged], records: &mut Vec<Reco
                 batch: &changes,
             };
             let batch = apply_on_island_too(&view, slot, command)?.batch;
-            records.push(Record::of(fork, &changes, &batch)?);
+            records.push(Record::of(fork, |key| Ok(changes.get(key).is_some()), &batch)?);
             changes.append(batch);
         }
     }
     Ok(())
 }
 
+/// Whether this replica votes, and the number of voters. Every idle group asks each second, so it builds no sets.
+pub(super) fn voting(group: &Group) -> (bool, usize) {
+    let (node, metrics) = (group.inner.config.node, group.inner.raft.metrics());
+    let stored = metrics.borrow_watched().membership_config.clone();
+    if let [voters] = stored.membership().get_joint_config().as_slice() {
+        return (voters.contains(&node.0), voters.len());
+    }
+    let voters = group.membership().voters;
+    (voters.contains(&node), voters.len())
+}
+
 /// When a majority of the group's voters answered for it last, this replica among them where it votes; `None` when none answers now.
 /// `is_island`: this node goes on alone, or is about to, also where it only follows.
 pub(super) async fn has_quorum_contact(group: &Group, is_island: bool) -> Option<Instant> {
     let inner = &group.inner;
-    let voters = group.membership().voters;
+    let (votes, voter_count) = voting(group);
     let node = inner.config.node;
     let now = Instant::now();
-    let votes = voters.contains(&node);
-    if inner.replica.closed().is_some() || !(votes || is_island) || voters.len() < 2 {
+    if inner.replica.closed().is_some() || !(votes || is_island) || voter_count < 2 {
         // It is not for this replica to go on alone.
         return Some(now);
     }
-    let acknowledged = inner.raft.metrics().borrow_watched().last_quorum_acked;
-    let led = acknowledged.map(|at| at.elapsed());
+    let led = inner.heard_quorum();
     // Of three, a leader and this replica are a majority.
-    let followed = (votes && voters.len() <= 3).then(|| inner.heard_leader());
+    let followed = (votes && voter_count <= 3).then(|| inner.heard_leader());
     let silence = led.into_iter().chain(followed).min();
     if let Some(silence) = silence.filter(|silence| *silence < 2 * POLL_INTERVAL) {
         return now.checked_sub(silence);
     }
+    let voters = group.membership().voters;
     let others = voters.iter().filter(|voter| **voter != node);
     let asked = others.map(|voter| {
         inner

@@ -20,7 +20,7 @@ use state::{Command, DirectoryOp, MachineKind, MailboxOp, Op, Outcome, Overlay, 
 use tokio::time::Instant;
 
 use super::island::Island;
-use super::{GroupRouter, journal, own_ops};
+use super::{GroupRouter, journal, ties};
 use crate::blocking;
 use crate::group::Group;
 use crate::groups;
@@ -156,7 +156,10 @@ impl GroupRouter {
     async fn merge_parts(&self, group: GroupId, parts: Vec<IslandAccount>) -> Result<(), String> {
         // An account that is on its way here has to wait, and the others do not.
         let mut all = Ok(());
-        for part in parts {
+        let trunk: &dyn Consensus = &self.inner.groups;
+        for mut part in parts {
+            let skipped = trunk.query(group, |view| part.skip_known_moves(view)).await;
+            skipped.map_err(|error| error.to_string())?;
             if let Err(error) = self.merge_account(group, &part, &|| {}).await {
                 let timeout = self.inner.groups.inner.config.request_timeout;
                 self.inner
@@ -289,7 +292,7 @@ impl GroupRouter {
         };
         for path in found.await.map_err(|error| error.to_string())? {
             let (files, for_island, name) = (Arc::clone(disk), Arc::clone(pool), path.clone());
-            let ties = (own_ops(&self.inner), inner.failed.clone());
+            let ties = ties(&self.inner);
             let read = blocking::run(&**pool, move || Island::resume(&*files, for_island, &name, None, ties));
             if let Some(island) = read.await.map_err(|error| error.to_string())? {
                 self.submit_for_merge(group, &island).await?;
@@ -462,7 +465,7 @@ const fn is_of_nodes(op: &DirectoryOp) -> bool {
             | DirectoryOp::AddSite { .. }
             | DirectoryOp::RemoveSite { .. }
             | DirectoryOp::Site(SiteOp::RemoveMirror { .. } | SiteOp::SwitchOver { .. })
-            | DirectoryOp::Site(SiteOp::Close { .. } | SiteOp::Dissolve { .. })
+            | DirectoryOp::Site(SiteOp::AddGroups { .. } | SiteOp::Close { .. } | SiteOp::Dissolve { .. })
             | DirectoryOp::GroupFounded { .. }
             | DirectoryOp::SetInlets { .. }
             | DirectoryOp::SetUplinks { .. }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use core_types::limits::{ISLAND_HAND_IN_AFTER, QUEUE_TAKEOVER};
 use core_types::{GroupId, KvRead, NodeId};
 use futures_util::future::join_all;
-use state::island::{self, IslandAccount, IslandId, Shared};
+use state::island::{self, IslandId};
 use state::rows::ReplicaRow;
 use state::{GroupOp, Op, Outcome};
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ use super::journal::{self, Header};
 use super::journal_replicas::{CopiedBlobs, Copy};
 use super::quorum_loss::POLL_INTERVAL;
 use super::wire::{self, IslandProgress, Request, Response};
-use super::{GroupRouter, Merge, own_ops};
+use super::{GroupRouter, Merge, ties};
 use crate::blocking;
 use crate::group::Group;
 use consensus::Consensus;
@@ -83,6 +83,7 @@ impl GroupRouter {
 
     /// Hands in what is here of lost survivors of a group, and lets go of copies of what is merged.
     pub(super) async fn maintain_journal_replicas(&self, id: GroupId, awaited: &mut AbsentSurvivors) {
+        self.clean_up(id).await;
         let copies = match self.inner.copies.list(Some(id)).await {
             Ok(copies) => copies,
             Err(error) => {
@@ -183,23 +184,6 @@ impl GroupRouter {
         }
     }
 
-    /// Puts into a part what it is to be compared with, by what the group has done.
-    pub(super) async fn settle_shared(
-        &self,
-        group: GroupId,
-        shared: &Shared,
-        part: &mut IslandAccount,
-    ) -> Result<(), String> {
-        if shared.is_empty() {
-            return Ok(());
-        }
-        let mut settled = Ok(());
-        let read = &mut |trunk: &dyn KvRead| settled = shared.settle(trunk, part);
-        let shown = self.inner.groups.read(group, read).await;
-        shown.map_err(|error| error.to_string())?;
-        settled.map_err(|error| error.to_string())
-    }
-
     /// Has the group merge what is in a copy, unless it has, and removes the copy when that is all.
     async fn merge_from_replica(
         &self,
@@ -211,7 +195,7 @@ impl GroupRouter {
         let inner = &self.inner.groups.inner;
         let (disk, pool) = (&inner.dependencies.disk, &inner.dependencies.pool);
         let (files, for_island) = (Arc::clone(disk), Arc::clone(pool));
-        let ties = (own_ops(&self.inner), inner.failed.clone());
+        let ties = ties(&self.inner);
         let mut held = Arc::clone(copy).lock_owned().await;
         // Nothing is added while it is read.
         let read = blocking::run(&**pool, move || {

@@ -1,6 +1,7 @@
 //! What a node answers to survivors, and to those that have copies of what they did.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use core_types::{GroupId, NodeId};
 use state::Command;
@@ -8,7 +9,6 @@ use transport::{Handler, Refused};
 
 use super::island::{Island, IslandError};
 use super::journal::Header;
-use super::merge_barrier::MERGE_AWAITED;
 use super::wire::{ProxyResult, Request, Response, SurvivorInfo, SurvivorProtocol};
 use super::{GroupRouter, Mode};
 use crate::log::GroupKey;
@@ -39,6 +39,10 @@ impl GroupRouter {
                 if group.is_none_or(|group| group.incarnation() != header.incarnation) {
                     return Err("the node is not in that incarnation of the group".to_owned());
                 }
+                if offset == 0 && matches!(self.inner.copies.find(&header).await, Ok(None)) {
+                    // After an early takeover the quorum can be back before this node has missed it.
+                    self.inner.doubts.raise(header.group);
+                }
                 let taken = self.inner.copies.take(&header, offset, bytes, is_whole).await;
                 if matches!(self.mode(header.group), Mode::Proxied(_)) {
                     let this = self.clone();
@@ -46,6 +50,18 @@ impl GroupRouter {
                     tokio::spawn(async move { this.show_copied(&header).await });
                 }
                 taken.map(Response::Copied).map_err(|error| error.to_string())
+            }
+            Request::Waiting(group) => {
+                self.inner
+                    .groups
+                    .group(group)
+                    .ok_or("the node has no replica of the group")?;
+                self.inner.takeovers.note_waiting(group);
+                Ok(Response::Noted)
+            }
+            Request::BarrierAge(group) => {
+                let millis = self.inner.doubts.age(group).as_millis();
+                Ok(Response::BarrierAge(u64::try_from(millis).unwrap_or(u64::MAX)))
             }
             Request::Has(header) => {
                 let has = self.has_here(header).await;
@@ -67,9 +83,17 @@ impl GroupRouter {
             }
             Request::End(header) => {
                 // While it is merged, and accounts may be shown as the group has them, nobody is told that the island is the latest.
+                let island = self.island_of(&header).filter(|island| !island.is_outdated());
+                Ok(Response::End(island.map(|island| island.durable_end())))
+            }
+            Request::AccountUnmerged(group, incarnation, account) => self
+                .is_account_unmerged(group, incarnation, account)
+                .await
+                .map(Response::Unmerged),
+            Request::AccountEnd(header, account) => {
                 let island = self
                     .island_of(&header)
-                    .filter(|island| !island.is_outdated(MERGE_AWAITED));
+                    .filter(|island| island.held_for(account, Duration::ZERO).is_zero());
                 Ok(Response::End(island.map(|island| island.durable_end())))
             }
             Request::Show { header, mailboxes } => {

@@ -6,6 +6,8 @@
 //!
 //! Of those that had applied all that the survivor had, the one with the longest copy does it. The others find it as they found the survivor.
 
+use std::sync::Arc;
+
 use core_types::{Batch, GroupId, KvRead, NodeId, Slot, UidValidity};
 use serde_bytes::ByteBuf;
 use state::island::IslandAccount;
@@ -15,7 +17,8 @@ use tokio::time::Instant;
 
 use super::follower::Follower;
 use super::island::Island;
-use super::journal::{Record, Row};
+use super::journal::{Header, Record, Row};
+use super::merge::MERGE_TIMEOUT;
 use super::quorum_loss::{Known, Settings, has_quorum_contact};
 use super::{GroupRouter, Mode};
 use crate::generation::Pin;
@@ -38,21 +41,50 @@ impl GroupRouter {
             return;
         };
         let (silent, timeout) = (known.heard.elapsed(), known.quorum_timeout(after, after));
-        let Mode::Proxied(survivor) = self.mode(group.group()) else {
-            return;
+        let (followed, wait) = match self.mode(group.group()) {
+            Mode::Proxied(survivor) => (Some(survivor), timeout),
+            // This process has not followed the survivor, so its journal replica may be stale.
+            _ => (None, timeout.max(settings.after_if_behind)),
         };
-        if silent < timeout || !known.is_resumed {
+        if silent < wait || !known.is_resumed || followed.is_none() && self.usable_copies(group).await.is_empty() {
             return;
         }
         if let Some(heard) = has_quorum_contact(group, true).await {
             known.heard = known.heard.max(heard);
             return;
         }
+        let survivor = match followed {
+            None => self.restore_follower(group).await.map(Arc::new),
+            followed => followed,
+        };
+        let Some(survivor) = survivor else { return };
         // One that has a longer copy and does not go on is not waited for any longer.
-        let is_late = silent >= 2 * timeout;
+        let is_late = silent >= wait.saturating_add(timeout);
         if (is_late || self.is_next(group, &survivor).await) && self.begin(group, Some(&survivor)).await {
             known.parted.push(Instant::now());
         }
+    }
+
+    /// The islands with a journal replica here that fork at this replica's state.
+    async fn usable_copies(&self, group: &Group) -> Vec<Header> {
+        let copies = self.inner.copies.list(Some(group.group())).await.unwrap_or_default();
+        let here = (group.incarnation(), group.inner.replica.applied());
+        let headers = copies.into_iter().map(|(header, _)| header);
+        headers
+            .filter(|header| (header.incarnation, Some(header.island.fork)) == here)
+            .collect()
+    }
+
+    /// Loads an island from its journal replica, without its survivor. Of a line of successors it takes the last.
+    pub(super) async fn restore_follower(&self, group: &Group) -> Option<Follower> {
+        let mut restored = Vec::new();
+        for header in self.usable_copies(group).await {
+            match self.follow(group, header, Vec::new()).await {
+                Ok(follower) => restored.push(follower),
+                Err(reason) => tracing::warn!(group = header.group.0, reason, "cannot load a journal replica"),
+            }
+        }
+        restored.into_iter().max_by_key(Follower::progress)
     }
 
     async fn is_next(&self, group: &Group, survivor: &Follower) -> bool {
@@ -88,12 +120,16 @@ impl GroupRouter {
     }
 
     /// The trunk's leader notes which voters it does not hear, and no others. People may have been shown the trunk while this node was alone, which the
-    /// log has to say before anything of that is merged.
+    /// log has to say before anything of that is merged. A voter says so itself if the trunk was not down.
     pub(super) async fn note_absence(&self, group: &Group) -> Result<(), String> {
         let (id, replica) = (group.group(), group.inner.config.node);
-        if group.membership().voters.contains(&replica) {
+        if group.membership().voters.contains(&replica) && !self.may_be_overlooked(group).await {
             return Ok(());
         }
+        group
+            .read_barrier(MERGE_TIMEOUT)
+            .await
+            .map_err(|error| error.to_string())?;
         let episode = self.lost_episode(id, replica).await?.saturating_add(1);
         match self.ask(id, Op::Group(GroupOp::ReplicaLost { replica, episode })).await {
             Some(Outcome::Done) => Ok(()),

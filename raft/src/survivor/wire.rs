@@ -1,7 +1,7 @@
 //! What survivors and the other nodes of their sites say to each other.
 
 use bytes::Bytes;
-use core_types::{GroupId, Incarnation, MailboxGuid, NodeId};
+use core_types::{AccountId, GroupId, Incarnation, MailboxGuid, NodeId};
 use serde::{Deserialize, Serialize};
 use state::Outcome;
 use std::time::Duration;
@@ -44,6 +44,14 @@ pub(crate) enum Request {
     },
     /// Did the node do anything without the others that this life of the group has not merged?
     Unmerged(GroupId, Incarnation),
+    /// `Unmerged` for one account, whose turn is then advanced. Refused outside a large merge. Level 6.
+    AccountUnmerged(GroupId, Incarnation, AccountId),
+    /// `End` before a read of one account. Level 6.
+    AccountEnd(Header, AccountId),
+    /// From a learner: a request is waiting there for the quorum. Level 6.
+    Waiting(GroupId),
+    /// How long ago did the node last raise its read barrier? Level 6.
+    BarrierAge(GroupId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -63,6 +71,9 @@ pub(crate) enum Response {
     Shown(bool),
     Proposed(ProxyResult),
     Unmerged(bool),
+    Noted,
+    /// In milliseconds.
+    BarrierAge(u64),
 }
 
 /// A node that serves a group in survivor mode.

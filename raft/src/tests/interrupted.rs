@@ -21,7 +21,7 @@ async fn alone() -> Site {
     site
 }
 
-fn store(message: u8, flags: u8) -> Op {
+pub(super) fn store(message: u8, flags: u8) -> Op {
     Op::Mailbox(MailboxOp::StoreFlags {
         account: ANN,
         mailbox: INBOX,

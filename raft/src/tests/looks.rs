@@ -13,14 +13,14 @@ use consensus::{Consensus, Unavailable};
 
 /// Fetches what lies above all that it has seen, and forgets what is gone.
 #[derive(Default)]
-struct Program {
+pub(super) struct Program {
     highest: Uid,
-    has: BTreeSet<u8>,
+    pub(super) has: BTreeSet<u8>,
 }
 
 impl Program {
     /// Looks at a node once.
-    async fn look(&mut self, site: &Site, node: u64) -> Result<(), Unavailable> {
+    pub(super) async fn look(&mut self, site: &Site, node: u64) -> Result<(), Unavailable> {
         let face: Arc<dyn Consensus> = Arc::new(site.faces[&node].clone());
         face.account_read_barrier(MAIL, ANN, Duration::from_secs(14)).await?;
         let rows = face
@@ -38,7 +38,7 @@ impl Program {
     }
 
     /// Looks at one node after the other, as fast as they answer, until all is merged and a moment longer.
-    async fn roam(&mut self, site: &Site, nodes: &[u64]) {
+    pub(super) async fn roam(&mut self, site: &Site, nodes: &[u64]) {
         let mut together = None;
         while together.is_none_or(|together: Instant| together.elapsed() < Duration::from_secs(1)) {
             for node in nodes {

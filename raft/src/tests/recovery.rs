@@ -15,7 +15,7 @@ use crate::survivor::RecoverError;
 
 impl Site {
     /// What a node does with lives that have ended; how many replicas were handed in.
-    async fn hand_in(&mut self, node: u64) -> usize {
+    pub(super) async fn hand_in(&mut self, node: u64) -> usize {
         let groups = self.cluster.running[&node].clone();
         let ended = groups.ended();
         for key in &ended {
@@ -27,7 +27,7 @@ impl Site {
     }
 
     /// As the placement does it: these nodes follow in all groups of node 3.
-    async fn add(&mut self, nodes: &[u64]) {
+    pub(super) async fn add(&mut self, nodes: &[u64]) {
         for id in [GROUP, MAIL] {
             let group = self.cluster.running[&3].group(id).unwrap();
             for node in nodes {
@@ -37,7 +37,7 @@ impl Site {
     }
 
     /// Returns when these nodes have all that node 3 has.
-    async fn until_following(&self, nodes: &[u64]) {
+    pub(super) async fn until_following(&self, nodes: &[u64]) {
         for id in [GROUP, MAIL] {
             let first = self.cluster.running[&3].group(id).unwrap();
             first.read_barrier(TIMEOUT).await.unwrap();

@@ -10,7 +10,7 @@ use super::*;
 
 impl Site {
     /// Waits until a node goes on by itself.
-    async fn until_on_its_own(&self, node: u64) {
+    pub(super) async fn until_on_its_own(&self, node: u64) {
         let begun = Instant::now();
         while !self.faces[&node]
             .island_statuses()

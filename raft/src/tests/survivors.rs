@@ -18,12 +18,12 @@ pub(super) const MAIL: GroupId = GroupId(7);
 pub(super) const ANN: AccountId = AccountId([1; 16]);
 pub(super) const INBOX: MailboxGuid = MailboxGuid([2; 16]);
 pub(super) const AFTER: Duration = Duration::from_secs(10);
-const AFTER_IF_BEHIND: Duration = Duration::from_secs(60);
+pub(super) const AFTER_IF_BEHIND: Duration = Duration::from_secs(60);
 
 pub(super) struct Site {
     pub(super) cluster: Cluster,
     pub(super) faces: BTreeMap<u64, GroupRouter>,
-    tasks: BTreeMap<u64, JoinHandle<()>>,
+    pub(super) tasks: BTreeMap<u64, JoinHandle<()>>,
     pub(super) settings: watch::Sender<Settings>,
     seq: u64,
 }
@@ -37,6 +37,7 @@ impl Site {
     pub(super) async fn start_of(nodes: u64) -> Self {
         let mut site = Self {
             cluster: Cluster::start_with(nodes, 3, |config| {
+                config.merge_step_rows = 2;
                 if nodes > 3 {
                     // Minutes go by there, and every heartbeat takes its time.
                     config.timers = Timers {

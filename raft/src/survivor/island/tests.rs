@@ -4,7 +4,7 @@ use core_types::{EmailId, Flags, GroupId, Incarnation, KvEngine as _, MessageGui
 use platform::{CallClass, Effect as Fault, FaultRule, FaultyDisk, InlinePool};
 use state::command::{Delivery, DeliveryTarget, FlagChange, NewMessage, Receipts};
 use state::mailbox::Reader;
-use state::{MachineKind, apply};
+use state::{MachineKind, MemoryEngine, apply};
 
 use super::*;
 use crate::tests::queues::queued;
@@ -20,6 +20,10 @@ fn command(seq: u64, op: MailboxOp) -> Command {
         time: UnixMillis(1_700_000_000_000 + seq),
         op: Op::Mailbox(op),
     }
+}
+
+fn scratch() -> Arc<Scratch> {
+    Scratch::new(Arc::new(MemoryEngine::default()), Failed::default(), 0)
 }
 
 fn delivery(number: u8) -> MailboxOp {
@@ -53,7 +57,7 @@ async fn island(disk: &FaultyDisk) -> Arc<Island> {
     island_of(disk, ISLAND_BYTES_MAX).await
 }
 
-async fn island_of(disk: &FaultyDisk, bytes_max: usize) -> Arc<Island> {
+async fn island_of(disk: &FaultyDisk, bytes_max: u64) -> Arc<Island> {
     let trunk = MemoryEngine::default();
     let create = MailboxOp::CreateAccount {
         account: ANN,
@@ -80,7 +84,7 @@ async fn island_of(disk: &FaultyDisk, bytes_max: usize) -> Arc<Island> {
     };
     let made = std::sync::atomic::AtomicU64::new(1000);
     let own: OwnOp = Arc::new(move |op| Some(command(made.fetch_add(1, std::sync::atomic::Ordering::Relaxed), op)));
-    let ties = (own, Failed::default());
+    let ties = (own, Failed::default(), scratch());
     let fork = (rows.pin(), UnixMillis(1));
     let begun = Island::begin(disk, Arc::new(InlinePool), header, fork, &[], ties).unwrap();
     Arc::new(Island { bytes_max, ..begun })
@@ -182,7 +186,7 @@ async fn an_island_that_only_worked_its_queue_since_does_not_count_as_changed() 
     let island = island(&disk).await;
     let revisions = async |island: &Island| {
         let queue = island
-            .hand_in_queue(&Batch::default(), None)
+            .hand_in_queue(&Changes::default(), None)
             .await
             .unwrap()
             .unwrap()
@@ -200,7 +204,7 @@ async fn an_island_that_only_worked_its_queue_since_does_not_count_as_changed() 
     island.apply(&command(4, delivery(2)), true).await.unwrap();
     assert_eq!(revisions(&island).await, (5, 2));
     disk.crash_strictly();
-    let ties = (Arc::clone(&island.own), Failed::default());
+    let ties = (Arc::clone(&island.own), Failed::default(), scratch());
     let found = Island::resume(&disk, Arc::new(InlinePool), island.path(), None, ties);
     assert_eq!(revisions(&found.unwrap().unwrap()).await, (5, 2));
 }
@@ -229,7 +233,7 @@ async fn what_the_others_are_about_to_get_is_not_the_islands_alone_after_a_resta
     assert_eq!(island.ops(), ops + 1, "once");
     assert_eq!(are_sole(&island).await, [false, false]);
     disk.crash_strictly();
-    let ties = (Arc::clone(&island.own), Failed::default());
+    let ties = (Arc::clone(&island.own), Failed::default(), scratch());
     let found = Island::resume(&disk, Arc::new(InlinePool), island.path(), None, ties);
     assert_eq!(are_sole(&found.unwrap().unwrap()).await, [false, false]);
 }
@@ -242,7 +246,7 @@ async fn who_looks_waits_for_a_merge_to_its_end_only_where_others_may_show_more(
         (
             island.held_for(ANN, short),
             island.held_for(other, short),
-            island.is_outdated(short),
+            island.is_outdated(),
         )
     };
     assert_eq!(held(), (Duration::ZERO, Duration::ZERO, false), "it is alone");
@@ -251,14 +255,14 @@ async fn who_looks_waits_for_a_merge_to_its_end_only_where_others_may_show_more(
     assert_eq!(held(), (Duration::MAX, short, true));
     // The others are lost in the middle of the merge.
     island.note_others(false);
-    assert_eq!(held(), (Duration::MAX, Duration::ZERO, false));
+    assert_eq!(held(), (Duration::MAX, Duration::ZERO, true));
     tokio::time::advance(short).await;
     // And come back: that is another merge.
     island.note_others(true);
     assert_eq!(held(), (Duration::MAX, short, true));
     tokio::time::advance(short).await;
     island.note_others(true);
-    assert_eq!(held(), (Duration::MAX, Duration::ZERO, false), "it takes long");
+    assert_eq!(held(), (Duration::MAX, Duration::ZERO, true), "it takes long");
     island.go_on().await;
     assert_eq!(held(), (Duration::ZERO, Duration::ZERO, false));
 }

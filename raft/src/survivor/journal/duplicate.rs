@@ -2,8 +2,8 @@
 //! The last node of a site has nobody who could repair its journal, and one bad sector would take all that
 //! stands behind it: acknowledged mail, and the knowledge of which UIDs were given.
 //!
-//! The twin gets only what is durable in the journal, and nobody waits for its sync. So it may lack anything, but where it reaches, the
-//! journal was whole once: that tells damage from an end that a crash has torn.
+//! The twin gets only what is durable in the journal, and is synced before the change is acknowledged. Where it
+//! reaches, the journal was intact once: that tells corruption from a torn write.
 
 use std::sync::Arc;
 
@@ -42,10 +42,13 @@ impl Duplicate {
         }
     }
 
-    /// Takes what has just become durable in the journal.
-    pub(super) fn write(&self, offset: u64, bytes: &[u8]) {
-        // A gap is filled when the journal is opened next.
-        let _ = self.file.write_at(offset, bytes);
+    /// Takes what has just become durable in the journal. Only a failed sync is an error.
+    pub(super) fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        match self.file.write_at(offset, bytes) {
+            Ok(()) => self.file.sync_data(),
+            // A gap is filled when the journal is opened next.
+            Err(_) => Ok(()),
+        }
     }
 
     fn next_of(&self, journal: &mut Writer, length: u64) -> Result<Option<Vec<u8>>, DiskError> {

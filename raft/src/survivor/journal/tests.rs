@@ -252,5 +252,7 @@ async fn a_journal_that_is_gone_comes_back_and_one_that_rots_while_it_is_open_is
     let (journal, records) = read(&disk);
     assert_eq!(records.len(), 5);
     flip(&disk, &path, length / 2);
-    assert_eq!(journal.rows_after(4).await.unwrap().len(), 4);
+    let first = journal.replay(Replay::default(), 1).await.unwrap();
+    let all = journal.replay(first, 4).await.unwrap();
+    assert_eq!(all.changes.to_batch().unwrap().len(), 4);
 }

@@ -1,0 +1,117 @@
+//! Which accounts an island still serves while it is merged.
+//!
+//! An account is frozen when its turn comes, and stays so until the merge ends. It is not served from the trunk
+//! earlier, because a second outage would take its clients back to the island's older state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use core_types::{AccountId, KvRead};
+use state::mailbox::Reader;
+use state::{MailboxOp, Op, ReadError, island};
+
+use super::{By, Island};
+
+#[derive(Default)]
+pub(super) struct Turns {
+    /// Although the island is sealed, accounts that are not frozen take changes.
+    pub(super) is_open: bool,
+    /// A large merge is making progress, so other nodes wait only for the account that they need.
+    is_active: bool,
+    /// Accounts that have not changed since the revision at which they are merged.
+    frozen: BTreeMap<AccountId, u64>,
+    /// Those of them whose merge is complete.
+    done: BTreeSet<AccountId>,
+    /// Accounts for which a client waits at another node.
+    wanted: BTreeSet<AccountId>,
+}
+
+impl Turns {
+    /// How a sealed island applies an op; `None` if the op has to wait.
+    pub(super) fn admit(&self, view: &dyn KvRead, op: &Op, by: By) -> Result<Option<By>, ReadError> {
+        let (true, Op::Mailbox(op)) = (self.is_open, op) else {
+            return Ok(None);
+        };
+        let accounts = match op {
+            MailboxOp::StoreFlags { account, .. }
+            | MailboxOp::Copy { account, .. }
+            | MailboxOp::Move { account, .. }
+            | MailboxOp::Expunge { account, .. }
+            | MailboxOp::CreateMailbox { account, .. }
+            | MailboxOp::DeleteMailbox { account, .. }
+            | MailboxOp::DeleteNamed { account, .. }
+            | MailboxOp::RenameMailbox { account, .. }
+            | MailboxOp::RenameNamed { account, .. }
+            | MailboxOp::Subscribe { account, .. }
+            | MailboxOp::DropKeywords { account, .. } => vec![*account],
+            MailboxOp::Append(append) => vec![append.account],
+            MailboxOp::ChangeRecords(batch) => vec![batch.account],
+            MailboxOp::Deliver(delivery) => delivery.targets.iter().map(|target| target.account).collect(),
+            MailboxOp::Show { mailboxes } => {
+                let rows = mailboxes
+                    .iter()
+                    .filter_map(|guid| Reader::new(view).mailbox(*guid).transpose());
+                rows.map(|row| row.map(|row| row.account)).collect::<Result<_, _>>()?
+            }
+            // The entries are shared, because the queue is merged again at the end.
+            MailboxOp::Enqueue(_) | MailboxOp::EnqueueAll(_) | MailboxOp::EnqueueShared(_) => {
+                return Ok(Some(By::OthersToo));
+            }
+            _ => return Ok(None),
+        };
+        Ok((!accounts.iter().any(|account| self.frozen.contains_key(account))).then_some(by))
+    }
+}
+
+impl Island {
+    /// Serves the accounts that are not frozen, until the next [`Self::seal`].
+    pub(crate) fn open_turns(&self) {
+        let mut state = self.locked();
+        state.turns.is_open = self.is_whole() && !state.is_found_in_merge;
+        state.turns.is_active = true;
+    }
+
+    /// The attempt to merge has ended.
+    pub(crate) fn end_turns(&self) {
+        let turns = &mut self.locked().turns;
+        (turns.is_open, turns.is_active) = (false, false);
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.locked().turns.is_open
+    }
+
+    /// Stops changes of an account, and returns the revision at which it is merged.
+    pub(crate) fn freeze(&self, account: AccountId) -> u64 {
+        let state = &mut *self.locked();
+        *state.turns.frozen.entry(account).or_insert(state.last.accounts)
+    }
+
+    /// The revision that [`Self::freeze`] would return.
+    pub(crate) fn revision_of(&self, account: AccountId) -> u64 {
+        let state = self.locked();
+        state.turns.frozen.get(&account).copied().unwrap_or(state.last.accounts)
+    }
+
+    /// The trunk has everything of a frozen account.
+    pub(crate) fn note_done(&self, account: AccountId) {
+        let mut state = self.locked();
+        state.handed_in.insert(account);
+        state.turns.done.insert(account);
+        state.turns.wanted.remove(&account);
+    }
+
+    pub(crate) fn wanted(&self) -> BTreeSet<AccountId> {
+        self.locked().turns.wanted.clone()
+    }
+
+    /// Whether the trunk has everything of an account; if not, its turn is advanced. `None` outside a large merge.
+    pub(crate) fn request_turn(&self, account: AccountId) -> Option<bool> {
+        let mut state = Some(self.locked()).filter(|state| state.turns.is_active)?;
+        let is_changed = state.changes.alone(|rows| island::has_account(rows, account)).ok()?;
+        let is_merged = !is_changed || state.turns.done.contains(&account);
+        if !is_merged {
+            state.turns.wanted.insert(account);
+        }
+        Some(is_merged)
+    }
+}

@@ -1,0 +1,64 @@
+//! Disk space set aside for journals. A survivor records each read before it answers, so it needs room even on a disk
+//! that something else has filled. The file's contents mean nothing.
+
+use std::sync::Arc;
+
+use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
+
+use super::DIRECTORY;
+
+const PATH: &str = "survivor.reserve";
+/// The least that is released: a block of the file system.
+const BLOCK_BYTES: u64 = 4096;
+/// Bytes that are written at once.
+const PIECE_BYTES: usize = 32 * 1024;
+
+/// The reserve file, if the node has one. All methods make disk calls.
+#[derive(Default)]
+pub(crate) struct Reserve(Option<Arc<dyn File>>);
+
+impl Reserve {
+    pub(super) fn open(disk: &dyn Disk) -> Self {
+        Self(disk.open(PATH, OpenMode::Write).ok())
+    }
+
+    /// Creates the file, or grows it to at least this size.
+    pub(crate) fn fill(disk: &dyn Disk, bytes: u64) -> Result<(), DiskError> {
+        let file = match disk.open(PATH, OpenMode::Write) {
+            Err(error) if error.kind == DiskErrorKind::NotFound => disk.open(PATH, OpenMode::CreateNew),
+            opened => opened,
+        }?;
+        let length = file.len()?;
+        if length >= bytes {
+            return Ok(());
+        }
+        disk.create_dir_all(DIRECTORY)?;
+        // Zeros would take no room on a file system that compresses.
+        let (mut noise, mut piece) = (blake3::Hasher::new().finalize_xof(), vec![0; PIECE_BYTES]);
+        for offset in (length..bytes).step_by(PIECE_BYTES) {
+            noise.fill(&mut piece);
+            file.write_at(offset, &piece)?;
+        }
+        file.sync_data()
+    }
+
+    /// Repeats a call that finds the disk full, releasing more of the reserve each time.
+    pub(super) fn with_room<T>(&self, mut call: impl FnMut() -> Result<T, DiskError>) -> Result<T, DiskError> {
+        let mut bytes = BLOCK_BYTES;
+        loop {
+            match call() {
+                Err(error) if error.kind == DiskErrorKind::Full && self.release(bytes) => {
+                    bytes = bytes.saturating_mul(2)
+                }
+                result => return result,
+            }
+        }
+    }
+
+    fn release(&self, bytes: u64) -> bool {
+        self.0.as_ref().is_some_and(|file| {
+            let length = file.len().unwrap_or(0);
+            length > 0 && file.set_len(length.saturating_sub(bytes)).is_ok()
+        })
+    }
+}

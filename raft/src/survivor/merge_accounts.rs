@@ -1,0 +1,289 @@
+//! Merges an island's accounts one at a time: a small one by a single op, a large one in steps.
+
+use std::cmp::Reverse;
+
+use core_types::{AccountId, GroupId, KvRead};
+use state::island::{self, Cursor, MergeStep, Plan, Sides};
+use state::{MailboxOp, MergeCounts, ReadError};
+
+use super::GroupRouter;
+use super::changes::Changes;
+use super::island::Island;
+use super::journal::Replay;
+
+/// Accounts that one [`MergeStep::Unchanged`] names.
+const UNCHANGED_PER_OP: usize = 1024;
+
+/// An account that waits for its merge.
+#[derive(Clone, Copy)]
+struct Pending {
+    account: AccountId,
+    /// The revision up to which it is merged.
+    merged: Option<u64>,
+    /// A later revision whose steps were interrupted.
+    interrupted: Option<u64>,
+    /// Changed messages, counted up to one more than a step takes; 0 if the group's level has no steps.
+    size: usize,
+}
+
+/// One pass over an island's accounts.
+pub(super) struct Pass<'a> {
+    router: &'a GroupRouter,
+    group: GroupId,
+    island: &'a Island,
+    accounts: Vec<AccountId>,
+    /// The last is next.
+    pending: Vec<Pending>,
+    step_rows: usize,
+    counts: MergeCounts,
+}
+
+impl GroupRouter {
+    /// Merges all accounts of an island that takes no changes.
+    pub(super) async fn merge_accounts(&self, group: GroupId, island: &Island) -> Result<(usize, MergeCounts), String> {
+        island.verify().await.map_err(text)?;
+        Pass::new(self, group, island).await?.finish().await
+    }
+}
+
+impl<'a> Pass<'a> {
+    /// Finds the accounts to merge. The island takes no changes meanwhile.
+    pub(super) async fn new(router: &'a GroupRouter, group: GroupId, island: &'a Island) -> Result<Self, String> {
+        router.catch_up(group).await?;
+        let mut pass = Self {
+            router,
+            group,
+            island,
+            accounts: island.accounts().await.map_err(text)?,
+            pending: Vec::new(),
+            step_rows: router.inner.groups.inner.config.merge_step_rows,
+            counts: MergeCounts::default(),
+        };
+        for account in pass.accounts.clone() {
+            let pending = pass.inspect(account).await?;
+            if pending.merged < Some(island.revision_of(account)) {
+                pass.pending.push(pending);
+            } else {
+                island.freeze(account);
+                island.note_done(account);
+            }
+        }
+        // Earlier merges in the order of the journal, which is then read once. Large accounts first, so that the many
+        // small ones are held briefly.
+        pass.pending
+            .sort_by_key(|it| (Reverse(it.merged), it.size, Reverse(it.account)));
+        Ok(pass)
+    }
+
+    /// Whether the pass is more than one step's work.
+    pub(super) fn is_large(&self) -> bool {
+        self.pending.iter().map(|pending| pending.size).sum::<usize>() > self.step_rows
+    }
+
+    /// Merges the pending accounts, each as it is when its turn comes.
+    pub(super) async fn run(&mut self) -> Result<(), String> {
+        let mut earlier = Replay::default();
+        loop {
+            self.merge_wanted().await?;
+            self.island
+                .note_merged(self.accounts.len() - self.pending.len(), self.accounts.len());
+            let wanted = self.island.wanted();
+            let first = self
+                .pending
+                .iter()
+                .rposition(|it| it.merged.is_none() && wanted.contains(&it.account));
+            let Some(next) = first.map(|at| self.pending.remove(at)).or_else(|| self.pending.pop()) else {
+                return Ok(());
+            };
+            self.merge(next.account, &mut earlier).await?;
+        }
+    }
+
+    /// The last pass, during which the island takes no changes. Returns the number of accounts.
+    pub(super) async fn finish(mut self) -> Result<(usize, MergeCounts), String> {
+        self.run().await?;
+        // Otherwise a node with a journal replica would merge them again.
+        let (island, revision) = (self.island.id(), self.island.last_of_accounts());
+        let frozen = self
+            .accounts
+            .iter()
+            .map(|account| (*account, self.island.revision_of(*account)));
+        let early: Vec<_> = frozen.filter(|(_, at)| *at < revision).collect();
+        for accounts in early.chunks(UNCHANGED_PER_OP) {
+            let step = MergeStep::Unchanged {
+                island,
+                revision,
+                accounts: accounts.to_vec(),
+            };
+            self.router.done(self.group, MailboxOp::MergeStep(step)).await?;
+        }
+        Ok((self.accounts.len(), self.counts))
+    }
+
+    async fn inspect(&self, account: AccountId) -> Result<Pending, String> {
+        let (id, changes) = (self.island.id(), self.island.changes());
+        self.compare(&changes, None, |sides| {
+            let merged = island::merged(sides.trunk, &id, account)?;
+            let cursor = Cursor::load(sides.trunk, id, account)?;
+            let has_steps = state::group::Reader::new(sides.trunk).feature_level()? >= MergeStep::LEVEL;
+            Ok(Pending {
+                account,
+                merged,
+                interrupted: cursor.map(Cursor::revision).filter(|revision| Some(*revision) > merged),
+                size: if has_steps {
+                    sides.change_count(account, self.step_rows + 1)?
+                } else {
+                    0
+                },
+            })
+        })
+        .await
+    }
+
+    /// Freezes an account. On return its changes are durable.
+    async fn freeze(&self, account: AccountId) -> Result<u64, String> {
+        let revision = self.island.freeze(account);
+        self.island.settle().await.map_err(text)?;
+        Ok(revision)
+    }
+
+    async fn merge(&mut self, account: AccountId, earlier: &mut Replay) -> Result<(), String> {
+        let revision = self.freeze(account).await?;
+        let mut pending = self.inspect(account).await?;
+        while pending.merged < Some(revision) {
+            if let Some(ops) = pending.merged {
+                tracing::info!(group = self.group.0, %account, ops, "an already merged account is being merged again");
+                *earlier = self.replay(std::mem::take(earlier), ops).await?;
+            }
+            let merged = pending.merged.map(|ops| (ops, &earlier.changes));
+            match pending.interrupted {
+                // Its steps are completed first, so that all messages are compared with one earlier state.
+                Some(ops) if ops < revision => {
+                    let then = self.replay(Replay::default(), ops).await?;
+                    self.in_steps(account, (ops, &then.changes), merged).await?;
+                    (pending.merged, pending.interrupted) = (Some(ops), None);
+                    continue;
+                }
+                None if pending.size <= self.step_rows => self.at_once(account, merged).await?,
+                _ => {
+                    self.in_steps(account, (revision, &self.island.changes()), merged)
+                        .await?
+                }
+            }
+            break;
+        }
+        self.island.note_done(account);
+        Ok(())
+    }
+
+    /// Merges the small accounts for which clients wait at other nodes.
+    async fn merge_wanted(&mut self) -> Result<(), String> {
+        for account in self.island.wanted() {
+            let Pending {
+                merged,
+                interrupted,
+                size,
+                ..
+            } = self.inspect(account).await?;
+            if merged.is_none() && interrupted.is_none() && size <= self.step_rows {
+                self.freeze(account).await?;
+                self.at_once(account, None).await?;
+                self.island.note_done(account);
+                self.pending.retain(|pending| pending.account != account);
+            }
+        }
+        Ok(())
+    }
+
+    async fn at_once(&mut self, account: AccountId, merged: Option<(u64, &Changes)>) -> Result<(), String> {
+        let (island, changes) = (self.island, self.island.changes());
+        let id = (island.id(), island.revision_of(account));
+        let part = self.compare(&changes, merged, |sides| sides.whole(id, account)).await?;
+        let begin = || island.note_submitted(account);
+        let counts = self.router.merge_account(self.group, &part, &begin).await?;
+        self.count(&counts);
+        Ok(())
+    }
+
+    async fn in_steps(
+        &mut self,
+        account: AccountId,
+        (revision, changes): (u64, &Changes),
+        merged: Option<(u64, &Changes)>,
+    ) -> Result<(), String> {
+        let (id, rows) = ((self.island.id(), revision), self.step_rows);
+        let mut plan = self
+            .compare(changes, merged, |sides| Plan::new(sides, id, account, rows))
+            .await?;
+        while let Some(ops) = self.compare(changes, merged, |sides| plan.next_step(sides)).await? {
+            if ops.is_empty() {
+                tokio::task::yield_now().await;
+                continue;
+            }
+            for op in ops {
+                if !matches!(op, MailboxOp::StageIsland { .. }) {
+                    self.island.note_submitted(account);
+                }
+                let counts = self.router.done(self.group, op).await?;
+                self.count(&counts);
+            }
+            self.merge_wanted().await?;
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, counts: &MergeCounts) {
+        self.island.count(counts);
+        self.counts.add(counts);
+    }
+
+    /// The island's changes after so many ops. It continues `from` if it can.
+    async fn replay(&self, mut from: Replay, ops: u64) -> Result<Replay, String> {
+        if !(1..=ops).contains(&from.records) {
+            from = Replay::new(self.router.inner.scratch.changes());
+        }
+        self.island.replay(from, ops).await.map_err(text)
+    }
+
+    /// Calls `read` with all sides. The local replica applies nothing meanwhile.
+    async fn compare<T: Send>(
+        &self,
+        changes: &Changes,
+        merged: Option<(u64, &Changes)>,
+        mut read: impl FnMut(&Sides<'_>) -> Result<T, ReadError> + Send,
+    ) -> Result<T, String> {
+        let group = self.router.inner.groups.group(self.group);
+        let group = group.filter(|group| self.island.stands_on(&group.inner.replica.rows));
+        let group = group.ok_or("the local replica was closed")?;
+        let mut result = None;
+        let mut compare = |trunk: &dyn KvRead, fork: &dyn KvRead| {
+            result = Some(changes.over(fork, |island| {
+                let sides = Sides {
+                    fork,
+                    island,
+                    merged: None,
+                    trunk,
+                };
+                match merged {
+                    Some((ops, then)) => then.over(fork, |then| {
+                        read(&Sides {
+                            merged: Some((ops, then)),
+                            ..sides
+                        })
+                    }),
+                    None => read(&sides),
+                }
+            }));
+        };
+        let pool = &group.inner.replica.pool;
+        let mut locked = |trunk: &dyn KvRead| {
+            pool.run_here(&mut || self.island.with_locked_fork(&mut |fork| compare(trunk, fork)));
+        };
+        group.read(&mut locked).await.map_err(text)?;
+        result.ok_or("the local replica did not answer")?.map_err(text)
+    }
+}
+
+pub(super) fn text(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}

@@ -1,0 +1,151 @@
+//! Early takeover: a voter enters survivor mode sooner if all other voters have stopped and a client is waiting.
+//!
+//! The signs of a stop can be false, and the trunk's leader then has little time to record the survivor as lost. So the
+//! survivor checks before its merge whether the trunk was really down, and records its own loss if not.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use core_types::GroupId;
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::GroupRouter;
+use super::follower::RETRY_PAUSE;
+use super::quorum_loss::{Known, POLL_INTERVAL, Settings};
+use super::wire::{Request, Response};
+use crate::group::Group;
+use consensus::Consensus;
+
+/// The feature level from which all nodes answer [`Request::Waiting`] and [`Request::BarrierAge`].
+const LEVEL: u32 = 6;
+/// The least delay. Half of it is well above the age of a healthy node's last heartbeat.
+const DELAY_MIN: Duration = Duration::from_secs(3);
+/// A request that takes this long counts as waiting.
+const SLOW: Duration = Duration::from_millis(250);
+/// How long a report of a waiting request counts. A learner repeats it every second.
+const WAITING_LASTS: Duration = Duration::from_millis(1500);
+
+/// The delay before an early takeover, for a value of `survivor_after`.
+fn delay(after: Duration) -> Duration {
+    (after / 10 * 3).max(DELAY_MIN).min(after)
+}
+
+/// The silence after which a leader records a voter as lost: well before that voter can serve alone.
+pub(super) fn lost_after(after: Duration) -> Duration {
+    (delay(after) / 2).min(after / 3)
+}
+
+#[derive(Default)]
+pub(super) struct Takeovers(Mutex<BTreeMap<GroupId, Takeover>>);
+
+#[derive(Clone, Copy, Default)]
+struct Takeover {
+    /// When a request last waited for the quorum, here or at a learner.
+    waited: Option<Instant>,
+    /// When this process created the journal of an island whose outage it has not checked yet.
+    unchecked: Option<Instant>,
+}
+
+impl Takeovers {
+    pub(super) fn note_waiting(&self, group: GroupId) {
+        self.locked().entry(group).or_default().waited = Some(Instant::now());
+    }
+
+    /// Runs beside a request to the quorum.
+    pub(super) async fn while_waiting(&self, group: GroupId) -> Infallible {
+        loop {
+            sleep(SLOW).await;
+            self.note_waiting(group);
+        }
+    }
+
+    pub(super) fn set_unchecked(&self, group: GroupId, begun: Option<Instant>) {
+        self.locked().entry(group).or_default().unchecked = begun;
+    }
+
+    fn is_waiting(&self, group: GroupId) -> bool {
+        self.of(group).waited.is_some_and(|at| at.elapsed() < WAITING_LASTS)
+    }
+
+    fn of(&self, group: GroupId) -> Takeover {
+        self.locked().get(&group).copied().unwrap_or_default()
+    }
+
+    fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, Takeover>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl GroupRouter {
+    /// Returns once this voter need not wait for the rest of `survivor_after`.
+    pub(super) async fn until_takeover(&self, group: &Group, known: &mut Known, settings: Settings) {
+        let Some(after) = settings.after else {
+            return std::future::pending().await;
+        };
+        let (id, rpc) = (group.group(), &group.inner.network.rpc);
+        let timeout = known.quorum_timeout(delay(after), settings.after_if_behind);
+        loop {
+            if known.heard.elapsed() >= timeout && self.inner.takeovers.is_waiting(id) && self.has_takeover(id).await {
+                let others = group
+                    .membership()
+                    .voters
+                    .into_iter()
+                    .filter(|voter| *voter != rpc.node());
+                if !join_all(others.map(|voter| rpc.has_stopped(voter)))
+                    .await
+                    .contains(&false)
+                {
+                    return;
+                }
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// On a learner: tells the voters if a request is waiting here.
+    pub(super) async fn report_waiting(&self, group: &Group) {
+        let (id, rpc) = (group.group(), &group.inner.network.rpc);
+        if self.inner.takeovers.is_waiting(id) && self.has_takeover(id).await {
+            let request = Request::Waiting(id);
+            let voters = group
+                .membership()
+                .voters
+                .into_iter()
+                .filter(|voter| rpc.is_reachable(*voter));
+            join_all(voters.map(|voter| self.ask_island(voter, &request, SLOW))).await;
+        }
+    }
+
+    /// Whether another node may show the trunk without having asked for this node's island. A node that restarted or
+    /// lost the quorum since the journal was created has raised its read barrier, and asks.
+    pub(super) async fn may_be_overlooked(&self, group: &Group) -> bool {
+        let (id, rpc) = (group.group(), &group.inner.network.rpc);
+        let Some(begun) = self.inner.takeovers.of(id).unchecked else {
+            return false;
+        };
+        if !self.has_takeover(id).await {
+            return false;
+        }
+        let (island_age, request) = (begun.elapsed(), &Request::BarrierAge(id));
+        let others = group.neighbours().into_iter().filter(|node| rpc.is_reachable(*node));
+        let asked = others.map(|node| async move { (node, self.ask_island(node, request, POLL_INTERVAL).await) });
+        let (voters, mut confirmed) = (group.membership().voters, 1);
+        for (node, answer) in join_all(asked).await {
+            match answer {
+                Ok(Response::BarrierAge(millis)) if Duration::from_millis(millis) > island_age => return true,
+                Ok(Response::BarrierAge(_)) => confirmed += usize::from(voters.contains(&node)),
+                _ => {}
+            }
+        }
+        // The voters that did not answer could be a quorum.
+        confirmed <= voters.len() / 2
+    }
+
+    async fn has_takeover(&self, group: GroupId) -> bool {
+        let level = self.inner.groups.group_level(group).await;
+        level.is_ok_and(|level| level >= LEVEL)
+    }
+}
