@@ -430,7 +430,8 @@ impl LoginCache {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         if entries.by_hash.len() >= CACHE_ENTRIES_MAX {
             entries.by_hash.retain(|_, since| since.elapsed() < CACHE_TIME);
-            if entries.by_hash.len() >= CACHE_ENTRIES_MAX {
+            // Leaves room, so that the next logins do not scan again.
+            while entries.by_hash.len() > CACHE_ENTRIES_MAX / 16 * 15 {
                 entries.by_hash.pop_first();
             }
         }

@@ -1,21 +1,23 @@
 //! Ends open sessions when their account's password or access changes, or their credential is no longer accepted.
 //!
-//! A session is registered under the [`Stamp`] that its login saw. One task per node looks for a change of the directory,
-//! and then compares the stamps of the accounts that have sessions. Idle sessions cost no work.
+//! A session is registered under the [`Stamp`] that its login saw. One task per node waits for a change of the directory,
+//! and then compares the stamps of the accounts that it affects. Idle sessions cost no work.
 //!
 //! Not here: what the protocols say when they close.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId};
-use state::ReadError;
 use state::directory::Reader;
 use state::records::{Record, RecordKey, Scope, Version};
 use state::rows::{Credential, DirectoryAccountRow};
+use state::{Effect, ReadError};
+use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::TryRecvError;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::web_login::has_second_factor;
 use crate::{Access, Directory, Inner, LookupError, RecordType, app_passwords};
@@ -162,12 +164,34 @@ impl Sessions {
         }
     }
 
+    fn stamps(&self, accounts: Option<&BTreeSet<AccountId>>) -> Vec<Stamp> {
+        let mut open = self.lock();
+        let Some(accounts) = accounts else {
+            open.retain(|_, sender| !sender.is_closed());
+            return open.keys().copied().collect();
+        };
+        let mut stamps = Vec::new();
+        for &account in accounts {
+            let lowest = Stamp {
+                account,
+                password: None,
+                access: None,
+                method: Method::Password,
+            };
+            let following = open.range(lowest..).map(|(stamp, _)| *stamp);
+            stamps.extend(following.take_while(|stamp| stamp.account == account));
+        }
+        stamps
+    }
+
     fn revoke(&self, stamp: &Stamp, reason: Revoked) {
         let Some(sender) = self.lock().remove(stamp) else {
             return;
         };
         let sessions = sender.receiver_count();
-        tracing::info!(account = %stamp.account, sessions, ?reason, "ending sessions");
+        if sessions > 0 {
+            tracing::info!(account = %stamp.account, sessions, ?reason, "ending sessions");
+        }
         sender.send_replace(Some(reason));
     }
 
@@ -207,15 +231,11 @@ impl Directory {
         Ok(Revocation(Some(receiver), Some(Arc::new(stamp))))
     }
 
-    /// Revokes the sessions whose accounts have changed. Returns whether all could be checked; the others stay.
-    async fn check_sessions(&self) -> bool {
+    /// Revokes the outdated sessions of these accounts, or of all. Returns whether all could be checked; the others stay.
+    async fn check_sessions(&self, accounts: Option<&BTreeSet<AccountId>>) -> bool {
         let sessions = &self.inner.sessions;
         // Taken before the directory is read, so no stamp is newer than the state that it is compared with.
-        let stamps: Vec<Stamp> = {
-            let mut open = sessions.lock();
-            open.retain(|_, sender| !sender.is_closed());
-            open.keys().copied().collect()
-        };
+        let stamps = sessions.stamps(accounts);
         let mut is_complete = true;
         for page in stamps.chunks(ACCOUNTS_PER_READ) {
             // A replica that is being rebuilt lacks accounts, and passes through their old passwords.
@@ -239,23 +259,77 @@ impl Directory {
 
 /// Runs as long as the directory exists.
 async fn watch_directory(directory: Weak<Inner>) {
-    // `None` while a check is due.
-    let mut changes: Option<tokio::sync::broadcast::Receiver<_>> = None;
+    // `None` while all sessions have to be checked.
+    let mut changes = None;
+    let mut full_check_at = Instant::now();
     loop {
-        tokio::time::sleep(CHECK_INTERVAL).await;
+        let accounts = match &mut changes {
+            Some(changes) => timeout_at(full_check_at, changed_accounts(changes))
+                .await
+                .ok()
+                .flatten(),
+            None => {
+                sleep(CHECK_DELAY).await;
+                None
+            }
+        };
         let Some(inner) = directory.upgrade() else { return };
-        let next = changes.as_mut().map(|changes| changes.try_recv());
-        if matches!(next, Some(Err(TryRecvError::Empty))) {
-            continue;
+        if accounts.is_none() {
+            changes = inner.groups.effects(GroupId::DIRECTORY).ok();
+            full_check_at = Instant::now() + FULL_CHECK_INTERVAL;
         }
-        changes = inner.groups.effects(GroupId::DIRECTORY).ok();
-        if !(Directory { inner }).check_sessions().await {
+        if !(Directory { inner }).check_sessions(accounts.as_ref()).await {
             changes = None;
         }
     }
 }
 
-/// The time between two looks for a change. A burst of changes costs one check per interval.
-const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Waits for a burst of changes, and returns the accounts that it affects. `None` if any account may have changed.
+async fn changed_accounts(changes: &mut Receiver<Arc<[Effect]>>) -> Option<BTreeSet<AccountId>> {
+    let first = changes.recv().await;
+    sleep(CHECK_DELAY).await;
+    let (mut effects, mut accounts) = (first.ok()?, BTreeSet::new());
+    loop {
+        for effect in effects.iter() {
+            match effect {
+                Effect::DirectoryAccount(account) => _ = accounts.insert(*account),
+                Effect::Replaced => return None,
+                _ => {}
+            }
+        }
+        effects = match changes.try_recv() {
+            Err(TryRecvError::Empty) => return Some(accounts),
+            next => next.ok()?,
+        };
+    }
+}
+
+/// From a change to the check. A burst of changes costs one check in this time.
+const CHECK_DELAY: Duration = Duration::from_millis(250);
+/// Between two checks of all sessions, which also drop the entries of closed ones.
+const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Accounts that are checked before other tasks get their turn.
 const ACCOUNTS_PER_READ: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_changed_accounts_are_checked_unless_changes_were_missed() {
+        let [ann, bob] = [1, 2].map(|byte| AccountId([byte; 16]));
+        let of = Effect::DirectoryAccount;
+        for (effects, expected) in [
+            (vec![Effect::Directory], Some(BTreeSet::new())),
+            (vec![of(ann), of(bob)], Some(BTreeSet::from([ann, bob]))),
+            (vec![of(ann), Effect::Replaced], None),
+            (vec![of(ann), of(bob), of(bob)], None),
+        ] {
+            let (sender, mut changes) = tokio::sync::broadcast::channel::<Arc<[Effect]>>(2);
+            for effect in effects {
+                sender.send(Arc::new([effect])).unwrap();
+            }
+            assert_eq!(changed_accounts(&mut changes).await, expected);
+        }
+    }
+}

@@ -478,6 +478,16 @@ pub(crate) fn scope(scope: &Scope) -> Vec<u8> {
     }
 }
 
+/// The account of a [`directory_account`] key, or of a [`directory_record`] key in an account's scope.
+pub(crate) fn directory_owner(key: &[u8]) -> Option<AccountId> {
+    let id = match key {
+        [space, id @ ..] if *space == Space::DirectoryAccount as u8 => id,
+        [space, 2, id @ ..] if *space == Space::DirectoryRecord as u8 => id,
+        _ => return None,
+    };
+    id.first_chunk().copied().map(AccountId)
+}
+
 pub(crate) fn directory_record(owner: &Scope, key: &RecordKey) -> Vec<u8> {
     Space::DirectoryRecord.key(&[&scope(owner), key.kind.as_bytes(), &[0], key.name.as_bytes()])
 }

@@ -265,6 +265,8 @@ pub enum Effect {
     Queue,
     /// Something of the directory changed.
     Directory,
+    /// An account's row or records in the directory changed.
+    DirectoryAccount(AccountId),
     /// The state was replaced as a whole, by another replica's: whoever watches looks at everything anew. No command has it.
     Replaced,
 }
