@@ -25,6 +25,13 @@ pub(crate) fn configure() {
     }
 }
 
+/// Returns freed memory at once, which lowers the peak and costs page faults.
+pub(crate) fn purge_immediately() {
+    if std::env::var_os("MIMALLOC_PURGE_DELAY").is_none() {
+        mimalloc::option_set(mi_option_purge_delay, 0);
+    }
+}
+
 /// Frees this thread's empty pages and purges what has been free for the delay. For a thread that is about to wait.
 pub(crate) fn release() {
     thread_local! {

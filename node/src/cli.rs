@@ -60,8 +60,9 @@ async fn carry_out(mut cli: Cli) -> Result<(), Failure> {
         Local::Quickstart { dir, options, json } => quickstart::run(&dir, options, json).await,
         Local::Run { config } => {
             let path = config;
-            let config = commands::load_config(&path)?;
+            let mut config = commands::load_config(&path)?;
             start_log(&config, &path)?;
+            crate::memory_limit::fit_caches(&mut config);
             for finding in check::findings(&config) {
                 tracing::warn!(file = %path.display(), key = finding.key, "configuration: {}", finding.message);
             }

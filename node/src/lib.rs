@@ -13,6 +13,7 @@ mod failpoints;
 mod first_login;
 mod keys;
 mod listen;
+mod memory_limit;
 mod notify;
 pub mod quickstart;
 mod setup;

@@ -104,6 +104,7 @@ impl Cluster {
             op_ids: Arc::clone(&op_ids),
             cost: password_cost(&config),
         });
+        directory.limit_hash_memory(config.cache_mib.saturating_mul(1024) / 2);
         let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
         let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
         let parts = mailstore::Dependencies {
@@ -219,7 +220,7 @@ fn start_transport(
         .map_err(|error| StartError::Cluster(format!("{address}: {error}")))?;
     let transport = transport::Config {
         identity: identity.clone(),
-        socket,
+        socket: socket.with_tcp(uplinks::tcp_fallback(config, address, None)),
         uplinks: uplinks::open(config, network, &[]),
         clock: Arc::clone(clock),
         entropy: Arc::clone(entropy),

@@ -120,6 +120,11 @@ impl Directory {
         }
     }
 
+    /// Runs only as many password hashes at a time as fit into `kib`, but at least one. Call it before the first login.
+    pub fn limit_hash_memory(&self, kib: u64) {
+        self.inner.passwords.limit_memory(kib);
+    }
+
     /// Has the directory group carry out an op and returns its outcome.
     ///
     /// # Errors

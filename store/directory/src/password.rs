@@ -106,6 +106,13 @@ impl Passwords {
         }
     }
 
+    /// See [`crate::Directory::limit_hash_memory`].
+    pub(crate) fn limit_memory(&self, kib: u64) {
+        let count = usize::try_from(kib / u64::from(self.cost.memory_kib.max(1))).unwrap_or(usize::MAX);
+        let surplus = self.permits.available_permits().saturating_sub(count.max(1));
+        self.permits.forget_permits(surplus);
+    }
+
     /// Hashes a new password.
     pub(crate) async fn hash(&self, password: &[u8], salt: [u8; 16]) -> Result<String, PasswordError> {
         let (cost, password) = (self.cost, password.to_vec());
@@ -187,6 +194,20 @@ mod tests {
             let jobs = std::mem::take(&mut *pool.0.lock().unwrap());
             assert_eq!(jobs.len(), CONCURRENT_MAX);
             jobs.into_iter().for_each(|job| job());
+        }
+    }
+
+    #[test]
+    fn a_memory_limit_allows_fewer_hashes_but_at_least_one() {
+        for (kib, expected) in [(0, 1), (23, 2), (u64::MAX, CONCURRENT_MAX)] {
+            let pool = Arc::new(Stalled::default());
+            let passwords = Passwords::new(PasswordCost::cheap(), pool.clone());
+            passwords.limit_memory(kib);
+            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+            for _ in 0..10 {
+                let _ = std::pin::pin!(passwords.verify(None, b"x")).poll(&mut context);
+            }
+            assert_eq!(pool.0.lock().unwrap().len(), expected);
         }
     }
 
