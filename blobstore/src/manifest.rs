@@ -103,6 +103,9 @@ impl Manifest {
     pub async fn sync(&self) -> Result<(), BlobError> {
         let _writing = self.0.writing.lock().await;
         let waiting = std::mem::take(&mut *lock(&self.0.waiting));
+        if waiting.is_empty() {
+            return Ok(());
+        }
         let inner = Arc::clone(&self.0);
         run(&self.0.pool, move || {
             let mut result = Ok(());

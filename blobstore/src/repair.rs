@@ -83,6 +83,9 @@ pub struct Repair {
     soon: Option<Walk>,
     /// With all, again and again.
     background: Option<Walk>,
+    /// When the next background pass is due, and when one is to include the other nodes again.
+    pass_at: Instant,
+    peers_at: Instant,
     /// At a mirror: since when the neighbours have had nothing of what this node lacks.
     starved: Option<Instant>,
 }
@@ -107,6 +110,8 @@ impl Repair {
             missing: BTreeSet::new(),
             soon: None,
             background: None,
+            pass_at: Instant::now(),
+            peers_at: Instant::now(),
             starved: None,
         }
     }
@@ -265,6 +270,33 @@ impl Repair {
         Ok(Compared::Page)
     }
 
+    /// [`Repair::compare`], with fewer background passes while no copy is missing. The more blobs the node has, the
+    /// longer it rests after a pass. Most passes check only its own files: the other nodes do the same for theirs.
+    ///
+    /// # Errors
+    /// As [`Repair::repair_missing`].
+    pub async fn compare_when_due(&mut self, references: &dyn References) -> Result<Compared, BlobError> {
+        self.copies.settle();
+        let is_between_passes = self.soon.is_none() && self.background.is_none();
+        let is_healthy = !self.has_missing_blobs() && self.report() == RepairReport::default();
+        if is_between_passes && is_healthy && self.reachable(self.copies.due()).is_empty() {
+            let now = Instant::now();
+            if now < self.pass_at {
+                return Ok(Compared::End);
+            } else if now < self.peers_at {
+                self.background = Some(Walk::new(BTreeSet::from([self.rpc.node()])));
+            } else {
+                self.peers_at = now + PEERS_INTERVAL;
+            }
+        }
+        let compared = self.compare(references).await?;
+        if compared == Compared::End {
+            let blobs = u32::try_from(self.store.status().blobs).unwrap_or(u32::MAX);
+            self.pass_at = Instant::now() + REST_PER_BLOB.saturating_mul(blobs).min(REST_MAX);
+        }
+        Ok(compared)
+    }
+
     fn reachable(&self, nodes: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
         let this = self.rpc.node();
         let is_reachable = |node: &NodeId| *node == this || self.rpc.is_reachable(*node);
@@ -421,6 +453,12 @@ impl Repair {
     }
 }
 
+/// The rest after a background pass, for each blob on the node. All groups together then check 20 blobs a second.
+const REST_PER_BLOB: Duration = Duration::from_millis(50);
+/// Reason: a file that vanishes from a large store must not stay unnoticed for long.
+const REST_MAX: Duration = Duration::from_secs(3600);
+/// Between two background passes that include the other nodes, at least.
+const PEERS_INTERVAL: Duration = Duration::from_secs(600);
 /// Blobs that come from another site at a time. Reason: each frame has to come in its time over a line of 256 KiB a second.
 const WAN_FETCHES: usize = 4;
 /// How long a mirror's node waits for the one that fetches for its site: that one's disk may be full. Reason: the largest message takes nearly as

@@ -577,3 +577,27 @@ async fn one_node_of_a_mirror_fetches_for_all_unless_it_is_away_or_does_not() {
     cluster.repair_missing(second).await;
     assert_eq!(cluster.holders(id).await, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_healthy_node_rests_and_seldom_asks_its_peers() {
+    let mut cluster = Cluster::new(3).await;
+    cluster.deliver(&[1, 2, 3]).await;
+    let (net, referenced) = (Arc::clone(&cluster.net), cluster.referenced.clone());
+    let repair = &mut cluster.nodes.get_mut(&NodeId(1)).unwrap().repair;
+    let pass_after = async |repair: &mut Repair, pause| {
+        tokio::time::advance(pause).await;
+        lock(&net.asked).clear();
+        while repair.compare_when_due(&referenced).await.unwrap() != Compared::End {}
+        (lock(&net.asked).len(), repair.report().lacking_here)
+    };
+    pass_after(repair, Duration::ZERO).await;
+    assert_eq!(pass_after(repair, REST_PER_BLOB).await, (0, 0));
+    assert_eq!(pass_after(repair, PEERS_INTERVAL).await, (2, 0));
+    repair.missed_changes();
+    assert_eq!(pass_after(repair, Duration::ZERO).await, (2, 0));
+
+    lock(&referenced.0).insert(BlobId::of(b"lost"));
+    assert_eq!(pass_after(repair, Duration::ZERO).await, (0, 0));
+    assert_eq!(pass_after(repair, REST_PER_BLOB).await, (0, 1));
+    assert_ne!(pass_after(repair, Duration::ZERO).await.0, 0);
+}
