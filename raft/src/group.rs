@@ -9,6 +9,8 @@ mod compare;
 mod forward;
 mod leader;
 mod mirror;
+mod progress;
+mod quiescence;
 mod serve;
 mod status;
 
@@ -38,6 +40,7 @@ use crate::transfer::Incoming;
 use crate::types::{EncodedCommand, TypeConfig};
 use consensus::ReadFn;
 
+pub(crate) use quiescence::{Member, Quiescence};
 pub use status::{GroupStatus, MembershipStatus, Role};
 
 /// Between two attempts to reach a leader.

@@ -40,12 +40,13 @@ mod index;
 mod read_errors;
 mod record;
 mod retire;
+mod rewrite;
 mod scan;
 mod spare;
 mod writer;
 mod written;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -295,8 +296,12 @@ struct Shared {
     queue: VecDeque<Item>,
     /// Committed marks that wait for a batch to go with.
     committed: BTreeMap<GroupKey, LogMark>,
+    /// Groups whose entries are to be copied to the end.
+    rewrites: BTreeSet<GroupKey>,
     running: bool,
     failed: Option<LogError>,
+    /// Notified when `failed` is set.
+    on_failure: Arc<tokio::sync::Notify>,
     position: LogPosition,
     found: LogPosition,
     unread: ReadErrors,
@@ -382,8 +387,10 @@ impl SharedLog {
             segments,
             queue: VecDeque::new(),
             committed: BTreeMap::new(),
+            rewrites: BTreeSet::new(),
             running: false,
             failed: None,
+            on_failure: Arc::default(),
             position,
             found,
             unread: ReadErrors::default(),
@@ -475,7 +482,7 @@ impl SharedLog {
         let (found, segments, salt) = {
             let shared = self.inner.lock();
             let found = shared.index.find(key, range, bytes_max)?;
-            let wanted: std::collections::BTreeSet<u64> = found.iter().filter_map(Found::segment).collect();
+            let wanted: BTreeSet<u64> = found.iter().filter_map(Found::segment).collect();
             let segments: Segments = wanted
                 .into_iter()
                 .filter_map(|number| Some((number, shared.segments.get(&number)?.clone())))
@@ -616,6 +623,18 @@ impl SharedLog {
         self.inner.lock().failed.clone()
     }
 
+    /// Waits until there is a [`SharedLog::failure`].
+    pub async fn failed(&self) -> LogError {
+        let on_failure = Arc::clone(&self.inner.lock().on_failure);
+        loop {
+            let notified = on_failure.notified();
+            if let Some(error) = self.failure() {
+                return error;
+            }
+            notified.await;
+        }
+    }
+
     /// Segments on the disk.
     #[must_use]
     pub fn segment_count(&self) -> usize {
@@ -652,6 +671,12 @@ impl SharedLog {
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.inner.config.node
+    }
+
+    /// The size of a segment.
+    #[must_use]
+    pub fn segment_bytes(&self) -> u64 {
+        self.inner.config.segment_bytes
     }
 
     /// The pool that blocking reads belong on.

@@ -38,7 +38,7 @@ impl Renewal {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("node-certificate");
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        worker.tick(INTERVAL).await;
         let run = worker.start();
         let error = renew(&cluster).await.err().map(|error| error.to_string());
         let previous = std::mem::replace(&mut *lock(&cluster.health.certificate.error), error.clone());

@@ -14,7 +14,7 @@ use directory::is_reserved_name;
 use futures_util::{StreamExt, stream};
 use hickory_proto::rr::{DNSClass, Name, Record, RecordType};
 use state::records::Scope;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::addresses::{State, View};
 use crate::plan::Plan;
@@ -45,7 +45,7 @@ pub(crate) async fn run(zones: Arc<Zones>) {
     let worker = zones.cluster.workers.register("dns-updates");
     let mut all: BTreeMap<Domain, Progress> = BTreeMap::new();
     loop {
-        sleep(workers::INTERVAL / 2).await;
+        worker.tick(workers::INTERVAL / 2).await;
         let to_update = zones.shared().to_update.clone();
         let Some((snapshot, plan)) = to_update else {
             all.clear();

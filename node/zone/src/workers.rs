@@ -85,7 +85,7 @@ pub(crate) async fn follow(zones: Arc<Zones>) {
         }
         zones.shared().to_update = to_update;
         run.finish();
-        sleep(INTERVAL).await;
+        worker.tick(INTERVAL).await;
     }
 }
 
@@ -117,7 +117,7 @@ pub(crate) async fn store(zones: Arc<Zones>) {
     let worker = zones.cluster.workers.register("dns-directory");
     let mut parent_at = Instant::now();
     loop {
-        sleep(INTERVAL).await;
+        worker.tick(INTERVAL).await;
         let Some(snapshot) = zones.snapshot() else { continue };
         let (run, is_following) = (worker.start(), zones.is_following(&snapshot));
         if snapshot.sends_updates() && zones.directory().confirm().await.is_ok() {

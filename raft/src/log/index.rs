@@ -343,6 +343,16 @@ impl Index {
         Ok(found)
     }
 
+    /// The stamps of all of a group's entries, if they are written and take at most `bytes_max` on disk.
+    pub(crate) fn stamps(&self, key: GroupKey, bytes_max: usize) -> Option<Vec<u64>> {
+        let mut left = bytes_max;
+        let stamp = |slot: &Slot| {
+            left = left.checked_sub(usize::try_from(slot.place?.length).ok()?)?;
+            Some(slot.stamp)
+        };
+        self.healthy(key).ok()?.slots.iter().map(stamp).collect()
+    }
+
     pub(crate) fn state(&self, key: GroupKey) -> Option<GroupState> {
         let group = self.groups.get(&key)?;
         let last = group.last();

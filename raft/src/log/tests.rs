@@ -5,6 +5,7 @@ mod crash;
 mod damage;
 mod faults;
 mod model;
+mod rewrite;
 mod spare;
 
 use core_types::OpenMode;

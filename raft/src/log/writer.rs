@@ -342,7 +342,10 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
     let mut writer = inner.writer.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let mut idle = false;
     loop {
-        let mut items = {
+        let mut items = if let Some(copies) = super::rewrite::next_batch(inner) {
+            writer.may_delete = true;
+            copies
+        } else {
             let mut shared = inner.lock();
             if shared.failed.is_some() || (shared.queue.is_empty() && idle) {
                 shared.running = false;
@@ -515,6 +518,7 @@ pub(crate) fn fail(inner: &Inner, error: &LogError, items: Vec<Item>) {
     let waiting = {
         let mut shared = inner.lock();
         shared.failed.get_or_insert_with(|| error.clone());
+        shared.on_failure.notify_waiters();
         std::mem::take(&mut shared.queue)
     };
     complete(items, &Err(error.clone()));

@@ -57,6 +57,7 @@ impl Written {
                 });
                 match record {
                     Record::Append(entry) => {
+                        group.forget_from(entry.mark.index);
                         let highest = group.entries.entry(segment).or_default();
                         *highest = (*highest).max(entry.mark.index);
                     }
@@ -99,6 +100,25 @@ impl Written {
 }
 
 impl Group {
+    /// An entry replaces those from its index on.
+    fn forget_from(&mut self, index: u64) {
+        if self
+            .entries
+            .last_key_value()
+            .is_none_or(|(_, highest)| *highest < index)
+        {
+            return;
+        }
+        match index.checked_sub(1) {
+            Some(last) => self
+                .entries
+                .values_mut()
+                .for_each(|highest| *highest = last.min(*highest)),
+            None => self.entries.clear(),
+        }
+        self.forget_purged();
+    }
+
     fn forget_purged(&mut self) {
         if let Some(purged) = self.meta.purged {
             self.entries.retain(|_, highest| *highest > purged.index);

@@ -37,7 +37,7 @@ impl Synchronizer {
         let this = Arc::new(self);
         let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            this.worker.tick(POLL_INTERVAL).await;
             while tasks.try_join_next().is_some() {}
             running.retain(|_, task| !task.is_finished());
             if !(this.leads)() {

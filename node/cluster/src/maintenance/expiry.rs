@@ -22,7 +22,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("trash-expiry");
     let (mut expiries, mut last_pass) = (BTreeMap::new(), Instant::now());
     loop {
-        sleep(SETTING_INTERVAL).await;
+        worker.tick(SETTING_INTERVAL).await;
         let run = worker.start();
         let Some(wanted) = lifetime(&cluster).await else {
             continue;

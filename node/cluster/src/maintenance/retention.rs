@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use admin_api::retention::KEEP_DELETED;
 use mailstore::{MailStore, StoreError};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::Cluster;
 
@@ -30,7 +30,7 @@ pub(super) async fn run(cluster: Arc<Cluster>) {
     let (worker, store) = (cluster.workers.register("retention"), &cluster.store);
     let mut last_pass = Instant::now();
     loop {
-        sleep(SETTING_INTERVAL).await;
+        worker.tick(SETTING_INTERVAL).await;
         let run = worker.start();
         // A directory that cannot be read has its own health check.
         let Ok(Some(keep)) = keep_time(store).await else {

@@ -12,6 +12,8 @@ fn a_failed_sync_ends_the_log_for_good() {
     let disk = FaultyDisk::new();
     let log = open(&disk);
     submit(&log, key(1), vec![Record::Created, append(1, 0, b"x")]).unwrap();
+    let mut failed = Box::pin(log.failed());
+    assert!(futures_util::FutureExt::now_or_never(&mut failed).is_none());
     disk.fail_syncs(1);
     assert!(matches!(
         submit(&log, key(1), vec![append(1, 1, b"y")]),
@@ -27,6 +29,7 @@ fn a_failed_sync_ends_the_log_for_good() {
         Err(LogError::SyncFailed(_))
     ));
     assert!(log.failure().is_some());
+    assert!(futures_util::FutureExt::now_or_never(failed).is_some());
     drop(log);
     disk.crash(3);
     let kept = indexes(&open(&disk), key(1));

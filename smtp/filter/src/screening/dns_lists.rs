@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use mailauth::is_private;
 use smtp_proto::{Enhanced, Reply};
 use spam::Rule;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 use worker::Worker;
 
 use super::Refusal;
@@ -104,7 +104,7 @@ impl DnsLists {
     pub(super) async fn watch(&self, directory: &Directory, worker: Worker) {
         let (mut tested, mut tested_at) = ((None, None), Instant::now());
         loop {
-            sleep(SETTINGS_INTERVAL).await;
+            worker.tick(SETTINGS_INTERVAL).await;
             let _run = worker.start();
             let read = directory.query(|reader| Ok((reader.setting(DNS_LISTS.name)?, reader.setting(URI_LISTS.name)?)));
             let Ok(settings) = read.await else { continue };

@@ -267,7 +267,7 @@ async fn a_stop_in_the_middle_of_a_resync_leaves_no_mark_behind_it() {
                 Ok(())
             }
         };
-        let stopped = timeout(Duration::from_secs(60), writing).await;
+        let stopped = tokio::time::timeout(Duration::from_secs(60), writing).await;
         assert!(stopped.is_err(), "it is in the middle: {stopped:?}");
         // What `finish` does.
         written.with(|writer, book| writer.mark(book));
