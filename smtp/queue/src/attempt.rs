@@ -210,7 +210,7 @@ impl Attempt<'_> {
             .store
             .clock()
             .now()
-            .saturating_add(self.entry.expires.0.saturating_sub(now.0));
+            .saturating_add(self.entry.deadline().0.saturating_sub(now.0));
         let reported: Vec<Reported<'_>> = self
             .waiting
             .iter()

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use core_types::limits::{
     QUEUE_DELAY_REPORT, QUEUE_DELAY_REPORT_ATTEMPTS_MIN, QUEUE_EXPIRY, QUEUE_EXPIRY_ATTEMPTS_MIN, QUEUE_FIRST_RETRY,
-    QUEUE_HOME_EXPIRY_ATTEMPTS_MIN, QUEUE_HOME_RETRY_MAX, RELAY_FIRST_RETRY, RELAY_RETRY_MAX,
+    QUEUE_HOME_EXPIRY_ATTEMPTS_MIN, QUEUE_HOME_LATE_RETRY, QUEUE_HOME_RETRY_MAX, RELAY_FIRST_RETRY, RELAY_RETRY_MAX,
 };
 use core_types::{Entropy, UnixMillis};
 use state::rows::{Destination, QueueEntry, QueuedRecipient};
@@ -15,6 +15,9 @@ use state::rows::{Destination, QueueEntry, QueuedRecipient};
 /// back together.
 pub(crate) fn pause(entry: &QueueEntry, attempts: u32, now: UnixMillis, entropy: &dyn Entropy) -> Duration {
     let (first, longest, doublings) = match entry.destination {
+        Destination::Local if now >= entry.expires && attempts >= QUEUE_HOME_EXPIRY_ATTEMPTS_MIN => {
+            return vary(QUEUE_HOME_LATE_RETRY, entropy);
+        }
         // The delivery was the attempt before the first.
         Destination::Local => (QUEUE_FIRST_RETRY, QUEUE_HOME_RETRY_MAX, attempts),
         // What was put off with a smart host was so every few minutes. Doubled, pauses are never more than twice the time before them.
@@ -38,7 +41,7 @@ pub(crate) fn vary(pause: Duration, entropy: &dyn Entropy) -> Duration {
 
 /// The same pause, or a shorter one where the sender is to be told something, so that what it is told is new.
 pub(crate) fn until_news(entry: &QueueEntry, pause: Duration, now: UnixMillis) -> Duration {
-    let news = [delay_report_at(entry), entry.expires]
+    let news = [delay_report_at(entry), entry.deadline()]
         .into_iter()
         .filter(|at| *at > now);
     news.fold(pause, |pause, at| pause.min(Duration::from_millis(at.0 - now.0)))
@@ -50,7 +53,7 @@ pub(crate) fn is_expired(entry: &QueueEntry, attempts: u32, now: UnixMillis) -> 
         Destination::Local => QUEUE_HOME_EXPIRY_ATTEMPTS_MIN,
         Destination::Remote(_) => QUEUE_EXPIRY_ATTEMPTS_MIN,
     };
-    attempts >= least && now >= entry.expires
+    attempts >= least && now >= entry.deadline()
 }
 
 /// Whether the sender is to hear now that it takes longer: once, of those recipients of which it wants to.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use core_types::GroupId;
 use core_types::NodeId;
-use core_types::limits::{QUEUE_ATTEMPT_TIME, QUEUE_EXPIRY};
+use core_types::limits::{QUEUE_ATTEMPT_TIME, QUEUE_HOME_EXPIRY};
 use mailstore::EnvelopeFrom;
 use mailstore::testing::TestStore;
 use queue::Worker;
@@ -135,7 +135,7 @@ async fn what_expires_is_reported_to_its_sender_once() {
     queued(&test, account, from, QueuedRecipient::NOTIFY_FAILURE).await;
     start(worker(&test, 1));
     start(worker(&test, 2));
-    pass(&test, QUEUE_EXPIRY - Duration::from_secs(7200)).await;
+    pass(&test, QUEUE_HOME_EXPIRY - Duration::from_secs(7200)).await;
     assert!(inbox(&test, sender).await.is_empty());
     pass(&test, Duration::from_secs(4 * 7200)).await;
     assert!(entries(&test).await.is_empty());
@@ -171,8 +171,8 @@ async fn a_clock_that_was_wrong_neither_holds_up_mail_nor_ends_it() {
     pass(&test, Duration::from_secs(30)).await;
     assert_eq!(inbox(&test, account).await.len(), 1);
 
-    // Taken by one that is six days behind; and later the clock of the node that tries is six days ahead.
-    test.clock.set(core_types::UnixMillis(right.0 - days(6)));
+    // Taken by one that is 31 days behind; and later the clock of the node that tries is six days ahead.
+    test.clock.set(core_types::UnixMillis(right.0 - days(31)));
     let notify = QueuedRecipient::NOTIFY_FAILURE;
     queued(&test, account, from(Some("user2@example.test")), notify).await;
     test.clock.set(right);
@@ -205,7 +205,7 @@ async fn nobody_is_told_who_does_not_want_it_or_is_not_there() {
         let test = TestStore::new(2).await;
         queued(&test, &test.accounts[0], from(sender), notify).await;
         start(worker(&test, 1));
-        pass(&test, QUEUE_EXPIRY + Duration::from_secs(7200)).await;
+        pass(&test, QUEUE_HOME_EXPIRY + Duration::from_secs(7200)).await;
         assert!(entries(&test).await.is_empty(), "{sender:?}");
         assert!(inbox(&test, &test.accounts[1]).await.is_empty());
     }
@@ -316,4 +316,34 @@ async fn many_entries_are_worked_a_few_at_a_time_and_all_arrive() {
     pass(&test, Duration::from_secs(30)).await;
     assert_eq!(inbox(&test, &test.accounts[0]).await.len(), 40);
     assert!(entries(&test).await.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_waits_29_days_for_its_group_and_the_delay_notice_names_the_deadline() {
+    const DAY: u64 = 24 * 3600 * 1000;
+    let test = TestStore::new(2).await;
+    let (account, sender) = (&test.accounts[0], &test.accounts[1]);
+    queued(
+        &test,
+        account,
+        from(Some("user2@example.test")),
+        QueuedRecipient::NOTIFY_UNSAID,
+    )
+    .await;
+    start(worker(&test, 1));
+    pass(&test, Duration::from_millis(29 * DAY)).await;
+    let (_, mut entry) = entries(&test).await.remove(0);
+    test.set_available(account.group, true);
+    pass(&test, Duration::from_secs(3600)).await;
+    assert_eq!(inbox(&test, account).await.len(), 1);
+    let reports = inbox(&test, sender).await;
+    assert_eq!(reports.len(), 1);
+    for expected in ["Arrival-Date: Tue, 14 Nov 2023", "Will-Retry-Until: Thu, 14 Dec 2023"] {
+        assert!(reports[0].contains(expected), "{}", reports[0]);
+    }
+
+    for (days_spooled, days_in_all) in [(0, 30), (20, 30), (29, 34)] {
+        entry.expires = entry.created.saturating_add((days_spooled + 5) * DAY);
+        assert_eq!(entry.deadline(), entry.created.saturating_add(days_in_all * DAY));
+    }
 }

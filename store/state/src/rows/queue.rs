@@ -1,5 +1,6 @@
 //! A message on its way: one entry for each destination of it.
 
+use core_types::limits::{QUEUE_EXPIRY, QUEUE_HOME_EXPIRY};
 use core_types::{AccountId, Address, BlobId, Domain, MessageGuid, NodeId, QueueId, UnixMillis};
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +39,7 @@ pub struct QueueEntry {
     pub recipients: Vec<QueuedRecipient>,
     /// When it came, by the clock of the node that took it.
     pub created: UnixMillis,
-    /// When it is given up, by the group's time.
+    /// The earliest time at which it is given up, by the group's time; see [`Self::deadline`].
     pub expires: UnixMillis,
     /// When to try next, by the group's time.
     pub next_attempt: UnixMillis,
@@ -69,6 +70,22 @@ impl QueueEntry {
             Destination::Local | Destination::Remote(_) if self.plan().is_some() => Self::PLAN_LEVEL,
             Destination::Local | Destination::Remote(_) => 1,
         }
+    }
+
+    /// When it is given up, by the group's time.
+    ///
+    /// Mail for an account waits for [`QUEUE_HOME_EXPIRY`]. That includes time in a spool: the attempt on arrival may
+    /// have delivered it, and the account's group remembers that only for a limited time.
+    #[must_use]
+    pub fn deadline(&self) -> UnixMillis {
+        let has_account = |recipient: &QueuedRecipient| recipient.is_waiting() && recipient.account.is_some();
+        if self.destination != Destination::Local || !self.recipients.iter().any(has_account) {
+            return self.expires;
+        }
+        let queued = UnixMillis(self.expires.0.saturating_sub(QUEUE_EXPIRY.as_secs() * 1000));
+        let arrived = queued.min(self.created);
+        self.expires
+            .max(arrived.saturating_add(QUEUE_HOME_EXPIRY.as_secs() * 1000))
     }
 
     /// The encoded delivery plan, which only `mailstore` decodes. Without one, local recipients get the message in INBOX.
