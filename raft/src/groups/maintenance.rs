@@ -65,6 +65,12 @@ async fn bound_log(inner: &Inner, groups: &[Group]) {
     pinning(config.log_segments_kept.saturating_mul(HELD_LOG_FACTOR)).for_each(stop_waiting_for_transfers);
     for group in pinning(config.log_segments_kept) {
         group.release_log().await;
+        // Only entries that are not applied yet: `everpost purge` relies on the others going with their segments.
+        let status = group.status();
+        if status.closed.is_none() && status.purged >= status.applied {
+            let (group, incarnation) = (status.group, status.incarnation);
+            log.rewrite(crate::log::GroupKey { group, incarnation });
+        }
     }
 
     let entries = |group: &&Group| group.inner.replica.growth().entries;

@@ -95,3 +95,26 @@ async fn a_transfer_that_never_ends_keeps_the_log_only_up_to_a_bound() {
             .await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_uncommitted_entry_does_not_keep_the_log_of_other_groups() {
+    let mut cluster = Cluster::start_with(1, 1, |config| {
+        small_floor(config);
+        config.log_segments_kept = 2;
+    })
+    .await;
+    let opened = cluster.running[&1].open_group(GroupId(1), LIFE, MachineKind::Directory);
+    let isolated = opened.await.unwrap();
+    // Without node 2, its first entry never commits.
+    isolated.initialize(&[NodeId(1), NodeId(2)].into()).await.unwrap();
+    write(&mut cluster, 50, 200_000).await;
+    let log = cluster.log(1);
+    cluster.until("the log shrinks", |_| log.segment_count() <= 3).await;
+    cluster.crash(1).await;
+    cluster.boot(1).await;
+    let opened = cluster.running[&1].open_group(GroupId(1), LIFE, MachineKind::Directory);
+    let isolated = opened.await.unwrap();
+    cluster
+        .until("the entry is read", |_| isolated.membership().voters.len() == 2)
+        .await;
+}
