@@ -129,7 +129,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             }
         }
         run.finish();
-        tokio::time::sleep(PAUSE).await;
+        worker.tick(PAUSE).await;
     }
 }
 

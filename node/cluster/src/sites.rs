@@ -68,7 +68,7 @@ pub(crate) fn offer(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
     let worker = cluster.workers.register("mirrors");
     tasks.spawn(async move {
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            worker.tick(POLL_INTERVAL).await;
             let run = worker.start();
             if let Err(error) = look(&cluster).await {
                 run.fail(&error);

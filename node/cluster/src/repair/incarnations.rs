@@ -23,7 +23,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("recovery-merge");
     let mut salvage = Salvage::default();
     loop {
-        tokio::time::sleep(PAUSE).await;
+        worker.tick(PAUSE).await;
         let run = worker.start();
         salvage.find_unlogged(&cluster).await;
         let ended = cluster.groups.ended();
