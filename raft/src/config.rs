@@ -9,7 +9,7 @@ use state::Outcome;
 /// How a group keeps time. All are durations between events of the Raft protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timers {
-    /// Between two heartbeats of a leader. Idle groups have them too.
+    /// Between two heartbeats of a leader. An idle group has node heartbeats instead.
     pub heartbeat: Duration,
     /// The least time without a leader after which a replica asks for votes.
     pub election_min: Duration,
@@ -30,6 +30,21 @@ impl Timers {
         election_min: Duration::from_millis(1500),
         election_max: Duration::from_millis(3000),
     };
+
+    /// The time without writes after which a group quiesces.
+    pub(crate) fn idle_delay(self) -> Duration {
+        self.heartbeat * 5
+    }
+
+    /// The interval of node heartbeats. It is shorter than the leader's lease, which is `election_max`.
+    pub(crate) fn node_heartbeat(self) -> Duration {
+        self.election_max * 5 / 8
+    }
+
+    /// The time without a node heartbeat after which a replica wakes: when openraft would first start an election.
+    pub(crate) fn node_timeout(self) -> Duration {
+        self.election_max + self.election_min
+    }
 }
 
 /// What the groups of a node are told at their start.
@@ -70,6 +85,8 @@ pub struct Config {
     pub digest_interval: Duration,
     /// In which the rows of all replicas are compared with their digests once.
     pub scrub_interval: Duration,
+    /// Messages that one op of a merge handles. The group applies nothing else meanwhile.
+    pub merge_step_rows: usize,
 }
 
 impl Config {
@@ -88,6 +105,7 @@ impl Config {
             log_entries_kept: 1000,
             log_entries_max: 400_000,
             log_segments_kept: 8,
+            merge_step_rows: 1024,
             propose_reserve_bytes: limits::PROPOSE_RESERVE_BYTES,
             maintenance_interval: Duration::from_secs(1),
             checkpoint_interval: Duration::from_secs(30),

@@ -95,6 +95,30 @@ pub(crate) enum Request {
         /// How long the asker waits, in milliseconds.
         patience: u64,
     },
+    /// To a node instead of a replica, so the frame's group is unused. Needs feature level 6.
+    NodeHeartbeat(NodeHeartbeat),
+}
+
+/// The heartbeat of all idle groups that one node leads and another follows.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct NodeHeartbeat {
+    pub(crate) leader: NodeId,
+    pub(crate) groups: Vec<IdleGroup>,
+    /// The groups for which the receiver forwards it to the other learners of its site.
+    pub(crate) forward: BTreeSet<GroupId>,
+}
+
+/// The state in which a group is idle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct IdleGroup {
+    pub(crate) group: GroupId,
+    pub(crate) incarnation: Incarnation,
+    /// The term of the leader and of the last entry.
+    pub(crate) term: u64,
+    /// The last entry, which is applied.
+    pub(crate) index: u64,
+    /// The CRC-32C of the encoded digest after that entry.
+    pub(crate) checksum: u32,
 }
 
 impl Request {
@@ -206,6 +230,8 @@ pub(crate) enum Response {
     },
     /// The leader's last committed entry, which is of its own term. A read must see it.
     CommitIndex(LogId),
+    /// The replicas that do not confirm a node heartbeat.
+    Unconfirmed(BTreeSet<(GroupId, NodeId)>),
 }
 
 /// How a node was taken out of the members: a commit that a leader vouches for.

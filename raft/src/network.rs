@@ -25,6 +25,7 @@ use transport::{CallError, Class, Protocol, RequestError, Rpc};
 
 use crate::commit_delay;
 use crate::frame::{Frame, RaftProtocol, Rejection, Reply, Request, Response};
+use crate::group::Quiescence;
 use crate::incarnations::LatestIncarnations;
 use crate::log::GroupKey;
 use crate::machine::SnapshotData;
@@ -64,6 +65,7 @@ pub(crate) struct Network {
     /// Says who votes, once the replica runs.
     pub(crate) metrics: Arc<OnceLock<Metrics>>,
     pub(crate) older: Arc<OlderPeers>,
+    pub(crate) quiescence: Arc<Quiescence>,
 }
 
 /// Asks a node directly.
@@ -132,10 +134,16 @@ impl Network {
 
     /// The site of a node that stands at another one, and for which no majority waits.
     fn site_of_remote_learner(&self, node: NodeId) -> Option<SiteId> {
-        let site = self.rpc.remote_site(node)?;
-        let members = Arc::clone(&self.metrics.get()?.borrow_watched().membership_config);
+        self.rpc.remote_site(node).filter(|_| self.is_learner(node))
+    }
+
+    fn is_learner(&self, node: NodeId) -> bool {
+        let Some(metrics) = self.metrics.get() else {
+            return false;
+        };
+        let members = Arc::clone(&metrics.borrow_watched().membership_config);
         let members = members.membership();
-        (members.get_node(&node.0).is_some() && members.voter_ids().all(|voter| voter != node.0)).then_some(site)
+        members.get_node(&node.0).is_some() && members.voter_ids().all(|voter| voter != node.0)
     }
 }
 
@@ -264,7 +272,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         mut rpc: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let is_far = self.network.rpc.is_remote(NodeId(self.target));
+        let (target, network) = (NodeId(self.target), &self.network);
+        // A read sends heartbeats to all members, but needs only the voters'. To openraft this one is lost.
+        if self.class == Class::Control && network.quiescence.covers(target, &rpc) && network.is_learner(target) {
+            return Err(RPCError::Network(NetworkError::from_string("the learner is quiescent")));
+        }
+        let is_far = network.rpc.is_remote(target);
         let count = count_that_fits(&rpc.entries, if is_far { WAN_APPEND_BYTES } else { APPEND_BYTES });
         let is_part = count < rpc.entries.len();
         rpc.entries.truncate(count);

@@ -54,7 +54,8 @@ impl Inner {
 
     /// Asks all replicas, if this one leads, and acts on what differs.
     pub(crate) async fn compare_digests(&self) {
-        if self.replica.closed().is_some() || !self.is_leader() {
+        // A leader is quiescent only while all reachable members confirm its digest.
+        if self.replica.closed().is_some() || !self.is_leader() || self.is_quiescent() {
             // Whoever leads now sees for itself: nobody would take back here what was found before.
             *Self::locked(&self.alarm) = None;
             return;

@@ -50,23 +50,25 @@ impl Inner {
             }
             Request::Vote(request) => {
                 check_sender(from, &request.vote)?;
-                self.raft
-                    .vote(request)
-                    .await
-                    .map(Response::Vote)
-                    .map_err(|error| self.stopped(&error))
+                let answer = self.raft.vote(request).await;
+                answer.map(Response::Vote).map_err(|error| self.stopped(&error))
             }
             Request::PreVote(request) => {
                 check_sender(from, &request.vote)?;
-                self.raft
-                    .pre_vote(request)
-                    .await
-                    .map(Response::Vote)
-                    .map_err(|error| self.stopped(&error))
+                if let Some(refusal) = self.refuse_pre_vote() {
+                    return Ok(Response::Vote(refusal));
+                }
+                let answer = self.raft.pre_vote(request).await;
+                answer.map(Response::Vote).map_err(|error| self.stopped(&error))
             }
             Request::TransferLeader(request) => {
                 check_sender(from, request.from_leader())?;
+                let is_successor = *request.to_node_id() == self.node().0;
                 let answer = self.raft.handle_transfer_leader(request).await;
+                // Any other voter would campaign against it.
+                if is_successor {
+                    self.wake();
+                }
                 answer
                     .map(Response::TransferLeader)
                     .map_err(|error| self.stopped(&error))
@@ -96,7 +98,9 @@ impl Inner {
                 patience: timeout,
             } => Ok(self.answer(LeaderRequest::Change(change), until(timeout)).await),
             Request::TakeOut { patience: timeout } => Ok(self.remove_member(from, until(timeout)).await),
-            Request::Bundle(_) | Request::HandedDown { .. } => Err(Rejection::Invalid("not for a replica".to_owned())),
+            Request::Bundle(_) | Request::HandedDown { .. } | Request::NodeHeartbeat(_) => {
+                Err(Rejection::Invalid("not for a replica".to_owned()))
+            }
             Request::Digests => Ok(Response::Digests(self.comparable().await)),
             Request::CompareDigest(theirs) => {
                 self.compare_with_majority(theirs).await;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::{GroupId, Incarnation, NodeId};
+use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant as _, ServerState};
 use state::digest::Digest;
 
 use super::{Group, Inner};
@@ -131,16 +131,21 @@ impl Inner {
     pub(crate) fn membership(&self) -> MembershipStatus {
         let metrics = self.raft.metrics();
         let stored = metrics.borrow_watched().membership_config.clone();
+        // openraft's own iterators build a set each.
+        let sets = stored.membership().get_joint_config().iter();
+        let voters: BTreeSet<NodeId> = sets.flatten().copied().map(NodeId).collect();
+        let nodes = stored.membership().nodes().map(|(node, _)| NodeId(*node));
         MembershipStatus {
             index: stored.log_id().as_ref().map_or(0, |id| id.index),
-            voters: stored.membership().voter_ids().map(NodeId).collect(),
-            learners: stored.membership().learner_ids().map(NodeId).collect(),
+            learners: nodes.filter(|node| !voters.contains(node)).collect(),
+            voters,
         }
     }
 
     fn status(&self) -> GroupStatus {
         let membership = self.membership();
         let closed = self.replica.closed();
+        let heard_quorum = self.heard_quorum();
         let metrics = self.raft.metrics();
         let now = metrics.borrow_watched();
         let role = match now.state {
@@ -153,9 +158,8 @@ impl Inner {
         };
         let silence = match now.state {
             ServerState::Leader if membership.voters.len() > 1 => {
-                let heard = now.last_quorum_acked.map(|at| at.elapsed());
                 // It was elected a moment ago, or nobody has answered since.
-                Some(heard.unwrap_or_else(|| self.heard_leader()))
+                Some(heard_quorum.unwrap_or_else(|| self.heard_leader()))
             }
             ServerState::Leader => None,
             _ => Some(self.heard_leader()),
