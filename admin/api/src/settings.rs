@@ -47,6 +47,9 @@ pub const ALL: &[Definition] = &[
     crate::senders::URI_LISTS,
     crate::hold::EXPIRE_AFTER,
     HOSTNAME,
+    ACCESS_HOSTNAME,
+    SUBMISSION_HOSTNAME,
+    WEB_HOSTNAME,
     JMAP,
     PUSH_ALLOW_PRIVATE,
     PACE,
@@ -176,6 +179,29 @@ pub const HOSTNAME: Definition = Definition {
     secret: false,
     help: "The name that MX records point to and that mail clients use. It has the addresses of all nodes.",
     guide: "guides/dns.md#names-and-addresses",
+};
+
+/// The host name of the access layer.
+pub const ACCESS_HOSTNAME: Definition = Definition {
+    name: "layers.access",
+    default: Unset::Means("`hostname`"),
+    help: "The host name for IMAP, POP3 and ManageSieve. It has the addresses of the nodes with those listeners.",
+    guide: "guides/large-sites.md#layers",
+    ..HOSTNAME
+};
+
+/// The host name of the submission layer.
+pub const SUBMISSION_HOSTNAME: Definition = Definition {
+    name: "layers.submission",
+    help: "The host name for submission. It has the addresses of the nodes with that listener.",
+    ..ACCESS_HOSTNAME
+};
+
+/// The host name of the web layer.
+pub const WEB_HOSTNAME: Definition = Definition {
+    name: "layers.web",
+    help: "The host name for JMAP, the webmail and autoconfiguration. It has the addresses of the nodes with HTTPS.",
+    ..ACCESS_HOSTNAME
 };
 
 /// The switch for JMAP clients.

@@ -115,7 +115,14 @@ async fn check_claim(context: &Context, domain: &Domain, tenant: &str) -> Result
     let (directory, reach) = (context.store.directory(), &context.reach);
     let is_under = |inner: &Domain, outer: &Domain| format!(".{inner}").ends_with(&format!(".{outer}"));
     let mut taken: Vec<Domain> = directory.domains().await?.into_iter().map(|row| row.domain).collect();
-    taken.extend(directory.host_names().await?.map(|names| names.mx).unwrap_or_default());
+    taken.extend(
+        directory
+            .host_names()
+            .await?
+            .iter()
+            .flat_map(directory::HostNames::all)
+            .cloned(),
+    );
     let above = taken
         .iter()
         .filter(|other| is_under(domain, other))

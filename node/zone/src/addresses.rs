@@ -66,6 +66,8 @@ pub(crate) struct Address {
     pub(crate) state: State,
     pub(crate) takes_mail: bool,
     pub(crate) serves_dns: bool,
+    /// The services that clients reach at it.
+    pub(crate) services: BTreeSet<String>,
 }
 
 /// The addresses of all nodes as this node sees them.
@@ -120,6 +122,7 @@ impl View {
                     },
                     takes_mail: is_inbound && (takes_mail(node) || forwards && endpoint.is_configured),
                     serves_dns: is_inbound && node.ports.contains_key("dns"),
+                    services: node.ports.keys().filter(|_| is_inbound).cloned().collect(),
                 }
             }));
         }

@@ -42,6 +42,7 @@ pub(crate) fn plan(snapshot: &Snapshot, view: &View) -> Plan {
     hosts
         .0
         .retain(|entry| Some(&entry.name) == primary.as_ref() || owner(&entry.name).is_some());
+    hosts.layers(names, view);
     let (spf, mut seen) = (spf(snapshot, names, view), BTreeSet::new());
     for (domain, local) in &snapshot.domains {
         let mut records = Records::default();
@@ -111,11 +112,26 @@ impl Records {
         let nodes: BTreeSet<&str> = view.addresses.iter().map(|one| one.node_hostname.as_str()).collect();
         for name in nodes
             .into_iter()
-            .filter(|name| !names.mx.iter().any(|mx| mx.as_str() == *name))
+            .filter(|name| !names.all().any(|own| own.as_str() == *name))
         {
             let found = view.best(|one| one.node_hostname == name && !one.endpoint.is_outbound_only);
             let purpose = "The address of a node, whose name other servers see in EHLO.";
             self.addresses(Role::NodeAddress, name, found, purpose);
+        }
+    }
+
+    /// A layer's name has the nodes with the most of its listeners: all of them, unless no node has all.
+    fn layers(&mut self, names: &HostNames, view: &View) {
+        for name in BTreeSet::from_iter(names.layers.values().filter(|name| !names.mx.contains(name))) {
+            let count = |one: &Address| one.services.iter().filter(|service| names.of(service) == name).count();
+            let most = view.addresses.iter().map(count).max().filter(|most| *most > 0);
+            let found = view.best(|one| Some(count(one)) == most);
+            self.addresses(
+                Role::Address,
+                name.as_str(),
+                found,
+                "The address at which clients reach a layer.",
+            );
         }
     }
 
@@ -180,7 +196,7 @@ impl Records {
     }
 
     fn clients(&mut self, domain: &Domain, names: &HostNames, view: &View) {
-        let host = &names.client;
+        let host = names.of("https");
         for (label, purpose) in [
             ("mta-sts", "MTA-STS: the host from which senders fetch the policy."),
             (
@@ -207,6 +223,7 @@ impl Records {
         ];
         for (service, priority) in services {
             if let Some(port) = view.ports.get(service) {
+                let host = names.of(service);
                 // RFC 5804 1.8 and RFC 8620 2.2.
                 let service = service.replace("https", "jmap");
                 let label = service.replace("managesieve", "sieve");

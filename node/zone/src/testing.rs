@@ -61,6 +61,7 @@ pub(crate) fn snapshot(domains: &[&str]) -> Snapshot {
         names: Some(HostNames {
             mx: vec![client.clone()],
             client,
+            layers: BTreeMap::new(),
         }),
         domains: domains.iter().map(|text| (domain(text), local(text))).collect(),
         ..Snapshot::default()

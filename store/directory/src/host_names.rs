@@ -4,7 +4,7 @@
 //! so neither has to change when a node or an ISP does. It is the setting [`HOSTNAME_SETTING`], or else `mail.` and the
 //! first domain. Reads use the local replica only.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::Domain;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,13 @@ use crate::{Directory, RecordError, RecordType};
 /// The setting that overrides the primary host name.
 pub const HOSTNAME_SETTING: &str = "hostname";
 
+/// The setting with the host name of each layer, and the layer's keys in `[listen]`.
+const LAYERS: [(&str, &[&str]); 3] = [
+    ("layers.access", &["imaps", "imap", "pop3s", "pop3", "managesieve"]),
+    ("layers.submission", &["submissions", "submission"]),
+    ("layers.web", &["https"]),
+];
+
 /// The cluster's public host names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostNames {
@@ -23,6 +30,33 @@ pub struct HostNames {
     /// Every name that an MX record may point to, for certificates, TLSA records and the MTA-STS policy: `client`, then
     /// the host names of the uplinks. It does not depend on which of them work.
     pub mx: Vec<Domain>,
+    /// The services that have another name than `client`, by their key in `[listen]`.
+    pub layers: BTreeMap<&'static str, Domain>,
+}
+
+impl HostNames {
+    /// The name that clients use for a service.
+    #[must_use]
+    pub fn of(&self, service: &str) -> &Domain {
+        self.layers.get(service).unwrap_or(&self.client)
+    }
+
+    /// Every name. Some may repeat.
+    pub fn all(&self) -> impl Iterator<Item = &Domain> {
+        self.mx.iter().chain(self.layers.values())
+    }
+}
+
+/// The ports in a node's record of its public addresses. The crate `zone` writes it.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct NodePorts {
+    ports: BTreeMap<String, u16>,
+}
+
+impl RecordType for NodePorts {
+    const KIND: &'static str = "node-addresses";
+    const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
 /// The domain that gave the cluster its name. It is stored so that adding another domain does not rename the cluster.
@@ -57,7 +91,34 @@ impl Directory {
         let uplinks = uplinks.filter_map(|exit| Domain::parse(&exit.hostname).ok());
         let others: BTreeSet<Domain> = uplinks.filter(|name| *name != client).collect();
         let mx = std::iter::once(client.clone()).chain(others).collect();
-        Ok(Some(HostNames { client, mx }))
+        let mut layers = BTreeMap::new();
+        for (setting, services) in LAYERS {
+            let name = self.query(|reader| reader.setting(setting)).await?;
+            if let Some(name) = name
+                .and_then(|name| Domain::parse(&name).ok())
+                .filter(|name| *name != client)
+            {
+                layers.extend(services.iter().map(|service| (*service, name.clone())));
+            }
+        }
+        Ok(Some(HostNames { client, mx, layers }))
+    }
+
+    /// The public port of each service, on the first node that has it.
+    ///
+    /// # Errors
+    /// [`RecordError`], if the local replica cannot be read.
+    pub async fn service_ports(&self) -> Result<BTreeMap<String, u16>, RecordError> {
+        let mut ports = BTreeMap::new();
+        for row in self.query(|reader| reader.nodes()).await?.into_iter().rev() {
+            ports.extend(
+                self.load::<NodePorts>(&Scope::Cluster, &row.node.0.to_string())
+                    .await?
+                    .value
+                    .ports,
+            );
+        }
+        Ok(ports)
     }
 
     /// Stores which domain names the cluster, unless that is stored already.

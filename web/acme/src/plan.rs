@@ -33,9 +33,15 @@ impl Plan {
         let list = |text: Option<String>| text.and_then(|text| parse_names(&text)).unwrap_or_default();
         let skipped = list(setting(ACME_SKIP_NAMES.name).await?);
         let is_wanted = |name: &String| !skipped.iter().any(|skipped| is_within(name, skipped));
-        let hosts = directory.host_names().await?.into_iter().flat_map(|hosts| hosts.mx);
+        let hosts = directory.host_names().await?;
+        let layers = hosts
+            .iter()
+            .flat_map(|hosts| hosts.layers.values())
+            .map(ToString::to_string)
+            .collect();
+        let hosts = hosts.into_iter().flat_map(|hosts| hosts.mx);
         let mx: Vec<String> = hosts.map(|host| host.to_string()).filter(is_wanted).collect();
-        let mut names = [mx.clone(), list(setting(ACME_EXTRA_NAMES.name).await?)].concat();
+        let mut names = [mx.clone(), layers, list(setting(ACME_EXTRA_NAMES.name).await?)].concat();
         let reports = records::reports(directory).await?;
         let may_serve_https = |report: &Option<Report>| report.as_ref().is_none_or(|report| report.has_https);
         let has_https = reports.iter().any(may_serve_https);

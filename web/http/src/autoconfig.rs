@@ -36,13 +36,12 @@ struct Settings {
     domain: Domain,
     /// The user's address, if the client gave it.
     address: Option<Address>,
-    host: String,
     /// The preferred ones first: IMAP before POP3, and implicit TLS before STARTTLS (RFC 8314 3).
     servers: Vec<Server>,
 }
 
-#[derive(Clone, Copy)]
 struct Server {
+    host: String,
     protocol: Protocol,
     port: u16,
     is_implicit_tls: bool,
@@ -83,7 +82,8 @@ impl Settings {
     }
 
     async fn new(context: &Context, domain: Domain, address: Option<Address>) -> Result<Self, Refusal> {
-        let host = context.client_host().await?.ok_or(Refusal::NoSuchDomain)?;
+        context.client_host().await?.ok_or(Refusal::NoSuchDomain)?;
+        let servers = context.servers().await?;
         let services = [
             ("imaps", Protocol::Imap, true),
             ("imap", Protocol::Imap, false),
@@ -93,23 +93,24 @@ impl Settings {
             ("submission", Protocol::Smtp, false),
         ];
         let server = |(service, protocol, is_implicit_tls): (&str, Protocol, bool)| {
+            let (host, port) = servers.get(service)?.clone();
             Some(Server {
                 protocol,
-                port: *context.ports.get(service)?,
+                host,
+                port,
                 is_implicit_tls,
             })
         };
         Ok(Self {
             domain,
             address,
-            host,
             servers: services.into_iter().filter_map(server).collect(),
         })
     }
 
     /// The preferred server for a protocol.
-    fn best(&self, protocol: Protocol) -> Option<Server> {
-        self.servers.iter().copied().find(|server| server.protocol == protocol)
+    fn best(&self, protocol: Protocol) -> Option<&Server> {
+        self.servers.iter().find(|server| server.protocol == protocol)
     }
 }
 

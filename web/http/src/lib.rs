@@ -65,6 +65,29 @@ impl Context {
         })
     }
 
+    /// The host and port of each service for clients. In a cluster with layers, that includes other nodes' services.
+    pub async fn servers(&self) -> Result<BTreeMap<String, (String, u16)>, RecordError> {
+        let host = self.client_host().await?.unwrap_or_default();
+        let layers = self
+            .directory
+            .host_names()
+            .await?
+            .map(|names| names.layers)
+            .unwrap_or_default();
+        let mut ports = match layers.is_empty() {
+            true => BTreeMap::new(),
+            false => self.directory.service_ports().await?,
+        };
+        ports.extend(self.ports.iter().map(|(service, port)| ((*service).to_owned(), *port)));
+        let server = |(service, port): (String, u16)| {
+            let host = layers
+                .get(service.as_str())
+                .map_or_else(|| host.clone(), ToString::to_string);
+            (service, (host, port))
+        };
+        Ok(ports.into_iter().map(server).collect())
+    }
+
     /// The HTTPS URL of a path on a host; `None` if the node has no HTTPS listener.
     fn https_url(&self, host: &str, path: &str) -> Option<String> {
         Some(match self.ports.get("https")? {

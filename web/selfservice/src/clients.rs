@@ -22,17 +22,25 @@ pub(crate) fn routes() -> Router {
 
 async fn show(cx: Cx, Extension(context): Extension<web::Context>) -> Reply {
     let address = crate::address(&cx)?;
-    let host = context
-        .client_host()
+    let servers = context
+        .servers()
         .await
         .map_err(|error| Error::new(error.to_string()).status(StatusCode::SERVICE_UNAVAILABLE))?;
-    let facts = Facts::new()
-        .fact(cx.t("my_clients.server"), host.map(|host| ui::copy(&cx, host)))
-        .fact(cx.t("my_clients.user"), ui::copy(&cx, &address))
-        .fact(
-            cx.t("common.password"),
-            ui::link("/account/app-passwords", cx.t("my_clients.password")),
-        );
+    let host_of = |services: &[&str]| {
+        services
+            .iter()
+            .find_map(|service| Some(servers.get(*service)?.0.clone()))
+    };
+    let host = host_of(&["imaps", "imap", "pop3s", "pop3", "https"]);
+    let outgoing = host_of(&["submissions", "submission"]).filter(|outgoing| Some(outgoing) != host.as_ref());
+    let mut facts = Facts::new().fact(cx.t("my_clients.server"), host.map(|host| ui::copy(&cx, host)));
+    if let Some(outgoing) = outgoing {
+        facts = facts.fact("SMTP", ui::copy(&cx, outgoing));
+    }
+    let facts = facts.fact(cx.t("my_clients.user"), ui::copy(&cx, &address)).fact(
+        cx.t("common.password"),
+        ui::link("/account/app-passwords", cx.t("my_clients.password")),
+    );
     let mut ports = Table::new(
         &cx,
         &[
@@ -42,7 +50,7 @@ async fn show(cx: Cx, Extension(context): Extension<web::Context>) -> Reply {
         ],
     );
     for (service, protocol, encryption) in SERVICES {
-        if let Some(port) = context.ports.get(service) {
+        if let Some((_, port)) = servers.get(service) {
             ports.push(row![protocol, port.to_string(), encryption]);
         }
     }

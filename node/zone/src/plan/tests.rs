@@ -149,3 +149,32 @@ fn managesieve_has_its_srv_record_where_it_listens() {
     view.ports.insert("managesieve".to_owned(), 4190);
     assert_eq!(srv(&view), ["0 1 4190 mail.example.org."]);
 }
+
+#[test]
+fn each_name_leads_only_to_the_nodes_with_its_listener() {
+    let nodes = [("192.0.2.1", "smtp"), ("192.0.2.2", "imaps"), ("192.0.2.3", "https")].map(|(address, service)| {
+        let mut node = crate::testing::node(address);
+        node.ports.retain(|key, _| key == service);
+        node
+    });
+    let view = View::new(&nodes.each_ref().map(|node| (core_types::SiteId(1), node, None)));
+    let mut snapshot = snapshot(&["example.org"]);
+    snapshot.names.as_mut().unwrap().layers = [
+        ("imaps", domain("imap.example.org")),
+        ("https", domain("web.example.org")),
+    ]
+    .into();
+    let plan = plan(&snapshot, &view);
+    for (name, kind, value) in [
+        ("mail", RecordType::A, "192.0.2.1"),
+        ("imap", RecordType::A, "192.0.2.2"),
+        ("web", RecordType::A, "192.0.2.3"),
+        ("_imaps._tcp", RecordType::SRV, "0 1 993 imap.example.org."),
+        ("autoconfig", RecordType::CNAME, "web.example.org."),
+    ] {
+        assert_eq!(
+            values(&plan, "example.org", &format!("{name}.example.org"), kind),
+            [value]
+        );
+    }
+}

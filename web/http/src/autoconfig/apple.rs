@@ -37,7 +37,7 @@ fn profile(settings: &Settings) -> Option<String> {
     account.extend(address.iter().map(|address| string("EmailAddress", address)));
     for (direction, server) in [("Incoming", incoming), ("Outgoing", outgoing)] {
         let key = |name: &str| format!("{direction}MailServer{name}");
-        account += &string(&key("HostName"), &settings.host);
+        account += &string(&key("HostName"), &server.host);
         account += &entry(&key("PortNumber"), &format!("<integer>{}</integer>", server.port));
         // It stands for STARTTLS too.
         account += &entry(&key("UseSSL"), "<true/>");

@@ -69,16 +69,9 @@ fn text_of(document: &str, name: &str) -> Option<String> {
 }
 
 fn account(settings: &Settings) -> String {
-    let (host, login) = (
-        escape(&settings.host),
-        settings.address.as_ref().map(escape).unwrap_or_default(),
-    );
+    let login = settings.address.as_ref().map(escape).unwrap_or_default();
     let best = [Protocol::Imap, Protocol::Pop3, Protocol::Smtp].map(|protocol| settings.best(protocol));
-    let protocols: String = best
-        .iter()
-        .flatten()
-        .map(|server| element(*server, &host, &login))
-        .collect();
+    let protocols: String = best.iter().flatten().map(|server| element(server, &login)).collect();
     format!(
         r#"  <Response xmlns="{SCHEMAS}/outlook/responseschema/2006a">
     <Account>
@@ -90,7 +83,8 @@ fn account(settings: &Settings) -> String {
 }
 
 /// `Encryption` overrides `SSL`, and its value `TLS` means STARTTLS.
-fn element(server: Server, host: &str, login: &str) -> String {
+fn element(server: &Server, login: &str) -> String {
+    let host = escape(&server.host);
     let kind = match server.protocol {
         Protocol::Imap => "IMAP",
         Protocol::Pop3 => "POP3",

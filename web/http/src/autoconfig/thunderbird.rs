@@ -9,8 +9,8 @@ use crate::{Context, Refusal};
 
 pub(super) async fn serve(State(context): State<Context>, uri: Uri, headers: HeaderMap) -> Result<Response, Refusal> {
     let settings = Settings::of_query(&context, &uri, &headers).await?;
-    let (domain, host) = (escape(&settings.domain), escape(&settings.host));
-    let servers: String = settings.servers.iter().map(|server| element(*server, &host)).collect();
+    let domain = escape(&settings.domain);
+    let servers: String = settings.servers.iter().map(element).collect();
     let document = format!(
         r#"{XML_DECLARATION}
 <clientConfig version="1.1">
@@ -26,7 +26,8 @@ pub(super) async fn serve(State(context): State<Context>, uri: Uri, headers: Hea
 }
 
 /// The client puts the user's address in place of `%EMAILADDRESS%`. `password-cleartext` is a password inside TLS.
-fn element(server: Server, host: &str) -> String {
+fn element(server: &Server) -> String {
+    let host = escape(&server.host);
     let (element, kind) = match server.protocol {
         Protocol::Imap => ("incomingServer", "imap"),
         Protocol::Pop3 => ("incomingServer", "pop3"),
