@@ -107,7 +107,7 @@ impl Manager {
                 Err(error) => run.fail(&error),
             }
             run.finish();
-            tokio::time::sleep(POLL_INTERVAL).await;
+            worker.tick(POLL_INTERVAL).await;
         }
     }
 

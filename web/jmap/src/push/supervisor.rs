@@ -39,7 +39,7 @@ pub async fn send_pushes(context: Context, leads: impl Fn(GroupId) -> bool + Sen
                 )
             });
         }
-        sleep(LEADER_INTERVAL).await;
+        worker.tick(LEADER_INTERVAL).await;
     }
 }
 
