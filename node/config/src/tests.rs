@@ -106,7 +106,7 @@ fn a_value_of_no_use_is_refused() {
     ] {
         let error = parse(&format!("{line}\n{SMALL}"), &[]).unwrap_err().to_string();
         assert!(error.contains(key) && error.contains("everpost.toml"), "{error}");
-        assert!(parse(SMALL, &[("EVERPOST_ROLES", "[\"front\"]")]).is_err());
+        assert!(parse(SMALL, &[("EVERPOST_ROLES", "[]")]).is_err());
     }
     let config = parse(&format!("password = {{ passes = 3 }}\n{SMALL}"), &[]).unwrap();
     assert_eq!((config.password.memory_kib, config.password.passes), (19 * 1024, 3));

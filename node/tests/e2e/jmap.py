@@ -1,12 +1,13 @@
 """JMAP on one node: runs the tests in jmap_cases/. `--only` takes the name of a module, or part of a test's."""
 
 import ast
+import functools
 import importlib
 import re
 from pathlib import Path
 
 from jmapclient import CASES, Server
-from testsite import Run
+from testsite import FrontSite, Run
 
 HERE = Path(__file__).resolve().parent
 TABLES = HERE.parents[2] / "docs/reference/rfc-jmap"
@@ -31,6 +32,7 @@ def each_conformance_row_names_a_test():
 
 def main():
     run = Run(__doc__)
+    run.parser.add_argument("--front", action="store_true", help="connect to a front-only node")
     only = run.parse().only
     areas = sorted(path.stem for path in HERE.glob("jmap_cases/[a-z]*.py"))
     if only in areas:
@@ -38,9 +40,12 @@ def main():
     for area in areas:
         importlib.import_module(f"jmap_cases.{area}")
     run.case("each_conformance_row_names_a_test", each_conformance_row_names_a_test)
-    with run.site(nodes=1, users=1) as site:
+    with run.site(FrontSite if run.args.front else None, nodes=1, users=1) as site:
         if site:
             server = Server(site)
+            if run.args.front:
+                site.make_store_only()
+                server.admin = functools.partial(server.admin, node=site.count)
             for test in CASES:
                 area = test.__module__.removeprefix("jmap_cases.")
                 if area in areas:

@@ -321,6 +321,15 @@ class FrontSite(Site):
     def address(self, number, service):
         return super().address(self.count, service)
 
+    def make_store_only(self):
+        """Restarts the other nodes without the role `front`."""
+        self.everpost("quickstart", "stop")
+        for number in range(1, self.count):
+            path = self.dir / f"node-{number}.toml"
+            path.write_text(path.read_text().replace('["store", "front"]', '["store"]'))
+        self.restart_all()
+        assert "certificate" not in self.status(1), "node 1 still serves clients"
+
 
 def alive(pid):
     """Whether a process runs; one that ended and that nobody waited for does not.
