@@ -4,32 +4,35 @@ The figures should fall above five nodes, and the wait stay under 3 s; the progr
 binary.
 """
 
-import collections
 import signal
 import statistics
 import time
 
 from machines import own_network
 from metered import MeteredSite, in_parallel
-from testsite import Run, message, ok, wait_for
+from testsite import Run, message, ok
 
 REPLICAS = 5
 
 
-def replica_counts(site, groups):
-    """The mailbox replicas of each node, or None while they are still being placed."""
-    held = [[group for group in site.status(number)["groups"] if group["group"]] for number in site.numbers]
-    votes = collections.Counter(dict.fromkeys(site.numbers, 0))
-    for replicas in held:
-        votes.update(voter for group in replicas if group["role"] == "leader" for voter in group["voters"])
-    is_spread = votes.total() == 3 * groups and max(votes.values()) - min(votes.values()) <= 1
-    counts = [len(replicas) for replicas in held]
-    return counts if is_spread and sum(counts) == groups * min(site.count, REPLICAS) else None
+def wait_placed(site, groups):
+    """Waits until votes are spread and surplus replicas are gone. Returns the mailbox replicas of each node."""
+    deadline = time.monotonic() + 120
+    while True:
+        held = [site.status(number)["groups"] for number in site.numbers]
+        votes = [sum(group["role"] in ("leader", "follower") for group in replicas) for replicas in held]
+        # Every node has the directory.
+        counts = [len(replicas) - 1 for replicas in held]
+        is_spread = sum(votes) == 3 * (groups + 1) and max(votes) - min(votes) <= 1
+        if is_spread and sum(counts) == groups * min(site.count, REPLICAS):
+            return counts
+        assert time.monotonic() < deadline, f"the placement does not settle: votes {votes}, replicas {counts}"
+        time.sleep(1)
 
 
 def measure(site, nodes, args):
     site.grow(nodes, args.groups)
-    replicas = wait_for("the placement", lambda: replica_counts(site, args.groups), 300, 1)
+    replicas = wait_placed(site, args.groups)
     users = [f"{nodes}-{user}" for user in range(2 * args.groups)]
     site.add_accounts(users)
     site.settle()
