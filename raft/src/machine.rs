@@ -55,6 +55,8 @@ pub(crate) struct MachineRow {
 pub(crate) struct Machine {
     replica: Arc<Replica>,
     row: MachineRow,
+    /// The fork point of an unmerged island, while the index has not passed it.
+    fork: Option<u64>,
 }
 
 impl MachineRow {
@@ -99,9 +101,30 @@ impl Machine {
         }
         let saved = replica.current_snapshot().and_then(|file| file.header.meta.last_log_id);
         replica.growth().entries = row.applied.next_index().saturating_sub(saved.next_index());
-        let machine = Self { replica, row };
+        let machine = Self {
+            replica,
+            row,
+            fork: None,
+        };
         machine.notify_applied();
         Ok(machine)
+    }
+
+    /// Has an index that is rebuilt from the log keep the fork point of an unmerged island when it gets there.
+    pub(crate) async fn watch_for_fork_point(&mut self) {
+        let replica = Arc::clone(&self.replica);
+        let find = move || crate::survivor::oldest_journal(&*replica.disk, replica.group, replica.incarnation);
+        // An island can be merged without its fork point, and the survivor reports an unreadable journal.
+        let journal = blocking::run(&*self.replica.pool, find).await.ok().flatten();
+        self.fork = journal.map(|(_, fork)| fork);
+    }
+
+    fn keep_fork_point(&self) -> io::Result<()> {
+        let row = self.row.encode().map_err(io::Error::other)?;
+        if let Err(error) = self.replica.rows.pin().keep(row) {
+            tracing::warn!(group = self.replica.group.0, %error, "cannot restore the fork point in the index");
+        }
+        Ok(())
     }
 
     /// How far index or snapshot reach.
@@ -250,6 +273,12 @@ impl RaftStateMachine<TypeConfig> for Machine {
                     return Err(error);
                 }
             };
+            let applied = self.row.applied.map(|id| id.index);
+            if self.fork.take_if(|fork| applied == Some(*fork)).is_some() && rows.kept().is_none() {
+                self.write(overlay, &mut waiting).await?;
+                overlay = Overlay::new(&*rows);
+                self.keep_fork_point()?;
+            }
             match Self::apply_entry(&self.replica, &mut self.row, &mut overlay, entry) {
                 Ok((applied, effects)) => waiting.push(Waiting {
                     responder,

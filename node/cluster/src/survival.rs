@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::settings::SURVIVOR_AFTER;
+use core_types::GroupId;
 use raft::survivor::Settings;
 use tokio::sync::watch;
 
@@ -13,6 +14,10 @@ use crate::Cluster;
 
 /// Between two looks at the setting, and at what the other nodes say.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Passes between two checks of the journals' disk reserve.
+const RESERVE_PASSES: u64 = 60;
+/// The reserve is this part of a log segment: 16 MiB by default.
+const RESERVE_DIVISOR: u64 = 4;
 
 /// Looks after groups that lose their majority, for as long as the node runs.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
@@ -23,7 +28,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     });
     let worker = cluster.workers.register("survivor-settings");
     let follow = async {
-        loop {
+        for pass in 0_u64.. {
             let run = worker.start();
             let peers = cluster.transport.peers_status();
             let is_stranger = peers.iter().any(|peer| peer.refuses_as_stranger);
@@ -36,9 +41,31 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             if let Ok(setting) = read.await.inspect_err(|error| run.fail(error)) {
                 tell.send_modify(|settings| settings.after = SURVIVOR_AFTER.duration(setting.as_deref()));
             }
+            check_member_list(&cluster).await;
+            if pass.is_multiple_of(RESERVE_PASSES)
+                && let Err(error) = cluster
+                    .survivors
+                    .reserve_space(cluster.log.segment_bytes() / RESERVE_DIVISOR)
+                    .await
+            {
+                run.fail(&error);
+            }
             run.finish();
-            tokio::time::sleep(PAUSE).await;
+            worker.tick(PAUSE).await;
         }
     };
     tokio::join!(follow, cluster.survivors.clone().run(settings));
+}
+
+/// Without a leader of the directory, an unknown node may have joined meanwhile. It is refused, but is not told that it
+/// was removed, which would keep it out of survivor mode.
+async fn check_member_list(cluster: &Cluster) {
+    let directory = cluster.groups.group(GroupId::DIRECTORY);
+    if directory.is_some_and(|directory| directory.status().leader.is_some()) {
+        cluster.members.set_outdated(None);
+    } else if let Ok(removed) = cluster.store.directory().query(|reader| reader.removed_nodes()).await {
+        cluster
+            .members
+            .set_outdated(Some(removed.iter().map(|row| row.node).collect()));
+    }
 }

@@ -17,6 +17,7 @@ from testsite import PASSWORD, Run, ok, wait_for
 
 # `survivor_after` of a new cluster.
 ALONE_AFTER = 10.0
+EARLY_TAKEOVER_AFTER = 3.0
 TAKES_OVER_WITHIN = 15.0
 MERGED_WITHIN = 10.0
 TOLERANCE = 3
@@ -47,7 +48,7 @@ def tolerance(run):
     return 1 if run.parse().strict else TOLERANCE
 
 
-def held(load, node, times):
+def held(load, node, times, delay=ALONE_AFTER):
     """New clients of a node that has lost the others just now: a delivery and an APPEND are held, and accepted when it goes on alone."""
 
     def accepted(kind):
@@ -60,7 +61,7 @@ def held(load, node, times):
         smtp, imap = clients.map(accepted, ("deliver", "append"))
     print(f"        SMTP is held for {smtp:.1f} s, APPEND for {imap:.1f} s, the bound is {TAKES_OVER_WITHIN:.0f} s", flush=True)
     # The others were last heard a little earlier.
-    assert min(smtp, imap) > ALONE_AFTER / 2, "something was accepted too early to be held"
+    assert min(smtp, imap) > delay / 2, "something was accepted too early to be held"
     assert max(smtp, imap) < times * TAKES_OVER_WITHIN
 
 
@@ -140,7 +141,7 @@ class Story:
         time.sleep(1)
         self.site.kill(2)
         self.left = time.monotonic()
-        held(self.load, 3, self.times)
+        held(self.load, 3, self.times, EARLY_TAKEOVER_AFTER)
         wait_for("successes of all clients", lambda: self.load.works([3], self.left + 1), 30)
 
     def goes_on(self, seconds):

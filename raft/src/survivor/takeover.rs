@@ -11,6 +11,7 @@ use std::time::Duration;
 use core_types::GroupId;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
+use transport::RequestError;
 
 use super::GroupRouter;
 use super::follower::RETRY_PAUSE;
@@ -134,9 +135,12 @@ impl GroupRouter {
         let asked = others.map(|node| async move { (node, self.ask_island(node, request, POLL_INTERVAL).await) });
         let (voters, mut confirmed) = (group.membership().voters, 1);
         for (node, answer) in join_all(asked).await {
-            match answer {
+            match answer.map_err(RequestError::from) {
                 Ok(Response::BarrierAge(millis)) if Duration::from_millis(millis) > island_age => return true,
-                Ok(Response::BarrierAge(_)) => confirmed += usize::from(voters.contains(&node)),
+                // A node votes before it offers this service, and raises its barrier in between.
+                Ok(Response::BarrierAge(_)) | Err(RequestError::Starting(_)) => {
+                    confirmed += usize::from(voters.contains(&node))
+                }
                 _ => {}
             }
         }

@@ -1,0 +1,159 @@
+//! Early takeover from voters that have stopped, or only seem to.
+
+use state::GroupOp;
+use tokio::time::{Instant, sleep};
+
+use super::survivors::{AFTER, ANN, MAIL, Site};
+use super::*;
+use consensus::Consensus;
+
+const PROMISED: Duration = Duration::from_secs(5);
+
+/// A site at level 6 with one message, whose unreachable nodes refuse connections.
+async fn site_of(nodes: u64) -> Site {
+    let mut site = Site::start_of(nodes).await;
+    site.done(1, Op::Group(GroupOp::FeatureLevel { level: 6 })).await;
+    site.deliver(1, 1).await.unwrap();
+    site.cluster
+        .net
+        .refusing
+        .lock()
+        .unwrap()
+        .extend((1..=nodes).map(NodeId));
+    sleep(Duration::from_secs(3)).await;
+    site
+}
+
+#[tokio::test(start_paused = true)]
+async fn mail_is_taken_within_five_seconds_and_keeps_its_uid_if_the_others_restart_at_once() {
+    // At a follower, at the leader, and at a learner.
+    for (nodes, dead, node) in [(3, [1, 2], 3), (3, [2, 3], 1), (5, [1, 2], 4)] {
+        let mut site = site_of(nodes).await;
+        for node in dead {
+            site.crash(node).await;
+        }
+        let begun = Instant::now();
+        site.deliver_again(node, 2).await;
+        let shown = site.seen(node).await;
+        assert!(begun.elapsed() < PROMISED, "node {node}: {:?}", begun.elapsed());
+        sleep(Duration::from_millis(100)).await;
+        for node in dead {
+            site.boot(node).await;
+        }
+        site.until_all_together().await;
+        site.check(1..3).await;
+        // A leader also has the message in its log, where it gets the trunk's UID.
+        if node != 1 {
+            assert_eq!(site.seen(1).await, shown, "node {node}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_of_two_voters_serves_a_read_within_five_seconds() {
+    let mut site = site_of(3).await;
+    let group = site.cluster.running[&1].group(MAIL).unwrap();
+    group.change_voters(&[1, 2].map(NodeId).into()).await.unwrap();
+    site.crash(3).await;
+    sleep(Duration::from_secs(3)).await;
+    site.crash(1).await;
+    site.faces[&2].account_read_barrier(MAIL, ANN, PROMISED).await.unwrap();
+    assert_eq!(site.seen(2).await.len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn there_is_no_early_takeover_unless_every_condition_holds() {
+    for lacking in ["a client", "a refusal", "the setting", "the level", "a current replica"] {
+        let mut site = if lacking == "the level" {
+            Site::start().await
+        } else {
+            site_of(3).await
+        };
+        site.cluster.net.refusing.lock().unwrap().extend([1, 2].map(NodeId));
+        sleep(Duration::from_secs(2)).await;
+        site.crash(1).await;
+        site.crash(2).await;
+        match lacking {
+            "a refusal" => drop(site.cluster.net.refusing.lock().unwrap().remove(&NodeId(2))),
+            "the setting" => site.settings.send_modify(|settings| settings.after = None),
+            "a current replica" => {
+                site.crash(3).await;
+                site.boot(3).await;
+            }
+            _ => {}
+        }
+        if lacking == "a client" {
+            sleep(AFTER * 4 / 5).await;
+        } else {
+            let _ = site.faces[&3].account_read_barrier(MAIL, ANN, AFTER * 4 / 5).await;
+        }
+        assert_eq!(site.faces[&3].island_statuses(), [], "without {lacking}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejecting_firewall_hides_no_mail_even_if_the_leader_records_nothing() {
+    let mut site = site_of(3).await;
+    for node in [1, 2] {
+        site.faces[&node]
+            .account_read_barrier(MAIL, ANN, TIMEOUT)
+            .await
+            .unwrap();
+        site.tasks[&node].abort();
+    }
+    site.cluster.net.cut_off(3);
+    let uid = site.deliver(3, 2).await.unwrap();
+    assert_eq!(site.seen(3).await.len(), 2);
+    // The client moves, and takes the message for deleted.
+    site.faces[&1].account_read_barrier(MAIL, ANN, TIMEOUT).await.unwrap();
+    assert_eq!(site.seen(1).await.len(), 1);
+    site.cluster.net.heal();
+    site.until_together().await;
+    site.check(1..3).await;
+    assert!(site.seen(1).await.keys().max() > Some(&uid));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejecting_firewall_hides_no_mail_even_if_all_nodes_restart_right_after() {
+    let mut site = site_of(3).await;
+    site.cluster.net.cut_off(3);
+    let uid = site.deliver(3, 2).await.unwrap();
+    assert_eq!((site.seen(3).await.len(), site.seen(1).await.len()), (2, 1));
+    for node in 1..=3 {
+        site.crash(node).await;
+    }
+    site.cluster.net.heal();
+    for node in 1..=3 {
+        site.boot(node).await;
+    }
+    site.until_together().await;
+    site.check(1..3).await;
+    assert!(site.seen(1).await.keys().max() > Some(&uid));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_healthy_group_sends_no_survivor_request_and_reads_no_journal() {
+    struct Counter(Mutex<u32>);
+    #[async_trait]
+    impl Service for Counter {
+        async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
+            *self.0.lock().unwrap() += 1;
+            Ok(request)
+        }
+    }
+    let (site, counter) = (site_of(5).await, Arc::new(Counter(Mutex::new(0))));
+    for (node, machine) in &site.cluster.machines {
+        site.cluster
+            .net
+            .islands
+            .lock()
+            .unwrap()
+            .insert(NodeId(*node), counter.clone());
+        machine.disk.start_trace();
+    }
+    sleep(2 * AFTER).await;
+    assert_eq!(*counter.0.lock().unwrap(), 0);
+    for machine in site.cluster.machines.values() {
+        assert!(!format!("{:?}", machine.disk.trace()).contains("islands"));
+    }
+}
