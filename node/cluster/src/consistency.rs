@@ -23,6 +23,8 @@ pub(crate) struct Evidence<'a> {
     pub(crate) reports: &'a Reports,
     /// The look at all blobs that has to have ended on each node.
     pub(crate) looks: &'a BTreeMap<NodeId, u64>,
+    /// The nodes that may have had unmerged changes before the reports were made.
+    pub(crate) unmerged: &'a [NodeId],
 }
 
 /// The judgement, and which nodes differ from the majority in a group whose mailboxes should be compared.
@@ -36,6 +38,11 @@ pub(crate) fn judge(evidence: &Evidence<'_>) -> Agreement {
         if let Err(why) = report {
             agreement.complete = false;
             agreement.problems.push(format!("node {node} does not answer: {why}"));
+        } else if evidence.unmerged.contains(node) {
+            agreement.complete = false;
+            agreement.problems.push(format!(
+                "node {node} has not merged its changes from survivor mode or a recovery"
+            ));
         }
     }
     // What has not begun yet has no copies.
@@ -240,6 +247,7 @@ mod tests {
         known: Known,
         reports: Reports,
         looks: BTreeMap<NodeId, u64>,
+        unmerged: Vec<NodeId>,
     }
 
     impl Bench {
@@ -279,6 +287,7 @@ mod tests {
                 },
                 reports: (1..=4).map(|node| (NodeId(node), Ok(report(node)))).collect(),
                 looks: (1..=4).map(|node| (NodeId(node), 5)).collect(),
+                unmerged: Vec::new(),
             }
         }
 
@@ -291,6 +300,7 @@ mod tests {
                 known: &self.known,
                 reports: &self.reports,
                 looks: &self.looks,
+                unmerged: &self.unmerged,
             })
         }
     }
@@ -342,6 +352,20 @@ mod tests {
         let agreement = bench.judge();
         assert!((1..=4).all(|node| state(&agreement, node) == "differs"));
         assert_eq!(agreement.groups[0].bears_losses, None);
+    }
+
+    #[test]
+    fn equal_replicas_are_not_enough_while_a_node_has_unmerged_changes() {
+        let agreement = Bench {
+            unmerged: vec![NodeId(3)],
+            ..Bench::new()
+        }
+        .judge();
+        assert!(agreement.agree && !agreement.complete);
+        assert!(
+            agreement.problems[0].starts_with("node 3 has not merged"),
+            "{agreement:?}"
+        );
     }
 
     #[test]

@@ -107,6 +107,7 @@ pub async fn agreement(cluster: &Cluster) -> Result<api::Agreement, AdminError> 
     let begun = Instant::now();
     let known = known(cluster).await?;
     let members = decommission::members(&known);
+    let mut unmerged = report::unmerged(cluster, &members).await;
     let mut reports = report::of_all(cluster, &members, true).await;
     let mut looks = BTreeMap::new();
     note_looks(&mut looks, &reports);
@@ -115,6 +116,7 @@ pub async fn agreement(cluster: &Cluster) -> Result<api::Agreement, AdminError> 
             known: &known,
             reports: &reports,
             looks: &looks,
+            unmerged: &unmerged,
         };
         let mut agreement = consistency::judge(&evidence);
         let is_certain = agreement.groups.iter().any(|group| differs(group).is_some());
@@ -132,6 +134,11 @@ pub async fn agreement(cluster: &Cluster) -> Result<api::Agreement, AdminError> 
             return Ok(agreement);
         }
         tokio::time::sleep(PAUSE).await;
+        let before = std::mem::replace(&mut unmerged, report::unmerged(cluster, &members).await);
+        if before.iter().any(|node| !unmerged.contains(node)) {
+            // The scans so far have not seen the merged mail.
+            looks.clear();
+        }
         // A node that was starting missed the request for a fresh scan.
         let afresh = reports
             .iter()
