@@ -12,6 +12,7 @@ use core_types::{Disk, GroupId};
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
 use state::{FEATURE_LEVEL, GroupOp};
+use worker::IdleGate;
 
 use crate::files::{self, FORMAT};
 use crate::{Cluster, certificate, report};
@@ -92,19 +93,23 @@ pub(crate) async fn raise_group(cluster: &Cluster, group: GroupId, level: u32) -
 /// Follows the cluster's level.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("feature-level");
-    let mut marked = 1;
+    let (mut marked, mut gate) = (1, IdleGate::default());
     loop {
         let run = worker.start();
-        if let Err(error) = follow(&cluster, &mut marked).await {
+        if let Err(error) = follow(&cluster, &mut marked, &mut gate).await {
             run.fail(&error);
             tracing::debug!(%error, "cannot apply the cluster's feature level; retrying");
         }
         run.finish();
-        tokio::time::sleep(INTERVAL).await;
+        worker.tick(INTERVAL).await;
     }
 }
 
-async fn follow(cluster: &Cluster, marked: &mut u32) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+async fn follow(
+    cluster: &Cluster,
+    marked: &mut u32,
+    gate: &mut IdleGate<(u32, Vec<GroupId>)>,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let groups = cluster.store.groups();
     let level = groups.level().await?;
     cluster.members.raise_level(level);
@@ -112,7 +117,12 @@ async fn follow(cluster: &Cluster, marked: &mut u32) -> Result<(), Box<dyn std::
         mark_data_directory(cluster, level)?;
         *marked = level;
     }
-    for group in cluster.groups.list().iter().filter(|group| group.is_leader()) {
+    let mut led = cluster.groups.list();
+    led.retain(raft::Group::is_leader);
+    if !gate.is_due((level, led.iter().map(raft::Group::group).collect())) {
+        return Ok(());
+    }
+    for group in led {
         if groups.group_level(group.group()).await.is_ok_and(|own| own < level) {
             raise_group(cluster, group.group(), level).await?;
         }

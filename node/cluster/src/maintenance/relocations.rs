@@ -27,7 +27,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     let (mut tasks, mut known) = (JoinSet::new(), BTreeMap::<AccountId, Known>::new());
     let mut stray_at = Instant::now() + STRAY_POLL;
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
+        worker.tick(POLL_INTERVAL).await;
         let run = worker.start();
         while tasks.try_join_next().is_some() {}
         let relocations = cluster.store.directory().query(|reader| reader.relocations()).await;
