@@ -84,6 +84,8 @@ pub(crate) struct Inner {
     pub(crate) left_behind: Mutex<BTreeMap<GroupId, Behind>>,
     /// What outlives replicas that are being repaired.
     pub(crate) set_aside: Mutex<BTreeMap<GroupId, ReplicaHandles>>,
+    /// Replicas that are about to retire, and take no new requests of clients.
+    withdrawn: Mutex<BTreeSet<GroupId>>,
     /// Held while a replica is opened, so that none is opened twice.
     pub(crate) opening: tokio::sync::Mutex<()>,
     pub(crate) space: Arc<Space>,
@@ -123,6 +125,7 @@ impl Groups {
             far_snapshots: Arc::new(tokio::sync::Semaphore::new(crate::transfer::WAN_CHUNKS_IN_FLIGHT)),
             left_behind: Mutex::default(),
             set_aside: Mutex::default(),
+            withdrawn: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             space: Arc::new(space),
             failed,
@@ -371,7 +374,7 @@ impl Consensus for Groups {
     }
 
     fn can_serve(&self, group: GroupId) -> bool {
-        self.group(group).is_some_and(|group| group.inner.can_serve())
+        self.group(group).is_some_and(|group| group.inner.can_serve()) && !self.withdrawn().contains(&group)
     }
 
     async fn propose(&self, group: GroupId, command: Command, timeout: Duration) -> Result<Outcome, ProposeError> {
@@ -635,8 +638,7 @@ impl Inner {
             self.config.timers
         };
         let settings = Arc::new(openraft_config(&self.config, timers, may_elect && behind.is_none()).map_err(failed)?);
-        let node = self.config.node.0;
-        let raft = Raft::new(node, settings, network.clone(), store, machine)
+        let raft = Raft::new(self.config.node.0, settings, network.clone(), store, machine)
             .await
             .map_err(|error| failed(replica.closed().unwrap_or_else(|| error.to_string())))?;
         let (config, space) = (Arc::clone(&self.config), Arc::clone(&self.space));

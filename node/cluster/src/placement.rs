@@ -146,7 +146,8 @@ impl Known {
         row.site == Some(site) || mirrors.any(|(mirror, _)| mirror.group == row.group && mirror.concerns(site))
     }
 
-    fn kept(&self, row: &GroupRow) -> BTreeSet<NodeId> {
+    /// The replicas of a mailbox group that are not surplus.
+    pub(crate) fn kept(&self, row: &GroupRow) -> BTreeSet<NodeId> {
         learners::kept(row, |node| {
             let member = self.nodes.iter().find(|member| member.node == node)?;
             (!self.front_only.contains(&node)).then_some(member.site)

@@ -6,10 +6,11 @@
 //!
 //! Not here: deciding that nothing depends on the replica (crate `cluster`).
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use core_types::NodeId;
+use core_types::{GroupId, NodeId};
 use futures_util::future::BoxFuture;
 
 use super::Groups;
@@ -29,6 +30,18 @@ pub enum Remains {
 }
 
 impl Groups {
+    /// Sends a group's new requests to other nodes, or ends that. The replica goes on answering those in flight.
+    pub fn set_withdrawn(&self, group: GroupId, is_withdrawn: bool) {
+        match is_withdrawn {
+            true => self.withdrawn().insert(group),
+            false => self.withdrawn().remove(&group),
+        };
+    }
+
+    pub(super) fn withdrawn(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
+        self.inner.withdrawn.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// What this node has of a replica that its log lists.
     ///
     /// # Errors

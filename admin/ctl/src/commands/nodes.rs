@@ -205,11 +205,18 @@ impl Session {
     }
 
     async fn finish_removal(&self, node: u64, force: bool) -> Result<(), Failure> {
-        self.until_drained(node, force.then_some(FORCED_TIMEOUT)).await?;
-        self.client
-            .send(endpoints::REMOVE_NODE.at(&node), &api::RemoveNode { force })
-            .await?;
-        self.tell_removed(node)
+        let mut attempts = 1;
+        loop {
+            self.until_drained(node, force.then_some(FORCED_TIMEOUT)).await?;
+            let request = api::RemoveNode { force };
+            match self.client.send(endpoints::REMOVE_NODE.at(&node), &request).await {
+                // Rebalancing may have changed a group since, whose voters then verify their blobs again.
+                Err(failure) if failure.exit == Exit::NotAllowed && !force && attempts < REMOVAL_ATTEMPTS => {
+                    attempts += 1
+                }
+                result => return result.and_then(|()| self.tell_removed(node)),
+            }
+        }
     }
 
     /// Also when an earlier command did it, whose answer was lost.
@@ -545,6 +552,8 @@ pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a forced removal waits for others to take over, before it goes on without.
 const FORCED_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often the removal of a drained node is requested before its refusal counts.
+const REMOVAL_ATTEMPTS: u32 = 4;
 
 #[cfg(test)]
 mod tests {

@@ -76,6 +76,7 @@ pub(crate) fn departure(known: &Known, reports: &Reports, row: &NodeRow) -> api:
     };
     for group in groups_of(known, row) {
         of_group(&mut departure, reports, group, node);
+        departure.waits.extend(retirement(known, reports, group, node));
     }
     of_spool(&mut departure, reports, node);
     of_islands(&mut departure, reports, node);
@@ -129,6 +130,17 @@ pub(crate) fn add_handover(departure: &mut api::Departure, handover: Result<Hand
             format!("{salvaged} files in its `salvaged/` wait for an administrator: see `everpost status` there");
         departure.would_lose.push(text);
     }
+}
+
+/// Waits for a surplus replica to retire, so that its replacement is complete. A replica that is down or closed would
+/// block that, and the drain is safe without it.
+fn retirement(known: &Known, reports: &Reports, row: &GroupRow, node: NodeId) -> Option<String> {
+    let open =
+        |node: NodeId| replicas_of(reports, row.group).find(|(at, replica)| *at == node && replica.closed.is_none());
+    let (_, replica) = open(node).filter(|_| known.is_surplus(row, node))?;
+    let why = replica.waits.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+    let can_retire = known.kept(row).into_iter().all(|kept| open(kept).is_some());
+    can_retire.then(|| format!("group {}: its replica is still being replaced{why}", row.group))
 }
 
 fn of_spool(departure: &mut api::Departure, reports: &Reports, node: NodeId) {
@@ -430,6 +442,18 @@ mod tests {
         back.groups[0].voters = vec![NodeId(1), NodeId(2), NodeId(3)];
         let back = of(&back, &reports(&[1, 3, 4], &[1, 3, 4], &[]));
         assert_eq!((back.state.as_str(), back.waits.len()), ("draining", 1));
+    }
+
+    #[test]
+    fn a_drain_waits_for_a_surplus_replica_unless_it_cannot_retire() {
+        let mut known = known(5, &[1, 3, 4]);
+        known.duties.insert(NodeId(2), LEAVING);
+        (known.is_bounded, known.front_only) = (true, [NodeId(2)].into());
+        known.groups[0].learners = vec![NodeId(5), NodeId(2)];
+        for (away, state) in [(&[][..], "draining"), (&[2], "drained"), (&[5], "drained")] {
+            let reports = reports(&[1, 3, 4], &[1, 3, 4], away);
+            assert_eq!(departure(&known, &reports, &known.nodes[1]).state, state, "{away:?}");
+        }
     }
 
     #[test]

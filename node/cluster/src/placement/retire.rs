@@ -112,6 +112,7 @@ impl Retirement {
             let started = Instant::now();
             if let Some(row) = known.group(*group).filter(|_| started >= *due) {
                 let reason = retire(cluster, &known, row).await.err().map(|error| error.to_string());
+                cluster.groups.set_withdrawn(*group, false);
                 tracing::debug!(%group, ?reason, "tried to retire a surplus replica");
                 if !crate::leads(&cluster.groups, *group) {
                     cluster.health.waits(*group, reason);
@@ -154,9 +155,12 @@ async fn retire(cluster: &Cluster, known: &Known, row: &GroupRow) -> Result<(), 
     let merges = cluster.survivors.merge_op_count();
     check_replaced(cluster, known, row, &group).await?;
     check_merged(cluster, id, merges).await?;
+    cluster.store.directory().confirm().await?;
     handover::confirm_with_all_voters(cluster, &group).await?;
-    check_merged(cluster, id, merges).await?;
     drop(group);
+    cluster.groups.set_withdrawn(id, true);
+    tokio::time::sleep(IN_FLIGHT_TIME).await;
+    check_merged(cluster, id, merges).await?;
 
     // Other surplus replicas may have left during the comparison.
     let newest = Known::read_newest(cluster).await?;
@@ -295,3 +299,5 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const DELAY: Duration = Duration::from_secs(5);
 /// Between two sweeps while this node's groups stay the same.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
+/// How long requests in flight may take before the replica closes, which leaves their outcome unknown.
+const IN_FLIGHT_TIME: Duration = Duration::from_secs(1);
