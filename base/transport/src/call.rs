@@ -207,8 +207,15 @@ impl Call<'_> {
         let there = self.inner.peers_source.location(self.peer.node).unwrap_or_default();
         let can_dial = there.uplinks.iter().any(|uplink| uplink.address.is_some());
         let relay = self.relay(failed_relays);
+        let is_on_demand = self
+            .inner
+            .peers_source
+            .connects_on_demand(self.inner.node, self.peer.node);
+        if is_on_demand && relay.is_none() {
+            self.inner.want(self.peer.node);
+        }
         if let Some(link) = relay
-            && (direct.is_some() || dial.failures > 0 || !can_dial || Instant::now() >= time_limit)
+            && (is_on_demand || direct.is_some() || dial.failures > 0 || !can_dial || Instant::now() >= time_limit)
         {
             return NextHop::Over(link);
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use core_types::limits::{FRAME_BYTES_MAX, FRAME_HEADER_BYTES_MAX};
 use core_types::{NodeId, codec};
+use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 
 use crate::rpc::{Class, ServiceId};
@@ -297,6 +298,13 @@ pub(crate) async fn read_head(stream: &mut quinn::RecvStream) -> Result<(Vec<u8>
 
 /// Reads a body of the announced length. Memory grows with what has come, not with what was announced.
 pub(crate) async fn read_body(stream: &mut quinn::RecvStream, bytes: u64, limit: u64) -> Result<Bytes, ReadError> {
+    let body = read_chunks(stream, bytes, limit).await?;
+    // Dropping a stream whose end was not read sends STOP_SENDING, which costs a packet. The end has usually arrived.
+    let _ = stream.read_chunk(1, true).now_or_never();
+    Ok(body)
+}
+
+async fn read_chunks(stream: &mut quinn::RecvStream, bytes: u64, limit: u64) -> Result<Bytes, ReadError> {
     if bytes > limit.min(FRAME_BYTES_MAX) {
         return Err(ReadError::TooLarge(bytes));
     }

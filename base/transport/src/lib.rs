@@ -7,6 +7,7 @@
 //! Not here: Raft, blobs, mail; the list of members (asked through [`Peers`]); sockets' creation (handed in by `node`).
 
 mod accept;
+mod border;
 mod call;
 mod dial;
 mod endpoint;
@@ -26,6 +27,8 @@ mod seal;
 mod selection;
 mod serve;
 mod status;
+mod stopped;
+mod tcp;
 #[cfg(test)]
 mod testing;
 mod tls;
@@ -43,5 +46,6 @@ pub use refusals::ValidityRefusal;
 pub use rpc::{CallError, Class, Refused, Rpc, Service, ServiceId};
 pub use seal::SealKey;
 pub use status::{Condition, PathStatus, PeerStatus};
+pub use tcp::TcpFallback;
 pub use token::{JoinToken, TokenError};
 pub use transport::{Config, StartError, Transport};

@@ -302,6 +302,10 @@ impl Link {
             .contains(&node)
     }
 
+    pub(crate) fn reached(&self) -> BTreeSet<NodeId> {
+        self.reaches.lock().unwrap_or_else(PoisonError::into_inner).1.clone()
+    }
+
     /// Takes the peer's notice; `true` when it says anything new.
     pub(crate) fn set_reaches(&self, reach: Reach) -> bool {
         let mut known = self.reaches.lock().unwrap_or_else(PoisonError::into_inner);

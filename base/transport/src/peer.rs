@@ -19,6 +19,7 @@ use crate::refusals::ValidityRefusal;
 use crate::rpc::Class;
 use crate::seal::PeerKeys;
 use crate::selection::{self, Candidate, Trust};
+use crate::stopped::StopSigns;
 
 /// One other node.
 pub(crate) struct Peer {
@@ -35,6 +36,7 @@ pub(crate) struct Peer {
     /// See [`crate::Rpc::repeat_count`].
     pub(crate) repeat_count: AtomicU64,
     pub(crate) keys: PeerKeys,
+    pub(crate) stop_signs: StopSigns,
 }
 
 /// The paths to a node at another site.
@@ -60,6 +62,7 @@ impl WanPaths {
             is_trusted: link.path().is_some_and(|path| self.is_trusted(&path, now)),
             is_metered: link.is_metered(),
             is_surplus: link.far.as_ref().is_some_and(|far| far.is_surplus()),
+            is_tcp: link.far.as_ref().is_some_and(|far| far.is_tcp),
             rtt: link.connection.rtt(),
         }
     }
@@ -141,6 +144,7 @@ impl Peer {
             look: Notify::new(),
             ways: Mutex::default(),
             keys: PeerKeys::default(),
+            stop_signs: StopSigns::default(),
             calls: PerClass::default(),
             repeat_count: AtomicU64::new(0),
         }
@@ -297,6 +301,7 @@ impl Peer {
                     node = %self.node,
                     uplink = &*path.ours,
                     to = &*path.theirs,
+                    tcp = path.is_tcp,
                     before = &*before.path.ours,
                     before_to = &*before.path.theirs,
                     reason,
@@ -353,6 +358,7 @@ impl Peer {
 
     /// Takes a new connection; connections of an earlier boot of the peer are over. `true` when there are several now.
     pub(crate) fn add(&self, link: &Arc<Link>) -> bool {
+        self.stop_signs.connected();
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         let (same, earlier): (Vec<_>, Vec<_>) = links.drain(..).partition(|other| other.boot == link.boot);
         *links = same;
@@ -366,6 +372,7 @@ impl Peer {
     }
 
     pub(crate) fn remove(&self, link: &Link) {
+        self.stop_signs.disconnected(link);
         self.links
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -420,6 +427,7 @@ fn reason(candidates: &[Candidate], before: u64, now: u64) -> &'static str {
         (Some(before), _) if before.is_late => "the path timed out",
         (Some(before), _) if before.is_lossy => "high packet loss",
         (Some(before), Some(now)) if before.is_metered && !now.is_metered => "an unmetered path works again",
+        (Some(before), Some(now)) if before.is_tcp && !now.is_tcp => "UDP works again",
         (Some(before), Some(now)) if !before.is_trusted && now.is_trusted => "a preferred path works again",
         _ => "another path is faster",
     }

@@ -64,6 +64,21 @@ pub trait Peers: Send + Sync + 'static {
         self.remote_site(node).is_some()
     }
 
+    /// The nodes of the given node's site that stay connected to other sites. `None`: all of them do.
+    fn border_nodes(&self, _node: NodeId) -> Option<Arc<[NodeId]>> {
+        None
+    }
+
+    /// Whether the node stays connected to other sites.
+    fn is_border(&self, node: NodeId) -> bool {
+        self.border_nodes(node).is_none_or(|borders| borders.contains(&node))
+    }
+
+    /// Whether the local node, `this`, connects to `other` only while it has mail or Raft requests for it.
+    fn connects_on_demand(&self, this: NodeId, other: NodeId) -> bool {
+        self.is_remote(other) && !(self.is_border(this) && self.is_border(other))
+    }
+
     /// The keys for what crosses sites, the oldest first. Without any nothing does.
     fn seal_keys(&self) -> Arc<[SealKey]>;
 
@@ -73,6 +88,11 @@ pub trait Peers: Send + Sync + 'static {
     /// The Ed25519 public key of a member; `None` for everybody else. A certificate of another key is refused.
     fn member_key(&self, node: NodeId) -> Option<[u8; 32]>;
 
+    /// Whether a node that is not listed may have joined since the list was last current.
+    fn may_have_joined(&self, _node: NodeId) -> bool {
+        false
+    }
+
     /// Whether this is the key of a join token that is neither spent nor expired.
     fn is_pending_token(&self, key: &[u8; 32]) -> bool;
 
@@ -80,7 +100,7 @@ pub trait Peers: Send + Sync + 'static {
     fn levels(&self) -> RangeInclusive<u32>;
 }
 
-/// Turns `host:port` into addresses.
+/// Turns `host:port` into addresses, and probes them.
 #[async_trait]
 pub trait Resolver: Send + Sync + 'static {
     /// All addresses of the name, best first.
@@ -88,6 +108,11 @@ pub trait Resolver: Send + Sync + 'static {
     /// # Errors
     /// When the name has none or nobody answers.
     async fn resolve(&self, host_port: &str) -> io::Result<Vec<SocketAddr>>;
+
+    /// Whether the host at this address reports that the port is closed.
+    async fn is_refused(&self, _address: SocketAddr) -> bool {
+        false
+    }
 }
 
 /// The operating system's resolver; literal addresses need none.
@@ -105,6 +130,10 @@ impl Resolver for SystemResolver {
             return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
         }
         Ok(addresses)
+    }
+
+    async fn is_refused(&self, address: SocketAddr) -> bool {
+        crate::stopped::is_port_closed(address).await
     }
 }
 

@@ -52,11 +52,18 @@ impl ServiceId {
     pub const TRACE: Self = Self(12);
     /// The login throttle: bans, and the addresses that users have logged in from.
     pub const LOGINS: Self = Self(13);
+    /// The transport itself: a sealed request between two border nodes, with its sender. Needs feature level 6.
+    pub(crate) const TRANSIT: Self = Self(19);
     /// A node's claims on objects of the cold tier.
     pub const TIER: Self = Self(41);
 }
 
 impl ServiceId {
+    /// Whether its requests are worth a direct connection where there is a route through border nodes.
+    pub(crate) fn wants_connection(self) -> bool {
+        matches!(self, Self::RAFT | Self::STORE | Self::BLOB | Self::EXIT)
+    }
+
     /// Whether a request that was carried out may be asked again, with the same result.
     #[must_use]
     pub fn may_repeat(self) -> bool {
@@ -123,6 +130,12 @@ pub trait Rpc: Send + Sync + 'static {
 
     /// Whether the node was reached lately, directly or through another node. Answers at once from what is known.
     fn is_reachable(&self, to: NodeId) -> bool;
+
+    /// Whether the node is unreachable, and has shut down or refuses connections. This is a hint, not proof. It may send
+    /// a probe and wait 200 ms for the refusal.
+    async fn has_stopped(&self, _node: NodeId) -> bool {
+        false
+    }
 
     /// Whether the node is known to stand at another site.
     fn is_remote(&self, to: NodeId) -> bool {

@@ -19,7 +19,7 @@ use crate::peer::Peer;
 use crate::rpc::{Class, ServiceId};
 use crate::seal::{self, DecryptError, Exchange};
 use crate::transport::Inner;
-use crate::wan;
+use crate::{border, wan};
 
 /// Works a link until it is closed.
 pub(crate) async fn run_link(inner: &Arc<Inner>, link: &Arc<Link>) {
@@ -51,11 +51,11 @@ async fn accept_notices(inner: &Arc<Inner>, link: &Arc<Link>) {
     while let Ok(mut recv) = link.connection.accept_uni().await {
         let notice = timeout(READ_TIMEOUT, read_notice(&mut recv)).await;
         match notice {
-            Ok(Ok(Notice::Reach(reach))) => {
-                if link.set_reaches(reach) {
-                    inner.bump();
-                }
-            }
+            Ok(Ok(Notice::Reach(reach))) => match link.set_reaches(reach) {
+                true if inner.joins_borders(link) => inner.links_changed(),
+                true => inner.bump(),
+                false => {}
+            },
             Ok(Ok(Notice::Sight(sight))) => {
                 let theirs = inner.end_of(link.node, &sight.uplink);
                 if link.far.as_ref().is_some_and(|far| far.hear(sight, theirs)) {
@@ -94,7 +94,10 @@ async fn read_notice(recv: &mut quinn::RecvStream) -> Result<Notice, ()> {
 }
 
 async fn announce_reach(inner: &Arc<Inner>, link: &Arc<Link>) {
-    let mut reach = inner.reach.subscribe();
+    let mut reach = match link.far {
+        Some(_) => inner.reach.subscribe(),
+        None => inner.site_reach.subscribe(),
+    };
     for seq in 1.. {
         let nodes: Vec<u64> = reach.borrow_and_update().iter().map(|node| node.0).collect();
         if link.send_reach(&Reach { seq, nodes }).await.is_err() || reach.changed().await.is_err() {
@@ -181,7 +184,7 @@ async fn serve_stream(inner: &Arc<Inner>, link: &Arc<Link>, send: quinn::SendStr
 async fn execute(inner: &Arc<Inner>, link: &Link, request: Request, body: Bytes) -> (Status, Bytes) {
     let from = match request.route {
         Route::Direct => link.node,
-        Route::Relay(to) => return forward(inner, link.node, to, request, body).await,
+        Route::Relay(to) => return relay(inner, link, to, request, body).await,
         // The relay is a member, or it would have no connection; it is trusted with the name of another member.
         Route::Relayed(from) if inner.peers_source.member_key(from).is_some() && from != inner.node => from,
         Route::Relayed(from) => return (Status::Refused, format!("node {from} is not a member").into()),
@@ -241,26 +244,43 @@ pub(crate) async fn serve_locally(
     }
 }
 
-/// Hands a request on to the node that it is for: one hop only, over a connection of our own.
-async fn forward(inner: &Arc<Inner>, from: NodeId, to: NodeId, request: Request, body: Bytes) -> (Status, Bytes) {
-    let Some((peer, link)) = inner
-        .known_peer(to)
-        .and_then(|peer| peer.usable_for(request.class).map(|link| (peer, link)))
-    else {
+/// Passes a request on to its destination, or from this site to a border node of the destination's.
+async fn relay(inner: &Arc<Inner>, link: &Link, to: NodeId, mut request: Request, body: Bytes) -> (Status, Bytes) {
+    let may_transit = request.service == ServiceId::SEALED && link.far.is_none() && inner.peers_source.is_remote(to);
+    let (from, body) = match request.service {
+        ServiceId::TRANSIT => {
+            let Some(unwrapped) = border::unwrap(&body) else {
+                return (Status::Refused, "the relayed request names no sender".into());
+            };
+            request.service = ServiceId::SEALED;
+            unwrapped
+        }
+        _ => (link.node, body),
+    };
+    let (next, body) = if let Some(direct) = inner.known_peer(to).and_then(|peer| peer.usable_for(request.class)) {
+        request.route = Route::Relayed(from);
+        (direct, body)
+    } else if may_transit && let Some(next) = inner.through_border_of(to, request.class, to) {
+        request.service = ServiceId::TRANSIT;
+        (next, border::wrap(from, &body))
+    } else {
+        return (Status::Unreachable, Bytes::new());
+    };
+    forward(inner, next, request, body).await
+}
+
+async fn forward(inner: &Arc<Inner>, link: Arc<Link>, request: Request, body: Bytes) -> (Status, Bytes) {
+    let Some(peer) = inner.known_peer(link.node) else {
         return (Status::Unreachable, Bytes::new());
     };
     let Some(_entered) = enter(peer.calls.of(request.class)) else {
         return (Status::Busy, Bytes::new());
     };
     let stage = Stage::default();
-    let relayed = Request {
-        route: Route::Relayed(from),
-        ..request
-    };
     let asked = async {
         tokio::select! {
             biased;
-            answer = wan::ask(inner, &link, relayed, body, &stage) => answer,
+            answer = wan::ask(inner, &link, request, body, &stage) => answer,
             // Whether it may be asked again is sealed, and known to the asker alone.
             () = until_replaced(inner, &peer, &link, request.class), if link.far.is_some() => Err(RequestError::Lost),
         }

@@ -31,6 +31,7 @@ use crate::port::{Port, Uplink};
 use crate::refusals::Refusals;
 use crate::rpc::{CallError, Class, Rpc, Service, ServiceId};
 use crate::status::{self, PeerStatus};
+use crate::tcp::TcpPort;
 use crate::wan::WanState;
 use crate::{accept, dial, serve, tls};
 
@@ -86,10 +87,19 @@ impl Tls {
         time_limit: IdleLimit,
     ) -> Result<Arc<Port>, StartError> {
         let server = endpoint::server_config(Arc::clone(&self.server), &self.tuning, time_limit);
+        let fallback = socket.tcp();
+        let endpoint = endpoint::open(socket, Some(server))?;
+        let local = endpoint.local_addr()?;
+        let tcp = fallback.map(|fallback| {
+            let client = endpoint::client_config(Arc::clone(&self.client), &self.tuning, IdleLimit::Far);
+            let server = endpoint::server_config(Arc::clone(&self.server), &self.tuning, IdleLimit::Far);
+            TcpPort::new(fallback, local, client, Some(server))
+        });
         Ok(Arc::new(Port {
             name: name.into(),
             is_metered,
-            endpoint: endpoint::open(socket, Some(server))?,
+            endpoint,
+            tcp,
             client_config: endpoint::client_config(Arc::clone(&self.client), &self.tuning, time_limit),
         }))
     }
@@ -109,6 +119,8 @@ pub(crate) struct Inner {
     pub(crate) handshakes_retry: usize,
     /// The nodes that this one reaches itself.
     pub(crate) reach: watch::Sender<BTreeSet<NodeId>>,
+    /// The same for peers at this site: see [`Self::reach_for_site`].
+    pub(crate) site_reach: watch::Sender<BTreeSet<NodeId>>,
     clock: Arc<dyn Clock>,
     peers: Mutex<BTreeMap<NodeId, Arc<Peer>>>,
     services: RwLock<BTreeMap<ServiceId, Arc<dyn Service>>>,
@@ -159,6 +171,7 @@ impl Transport {
             handshakes_retry: tls.tuning.handshakes_retry.unwrap_or(HANDSHAKES_RETRY),
             tls,
             reach: watch::Sender::default(),
+            site_reach: watch::Sender::default(),
             clock,
             peers: Mutex::default(),
             services: RwLock::default(),
@@ -274,6 +287,7 @@ impl Transport {
             }
             peer.wake.notify_one();
         }
+        self.inner.links_changed();
     }
 
     /// How the nodes that this one has had to do with are reached, by id.
@@ -360,7 +374,13 @@ impl Rpc for Transport {
             };
             return answered(to, status, body);
         }
-        let Some(peer) = self.inner.want(to) else {
+        let dials = service.wants_connection() || self.inner.border_route(to).is_none();
+        let peer = if dials {
+            self.inner.want(to)
+        } else {
+            self.inner.peer(to)
+        };
+        let Some(peer) = peer else {
             return Err(CallError::Unreachable(to));
         };
         let Some(_entered) = enter(peer.calls.of(class)) else {
@@ -389,9 +409,19 @@ impl Rpc for Transport {
         }
     }
 
+    async fn has_stopped(&self, node: NodeId) -> bool {
+        match self.inner.known_peer(node) {
+            Some(peer) if !self.is_reachable(node) => crate::stopped::has_stopped(&self.inner, &peer).await,
+            _ => false,
+        }
+    }
+
     fn is_reachable(&self, to: NodeId) -> bool {
         if to == self.inner.node {
             return true;
+        }
+        if self.inner.border_route(to).is_some() {
+            return self.inner.peer(to).is_some();
         }
         let Some(peer) = self.inner.want(to) else { return false };
         peer.usable().is_some() || self.inner.relay(to, &BTreeSet::new()).is_some()
@@ -601,18 +631,15 @@ impl Inner {
 
     /// Tells waiting requests and the peers which nodes are reached now.
     pub(crate) fn links_changed(&self) {
-        let reached: BTreeSet<NodeId> = self
-            .all_peers()
-            .into_iter()
-            .filter(|peer| peer.usable().is_some())
-            .map(|peer| peer.node)
-            .take(REACH_NODES_MAX)
-            .collect();
-        self.reach.send_if_modified(|known| {
-            let news = *known != reached;
-            *known = reached;
-            news
-        });
+        let links: Vec<Arc<Link>> = self.all_peers().iter().filter_map(|peer| peer.usable()).collect();
+        let direct = links.iter().map(|link| link.node).take(REACH_NODES_MAX).collect();
+        for (notice, reached) in [(&self.reach, direct), (&self.site_reach, self.reach_for_site(&links))] {
+            notice.send_if_modified(|known| {
+                let news = *known != reached;
+                *known = reached;
+                news
+            });
+        }
         self.bump();
     }
 
@@ -650,7 +677,15 @@ impl Inner {
             .into_iter()
             .filter_map(usable)
             .filter(|link| link.reaches(to) && may_carry(link));
-        links.min_by_key(|link| (link.is_late(), link.connection.rtt(), link.node))
+        // A relay at this site may need a second one to reach a node that is not a border node.
+        let behind_border = self
+            .peers_source
+            .remote_site(to)
+            .filter(|_| !self.peers_source.is_border(to));
+        let is_shortcut = |link: &Link| {
+            behind_border.is_some() && self.peers_source.remote_site(link.node) == behind_border && !link.is_metered()
+        };
+        links.min_by_key(|link| (link.is_late(), !is_shortcut(link), link.connection.rtt(), link.node))
     }
 
     pub(crate) fn want(self: &Arc<Self>, node: NodeId) -> Option<Arc<Peer>> {

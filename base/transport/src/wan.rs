@@ -29,6 +29,7 @@ use crate::transport::Inner;
 pub(crate) struct WanState {
     /// This node's uplink.
     ours: End,
+    pub(crate) is_tcp: bool,
     told: Mutex<PeerReport>,
     /// How much of what this node tells has come there.
     words: AtomicU64,
@@ -61,13 +62,14 @@ struct PeerReport {
 }
 
 impl WanState {
-    pub(crate) fn new(ours: End, theirs: Option<End>) -> Self {
+    pub(crate) fn new(ours: End, theirs: Option<End>, is_tcp: bool) -> Self {
         let told = PeerReport {
             theirs,
             observed: String::new(),
         };
         Self {
             ours,
+            is_tcp,
             told: Mutex::new(told),
             words: AtomicU64::new(0),
             is_lossy: AtomicBool::new(false),
@@ -91,6 +93,7 @@ impl WanState {
         Some(Path {
             ours: Arc::clone(&self.ours.name),
             theirs: theirs.name,
+            is_tcp: self.is_tcp,
         })
     }
 
@@ -300,7 +303,7 @@ fn judge(inner: &Inner, link: &Link, far: &WanState, health: &mut Health) {
     } else if was_lossy != is_lossy {
         inner.bump();
     }
-    if far.silent_since().is_some_and(|since| now >= since + GIVEN_UP_AFTER) {
+    if far.silent_since().is_some_and(|since| now >= since + GIVEN_UP_AFTER) || inner.is_unused(link) {
         link.close(CloseCode::Done);
     }
 }

@@ -514,3 +514,52 @@ async fn a_cut_within_a_site_is_not_bridged_through_another_site() {
     let asked = one.call(NodeId(2), Class::Store, ASKED, Bytes::new(), 2 * SECOND).await;
     assert_eq!(asked, Err(CallError::Unreachable(NodeId(2))));
 }
+
+/// Nodes 1 and 2 at one site, 3 and 4 at another. The border nodes are 1 and 3.
+async fn sites_with_borders() -> (Net, [Arc<Transport>; 4]) {
+    let net = Net::new();
+    let nodes = [1, 2, 3, 4].map(|node| net.start(node).0);
+    for (node, transport) in (1..).zip(&nodes) {
+        let (border, others) = if node <= 2 { (1, [3, 4]) } else { (3, [1, 2]) };
+        net.directory
+            .borders
+            .write()
+            .unwrap()
+            .insert(NodeId(node), [NodeId(border)].into());
+        for other in others {
+            let own = remote(&[("", false)], &[transport.local_addr().unwrap()]);
+            net.directory.set_far(other, node, own, &[]);
+        }
+        transport.register(ASKED, echo());
+        let names_sender = Answers(|from: NodeId, _| Ok(Bytes::from(from.to_string())));
+        transport.register(ServiceId::REPORT, Arc::new(names_sender));
+    }
+    // Each response follows the notice of what its sender reaches.
+    for (from, to) in [(3, 4), (1, 3), (2, 1)] {
+        ask(&nodes[from - 1], to).await.unwrap();
+    }
+    tokio::time::sleep(SECOND).await;
+    (net, nodes)
+}
+
+#[tokio::test]
+async fn border_nodes_relay_until_mail_needs_a_connection() {
+    let (_net, [one, two, _three, _four]) = sites_with_borders().await;
+    assert!(two.is_reachable(NodeId(4)) && two.is_reachable(NodeId(3)) && one.is_reachable(NodeId(4)));
+    let sender = two.call(NodeId(4), Class::Store, ServiceId::REPORT, Bytes::new(), LONG_TIMEOUT);
+    assert_eq!(sender.await.unwrap(), "2");
+    tokio::time::sleep(SECOND).await;
+    assert!(paths(&two, 4).is_empty() && paths(&two, 3).is_empty() && paths(&one, 4).is_empty());
+    ask(&two, 4).await.unwrap();
+    until("a direct connection", || !paths(&two, 4).is_empty()).await;
+}
+
+#[tokio::test]
+async fn a_dead_node_behind_a_border_is_missed_and_a_dead_border_is_bypassed() {
+    let (_net, [one, two, _three, four]) = sites_with_borders().await;
+    four.shutdown().await;
+    until("it is missed", || !two.is_reachable(NodeId(4))).await;
+    one.shutdown().await;
+    let is_direct = || two.is_reachable(NodeId(3)) && !paths(&two, 3).is_empty();
+    until("a direct connection", is_direct).await;
+}

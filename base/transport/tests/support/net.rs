@@ -65,6 +65,8 @@ pub struct Directory {
     far: RwLock<BTreeMap<(NodeId, NodeId), PeerLocation>>,
     tokens: RwLock<BTreeSet<[u8; 32]>>,
     levels: RwLock<BTreeMap<NodeId, std::ops::RangeInclusive<u32>>>,
+    /// The border nodes of each node's site.
+    pub borders: RwLock<BTreeMap<NodeId, Arc<[NodeId]>>>,
     /// Who has other seal keys than the first alone.
     seal_keys: RwLock<BTreeMap<NodeId, Vec<u8>>>,
 }
@@ -133,6 +135,10 @@ impl Peers for SeenBy {
             .unwrap()
             .contains_key(&(self.0, node))
             .then_some(SiteId(2))
+    }
+
+    fn border_nodes(&self, node: NodeId) -> Option<Arc<[NodeId]>> {
+        self.1.borders.read().unwrap().get(&node).cloned()
     }
 
     fn seal_keys(&self) -> Arc<[SealKey]> {

@@ -14,6 +14,11 @@ use transport::{PeerLocation, Peers, RemoteUplink, SealKey};
 use crate::files::{self, Seed};
 use crate::sites::seal_keys::Keyring;
 
+/// How many nodes of a site are border nodes by their ids. Nodes with uplinks are border nodes too.
+const BORDER_NODES: usize = 3;
+/// The feature level from which border nodes relay for their sites.
+const BORDER_LEVEL: u32 = 6;
+
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Members(RwLock<Snapshot>, Keyring);
@@ -30,6 +35,8 @@ struct Snapshot {
     told: files::Places,
     /// The cluster's feature level; 0 until it is known.
     level: u32,
+    /// While the directory here may be outdated: the nodes that it knows to be removed.
+    removed_if_outdated: Option<BTreeSet<NodeId>>,
 }
 
 /// Where nodes stand, and how they are reached from other sites.
@@ -38,6 +45,7 @@ struct Places {
     this: NodeId,
     sites: BTreeMap<NodeId, SiteId>,
     uplinks: BTreeMap<NodeId, Vec<RemoteUplink>>,
+    borders: BTreeMap<SiteId, Arc<[NodeId]>>,
 }
 
 impl Places {
@@ -50,10 +58,20 @@ impl Places {
             });
             (row.node, known.collect())
         });
+        let uplinks: BTreeMap<NodeId, Vec<RemoteUplink>> = uplinks.collect();
+        let sites: BTreeMap<NodeId, SiteId> = places.sites.iter().copied().collect();
+        let mut borders: BTreeMap<SiteId, Vec<NodeId>> = BTreeMap::new();
+        for (node, site) in &sites {
+            let borders = borders.entry(*site).or_default();
+            if borders.len() < BORDER_NODES || uplinks.contains_key(node) {
+                borders.push(*node);
+            }
+        }
         Self {
             this,
-            sites: places.sites.iter().copied().collect(),
-            uplinks: uplinks.collect(),
+            sites,
+            uplinks,
+            borders: borders.into_iter().map(|(site, nodes)| (site, nodes.into())).collect(),
         }
     }
 
@@ -125,6 +143,14 @@ impl Members {
             }),
             Keyring::default(),
         )
+    }
+
+    /// Marks the list as possibly outdated, given the nodes that are known to be removed, or as current.
+    pub(crate) fn set_outdated(&self, removed: Option<BTreeSet<NodeId>>) {
+        self.0
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .removed_if_outdated = removed;
     }
 
     /// From now on peers that do not support this feature level are refused.
@@ -253,6 +279,12 @@ fn by_node(nodes: &[NodeRow]) -> Nodes {
 }
 
 impl Peers for Members {
+    fn border_nodes(&self, node: NodeId) -> Option<Arc<[NodeId]>> {
+        let snapshot = self.read();
+        let borders = snapshot.places.borders.get(snapshot.places.sites.get(&node)?)?;
+        (snapshot.level >= BORDER_LEVEL).then(|| Arc::clone(borders))
+    }
+
     fn location(&self, node: NodeId) -> Option<PeerLocation> {
         let snapshot = self.read();
         let (address, _) = snapshot.nodes.get(&node)?;
@@ -279,6 +311,11 @@ impl Peers for Members {
             .nodes
             .get(&node)
             .map(|(_, key)| *key)
+    }
+
+    fn may_have_joined(&self, node: NodeId) -> bool {
+        let removed = &self.read().removed_if_outdated;
+        removed.as_ref().is_some_and(|removed| !removed.contains(&node))
     }
 
     fn levels(&self) -> RangeInclusive<u32> {
