@@ -443,12 +443,31 @@ impl Inner {
         deadline: Instant,
         pick: &impl Fn(Response) -> Option<Attempt<T>>,
     ) -> Attempt<T> {
-        match self.forward(leader, ask, deadline).await {
+        let answer = tokio::select! {
+            biased;
+            answer = self.forward(leader, ask, deadline) => answer,
+            () = self.until_replaced(leader), if !matches!(ask, LeaderRequest::Change(_)) => return Attempt::Unknown,
+        };
+        match answer {
             Ok(answer) => pick(answer).unwrap_or(Attempt::Unknown),
             Err(CallError::TooLarge(_)) => Attempt::Refused(GroupError::TooLarge),
             Err(CallError::NoAnswer(_)) => Attempt::Unknown,
             Err(CallError::Unreachable(_) | CallError::Refused(_) | CallError::Busy(_)) => Attempt::NotLeader(None),
         }
+    }
+
+    /// Returns soon after another leader is elected, so that a failover does not also wait for a request's timeout.
+    async fn until_replaced(&self, leader: NodeId) {
+        let mut metrics = self.raft.server_metrics();
+        let known = metrics.borrow_and_update().current_leader;
+        while metrics.changed().await.is_ok() {
+            let now = metrics.borrow_and_update().current_leader;
+            if now != known && now.is_some_and(|now| now != leader.0) {
+                // After a transfer the old leader is alive, and its response has the outcome.
+                return tokio::time::sleep(self.timers().heartbeat).await;
+            }
+        }
+        std::future::pending().await
     }
 
     async fn wait_applied(&self, next_index: u64, deadline: Instant) -> Result<(), BarrierError> {

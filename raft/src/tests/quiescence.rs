@@ -125,6 +125,15 @@ async fn a_crashed_leader_is_replaced_within_three_seconds() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_request_to_an_unresponsive_leader_moves_to_the_next_one() {
+    let (mut cluster, leader, follower) = idle(3).await;
+    cluster.net.set_far(leader, 60 * SECOND);
+    let begun = Instant::now();
+    cluster.set(follower, "a", "1").await.unwrap();
+    assert!(begun.elapsed() < 2 * SECOND, "{:?}", begun.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_restarts_at_once_is_missed() {
     let (mut cluster, leader, follower) = idle(3).await;
     cluster.crash(leader).await;
