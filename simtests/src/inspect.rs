@@ -186,6 +186,13 @@ impl Inner {
         let found = self.leaks.look(Time::after(now), &self.hosts);
         self.book.found(found);
         self.leaders(now);
+        let replicas = self
+            .hosts
+            .iter()
+            .filter_map(Host::running)
+            .flat_map(|node| node.groups.list());
+        let quiescent = replicas.filter(|replica| replica.is_quiescent()).count();
+        self.book.add("inspect.quiescent", quiescent as u64);
         if !self.harm.is_any() && self.motion.is_due(now, self.site.is_changing()) {
             self.count_copies(now);
         }

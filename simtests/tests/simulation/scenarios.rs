@@ -36,6 +36,8 @@ each_is_borne! {
     clock_jumps_a_day,
     drain_and_remove,
     drifting_clocks_and_bad_disks,
+    early_takeover,
+    faults_while_quiescent,
     follower_disk_put_back,
     full_disk_at_the_leader,
     given_up_after_days,
