@@ -1,6 +1,7 @@
 //! The size and load of all accounts of a group, read in bulk.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use core_types::{AccountId, GroupId, MailboxGuid, Uid, UnixMillis};
 use futures_util::future::join_all;
@@ -62,6 +63,10 @@ impl GroupRequest for ListSizes {
     const NAME: &'static str = "list_sizes";
 
     async fn answer(&self, context: &Context, group: GroupId) -> Result<Self::Response, AdminError> {
+        if self.after.is_none() {
+            // Tenants' quotas are checked against these sizes. Without a quorum the local ones have to do.
+            let _ = context.store.groups().read_barrier(group, BARRIER_TIMEOUT).await;
+        }
         let read = context.store.groups().query(group, |view| {
             let (reader, mut page) = (Reader::new(view), Vec::new());
             for (account, row) in reader.accounts(self.after, PAGE_ACCOUNTS)? {
@@ -98,6 +103,7 @@ fn count_since(reader: &Reader<'_>, mailbox: MailboxGuid, since: UnixMillis) -> 
     Ok(row.uid_next.0.saturating_sub(first).min(row.message_count).into())
 }
 
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The accounts of one read. The group applies nothing meanwhile.
 const PAGE_ACCOUNTS: usize = 250;
 

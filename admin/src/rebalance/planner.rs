@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn fifty_thousand_accounts_fill_new_groups_and_then_stay() {
         let entropy: &dyn Entropy = &SeededEntropy::new(1);
-        let account = |number| item(number % 64, 1 << entropy.below(6), 1 << entropy.below(11));
+        let account = |number: usize| item(number % 64, 1 << entropy.below(6), 1 << entropy.below(11));
         let mut items: Vec<Item> = (0..50_000).map(account).collect();
         let moves = rebalance(80, &mut items);
         assert!(moves < 5000, "{moves} moves; a fifth of the accounts would be 10,000");

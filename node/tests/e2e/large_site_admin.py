@@ -133,9 +133,10 @@ def a_rebalance_is_resumed_and_keeps_the_mail(cluster):
 
 def a_survivor_is_named(cluster):
     cluster.kill(3, 4)
-    cluster.wait_status(FRONT, "the survivor", lambda it: [one.get("through") for one in it["remote_groups"]] == [1] * 4)
+    cluster.wait_status(FRONT, "a survivor", lambda it: [one.get("through") for one in it["remote_groups"]] == [1] * 4)
     assert queue(cluster)["total"] == 19
-    fails(cluster, 0, "group 4 has no replica on this node: run the command on node 1", "group", "recover", "--all", "--dry-run")
+    advice = "group 4 has no replica on this node: run the command on node 1"
+    fails(cluster, 0, advice, "cluster", "recover", "--dry-run")
 
 
 def unreachable_groups_are_named(cluster, work):
@@ -187,6 +188,7 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         work = Path(folder)
         first = [
+            (start,),
             (fill,),
             (the_status_covers_the_site,),
             (the_queue_is_listed_and_changed,),
@@ -197,13 +199,14 @@ def main():
             (unreachable_groups_are_named, work),
         ]
         second = [
+            (start,),
             (the_backup_restores_mail_queue_and_held_mail, work),
             (mail_is_imported_undeleted_and_purged, work),
             (accounts_keep_their_mirror,),
         ]
         for steps in first, second:
             with run.site(Cluster) as cluster:
-                run_steps(run, [(step.__name__.replace("_", " "), step, cluster, *rest) for step, *rest in [(start,), *steps]])
+                run_steps(run, [(step.__name__.replace("_", " "), step, cluster, *rest) for step, *rest in steps])
     run.finish()
 
 
