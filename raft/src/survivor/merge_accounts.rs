@@ -211,6 +211,7 @@ impl<'a> Pass<'a> {
         (revision, changes): (u64, &Changes),
         merged: Option<(u64, &Changes)>,
     ) -> Result<(), String> {
+        tracing::info!(group = self.group.0, %account, revision, "a large account is being merged in steps");
         let (id, rows) = ((self.island.id(), revision), self.step_rows);
         let mut plan = self
             .compare(changes, merged, |sides| Plan::new(sides, id, account, rows))
@@ -221,9 +222,11 @@ impl<'a> Pass<'a> {
                 continue;
             }
             for op in ops {
-                if !matches!(op, MailboxOp::StageIsland { .. }) {
-                    self.island.note_submitted(account);
+                if matches!(op, MailboxOp::StageIsland { .. }) {
+                    self.router.done(self.group, op).await?;
+                    continue;
                 }
+                self.island.note_submitted(account);
                 let counts = self.router.done(self.group, op).await?;
                 self.count(&counts);
             }
@@ -233,6 +236,7 @@ impl<'a> Pass<'a> {
     }
 
     fn count(&mut self, counts: &MergeCounts) {
+        self.island.note_progress();
         self.island.count(counts);
         self.counts.add(counts);
     }

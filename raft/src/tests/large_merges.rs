@@ -95,7 +95,7 @@ async fn other_accounts_are_served_by_every_node_while_a_large_one_is_merged() {
     site.merge_slowly(&[1, 2]).await;
     site.done(3, subscribe(BOB, "survivor")).await;
     site.done(4, subscribe(BOB, "learner")).await;
-    site.enqueue(3, 200).await.unwrap();
+    site.enqueue(3, 9).await.unwrap();
     for node in [3, 4, 1, 2] {
         assert!(site.is_subscribed(node, BOB, "learner").await, "node {node}");
         assert!(!site.is_subscribed(node, EVE, "late").await, "node {node}");
@@ -120,7 +120,7 @@ async fn other_accounts_are_served_by_every_node_while_a_large_one_is_merged() {
     for (account, name) in [(ANN, "held"), (BOB, "early"), (BOB, "survivor"), (EVE, "late")] {
         assert!(site.is_subscribed(2, account, name).await, "{name}");
     }
-    assert_eq!(site.queued(1).await.0, [200]);
+    assert_eq!(site.queued(1).await.0, [9]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -32,6 +32,7 @@ const BRANCHES: &[(&str, &str, &str)] = &[
         "lost what it had acknowledged",
         "branch.lost_acknowledged",
     ),
+    ("raft::survivor", "merged in steps", "branch.merged_in_steps"),
     ("raft::replica", "replica closed", "branch.replica_closed"),
     ("raft::log", "truncating a torn write", "branch.torn_tail_cut"),
     ("raft::log", "corrupt in a part that was synced", "branch.log_damaged"),

@@ -15,7 +15,8 @@ use super::{By, Island};
 pub(super) struct Turns {
     /// Although the island is sealed, accounts that are not frozen take changes.
     pub(super) is_open: bool,
-    /// A large merge is making progress, so other nodes wait only for the account that they need.
+    is_large: bool,
+    /// This attempt at a large merge has made progress, so other nodes wait for an account as long as it takes.
     is_active: bool,
     /// Accounts that have not changed since the revision at which they are merged.
     frozen: BTreeMap<AccountId, u64>,
@@ -67,7 +68,13 @@ impl Island {
     pub(crate) fn open_turns(&self) {
         let mut state = self.locked();
         state.turns.is_open = self.is_whole() && !state.is_found_in_merge;
-        state.turns.is_active = true;
+        state.turns.is_large = true;
+    }
+
+    /// The trunk has merged something. A merge that is stuck, as on a full disk, must not hold reads for good.
+    pub(crate) fn note_progress(&self) {
+        let turns = &mut self.locked().turns;
+        turns.is_active = turns.is_large;
     }
 
     /// The attempt to merge has ended.
