@@ -11,7 +11,7 @@ use std::time::Duration;
 use core_types::limits::OP_TIME_STEP_MAX;
 use core_types::{Clock, NodeId, UnixMillis};
 use tokio::time::Instant;
-use transport::Rpc as _;
+use transport::{Peers as _, Rpc as _};
 
 use crate::{Cluster, report};
 
@@ -138,7 +138,7 @@ fn millis(time: Duration) -> u64 {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("clocks");
     loop {
-        tokio::time::sleep(INTERVAL_SHORT).await;
+        worker.tick(INTERVAL_SHORT).await;
         let _run = worker.start();
         compare(&cluster).await;
     }
@@ -157,6 +157,8 @@ pub(crate) async fn compare(cluster: &Cluster) {
         let interval = match (cluster.transport.is_remote(**node), differs) {
             (false, true) => INTERVAL_SHORT,
             (false, false) | (true, true) => INTERVAL,
+            // One reading is enough to catch a jump of the local clock. That node's own site watches the other.
+            (true, false) if cluster.members.connects_on_demand(cluster.identity.node(), **node) => Duration::MAX,
             (true, false) => INTERVAL_LONG,
         };
         answered.get(*node).is_none_or(|at| at.elapsed() >= interval)

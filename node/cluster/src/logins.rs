@@ -1,7 +1,8 @@
 //! The login throttle across nodes: lists and clears bans, and shares the networks that accounts have logged in from.
 //!
 //! Each node keeps that table in a file and asks other nodes for their changes. None of it needs a quorum, and no login
-//! waits for it. Nodes pass on what they learn, so one node of each other site is enough to ask.
+//! waits for it. Nodes pass on what they learn, so one node of each other site is enough to ask. From feature
+//! level 6, the nodes of a site ask each other once and then push their changes.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -16,7 +17,8 @@ use directory::{Ban, Directory, KnownLogin, LoginCursor};
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use transport::{Class, Handler, Protocol, Refused, RequestError, Rpc as _, ServiceId};
+use transport::{Class, Handler, Peers as _, Protocol, Refused, RequestError, Rpc as _, ServiceId};
+use worker::Worker;
 
 use crate::{Cluster, files};
 
@@ -29,37 +31,43 @@ impl Protocol for LoginsProtocol {
     const VERSION: u8 = VERSION;
 }
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 enum Request {
     Changes(LoginCursor),
     Bans,
     ClearBans(Option<ClientNetwork>),
+    Merge(Vec<KnownLogin>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Response {
     Changes(Vec<KnownLogin>, LoginCursor),
     Bans(Vec<Ban>),
+    Merged,
 }
 
 struct LoginsService(Directory);
 
 impl Handler<LoginsProtocol> for LoginsService {
     async fn handle(&self, _: NodeId, request: Request) -> Result<Response, Refused> {
-        Ok(answer(&self.0, request).await)
+        Ok(answer(&self.0, &request).await)
     }
 }
 
 transport::impl_service!(LoginsService, LoginsProtocol);
 
-async fn answer(directory: &Directory, request: Request) -> Response {
+async fn answer(directory: &Directory, request: &Request) -> Response {
     let mut bans = match request {
         Request::Changes(after) => {
-            let (logins, next) = directory.known_logins().changes(after, PAGE_ENTRIES);
+            let (logins, next) = directory.known_logins().changes(*after, PAGE_ENTRIES);
             return Response::Changes(logins, next);
         }
         Request::Bans => directory.bans().await,
-        Request::ClearBans(network) => directory.clear_bans(network).await,
+        Request::ClearBans(network) => directory.clear_bans(*network).await,
+        Request::Merge(logins) => {
+            directory.known_logins().merge(logins);
+            return Response::Merged;
+        }
     };
     bans.truncate(PAGE_ENTRIES);
     Response::Bans(bans)
@@ -70,7 +78,7 @@ async fn answer(directory: &Directory, request: Request) -> Response {
 /// # Errors
 /// The directory cannot be read.
 pub async fn bans(cluster: &Cluster) -> Result<api::Bans, AdminError> {
-    ask_all(cluster, Request::Bans).await
+    ask_all(cluster, &Request::Bans).await
 }
 
 /// Ends the ban of one network, or all bans, on every member. Returns those that it ended.
@@ -78,10 +86,10 @@ pub async fn bans(cluster: &Cluster) -> Result<api::Bans, AdminError> {
 /// # Errors
 /// The directory cannot be read.
 pub async fn clear_bans(cluster: &Cluster, network: Option<ClientNetwork>) -> Result<api::Bans, AdminError> {
-    ask_all(cluster, Request::ClearBans(network)).await
+    ask_all(cluster, &Request::ClearBans(network)).await
 }
 
-async fn ask_all(cluster: &Cluster, request: Request) -> Result<api::Bans, AdminError> {
+async fn ask_all(cluster: &Cluster, request: &Request) -> Result<api::Bans, AdminError> {
     let directory = cluster.store.directory();
     let nodes = directory.query(|reader| reader.nodes()).await?;
     let ids: Vec<NodeId> = nodes.iter().map(|row| row.node).collect();
@@ -89,7 +97,7 @@ async fn ask_all(cluster: &Cluster, request: Request) -> Result<api::Bans, Admin
         if node == cluster.identity.node() {
             return Ok(answer(directory, request).await);
         }
-        LoginsProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await
+        LoginsProtocol::call(cluster.transport.as_ref(), node, Class::Store, request, TIMEOUT).await
     });
     let responses = join_all(asked).await;
     let mut all = api::Bans::default();
@@ -104,7 +112,7 @@ async fn ask_all(cluster: &Cluster, request: Request) -> Result<api::Bans, Admin
                 }));
                 continue;
             }
-            Ok(Response::Changes(..)) => "unexpected response".to_owned(),
+            Ok(Response::Changes(..) | Response::Merged) => "unexpected response".to_owned(),
             Err(RequestError::Starting(_) | RequestError::Unknown(_)) => {
                 "it is starting, or runs a version before 0.3".to_owned()
             }
@@ -128,15 +136,15 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     }
     let service = Arc::new(LoginsService(directory.clone()));
     cluster.transport.register(ServiceId::LOGINS, service);
-    join(keep_saved(&cluster), keep_fetching(&cluster)).await;
+    let worker = cluster.workers.register("known-logins");
+    join(keep_saved(&cluster, &worker), keep_fetching(&cluster, &worker)).await;
 }
 
-async fn keep_saved(cluster: &Cluster) -> Infallible {
-    let worker = cluster.workers.register("known-logins");
+async fn keep_saved(cluster: &Cluster, worker: &Worker) -> Infallible {
     let known = cluster.store.directory().known_logins();
     let mut saved = known.cursor();
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        worker.tick(INTERVAL).await;
         let run = worker.start();
         if known.cursor() == saved {
             continue;
@@ -153,12 +161,14 @@ async fn keep_saved(cluster: &Cluster) -> Infallible {
     }
 }
 
-async fn keep_fetching(cluster: &Cluster) -> Infallible {
+async fn keep_fetching(cluster: &Cluster, worker: &Worker) -> Infallible {
     let mut cursors: BTreeMap<NodeId, LoginCursor> = BTreeMap::new();
+    let mut pushed: BTreeMap<NodeId, LoginCursor> = BTreeMap::new();
     let mut remote_due = Instant::now();
     loop {
-        tokio::time::sleep(INTERVAL).await;
-        if !cluster.store.groups().level().await.is_ok_and(|level| level >= LEVEL) {
+        worker.tick(INTERVAL).await;
+        let level = cluster.store.groups().level().await.unwrap_or(0);
+        if level < LEVEL {
             continue;
         }
         let (mut peers, mut remote) = (Vec::new(), BTreeMap::new());
@@ -171,7 +181,18 @@ async fn keep_fetching(cluster: &Cluster) -> Infallible {
                 None => peers.push(node),
             }
         }
-        if remote_due <= Instant::now() {
+        let members = &cluster.members;
+        let asks_other_sites =
+            members.is_border(cluster.identity.node()) || !peers.iter().any(|node| members.is_border(*node));
+        if level >= PUSH_LEVEL {
+            let mut pushes = Vec::new();
+            for node in &peers {
+                pushes.push(push(cluster, *node, pushed.get(node).copied().unwrap_or_default()));
+            }
+            pushed.extend(join_all(pushes).await);
+            peers.retain(|node| cursors.get(node).is_none_or(|cursor| *cursor == LoginCursor::default()));
+        }
+        if asks_other_sites && remote_due <= Instant::now() {
             remote_due = Instant::now() + REMOTE_INTERVAL;
             peers.extend(remote.into_values());
         }
@@ -180,6 +201,22 @@ async fn keep_fetching(cluster: &Cluster) -> Infallible {
             fetches.push(fetch(cluster, node, cursors.get(&node).copied().unwrap_or_default()));
         }
         cursors.extend(join_all(fetches).await);
+    }
+}
+
+/// Sends a node the changes after `cursor`; returns how far it got.
+async fn push(cluster: &Cluster, node: NodeId, mut cursor: LoginCursor) -> (NodeId, LoginCursor) {
+    loop {
+        let (logins, next) = cluster.store.directory().known_logins().changes(cursor, PAGE_ENTRIES);
+        if logins.is_empty() {
+            return (node, next);
+        }
+        let (is_last, request) = (logins.len() < PAGE_ENTRIES, Request::Merge(logins));
+        match LoginsProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await {
+            Ok(_) if is_last => return (node, next),
+            Ok(_) => cursor = next,
+            Err(_) => return (node, cursor),
+        }
     }
 }
 
@@ -246,6 +283,8 @@ const FILE_BYTES_MAX: u64 = 16 << 20;
 const VERSION: u8 = 1;
 /// The feature level from which every node has the service.
 const LEVEL: u32 = 3;
+/// The feature level from which every node pushes its changes.
+const PUSH_LEVEL: u32 = 6;
 /// Entries or bans in one response.
 const PAGE_ENTRIES: usize = 4096;
 /// How often the nodes of this site are asked, and the table is looked at for saving.

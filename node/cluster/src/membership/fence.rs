@@ -21,7 +21,7 @@ use core_types::{Disk, NodeId, SiteId};
 use raft::log::LogPosition;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use transport::{CallError, Class, Handler, Protocol, Refused, Rpc, Service, ServiceId};
+use transport::{CallError, Class, Handler, Peers as _, Protocol, Refused, Rpc, Service, ServiceId};
 
 use crate::Cluster;
 use crate::files::{self, REMEMBERED};
@@ -36,6 +36,8 @@ pub(crate) struct Fence {
 struct Remembered {
     nodes: BTreeMap<NodeId, LogPosition>,
     is_written: bool,
+    /// The position of this node that each peer has taken since that peer started.
+    told: BTreeMap<NodeId, LogPosition>,
 }
 
 /// The file.
@@ -61,6 +63,7 @@ impl Fence {
             remembered: Mutex::new(Remembered {
                 nodes: book.unwrap_or_default().nodes.into_iter().collect(),
                 is_written: true,
+                told: BTreeMap::new(),
             }),
             heard: Mutex::default(),
         })
@@ -86,6 +89,8 @@ impl Fence {
         let mut remembered = self.remembered();
         let before = remembered.nodes.get(&node).copied();
         if now == NOWHERE {
+            // It has restarted, and may have lost what it was told.
+            remembered.told.remove(&node);
             return before;
         }
         // Of two lives with the same count the one that was known stays: the other one is to be noticed again.
@@ -119,6 +124,7 @@ impl Fence {
             {
                 return false;
             }
+            self.remembered().told.insert(node, now);
         }
         self.hears(node);
         true
@@ -213,6 +219,10 @@ impl Rpc for GatedRpc {
         self.rpc.call(to, class, service, request, timeout).await
     }
 
+    async fn has_stopped(&self, node: NodeId) -> bool {
+        self.rpc.has_stopped(node).await
+    }
+
     fn is_reachable(&self, to: NodeId) -> bool {
         self.rpc.is_reachable(to) && self.fence.has_heard(to)
     }
@@ -252,14 +262,14 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
     loop {
         let run = worker.start();
         let missing = ask_all(&cluster).await;
-        if told_all_at.elapsed() >= TELL_EVERY {
+        if told_all_at.elapsed() + SOON >= TELL_EVERY {
             told_all_at = Instant::now();
             tell_all(&cluster).await;
             let (fence, disk) = (Arc::clone(&cluster.fence), Arc::clone(&cluster.disk));
             cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
         }
         run.finish();
-        tokio::time::sleep(if missing > 0 { SOON } else { POLL_INTERVAL }).await;
+        worker.tick(if missing > 0 { SOON } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -284,8 +294,20 @@ async fn ask_all(cluster: &Arc<Cluster>) -> usize {
     heard.into_iter().filter(|heard| !heard).count()
 }
 
+/// Tells the nodes that lack the current position. Of those that connect on demand, it tells the connected ones, with
+/// which Raft may be talking, and the first border node of each site.
 async fn tell_all(cluster: &Arc<Cluster>) {
-    let told = others(cluster).into_iter().map(|node| exchange(cluster, node));
+    let (members, position) = (&cluster.members, cluster.log.position());
+    let mut nodes = others(cluster);
+    nodes.retain(|node| cluster.fence.remembered().told.get(node) != Some(&position));
+    let peers = cluster.transport.peers_status().into_iter();
+    let distant: BTreeSet<NodeId> = peers
+        .filter(|peer| peer.is_on_demand && !peer.connected)
+        .map(|peer| peer.node)
+        .collect();
+    let is_first = |node: &NodeId| members.border_nodes(*node).is_some_and(|all| all.first() == Some(node));
+    nodes.retain(|node| !distant.contains(node) || is_first(node));
+    let told = nodes.into_iter().map(|node| exchange(cluster, node));
     futures_util::future::join_all(told).await;
 }
 
