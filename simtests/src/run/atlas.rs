@@ -156,7 +156,7 @@ pub(super) const LINES_APART: &str = "lines_apart";
 /// The knob: in the end it is counted what leaves the sites while each has mail of its own. Accounts have to be where they were made.
 pub(super) const LOCAL_MAIL: &str = "local_mail";
 
-/// The knob: at the end, the traffic of the idle cluster is counted after this many seconds, and at least ten.
+/// The knob: at the end, the traffic of the idle cluster is counted.
 pub(super) const TRAFFIC: &str = "traffic";
 
 /// The knob: the second site is the mirror of the first.

@@ -13,15 +13,14 @@ const WINDOW: Duration = Duration::from_secs(10);
 impl Run {
     /// Sets the counters `traffic.*`, if the schedule asks for them.
     pub(super) fn measure_traffic(&mut self, sim: &mut turmoil::Sim<'_>, hosts: &[Host]) -> Result<(), String> {
-        let pause = Duration::from_secs(self.plan.schedule.knob(atlas::TRAFFIC, 0));
-        if pause.is_zero() {
+        if self.plan.schedule.knob(atlas::TRAFFIC, 0) == 0 {
             return Ok(());
         }
         let (weather, book, node) = (self.weather.clone(), self.book.clone(), self.site.members()[0]);
         let outcome = Slot::default();
         let result = outcome.clone();
         sim.client("meter", async move {
-            tokio::time::sleep(pause.max(WINDOW)).await;
+            tokio::time::sleep(WINDOW).await;
             let idle = count(&weather).await;
             let change = patient(node, "POST", "/v1/domains", r#"{"domain":"meter.test"}"#);
             let (busy, changed) = futures_util::future::join(count(&weather), change).await;
@@ -33,7 +32,7 @@ impl Run {
             result.set(changed.map(drop).map_err(|failure| format!("I32: {failure}")));
             Ok(())
         });
-        self.step_until(sim, hosts, pause + WINDOW * 10, || outcome.is_set())?;
+        self.step_until(sim, hosts, WINDOW * 10, || outcome.is_set())?;
         outcome.take()
     }
 }
