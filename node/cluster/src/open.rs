@@ -105,13 +105,12 @@ impl Cluster {
             cost: password_cost(&config),
         });
         directory.limit_hash_memory(config.cache_mib.saturating_mul(1024) / 2);
-        let replicator = Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref());
         let fetcher = Fetcher::new(blobs.clone(), Arc::clone(&rpc));
         let parts = mailstore::Dependencies {
             groups: Arc::new(survivors.clone()),
             directory,
             blobs: blobs.clone(),
-            replicator: replicator.clone(),
+            replicator: Replicator::new(blobs.clone(), Arc::clone(&rpc), entropy.as_ref()),
             fetcher: fetcher.clone(),
             spool,
             rpc,
