@@ -29,7 +29,7 @@ use super::journal::{self, Header, Record};
 use super::merge_barrier::TURN_AWAITED;
 use super::replica_merge::AbsentSurvivors;
 use super::shipping::JournalShipper;
-use super::takeover::lost_after;
+use super::takeover::is_lost;
 use super::{GroupRouter, Mode, ties};
 use crate::blocking;
 use crate::frame::Request;
@@ -268,26 +268,14 @@ impl GroupRouter {
         match mode {
             Mode::Quorate if is_heard => {
                 if let Some(after) = after {
-                    self.note_lost(group, known, lost_after(after)).await;
+                    self.note_lost(group, known, after).await;
                 }
             }
             // In a larger site a node that follows may have taken the place of a survivor that died.
             Mode::Quorate if Self::copiers(group).next().is_some() && self.look_for_survivor(group).await => {
                 known.heard = Instant::now();
             }
-            Mode::Quorate => {
-                let silence = known.heard.elapsed();
-                let is_alone = after.is_some_and(|at| silence >= known.quorum_timeout(at, settings.after_if_behind));
-                if (is_alone || is_early) && known.is_resumed && !settings.is_stranger {
-                    let predecessor = self.restore_follower(group).await;
-                    if self.begin(group, predecessor.as_ref()).await {
-                        if !is_alone {
-                            tracing::info!(group = id.0, ?silence, "early takeover: the other voters have stopped");
-                        }
-                        known.parted.push(Instant::now());
-                    }
-                }
-            }
+            Mode::Quorate => self.begin_if_due(group, known, settings, is_early).await,
             Mode::Survivor(island) | Mode::Merging(island) if is_heard => {
                 let merged = tokio::select! {
                     biased;
@@ -309,6 +297,27 @@ impl GroupRouter {
         }
     }
 
+    /// Enters survivor mode once this voter has waited long enough. `is_early`: an early takeover is due.
+    async fn begin_if_due(&self, group: &Group, known: &mut Known, settings: Settings, is_early: bool) {
+        let silence = known.heard.elapsed();
+        let is_alone = settings
+            .after
+            .is_some_and(|at| silence >= known.quorum_timeout(at, settings.after_if_behind));
+        if (is_alone || is_early) && known.is_resumed && !settings.is_stranger {
+            let predecessor = self.restore_follower(group).await;
+            if self.begin(group, predecessor.as_ref()).await {
+                if !is_alone {
+                    tracing::info!(
+                        group = group.group().0,
+                        ?silence,
+                        "early takeover: the other voters have stopped"
+                    );
+                }
+                known.parted.push(Instant::now());
+            }
+        }
+    }
+
     pub(super) fn mode(&self, group: GroupId) -> Mode {
         self.inner.mode(group).borrow().clone()
     }
@@ -321,13 +330,13 @@ impl GroupRouter {
         let mut looks = looks(self.inner.begun);
         loop {
             looks.tick().await;
-            self.note_lost(group, known, lost_after(after)).await;
+            self.note_lost(group, known, after).await;
         }
     }
 
     /// Writes into the log which voters and mirrors this leader does not hear, so that it is known later whether anybody may have been shown what the
     /// group did without them.
-    async fn note_lost(&self, group: &Group, known: &mut Known, silence: Duration) {
+    async fn note_lost(&self, group: &Group, known: &mut Known, after: Duration) {
         if !group.is_leader() {
             known.lost.clear();
             return;
@@ -337,7 +346,7 @@ impl GroupRouter {
             let heard = group.inner.heard_voter(*voter);
             (
                 *voter,
-                *voter != rpc.node() && heard.is_none_or(|heard| heard >= silence),
+                *voter != rpc.node() && heard.is_none_or(|heard| is_lost(heard, after, || rpc.is_reachable(*voter))),
             )
         });
         // A mirror may take over. Its heartbeats may be too slow to count.

@@ -34,9 +34,10 @@ fn delay(after: Duration) -> Duration {
     (after / 10 * 3).max(DELAY_MIN).min(after)
 }
 
-/// The silence after which a leader records a voter as lost: well before that voter can serve alone.
-pub(super) fn lost_after(after: Duration) -> Duration {
-    (delay(after) / 2).min(after / 3)
+/// Whether a leader records a silent voter as lost: well before that voter can serve alone. One that is reachable and
+/// only slow does not take over early.
+pub(super) fn is_lost(silence: Duration, after: Duration, is_reachable: impl FnOnce() -> bool) -> bool {
+    silence >= after / 3 || silence >= delay(after) / 2 && !is_reachable()
 }
 
 #[derive(Default)]
