@@ -669,6 +669,7 @@ impl Host {
             data_dir: format!("/{}", self.name()).into(),
             hostname: format!("{}.example.test", self.name()),
             roles: vec![config::Role::Store, config::Role::Front],
+            failure_domain: None,
             listen: Listen {
                 cluster: on(port::CLUSTER),
                 cluster_advertised: Some(SocketAddr::new(self.0.address, port::CLUSTER).to_string()),
@@ -757,6 +758,7 @@ pub fn tuning() -> Tuning {
 fn raft_config(node: NodeId) -> raft::Config {
     raft::Config {
         snapshot_entries: 60,
+        merge_step_rows: 8,
         log_entries_kept: 10,
         digest_interval: Duration::from_secs(2),
         ..raft::Config::new(node)
