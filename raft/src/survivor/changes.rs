@@ -5,6 +5,7 @@
 //! the rebuilding of a replica.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::{Batch, KvEngine, KvError, KvRead};
@@ -13,11 +14,14 @@ use state::overlay::Changed;
 
 use super::journal::Record;
 use crate::replica::Failed;
+use crate::space::Space;
 
 /// Key version, group, incarnation and space, as in [`crate::generation`]. A table's id and a logical key follow.
 const PREFIX: [u8; 10] = [1, 0xFF, 0xFF, 0xFF, 0xFF, 0, 0, 0, 0, 0x30];
 /// Bytes of rows that stay in memory. Reason: a node can have an island in each of its groups.
 const MEMORY_BYTES: u64 = if cfg!(test) { 2 * 1024 } else { 128 * 1024 };
+/// The same while disk space is low. Reason: reads add rows too, and a failed write to sled can stop the node.
+const LOW_DISK_MEMORY_BYTES: u64 = 16 * 1024 * 1024;
 /// Rows that a scan reads first, and at most at a time.
 const SCAN_ROWS: (usize, usize) = (16, 1024);
 /// Rows that one call of [`Scratch::collect`] deletes.
@@ -30,6 +34,7 @@ pub(crate) struct Scratch {
     engine: Arc<dyn KvEngine>,
     node: Failed,
     tables: Mutex<Tables>,
+    is_disk_low: AtomicBool,
 }
 
 struct Tables {
@@ -47,7 +52,23 @@ impl Scratch {
             live: BTreeSet::new(),
             garbage_from: Some(PREFIX.to_vec()),
         });
-        Arc::new(Self { engine, node, tables })
+        Arc::new(Self {
+            engine,
+            node,
+            tables,
+            is_disk_low: AtomicBool::new(false),
+        })
+    }
+
+    /// Notes whether disk space is low, if there may be rows to write or delete.
+    pub(super) async fn check_space(&self, space: &Space) {
+        let is_used = self.has_garbage() || !self.tables().live.is_empty();
+        self.is_disk_low
+            .store(is_used && space.is_low().await, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_disk_low(&self) -> bool {
+        self.is_disk_low.load(Ordering::Relaxed)
     }
 
     /// An empty set of changes.
@@ -192,6 +213,9 @@ impl Changes {
 
     fn flush(&mut self) -> Result<(), KvError> {
         let Some(table) = &self.table else { return Ok(()) };
+        if table.scratch.is_disk_low() && self.recent_bytes <= LOW_DISK_MEMORY_BYTES {
+            return Ok(());
+        }
         let (mut batch, mut sum, mut bytes) = (Batch::default(), self.stored_sum, self.bytes());
         for (key, row) in self.recent.iter() {
             if let Some(old) = table.get(key)? {

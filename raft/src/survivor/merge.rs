@@ -51,7 +51,8 @@ impl GroupRouter {
                 "mail that a mirror lacked is not renumbered yet"
             );
         }
-        if self.inner.scratch.has_garbage() {
+        self.inner.scratch.check_space(&self.inner.groups.inner.space).await;
+        if self.inner.scratch.has_garbage() && !self.inner.scratch.is_disk_low() {
             let scratch = Arc::clone(&self.inner.scratch);
             if let Ok(Err(error)) = self.on_disk(move |_| Ok(scratch.collect())).await {
                 tracing::warn!(%error, "cannot delete old survivor-mode rows from the index");

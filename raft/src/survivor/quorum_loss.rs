@@ -514,6 +514,7 @@ impl GroupRouter {
         let Ok(present) = Present::of(replica).await else {
             return false;
         };
+        self.inner.scratch.check_space(&self.inner.groups.inner.space).await;
         let has_met_others = present.applied != fork;
         let pin = if !has_met_others {
             Some(present.keep(replica).await)

@@ -50,6 +50,33 @@ async fn a_survivor_with_a_full_disk_serves_reads_and_remembers_them() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn reads_on_a_full_disk_write_nothing_to_the_index() {
+    let site = without_quorum(4).await;
+    site.faces[&3].reserve_space(512 * 1024).await.unwrap();
+    sleep(2 * AFTER).await;
+    let index_rows = || {
+        let (engine, mut count) = (&site.cluster.running[&3].inner.dependencies.engine, 0);
+        let mut visit = |_: &[u8], _: &[u8]| {
+            count += 1;
+            true
+        };
+        engine.scan(&[], &[0xFF], &mut visit).unwrap();
+        count
+    };
+    let (disk, before) = (&site.cluster.machines[&3].disk, index_rows());
+    disk.set_capacity(Some(disk.used_bytes()));
+    for _ in 0..60 {
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(site.seen(3).await.len(), 1);
+    }
+    assert_eq!(index_rows(), before);
+    disk.set_capacity(None);
+    sleep(Duration::from_secs(3)).await;
+    site.seen(3).await;
+    assert!(index_rows() > before, "the rows leave memory once there is room");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restarted_learner_succeeds_a_dead_survivor() {
     let mut site = without_quorum(4).await;
     site.deliver_again(3, 2).await;
