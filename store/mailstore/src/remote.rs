@@ -244,9 +244,10 @@ impl MailStore {
         let mut last = StoreError::Unavailable(format!("no node with group {group} is reachable"));
         loop {
             let mut holders = self.rank_holders(group).await?;
-            // Nodes that are known to be down do not delay the next try at a survivor.
+            // Nodes that are known to be down do not delay the next try at a survivor. Those of other sites stay:
+            // during a failback, the group belongs to this site and still votes at its mirror.
             if holders.is_near && holders.nodes.iter().any(|node| self.is_nearby(*node)) {
-                holders.nodes.retain(|node| self.is_nearby(*node));
+                holders.nodes.retain(|node| self.inner.rpc.is_reachable(*node));
             }
             if holders.nodes.is_empty() && self.inner.groups.groups().contains(&group) {
                 // Only this node has it.
