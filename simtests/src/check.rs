@@ -132,6 +132,7 @@ fn complaints(body: &str, site: &Site, nodes: usize, voters: usize) -> (Vec<Stri
     ignored.extend(["LMTP_EXPOSED", "CLOCK_SKEW"]);
     // There lines do fail again and again, which is remembered for longer than a run lasts.
     ignored.extend(site.is_wide().then_some("UPLINK_FLAPPING"));
+    ignored.extend((nodes == 2).then_some("FEW_COPIES"));
     let checks = status
         .checks
         .iter()

@@ -345,9 +345,9 @@ mod tests {
             fs::write(dir.path().join("format"), format).unwrap();
             RealDisk::open(dir.path()).map_err(|error| error.to_string())
         };
-        let error = open("6\n").unwrap_err();
+        let error = open("7\n").unwrap_err();
         assert!(
-            error.contains("has format version 6") && error.contains("up to format version 5"),
+            error.contains("has format version 7") && error.contains("up to format version 6"),
             "{error}"
         );
         assert!(open("two").unwrap_err().contains("no version number"));

@@ -90,8 +90,8 @@ fn wrong_in_proof(told: &api::Agreement, extent: Extent) -> Vec<String> {
     for group in &told.groups {
         let agreeing = group.replicas.iter().filter(|replica| replica.state == "agrees");
         let voters = group.replicas.iter().filter(|replica| replica.votes).count();
-        // While one takes another's place both vote; how many there are to be in the end is asked of the list.
-        if agreeing.count() != extent.replicas(group.group) || voters < extent.voters {
+        // While a vote or a replica moves, both nodes have it. The final numbers are checked in the list.
+        if agreeing.count() != group.replicas.len().max(extent.replicas(group.group)) || voters < extent.voters {
             wrong.push(format!("group {}: {:?}", group.group, group.replicas));
         }
     }
