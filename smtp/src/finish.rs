@@ -76,7 +76,14 @@ pub(crate) async fn finish_data(
     if let [envelope] = envelopes.as_mut_slice() {
         envelope.from.may_reject = remote.is_empty() && matches!(envelope.purpose, Purpose::Direct(_));
     }
-    let results = if let Some(deposit) = deposit {
+    // A single delivery checks this itself.
+    let is_single = deposit.is_none() && envelopes.len() == 1 && recipients.iter().all(|named| !named.is_list);
+    let mut ingested = ingested.clone();
+    let results = if !is_single
+        && let Err(error) = Box::pin(check_durability(context, &mut ingested, &from, &recipients, &envelopes)).await
+    {
+        vec![Err(error); recipients.len()]
+    } else if let Some(deposit) = deposit {
         vec![Box::pin(crate::deposit::commit(context, &ingested, envelopes, deposit)).await; recipients.len()]
     } else {
         let results = deliver(context, &ingested, &envelopes, recipients.len()).await;
@@ -85,6 +92,23 @@ pub(crate) async fn finish_data(
     };
     lines.finished(&recipients, &results, began.elapsed());
     Ok(replies(context.role, &results))
+}
+
+/// Applies strict durability to the whole transaction. If only a later envelope were refused, each retry would deliver
+/// the earlier ones again.
+async fn check_durability(
+    context: &Context,
+    message: &mut Ingested,
+    from: &EnvelopeFrom,
+    recipients: &[Named],
+    envelopes: &[Envelope],
+) -> Result<(), StoreError> {
+    let to = Vec::from_iter(envelopes.iter().flat_map(|envelope| &envelope.to).cloned());
+    let named = Vec::from_iter(recipients.iter().map(|named| named.address.domain.clone()));
+    if let Some(strict) = context.store.replicate_if_strict(message, from, &to, &named).await? {
+        *message = strict;
+    }
+    Ok(())
 }
 
 /// Delivers under each envelope. The results are in the order of the transaction's `count` recipients.

@@ -5,6 +5,8 @@ import json
 import re
 import smtplib
 
+from jmap_outbox import creation
+from jmapclient import Server, User
 from last_copy import codes, send, wait_inbox
 from testsite import DOMAIN, PASSWORD, Run, is_free, message, ok, wait_for
 
@@ -91,6 +93,11 @@ def strict_durability(site):
     assert set_durability(site, "strict")[0] == 0
     domains = json.loads(site.ask(1, "--json", "storage", "show"))["domains"]
     assert {row["domain"]: row["policy"]["durability"] for row in domains} == {DOMAIN: "strict", "other.test": "normal"}
+    lists = {"team@other.test": user, f"team@{DOMAIN}": OTHER}
+    for address, member in lists.items():
+        site.ask(1, "list", "add", address, "--owner", OTHER, "--post", "anyone", member)
+    sender = User(Server(site), user)
+    submission = creation(sender, user)
     site.kill(4)
     assert reply_to(site, [user], "three-of-four") == 250
     site.kill(3)
@@ -98,8 +105,12 @@ def strict_durability(site):
         assert reply_to(site, [user], "refused", service) == 451
     assert reply_to(site, [OTHER, user], "refused-for-both") == 451
     assert reply_to(site, [OTHER], "refused-from-strict", "submission") == 451
+    for address in lists:
+        assert reply_to(site, [OTHER, address], "refused-with-list") == 451
     assert reply_to(site, [OTHER], "normal") == 250
     wait_inbox(site, 1, user, ["three-of-four"])
+    answer = sender.call("EmailSubmission/set", create={"new": submission})
+    assert answer["notCreated"]["new"]["type"] == "serverUnavailable", answer
     with contextlib.closing(site.imap(1, 1, select="INBOX")) as client:
         status, [text] = client.append("INBOX", None, None, message("appended"))
         assert status == "NO" and b"[UNAVAILABLE]" in text, text
@@ -108,6 +119,7 @@ def strict_durability(site):
     wait_for("the retry", lambda: reply_to(site, [OTHER, user], "retried") == 250, 60, 1)
     wait_inbox(site, 2, user, ["three-of-four", "retried"])
     wait_inbox(site, 2, OTHER, ["normal", "retried"])
+    sender.create("EmailSubmission", **submission)
 
 
 def main():

@@ -103,7 +103,7 @@ impl MailStore {
             let closed = StoreError::Unavailable("this site is being removed".to_owned());
             return vec![Err(closed); recipients.len()];
         };
-        let strict = match Box::pin(self.replicate_if_strict(message, from, recipients)).await {
+        let strict = match Box::pin(self.replicate_if_strict(message, from, recipients, &[])).await {
             Ok(strict) => strict,
             Err(error) => return vec![Err(error); recipients.len()],
         };

@@ -28,14 +28,19 @@ impl RecordType for Policy {
 impl MailStore {
     /// If the submitter or a recipient is in a strict domain, replicates the message for every recipient at this site,
     /// and returns it marked as strict. So a refusal comes before anyone has it, and the client's retry is no duplicate.
-    pub(crate) async fn replicate_if_strict(
+    /// `named` has the domains of further addresses, such as lists, that led to the recipients.
+    ///
+    /// # Errors
+    /// [`StoreError::Unavailable`].
+    pub async fn replicate_if_strict(
         &self,
         message: &Ingested,
         from: &EnvelopeFrom,
         recipients: &[DeliverTo],
+        named: &[Domain],
     ) -> Result<Option<Ingested>, StoreError> {
         let accounts = || recipients.iter().flat_map(|recipient| &recipient.accounts);
-        let mut domains = BTreeSet::new();
+        let mut domains = BTreeSet::from_iter(named);
         domains.extend(recipients.iter().map(|recipient| &recipient.address.domain));
         domains.extend(accounts().map(|account| &account.address.domain));
         domains.extend(
@@ -43,7 +48,7 @@ impl MailStore {
                 .and(from.reverse_path.as_ref())
                 .map(|sender| &sender.domain),
         );
-        if !self.is_any_strict(domains).await? {
+        if !message.is_strict && !self.is_any_strict(domains).await? {
             return Ok(None);
         }
         let groups: BTreeSet<GroupId> = accounts().map(|account| account.group).collect();

@@ -173,6 +173,9 @@ impl AccountMail {
         if let Some(refusal) = store.inner.groups.check_level(group, LEVEL).await? {
             return Err(refusal.into());
         }
+        if blob.is_strict {
+            Box::pin(store.require_copies(group, blob)).await?;
+        }
         let op = |receipts| self.records_op(changes.to_vec(), Some((blob.blob(), receipts)));
         if store.writes_directly(group).await {
             let proposed = store.propose_with_blob(group, blob, GROUP_TIMEOUT, |receipts, _| op(receipts));

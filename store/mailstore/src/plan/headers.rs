@@ -103,7 +103,10 @@ impl MailStore {
                 tracing::warn!(blob = %message.blob(), "ignoring header edits that would make the message too large");
                 Ok(message.clone())
             }
-            edited => edited,
+            edited => edited.map(|mut edited| {
+                edited.is_strict = message.is_strict;
+                edited
+            }),
         }
     }
 
