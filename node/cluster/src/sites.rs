@@ -6,6 +6,7 @@ mod decommission;
 mod failover;
 mod lag;
 pub(crate) mod seal_keys;
+pub(crate) mod unknown_groups;
 mod wire;
 
 pub use decommission::{closure, mirror_waits};

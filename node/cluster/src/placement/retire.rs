@@ -67,7 +67,7 @@ pub(crate) async fn references(cluster: &Cluster, groups: Vec<GroupId>) -> IsRef
     })
 }
 
-/// Whether this node may have data of a group whose placement does not list it.
+/// Whether this node may have data of a group that the directory does not place on it.
 pub(crate) async fn has_unlisted_data(cluster: &Cluster) -> bool {
     let Ok(known) = Known::read(cluster).await else {
         return true;
@@ -77,7 +77,7 @@ pub(crate) async fn has_unlisted_data(cluster: &Cluster) -> bool {
             return true;
         }
     }
-    false
+    crate::sites::unknown_groups::has_data(cluster).await
 }
 
 /// Whether this node has nothing of a group but a tombstone.

@@ -13,6 +13,7 @@ use futures_util::future::join_all;
 use raft::log::GroupKey;
 use state::rows::GroupRow;
 
+use super::unknown_groups::may_be_removed;
 use super::wire::{Request, ask};
 use crate::Cluster;
 use crate::membership::decommission::{Reports, leader_of, replicas_of};
@@ -166,10 +167,10 @@ pub(super) async fn queues(cluster: &Cluster) -> Vec<String> {
 
 /// Removes the replicas here of mirrors that have ended. Their bytes are collected as all are that nothing refers to.
 pub(super) async fn let_go(cluster: &Cluster, known: &Known) -> Result<(), String> {
-    if ended(cluster, known).is_empty() {
+    if ended(cluster, known).await?.is_empty() {
         return Ok(());
     }
-    for GroupKey { group, incarnation } in ended(cluster, &Known::read_newest(cluster).await?) {
+    for GroupKey { group, incarnation } in ended(cluster, &Known::read_newest(cluster).await?).await? {
         let removed = cluster.groups.remove_group(group, incarnation).await;
         removed.map_err(|error| error.to_string())?;
         let old = cluster
@@ -187,10 +188,10 @@ pub(super) async fn let_go(cluster: &Cluster, known: &Known) -> Result<(), Strin
     Ok(())
 }
 
-fn ended(cluster: &Cluster, known: &Known) -> Vec<GroupKey> {
+async fn ended(cluster: &Cluster, known: &Known) -> Result<Vec<GroupKey>, String> {
     let (node, site) = (cluster.identity.node(), cluster.identity.site());
     if !known.nodes_at(site).contains(&node) {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let is_unwanted = |key: &GroupKey| {
         known.group(key.group).is_none_or(|row| {
@@ -209,7 +210,12 @@ fn ended(cluster: &Cluster, known: &Known) -> Vec<GroupKey> {
     };
     let mut keys = cluster.log.groups();
     keys.retain(|key| is_unwanted(key) && !is_used(key.group));
-    keys
+    if !keys.is_empty() {
+        let removed = cluster.store.directory().query(|reader| reader.removed_sites()).await;
+        let removed = removed.map_err(|error| error.to_string())?;
+        keys.retain(|key| known.group(key.group).is_some() || may_be_removed(key.group, &removed));
+    }
+    Ok(keys)
 }
 
 /// How long a confirmation by the majority may take. Whoever asks waits a little longer.
