@@ -342,7 +342,9 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
     let mut writer = inner.writer.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let mut idle = false;
     loop {
-        let mut items = if let Some(copies) = super::rewrite::next_batch(inner) {
+        let copies = super::rewrite::next_batch(inner);
+        let is_copy = copies.is_some();
+        let mut items = if let Some(copies) = copies {
             writer.may_delete = true;
             copies
         } else {
@@ -363,6 +365,8 @@ pub(crate) fn drain(inner: &Arc<Inner>) {
         idle = false;
         match write_items(inner, &mut writer, &mut items) {
             Ok(()) => complete(items, &Ok(())),
+            // The entries stay where they are, and the queued writes may fit or free space.
+            Err(LogError::Full(_)) if is_copy => {}
             Err(LogError::Full(error)) => give_back(inner, &writer, &LogError::Full(error), items),
             Err(error) => fail(inner, &error, items),
         }

@@ -88,3 +88,21 @@ fn a_rewrite_does_not_overtake_pending_writes() {
     disk.crash_strictly();
     assert_eq!(indexes(&open(&disk), key(1)), [1, 2]);
 }
+
+#[test]
+fn a_rewrite_on_a_full_disk_does_not_fail_other_writes() {
+    let (disk, pool) = (FaultyDisk::new(), Arc::new(LatePool::default()));
+    drop(pinned(&disk, 700));
+    let log = SharedLog::open(Arc::new(disk.clone()), pool.clone(), &SeededEntropy::new(5), config()).unwrap();
+    disk.set_capacity(Some((log.segment_count() as u64 + 1) * SEGMENT - 1));
+    for index in 20..60 {
+        log.submit(key(2), vec![append(1, index, &[7; 600])], Box::new(drop));
+        pool.run();
+    }
+    let (place, upto) = (log.place_of(key(1), 1), LogMark { term: 1, index: 60 });
+    log.rewrite(key(1));
+    log.submit(key(2), vec![Record::Purge { upto }], Box::new(drop));
+    pool.run();
+    assert_eq!(log.place_of(key(1), 1), place);
+    assert_eq!(log.state(key(2)).unwrap().purged, Some(upto));
+}
