@@ -75,6 +75,13 @@ def import_and_purge(cluster, expected):
     expected["outputs"] = {command: cluster.json(*command.split()) for command in commands}
 
 
+def add_group_and_strict_domain(cluster, _expected):
+    """An op and a record of level 6."""
+    cluster.everpost("group", "add")
+    cluster.everpost("storage", "set", "other.test", "--durability", "strict")
+    cluster.wait_clean()
+
+
 def write_directory(cluster, expected):
     cluster.set_clock(FIXTURE_TIME)
     cluster.start_outside()
@@ -175,6 +182,7 @@ def write_files(cluster, expected, out):
         assert not path.is_file() or str(cluster.dir).encode() not in path.read_bytes(), f"{path} holds a local path"
     # The POSIX format keeps the exact modification times, by which node 1 knows that its index was closed in order.
     options = ["--format=posix", "--owner=0", "--group=0", "--numeric-owner", "--sort=name", "--exclude=admin.sock"]
+    options.append("--exclude=survivor.reserve")  # Filler that does not compress; a node creates it again.
     run_program("tar", "-C", cluster.dir, *options, "-cJf", out.resolve() / "data.tar.xz", "node-1", "node-2", "node-3")
     (out / "data.json").write_text(json.dumps(expected, indent=1, sort_keys=True) + "\n")
 
@@ -185,9 +193,9 @@ def main():
     out = run.parse().out
     expected = {"relayed": {}}
     with run.site(FixtureCluster) as cluster:
+        directory = (write_directory, import_and_purge, add_group_and_strict_domain)
         steps = [
-            (step.__name__, step, cluster, expected)
-            for step in (write_directory, import_and_purge, write_mail, write_island, write_spool)
+            (step.__name__, step, cluster, expected) for step in (*directory, write_mail, write_island, write_spool)
         ]
         run_steps(run, [*steps, ("write_files", write_files, cluster, expected, out)])
     run.finish()
