@@ -176,7 +176,7 @@ def purge_erases_also_on_a_node_that_was_down(site):
     search_key = bytes.fromhex(blob)[:16]
     for node in 1, 2, 3:
         wait_for("the search index", lambda node=node: "search" in files_with(site, node, search_key), 60, 1)
-    assert "manifest" in files_with(site, 1, blob)
+    wait_for("the manifest", lambda: "manifest" in files_with(site, 1, blob), 30, 1)
     with site.imap(1, 5) as client:
         expunge(client, "INBOX")
     site.kill(3)
