@@ -111,7 +111,7 @@ impl Site {
     async fn queue(&self) -> Vec<bool> {
         let mut all = Vec::new();
         for group in GROUPS {
-            let found = self.stores[0].store.groups().query(group, |view| {
+            let found = self.stores.first().unwrap().store.groups().query(group, |view| {
                 let reader = Reader::new(view);
                 reader
                     .queue(None, 100)?
@@ -126,7 +126,7 @@ impl Site {
 
     /// The transport does not notice it.
     async fn kill_preferred(&self) {
-        let node = self.front.store.holders(self.account.group).await.unwrap()[0];
+        let node = self.front.store.holders(self.account.group).await.unwrap().remove(0);
         for service in [ServiceId::STORE, ServiceId::BLOB] {
             self.front.answer(node, service, Arc::new(Dead));
         }
