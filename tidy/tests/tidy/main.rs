@@ -22,8 +22,8 @@ const LONG_FILES: &[&str] = &[];
 const LONG_FUNCTIONS: &[&str] = &[
     "node/tests/support/site.rs boot",
     // One arm for each op.
-    "store/state/src/apply.rs apply_mailbox_op",
-    "store/state/src/apply/tests/model.rs try_apply",
+    "raft/state/src/apply.rs apply_mailbox_op",
+    "raft/state/src/apply/tests/model.rs try_apply",
 ];
 
 /// Public limits that stand outside of `core_types::limits`, since they follow from a format or another limit.
@@ -56,7 +56,7 @@ const SYSTEM_ALLOWED: &[&str] = &[
     // A test program that reads scripts and messages.
     "store/sieve/examples/",
     // Reads the authorities that the configuration names.
-    "smtp/egress/src/client.rs",
+    "node/egress/src/client.rs",
     // Reads the key file that the configuration names.
     "base/encryption/src/key.rs",
     "admin/ctl/",
@@ -134,7 +134,7 @@ fn state_counts_in_whole_numbers() {
     let mut problems = Vec::new();
     for source in sources()
         .iter()
-        .filter(|source| source.path.starts_with("store/state/src/"))
+        .filter(|source| source.path.starts_with("raft/state/src/"))
     {
         find(source, &["f32", "f64"], &mut problems);
     }
