@@ -136,17 +136,6 @@ pub(crate) async fn check_level(context: &Context) -> Result<(), AdminError> {
     refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
-impl From<RecordError> for AdminError {
-    fn from(error: RecordError) -> Self {
-        match error {
-            RecordError::Refused(refusal) => refusal.into(),
-            RecordError::Propose(error) => error.into(),
-            RecordError::Lookup(error) => error.into(),
-            RecordError::Json(error) => Self::new(Kind::Failed, error.to_string()),
-        }
-    }
-}
-
 /// The feature level from which every node enforces these records. An older node would let a disabled account in.
 const LEVEL: u32 = 3;
 /// Writes of one request.

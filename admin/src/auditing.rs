@@ -254,16 +254,6 @@ fn error_of(response: &Response) -> String {
     values::redact_error(&failure.map(|it| it.error.message).unwrap_or_default())
 }
 
-impl From<audit::Error> for AdminError {
-    fn from(error: audit::Error) -> Self {
-        match error {
-            audit::Error::Record(error) => error.into(),
-            audit::Error::Invalid(text) => Self::new(Kind::Usage, text),
-            other => Self::new(Kind::Failed, other.to_string()),
-        }
-    }
-}
-
 /// What can be done with queued and held mail.
 const VERBS: [&str; 5] = ["retry", "hold", "release", "drop", "delete"];
 const READ_TIME: Duration = Duration::from_secs(2);

@@ -4,7 +4,7 @@ use admin_api::classifier::{ModelChoice, ModelStatus, Trained, Training};
 use axum::Json;
 use axum::extract::State;
 use directory::Account;
-use filter::training::{Classifier, TrainingError};
+use filter::training::Classifier;
 
 use crate::handlers::{Answer, find_account, login_of, stored_address};
 use crate::router::Body;
@@ -45,15 +45,4 @@ async fn owner(context: &Context, choice: &ModelChoice) -> Result<Option<Account
 async fn account(context: &Context, address: &str) -> Result<Account, AdminError> {
     let row = find_account(context, &stored_address(context, address).await?).await?;
     Ok(login_of(&row))
-}
-
-impl From<TrainingError> for AdminError {
-    fn from(error: TrainingError) -> Self {
-        match error {
-            TrainingError::Store(error) => error.into(),
-            TrainingError::Directory(error) => error.into(),
-            TrainingError::Unreadable => Self::new(Kind::Failed, error.to_string()),
-            TrainingError::Quota => Self::new(Kind::Exists, error.to_string()),
-        }
-    }
 }

@@ -4,16 +4,15 @@ use admin_api::system_state::{RecordValue, StoredRecord, SystemCursor};
 use admin_api::transfer::{GroupwarePage, LoadGroupware};
 use axum::Json;
 use axum::extract::{Path, State};
-use groupware::Error;
 use groupware::records::{COLLECTION, OBJECT, hash};
 use mailstore::{AccountMail, StoreError};
 use state::records::RecordKey;
 
+use crate::AdminError;
 use crate::handlers::Answer;
 use crate::router::Body;
 use crate::server::Context;
 use crate::transfer::{failed, invalid, mail_of};
-use crate::{AdminError, Kind};
 
 /// The cursor is `KIND/NAME` of the last record.
 pub(crate) async fn read(
@@ -81,16 +80,6 @@ pub(crate) async fn is_used(mail: &AccountMail) -> Result<bool, StoreError> {
         }
     }
     Ok(false)
-}
-
-impl From<Error> for AdminError {
-    fn from(error: Error) -> Self {
-        match error {
-            Error::Store(error) => failed(error),
-            Error::InvalidName => invalid(error),
-            error => Self::new(Kind::Failed, error.to_string()),
-        }
-    }
 }
 
 /// A page that ends with the largest object fits, even in hexadecimal.

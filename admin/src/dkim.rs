@@ -6,7 +6,7 @@ use admin_api::dkim::DkimKey;
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::Domain;
-use mailauth::{KeyError, Keyring};
+use mailauth::Keyring;
 
 use crate::handlers::{Answer, parse_domain};
 use crate::server::Context;
@@ -60,13 +60,4 @@ async fn find_domain(context: &Context, text: &str) -> Result<Domain, AdminError
         return Err(AdminError::new(Kind::NoSuchObject, text));
     }
     Ok(domain)
-}
-
-impl From<KeyError> for AdminError {
-    fn from(error: KeyError) -> Self {
-        match error {
-            KeyError::Record(error) => error.into(),
-            KeyError::Unusable(..) => Self::new(Kind::Failed, error.to_string()),
-        }
-    }
 }

@@ -11,7 +11,7 @@ use axum::serve::Listener;
 use axum::{Json, Router};
 use core_types::GroupId;
 use filter::daily_report::DailyReport;
-use filter::hold::{Error, Holds};
+use filter::hold::Holds;
 use mailstore::MailStore;
 
 use crate::handlers::Answer;
@@ -105,17 +105,6 @@ fn daily_report(context: &Context) -> Result<Arc<DailyReport>, AdminError> {
 
 fn starting() -> AdminError {
     AdminError::new(Kind::TryAgain, "the node is starting: try again")
-}
-
-impl From<Error> for AdminError {
-    fn from(error: Error) -> Self {
-        let kind = match error {
-            Error::Usage(_) => Kind::Usage,
-            Error::NotFound(_) => Kind::NoSuchObject,
-            Error::Unavailable(_) => Kind::Unreachable,
-        };
-        Self::new(kind, error.to_string())
-    }
 }
 
 #[cfg(test)]

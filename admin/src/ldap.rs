@@ -3,7 +3,7 @@
 use admin_api::ldap::{LdapLink, LdapReport, LdapServerTest, LdapStatus, LdapSync, NewLdapSource};
 use axum::Json;
 use axum::extract::{Path, State};
-use ldap::{Error, Link, sources};
+use ldap::{Link, sources};
 use state::DirectoryOp;
 use state::records::Scope;
 use state::rows::{Credential, DirectoryAccountRow};
@@ -113,16 +113,4 @@ pub(crate) async fn check_local_password(context: &Context, row: &DirectoryAccou
         return Err(AdminError::new(Kind::NotAllowed, text));
     }
     Ok(())
-}
-
-impl From<Error> for AdminError {
-    fn from(error: Error) -> Self {
-        let kind = match error {
-            Error::Record(error) => return error.into(),
-            Error::Invalid(_) | Error::Server(_) => Kind::Usage,
-            Error::Unknown(_) => Kind::NoSuchObject,
-            Error::Exists(_) => Kind::Exists,
-        };
-        Self::new(kind, error.to_string())
-    }
 }

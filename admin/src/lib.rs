@@ -20,7 +20,6 @@ mod classifier;
 mod collections;
 mod dkim;
 mod dns;
-mod error;
 mod filter;
 mod group_requests;
 mod handlers;
@@ -62,14 +61,15 @@ mod tenants;
 mod test_message;
 #[cfg(test)]
 mod testing;
+pub mod token_store;
 mod tokens;
 mod trace;
 mod transfer;
 mod upgrade;
 
+pub use admin_error::{AdminError, Kind};
 pub use backups::backup_health;
 pub use dns::DomainDns;
-pub use error::{AdminError, Kind};
 pub use group_requests::{GroupService, GroupSummary, remote_summary, site_groups};
 pub use hold::serve_hold_list;
 pub use http::{forward, serve_socket};

@@ -3,7 +3,7 @@
 use admin_api::oidc::OidcProvider;
 use axum::Json;
 use axum::extract::{Path, State};
-use oidc::{Error, Oidc};
+use oidc::Oidc;
 
 use crate::handlers::Answer;
 use crate::router::Body;
@@ -29,15 +29,4 @@ pub(crate) async fn remove(State(context): State<Context>, Path(name): Path<Stri
 fn client(context: &Context) -> Result<Oidc, AdminError> {
     let missing = || AdminError::new(Kind::NotAllowed, "this node does not use OpenID Connect");
     context.node.oidc().ok_or_else(missing)
-}
-
-impl From<Error> for AdminError {
-    fn from(error: Error) -> Self {
-        let kind = match error {
-            Error::Record(error) => return error.into(),
-            Error::Invalid(_) | Error::Unavailable(_) => Kind::Usage,
-            Error::NoSuchProvider(_) => Kind::NoSuchObject,
-        };
-        Self::new(kind, error.to_string())
-    }
 }

@@ -64,7 +64,7 @@ impl Service for Api {
             // In a task of its own, so that a client who leaves cannot part a change from its audit event.
             let processed = tokio::spawn(Box::pin(self.clone().process(caller, request))).await;
             let processed = processed.unwrap_or_else(|error| Err(AdminError::new(Kind::Failed, error.to_string())));
-            processed.unwrap_or_else(Response::from)
+            processed.unwrap_or_else(error_response)
         })
     }
 }
@@ -95,7 +95,7 @@ impl Call {
         let request = axum::http::Request::builder().method(method.as_str()).uri(path);
         let request = match request.extension(self.context.clone()).body(Body::from(body)) {
             Ok(request) => request,
-            Err(error) => return AdminError::new(Kind::Usage, format!("invalid path: {error}")).into(),
+            Err(error) => return error_response(AdminError::new(Kind::Usage, format!("invalid path: {error}"))),
         };
         let Ok(response) = self.router.clone().oneshot(request).await;
         let (head, body) = response.into_parts();
@@ -106,8 +106,8 @@ impl Call {
         let body = match to_bytes(body, usize::MAX).await {
             Ok(body) if is_json || head.status.is_success() => body.into(),
             // The extractors of axum refuse in plain text.
-            Ok(text) => Response::from(AdminError::new(Kind::Usage, String::from_utf8_lossy(&text))).body,
-            Err(error) => return AdminError::new(Kind::Failed, error.to_string()).into(),
+            Ok(text) => error_response(AdminError::new(Kind::Usage, String::from_utf8_lossy(&text))).body,
+            Err(error) => return error_response(AdminError::new(Kind::Failed, error.to_string())),
         };
         let status = head.status.as_u16();
         Response { status, body }
@@ -129,5 +129,12 @@ fn decode(segment: &str) -> Result<String, AdminError> {
     match percent_decode_str(segment).decode_utf8() {
         Ok(text) => Ok(text.into_owned()),
         Err(_) => Err(AdminError::new(Kind::Usage, "the path is not valid UTF-8")),
+    }
+}
+
+fn error_response(error: AdminError) -> Response {
+    Response {
+        status: error.kind.status().as_u16(),
+        body: serde_json::to_vec(&error.failure()).unwrap_or_default(),
     }
 }

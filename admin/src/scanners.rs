@@ -3,7 +3,7 @@
 use admin_api::scanners::{NewScanner, Scanner, ScannerTested};
 use axum::Json;
 use axum::extract::{Path, State};
-use scanners::{ManageError, Manager};
+use scanners::Manager;
 
 use crate::handlers::Answer;
 use crate::router::Body;
@@ -29,17 +29,4 @@ pub(crate) async fn remove(State(context): State<Context>, Path(name): Path<Stri
 fn manager(context: &Context) -> Result<Manager, AdminError> {
     let missing = || AdminError::new(Kind::Failed, "this node does not manage scanners");
     context.node.scanners().ok_or_else(missing)
-}
-
-impl From<ManageError> for AdminError {
-    fn from(error: ManageError) -> Self {
-        let kind = match error {
-            ManageError::Record(error) => return error.into(),
-            ManageError::Lookup(error) => return error.into(),
-            ManageError::Invalid(_) => Kind::Usage,
-            ManageError::Exists(_) | ManageError::TooMany => Kind::Exists,
-            ManageError::NoSuchScanner(_) => Kind::NoSuchObject,
-        };
-        Self::new(kind, error.to_string())
-    }
 }

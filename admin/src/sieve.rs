@@ -200,19 +200,6 @@ fn usage(text: &str) -> AdminError {
     AdminError::new(Kind::Usage, text)
 }
 
-impl From<ScriptError> for AdminError {
-    fn from(error: ScriptError) -> Self {
-        let kind = match error {
-            ScriptError::Store(error) => return error.into(),
-            ScriptError::BadName | ScriptError::Invalid(_) | ScriptError::TooLarge(_) => Kind::Usage,
-            ScriptError::NotFound(_) => Kind::NoSuchObject,
-            ScriptError::AlreadyExists(_) => Kind::Exists,
-            ScriptError::Active(_) | ScriptError::TooMany | ScriptError::OverQuota => Kind::NotAllowed,
-        };
-        Self::new(kind, error.to_string())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,12 +5,12 @@ use admin_api::values::{is_invisible, trim};
 use admin_api::{Authority, Caller, Role, Source, policy};
 use axum::Json;
 use axum::extract::{Path, State};
-use identity::{administrators, tokens};
+use identity::administrators;
 
 use crate::handlers::Answer;
 use crate::router::Body;
 use crate::server::Context;
-use crate::{AdminError, Kind};
+use crate::{AdminError, Kind, token_store};
 
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<Token>> {
     let Context { store, caller, .. } = &context;
@@ -18,9 +18,9 @@ pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<Token>> {
     let is_visible = |(token, holder): &(Token, Authority)| {
         let is_own = token.administrator == caller.name;
         (is_owner || is_own) && policy::covers(&caller.authority, holder)
-            || is_own && policy::covers(&caller.authority, &tokens::authority(token))
+            || is_own && policy::covers(&caller.authority, &token_store::authority(token))
     };
-    let all = tokens::list(store.directory(), store.clock().now()).await?.tokens;
+    let all = token_store::list(store.directory(), store.clock().now()).await?.tokens;
     let mut visible: Vec<Token> = all.into_iter().filter(is_visible).map(|(token, _)| token).collect();
     visible.sort_by(|a, b| (&a.administrator, &a.name).cmp(&(&b.administrator, &b.name)));
     Ok(Json(visible))
@@ -49,12 +49,12 @@ pub(crate) async fn add(State(context): State<Context>, Body(new): Body<NewToken
         expires: now.0.saturating_add(seconds * 1000),
         ..Token::default()
     };
-    let wanted = tokens::authority(&token);
+    let wanted = token_store::authority(&token);
     if holder.disabled || !policy::covers(&holder.authority(), &wanted) || !policy::covers(&caller.authority, &wanted) {
         let text = "a token cannot have more rights than its administrator, or than the token that creates it";
         return Err(AdminError::new(Kind::NotAllowed, text));
     }
-    let listing = tokens::list(directory, now).await?;
+    let listing = token_store::list(directory, now).await?;
     let (mut obsolete, mut count, mut parent) = (listing.orphans, 0, None);
     for (other, _) in listing.tokens {
         if other.administrator != token.administrator {
@@ -80,9 +80,9 @@ pub(crate) async fn add(State(context): State<Context>, Body(new): Body<NewToken
         let text = format!("an administrator can have {TOKENS_MAX} tokens: revoke one first");
         return Err(AdminError::new(Kind::Exists, text));
     }
-    tokens::remove(directory, &obsolete).await?;
+    token_store::remove(directory, &obsolete).await?;
     Ok(Json(
-        tokens::issue(directory, store.entropy().as_ref(), &holder, parent, token).await?,
+        token_store::issue(directory, store.entropy().as_ref(), &holder, parent, token).await?,
     ))
 }
 
@@ -91,7 +91,7 @@ pub(crate) async fn remove(State(context): State<Context>, Path(id): Path<String
     if visible.iter().all(|token| token.id != id) {
         return Err(AdminError::new(Kind::NoSuchObject, "there is no token with that id"));
     }
-    tokens::remove(context.store.directory(), &[id]).await?;
+    token_store::remove(context.store.directory(), &[id]).await?;
     Ok(Json(()))
 }
 

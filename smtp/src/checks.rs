@@ -8,7 +8,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use admin_api::settings::{DMARC_ENFORCE, EXEMPT_NETWORKS, ON};
+use admin_types::settings::{DMARC_ENFORCE, EXEMPT_NETWORKS, ON};
 use core_types::{Address, UnixMillis};
 use directory::{Networks, TRUSTED_NETWORKS_SETTING};
 use mailauth::{Dmarc, Observer, Policy, Request, Results, Scan, Verdict, Verifier, is_within};

@@ -14,8 +14,8 @@ use instant_acme::{
     Account, AuthorizationStatus, BodyWrapper, BytesResponse, ChallengeStatus, ChallengeType, Error, HttpClient,
     Identifier, NewAccount, NewOrder, OrderStatus,
 };
+use outbound::https::{self, Request};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
-use relay::https::{self, Request};
 use state::records::Scope;
 use tokio::time::{sleep, timeout};
 

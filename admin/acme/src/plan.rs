@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use admin_api::certificates::{ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EXTRA_NAMES, ACME_SKIP_NAMES};
+use admin_types::certificates::{ACME_CHALLENGE, ACME_CONTACT, ACME_DIRECTORY, ACME_EXTRA_NAMES, ACME_SKIP_NAMES};
 use core_types::Domain;
 use directory::{Directory, RecordError};
 
@@ -85,7 +85,7 @@ impl Plan {
 /// The full host names in a list with commas or spaces between; `None` if it has none, or anything else.
 #[must_use]
 pub fn parse_names(text: &str) -> Option<Vec<String>> {
-    let words = admin_api::values::trim(text).split(|c: char| c == ',' || c.is_whitespace());
+    let words = admin_types::values::trim(text).split(|c: char| c == ',' || c.is_whitespace());
     let name = |word| {
         let name = Domain::parse(word).ok().filter(|name| !name.is_literal())?.to_string();
         (name.contains('.') && name.parse::<std::net::IpAddr>().is_err()).then_some(name)

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use admin_api::certificates as api;
-use admin_api::values::format_time;
-use admin_api::{Check, HealthCode};
+use admin_types::certificates as api;
+use admin_types::values::format_time;
+use admin_types::{Check, HealthCode};
 use core_types::{Domain, UnixMillis};
 use directory::{Directory, RecordError};
 use state::records::Scope;
@@ -68,7 +68,7 @@ fn check(name: &str, certificate: &Certificate, now: u64) -> Option<Check> {
         HealthCode::AcmeFailing.check(message)
     } else {
         Check {
-            severity: admin_api::Health::Error,
+            severity: admin_types::Health::Error,
             ..HealthCode::AcmeFailing.check(format!("the certificate for {name} expired at {time}: {reason}."))
         }
     })

@@ -2,8 +2,8 @@
 
 use std::net::IpAddr;
 
-use admin_api::audit::{AuditEntry, AuditOutcome};
-use admin_api::{Authority, Caller, Source};
+use admin_types::audit::{AuditEntry, AuditOutcome};
+use admin_types::{Authority, Caller, Source};
 use serde_json::Value;
 
 use crate::segment::Stream;

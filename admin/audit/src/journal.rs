@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use admin_api::audit::AuditEntry;
+use admin_types::audit::AuditEntry;
 use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
 
 use crate::lock;

@@ -15,7 +15,7 @@ mod segment;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use admin_api::audit::AuditEntry;
+use admin_types::audit::AuditEntry;
 use core_types::{BlockingPool, Clock, Disk, DiskError, Entropy, NodeId};
 use directory::{Directory, LookupError, RecordError};
 use tokio::sync::{Notify, oneshot};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin_api::Source;
-use admin_api::audit::KEEP_ENTRIES;
+use admin_types::Source;
+use admin_types::audit::KEEP_ENTRIES;
 use core_types::limits::RECORDS_PER_OP_MAX;
 use directory::RecordError;
 use state::Refusal;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use admin_api::Authority;
-use admin_api::audit::{AuditEntry, AuditPage, AuditSearch};
-use admin_api::tenants::contains;
-use admin_api::values::{parse_time, trim};
+use admin_types::Authority;
+use admin_types::audit::{AuditEntry, AuditPage, AuditSearch};
+use admin_types::tenants::contains;
+use admin_types::values::{parse_time, trim};
 use memchr::memmem::Finder;
 use state::records::{Record, Scope};
 

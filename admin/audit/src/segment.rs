@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use admin_api::Authority;
-use admin_api::audit::AuditEntry;
+use admin_types::Authority;
+use admin_types::audit::AuditEntry;
 use serde::{Deserialize, Serialize};
 use state::records::{Record, Value};
 

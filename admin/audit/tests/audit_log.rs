@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::audit::{AuditEntry, AuditSearch};
-use admin_api::{Caller, Source};
+use admin_types::audit::{AuditEntry, AuditSearch};
+use admin_types::{Caller, Source};
 use audit::{Event, Log, Parts};
 use core_types::{GroupId, NodeId};
 use mailstore::testing::TestStore;
@@ -218,7 +218,7 @@ async fn a_tenant_displaces_only_its_own_entries() {
 
 fn users_act(object: &str, tenant: Option<&str>) -> Event {
     let user = Caller {
-        authority: admin_api::Authority::User,
+        authority: admin_types::Authority::User,
         ..Caller::system("")
     };
     Event::by(&user, "sieve.put")

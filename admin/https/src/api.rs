@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use admin::AdminError;
+use admin::{AdminError, token_store};
 use admin_api::tokens::TokenState;
 use admin_api::{Caller, Description, Source};
 use audit::Event;
@@ -11,7 +11,6 @@ use axum::extract::Request;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use identity::tokens;
 
 use crate::{Server, json, refuse};
 
@@ -25,7 +24,7 @@ impl Server {
         let Some(secret) = bearer(&head.headers) else {
             return unauthorized("send an API token as `Authorization: Bearer TOKEN`");
         };
-        let token = match tokens::find(&self.directory, &secret, self.clock.now()).await {
+        let token = match token_store::find(&self.directory, &secret, self.clock.now()).await {
             Ok(Some(token)) => token,
             Ok(None) => {
                 let event = Event::anonymous("", Source::Api, Some(peer), "login");
@@ -34,7 +33,7 @@ impl Server {
             Err(error) => return AdminError::from(error).into_response(),
         };
         let caller = Caller {
-            authority: tokens::authority(&token),
+            authority: token_store::authority(&token),
             name: token.administrator,
             source: Source::Api,
             address: Some(peer),

@@ -19,6 +19,7 @@ pub use passwords::Passwords;
 pub use records::Link;
 pub use sync::Synchronizer;
 
+use admin_error::{AdminError, Kind};
 use directory::{JsonError, LookupError, RecordError};
 
 /// Why an operation on a source failed.
@@ -39,6 +40,18 @@ pub enum Error {
     /// A record was not read or written.
     #[error(transparent)]
     Record(#[from] RecordError),
+}
+
+impl From<Error> for AdminError {
+    fn from(error: Error) -> Self {
+        let kind = match error {
+            Error::Record(error) => return error.into(),
+            Error::Invalid(_) | Error::Server(_) => Kind::Usage,
+            Error::Unknown(_) => Kind::NoSuchObject,
+            Error::Exists(_) => Kind::Exists,
+        };
+        Self::new(kind, error.to_string())
+    }
 }
 
 impl From<LookupError> for Error {

@@ -1,6 +1,6 @@
 //! What a provider says about a user, and when that proves an address.
 
-use admin_api::oidc::OidcProvider;
+use admin_types::oidc::OidcProvider;
 use core_types::Address;
 use serde_json::Value;
 

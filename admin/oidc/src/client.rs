@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::oidc::OidcProvider;
+use admin_types::oidc::OidcProvider;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use core_types::Clock;
-use relay::{ClientTls, https};
+use outbound::{ClientTls, https};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 use core_types::{Clock, Entropy};
 use directory::{Directory, LookupError, RecordError};
-use relay::https;
+use outbound::https;
 
 /// The cluster's providers as this node uses them. Clones share their caches.
 #[derive(Clone)]

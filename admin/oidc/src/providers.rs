@@ -1,7 +1,7 @@
 //! The records of the providers, and the validation of their settings.
 
-use admin_api::oidc::OidcProvider;
-use admin_api::values::{clean_address, trim};
+use admin_types::oidc::OidcProvider;
+use admin_types::values::{clean_address, trim};
 use core_types::Domain;
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings;
+use admin_types::settings;
 use core_types::{GroupId, Incarnation};
 use state::{DirectoryOp, FEATURE_LEVEL, MachineKind, Outcome, Refusal};
 use tokio::task::JoinSet;

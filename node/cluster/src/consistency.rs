@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::{Agreement, GroupAgreement, ReplicaAgreement};
+use admin_types::{Agreement, GroupAgreement, ReplicaAgreement};
 use core_types::{GroupId, NodeId};
 use state::digest::Digest;
 use state::rows::GroupRow;

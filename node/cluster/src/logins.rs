@@ -9,8 +9,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::AdminError;
-use admin_api::access as api;
+use admin_error::AdminError;
+use admin_types::access as api;
 use core_types::{Disk, DiskErrorKind, NodeId, OpenMode, codec};
 pub use directory::ClientNetwork;
 use directory::{Ban, Directory, KnownLogin, LoginCursor};

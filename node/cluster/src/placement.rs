@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings::REPLACE_AFTER;
+use admin_types::settings::REPLACE_AFTER;
 use core_types::limits::{DELIVERY_MEMORY, SITE_REPLICAS, SLOTS_MAX};
 use core_types::{GroupId, NodeId, SiteId, UnixMillis};
 use mailstore::StoreError;

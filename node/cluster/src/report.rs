@@ -1,6 +1,6 @@
 //! What every node says of its replicas: asked of all, put together for an administrator.
 //!
-//! Not here: what follows from it (`agreement`, `departure`); the shapes that people see (`admin::api`).
+//! Not here: what follows from it (`agreement`, `departure`); the shapes that people see (`admin_types`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

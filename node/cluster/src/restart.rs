@@ -8,8 +8,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use admin::{AdminError, Kind};
-use admin_api::restart as api;
+use admin_error::{AdminError, Kind};
+use admin_types::restart as api;
 use async_trait::async_trait;
 use core_types::NodeId;
 use futures_util::future::join_all;

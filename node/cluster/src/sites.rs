@@ -17,8 +17,8 @@ pub(crate) use lag::until_mirrored;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin::{AdminError, Kind};
-use admin_api::{Check, Mirror};
+use admin_error::{AdminError, Kind};
+use admin_types::{Check, Mirror};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use transport::ServiceId;

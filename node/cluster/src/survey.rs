@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::{AdminError, Kind};
-use admin_api as api;
+use admin_error::{AdminError, Kind};
+use admin_types as api;
 use core_types::{GroupId, NodeId};
 use state::digest::MailboxDigest;
 use tokio::time::Instant;

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings::SURVIVOR_AFTER;
+use admin_types::settings::SURVIVOR_AFTER;
 use core_types::GroupId;
 use raft::survivor::Settings;
 use tokio::sync::watch;

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::AdminError;
-use admin_api as api;
+use admin_error::AdminError;
+use admin_types as api;
 use core_types::{Disk, GroupId};
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};

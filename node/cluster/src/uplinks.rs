@@ -16,8 +16,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::AdminError;
-use admin_api as api;
+use admin_error::AdminError;
+use admin_types as api;
 use core_types::{NodeId, SiteId};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};

@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
-use admin_api::values;
+use admin_types::values;
 use core_types::Domain;
 use core_types::limits::UPLINKS_MAX;
 use directory::PasswordCost;

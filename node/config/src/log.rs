@@ -1,6 +1,6 @@
 //! The `[log]` section.
 
-use admin_api::values::trim;
+use admin_types::values::trim;
 use serde::{Deserialize, Serialize};
 
 /// What the log says.

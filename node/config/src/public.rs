@@ -74,7 +74,7 @@ pub(crate) mod proxies {
         };
         let text = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let text = values.iter().map(text).collect::<Vec<_>>().join(" ");
-        match admin_api::values::trim(&text) {
+        match admin_types::values::trim(&text) {
             "" => Ok(Networks::default()),
             text => text.parse().map_err(de::Error::custom),
         }

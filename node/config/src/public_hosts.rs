@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use admin_api::values::trim;
+use admin_types::values::trim;
 use core_types::Domain;
 use serde::de::{self, Deserialize, Deserializer};
 

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use admin_api::Health;
-use admin_api::values::trim;
+use admin_types::Health;
+use admin_types::values::trim;
 use core_types::Domain;
 use serde::Serialize;
 

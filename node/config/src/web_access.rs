@@ -66,7 +66,7 @@ pub(crate) fn names<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<St
         toml::Value::String(text) => vec![text],
         list => list.try_into().map_err(de::Error::custom)?,
     };
-    let parse = |text: &str| match Domain::parse(admin_api::values::trim(text)) {
+    let parse = |text: &str| match Domain::parse(admin_types::values::trim(text)) {
         Ok(name) => Ok(name.to_string()),
         Err(_) => Err(de::Error::custom(format!(
             "{text:?}: expected a host name without a port"

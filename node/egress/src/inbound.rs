@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::{self as api, HealthCode};
+use admin_types::{self as api, HealthCode};
 use core_types::limits::{INBOUND_TESTERS_MAX, INBOUND_TESTS_MAX, RELAY_CONNECT_TIMEOUT};
 use core_types::{GroupId, NodeId, SiteId};
 use directory::LookupError;
@@ -200,10 +200,11 @@ async fn ask(egress: &Egress, tester: &Prober, exit: &Exit, public: Option<IpAdd
     );
     // The tester's: that of the exit's own site may answer with addresses of its LAN.
     let dns: &dyn Dns = if is_here { egress.plain.dns().as_ref() } else { &through };
-    let fits =
-        |address: &IpAddr| address.is_ipv6() == exit.is_ipv6 && (settings.allow_private || relay::is_public(*address));
+    let fits = |address: &IpAddr| {
+        address.is_ipv6() == exit.is_ipv6 && (settings.allow_private || outbound::is_public(*address))
+    };
     // Other sites may see it through a VPN.
-    let address = match public.filter(|address| fits(address) && relay::is_public(*address)) {
+    let address = match public.filter(|address| fits(address) && outbound::is_public(*address)) {
         Some(address) => address,
         None => dns
             .addresses(&exit.hostname)

@@ -18,7 +18,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::{self as api, HealthCode};
+use admin_types::{self as api, HealthCode};
 use async_trait::async_trait;
 use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
 use core_types::{Domain, NodeId};
@@ -109,7 +109,7 @@ impl Egress {
 
     /// An HTTPS client for the URLs that other domains publish. It goes as the system routes.
     #[must_use]
-    pub fn https(&self, timeout: Duration, body_bytes_max: usize) -> relay::https::Client {
+    pub fn https(&self, timeout: Duration, body_bytes_max: usize) -> outbound::https::Client {
         self.plain.https(&self.policies, timeout, body_bytes_max)
     }
 

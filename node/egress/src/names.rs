@@ -18,7 +18,7 @@ pub(super) async fn trouble(dns: &dyn Dns, exit: &Exit, public: Option<IpAddr>) 
     let Addresses { mut known, missing } = answer(dns.addresses(name).await)?;
     let is_its_kind = |address: &IpAddr| address.is_ipv6() == exit.is_ipv6;
     // Other sites may see it through a VPN.
-    let public = public.filter(|address| is_its_kind(address) && relay::is_public(*address));
+    let public = public.filter(|address| is_its_kind(address) && outbound::is_public(*address));
     known.retain(|address| is_its_kind(address) && public.is_none_or(|public| *address == public));
     known.sort();
     if known.is_empty() {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings::{Definition, ENFORCE_TLS_POLICIES, ON, TLS_EXEMPT, TLS_REQUIRED};
+use admin_types::settings::{Definition, ENFORCE_TLS_POLICIES, ON, TLS_EXEMPT, TLS_REQUIRED};
 use async_trait::async_trait;
 use core_types::{Clock, Domain, NodeId};
 use directory::{Directory, RecordError, RecordType, Typed};

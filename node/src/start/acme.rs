@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use cluster::{Cluster, StartError};
 use listener::ServerTls;
-use relay::{ClientTls, https};
+use outbound::https;
+use relay::ClientTls;
 use tokio::task::JoinSet;
 
 use crate::certificate::Certificate;

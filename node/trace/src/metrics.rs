@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 
-use admin_api::trace::TraceEvent;
+use admin_types::trace::TraceEvent;
 use prometheus_client::metrics::histogram::Histogram;
 
 use crate::recorder::lock;

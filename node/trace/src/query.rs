@@ -1,7 +1,7 @@
 //! What a search asks for: its values in normal form, and which events match them.
 
-use admin_api::trace::{TraceEvent, TraceSearch};
-use admin_api::values::{clean_address, parse_time, trim};
+use admin_types::trace::{TraceEvent, TraceSearch};
+use admin_types::values::{clean_address, parse_time, trim};
 use core_types::{Address, Domain, UnixMillis};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::trace::TraceEvent;
+use admin_types::trace::TraceEvent;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::field::{Field, Visit};

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin_api::trace::{IncompleteNode, Trace, TraceEvent, TracedMessage};
+use admin_types::trace::{IncompleteNode, Trace, TraceEvent, TracedMessage};
 use core_types::NodeId;
 use futures_util::future::join_all;
 use transport::{Class, Protocol, RequestError, Rpc};

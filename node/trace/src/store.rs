@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::trace::TraceEvent;
+use admin_types::trace::TraceEvent;
 use core_types::{BlockingPool, Clock, Disk, DiskError, NodeId, UnixMillis};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Semaphore, oneshot};

@@ -2,8 +2,8 @@
 
 use std::sync::Mutex;
 
-use admin_api::daily_report::{Counter, Counts};
-use admin_api::trace::TraceEvent;
+use admin_types::daily_report::{Counter, Counts};
+use admin_types::trace::TraceEvent;
 
 use crate::recorder::lock;
 

@@ -5,8 +5,8 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use admin_api::tenants::Holdings;
-use admin_api::trace::{Trace, TraceEvent, TracedMessage};
+use admin_types::tenants::Holdings;
+use admin_types::trace::{Trace, TraceEvent, TracedMessage};
 use core_types::{Address, Domain};
 use transport::Rpc;
 

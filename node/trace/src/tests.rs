@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::trace::{Trace, TraceSearch, TracedMessage};
+use admin_types::trace::{Trace, TraceSearch, TracedMessage};
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Clock, Disk, NodeId, OpenMode, UnixMillis};

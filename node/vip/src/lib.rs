@@ -12,7 +12,7 @@ use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use admin_api::{Check, HealthCode};
+use admin_types::{Check, HealthCode};
 use listener::Shutdown;
 use tokio::sync::watch;
 use tokio::task::block_in_place;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use core_types::SiteId;
-use relay::is_public;
+use outbound::is_public;
 use serde::{Deserialize, Serialize};
 
 /// Where a node is reached from the Internet. It is stored, so that a node that is down stays in the SPF record.

@@ -259,7 +259,7 @@ impl Checker<'_> {
 
     fn judge_addresses(&self, first: &Entry, group: &[&Entry], found: &[RData]) -> Verdict {
         let found: BTreeSet<IpAddr> = found.iter().filter_map(RData::ip_addr).collect();
-        if !self.view.is_public() && found.iter().copied().any(relay::is_public) {
+        if !self.view.is_public() && found.iter().copied().any(outbound::is_public) {
             // Behind NAT, and without `listen.public`.
             return Verdict::Fine;
         }
@@ -283,7 +283,7 @@ impl Checker<'_> {
 
     async fn judge_spf(&self, domain: &str, count: usize) -> Result<Verdict, String> {
         let mut senders = self.view.all();
-        senders.retain(|address| !self.has_smart_host && relay::is_public(*address));
+        senders.retain(|address| !self.has_smart_host && outbound::is_public(*address));
         for address in senders.into_iter().filter(|_| count == 1) {
             match spf::passes(self.dns, domain, address).await {
                 Ok(true) => {}

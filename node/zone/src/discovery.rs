@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use config::{Config, Role, Uplink};
-use relay::is_public;
+use outbound::is_public;
 use tokio::time::Instant;
 
 use crate::addresses::{Endpoint, NodeAddresses};

@@ -72,7 +72,7 @@ impl Handler<ZoneProtocol> for ZoneService {
                     .map(Response::Report)
                     .map_err(Refused::because)
             }
-            Request::Probe(address) if relay::is_public(address) || zones.cluster.config.relay.allow_private => {
+            Request::Probe(address) if outbound::is_public(address) || zones.cluster.config.relay.allow_private => {
                 Ok(Response::Probed(probe::for_other_site(zones, address).await))
             }
             Request::Probe(_) => Err(Refused::because("the address is private")),
@@ -147,6 +147,6 @@ pub(crate) fn is_updater(zones: &Zones) -> bool {
         .reports
         .iter()
         .filter(|(node, (at, _))| **node == zones.node() || is_fresh(*at));
-    let first = live.min_by_key(|(_, (_, report))| !report.open.iter().copied().any(relay::is_public));
+    let first = live.min_by_key(|(_, (_, report))| !report.open.iter().copied().any(outbound::is_public));
     first.is_some_and(|(node, _)| *node == zones.node())
 }

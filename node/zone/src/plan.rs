@@ -304,7 +304,7 @@ fn spf(snapshot: &Snapshot, names: &HostNames, view: &View) -> String {
         .uplinks
         .values()
         .copied()
-        .filter(|address| relay::is_public(*address));
+        .filter(|address| outbound::is_public(*address));
     let addresses: BTreeSet<IpAddr> = unnamed.map(|one| one.address).chain(stored).collect();
     let terms = addresses
         .iter()

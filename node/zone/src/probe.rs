@@ -14,7 +14,7 @@ use core_types::NodeId;
 use directory::is_reserved_name;
 use futures_util::future::{join, join_all};
 use hickory_proto::rr::{Name, RData, RecordType};
-use relay::Outbound;
+use outbound::Outbound;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -384,7 +384,7 @@ pub(crate) async fn parent_servers(zones: &Zones, snapshot: &Snapshot) -> Option
                 servers.extend(found.known.into_iter().map(|address| SocketAddr::new(address, 53)));
             }
         }
-        servers.retain(|server| relay::is_public(server.ip()));
+        servers.retain(|server| outbound::is_public(server.ip()));
         servers.sort();
         if !servers.is_empty() {
             return Some(servers);

@@ -6,13 +6,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use core_types::limits::{RELAY_ADDRESSES_MAX, RELAY_CONNECT_TIMEOUT};
 use core_types::{Domain, Entropy};
+use outbound::https;
 use tokio::time::Instant;
 
 use crate::attempt::{Attempt, Progress};
 use crate::idle::Idle;
 use crate::policy::{Direct, Discovery, Policies};
 use crate::servers::Finder;
-use crate::{ClientTls, Dns, Outbound, Outcome, Relay, Route, Status, Task, https};
+use crate::{ClientTls, Dns, Outbound, Outcome, Relay, Route, Status, Task};
 
 /// What the relay client is set to.
 #[derive(Clone, Debug)]

@@ -6,28 +6,22 @@
 mod attempt;
 mod client;
 mod convert;
-pub mod https;
 mod idle;
 mod mx;
-mod network;
 mod outcome;
 mod outgoing;
 pub mod policy;
-mod reach;
 mod servers;
 mod session;
 mod task;
-mod tls;
 
 pub use client::{RelayClient, Settings, Way};
 pub use dns::{Addresses, Dns, DnsError, Dnssec, MailExchanger};
 pub use listener::Fingerprint;
-pub use network::Outbound;
-pub use reach::is_public;
+pub use outbound::{ClientTls, Outbound};
 pub use task::{
     Body, Envelope, Fate, Login, Outcome, Permission, Recipient, Route, RouteTls, Signer, SmartHost, Status, Task,
 };
-pub use tls::ClientTls;
 
 use async_trait::async_trait;
 

@@ -5,6 +5,7 @@
 //!
 //! Not here: settings, durable storage and report counters, which come through [`Host`].
 
+mod chain;
 mod dane;
 mod discovery;
 mod sts;
@@ -290,7 +291,7 @@ impl Policies {
         let now = UnixTime::since_unix_epoch(Duration::from_millis(self.clock.now().0));
         match &check.policy {
             Policy::Dane(dane) => dane.verify(chain, now),
-            Policy::Sts(_) => crate::tls::verify_chain(chain, self.tls.roots(), &[host], now),
+            Policy::Sts(_) => chain::verify_chain(chain, self.tls.roots(), &[host], now),
             Policy::None | Policy::DaneUnknown(_) | Policy::StsUnknown(_) => Ok(()),
         }
     }

@@ -7,7 +7,7 @@ use core_types::{Domain, Entropy};
 
 use crate::client::Settings;
 use crate::policy::Check;
-use crate::{Addresses, Dns, DnsError, Fingerprint, Login, Outcome, Route, RouteTls, SmartHost, Status, mx, reach};
+use crate::{Addresses, Dns, DnsError, Fingerprint, Login, Outcome, Route, RouteTls, SmartHost, Status, mx};
 
 /// A server that may take the message.
 #[derive(Clone, Debug)]
@@ -113,7 +113,8 @@ impl Finder<'_> {
             IpAddr::V4(_) => self.settings.ipv4,
             IpAddr::V6(_) => self.settings.ipv6,
         };
-        let may_go = |address: &IpAddr| server.is_chosen || self.settings.allow_private || reach::is_public(*address);
+        let may_go =
+            |address: &IpAddr| server.is_chosen || self.settings.allow_private || outbound::is_public(*address);
         let used: Vec<IpAddr> = known.iter().copied().filter(is_used).collect();
         // Another way out may lead to the other kind.
         if used.is_empty() || (!used.iter().any(may_go) && known.iter().any(may_go)) {

@@ -14,6 +14,7 @@ use core_types::limits::{
     RELAY_BLOCK_TIMEOUT, RELAY_DATA_TIMEOUT, RELAY_END_OF_DATA_TIMEOUT, RELAY_REPLY_TIMEOUT, SMTP_REPLY_LINE_BYTES_MAX,
 };
 use listener::{BoxStream, TlsError};
+use outbound::tls::{Certificate, Secured};
 use rustls::pki_types::CertificateDer;
 use smtp_proto::Reply;
 use smtp_proto::client::{Action, Client, Config, End, Envelope, Extensions, Input, Phase, Verdict};
@@ -21,7 +22,6 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, ReadBuf};
 use tokio::time::Instant;
 
 use crate::outgoing::Outgoing;
-use crate::tls::{Certificate, Secured};
 use crate::{ClientTls, Permission};
 
 pub(crate) struct Session {

@@ -14,8 +14,8 @@ mod text;
 
 use std::sync::Arc;
 
-use admin_api::Status;
-use admin_api::daily_report::{Counts, Report, ReportDay};
+use admin_types::Status;
+use admin_types::daily_report::{Counts, Report, ReportDay};
 use async_trait::async_trait;
 use core_types::{BlockingPool, Disk};
 use mailstore::MailStore;

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin_api::filter::{FILTER_BUILTIN, FILTER_ENFORCE, FilterValue};
-use admin_api::settings::{NEVER, OFF, ON};
-use admin_api::values::trim;
+use admin_types::filter::{FILTER_BUILTIN, FILTER_ENFORCE, FilterValue};
+use admin_types::settings::{NEVER, OFF, ON};
+use admin_types::values::trim;
 use directory::{Account, RecordType};
 use serde::{Deserialize, Serialize};
 use state::ReadError;

@@ -17,9 +17,9 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use admin_api::Check;
-use admin_api::senders::{Action, DEFAULT_LARGE_SENDERS, DNS_LISTS, GREYLIST, LARGE_SENDERS, URI_LISTS};
-use admin_api::settings::ON;
+use admin_types::Check;
+use admin_types::senders::{Action, DEFAULT_LARGE_SENDERS, DNS_LISTS, GREYLIST, LARGE_SENDERS, URI_LISTS};
+use admin_types::settings::ON;
 use core_types::Address;
 use directory::Account;
 use dns::Dns;

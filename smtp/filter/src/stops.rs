@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::filter::StoppedAccount;
-use admin_api::{Check, HealthCode};
+use admin_types::filter::StoppedAccount;
+use admin_types::{Check, HealthCode};
 use core_types::{AccountId, Address};
 use directory::{Account, LookupError, Recipient, RecordError, RecordType};
 use identity::tenants::cluster_domains;

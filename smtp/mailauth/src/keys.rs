@@ -9,8 +9,8 @@ mod pair;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::dkim::{DkimKey as ListedKey, DkimState};
-use admin_api::settings::DKIM_ROTATE_AFTER;
+use admin_types::dkim::{DkimKey as ListedKey, DkimState};
+use admin_types::settings::DKIM_ROTATE_AFTER;
 use async_trait::async_trait;
 use core_types::{BlockingPool, Domain, GroupId};
 use directory::{Directory, LookupError, RecordError, RecordType, Typed};

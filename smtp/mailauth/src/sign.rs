@@ -1,6 +1,6 @@
 //! DKIM signing (RFC 6376 5) with an RSA and an Ed25519 key, which share one pass over the message.
 
-use admin_api::settings::{DKIM_SIGN, OFF};
+use admin_types::settings::{DKIM_SIGN, OFF};
 use core_types::{Domain, UnixMillis};
 use directory::Directory;
 use mail_auth::common::crypto::SigningKey;

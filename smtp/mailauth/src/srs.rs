@@ -4,7 +4,7 @@
 //! secret of our domain, without which anyone could relay through such addresses. A sender that is an SRS address
 //! itself is wrapped like any other. Case is ignored, because some servers change it.
 
-use admin_api::settings::{ON, SRS};
+use admin_types::settings::{ON, SRS};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::{Address, Domain, Entropy, UnixMillis};

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use admin_api::reports::ReportKind;
+use admin_types::reports::ReportKind;
 use core_types::UnixMillis;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

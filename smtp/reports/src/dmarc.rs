@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin_api::reports::{Report, ReportKind};
+use admin_types::reports::{Report, ReportKind};
 use mailauth::{Observer, Policy, Results, Verdict};
 use quick_xml::Reader;
 use quick_xml::escape::{escape, resolve_xml_entity};

@@ -19,7 +19,7 @@ mod tls;
 
 use std::sync::Arc;
 
-use admin_api::settings::REPORTS_ADDRESS;
+use admin_types::settings::REPORTS_ADDRESS;
 use core_types::{Address, BlockingPool, Disk};
 use directory::LookupError;
 use mailstore::{MailStore, StoreError};
@@ -41,7 +41,7 @@ pub struct Dependencies {
     /// What there is to report.
     pub counters: Arc<Counters>,
     /// Posts TLS reports. Its DNS finds the destinations of all reports.
-    pub https: relay::https::Client,
+    pub https: outbound::https::Client,
     /// Keeps the counters over a restart.
     pub disk: Arc<dyn Disk>,
     /// For the disk, and for parsing.

@@ -1,6 +1,6 @@
 //! The message that carries a report (RFC 7489 7.2.1.1, RFC 8460 5.3).
 
-use admin_api::reports::ReportKind;
+use admin_types::reports::ReportKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::{Address, UnixMillis};

@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use admin_api::reports::{ReceivedReports, Report, ReportSearch, UnreadableReport};
-use admin_api::values::{parse_time, trim};
+use admin_types::reports::{ReceivedReports, Report, ReportSearch, UnreadableReport};
+use admin_types::values::{parse_time, trim};
 use core_types::{Domain, Uid};
 use directory::Recipient;
 use mailstore::AccountMail;

@@ -5,12 +5,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::reports::{ReportKind, ReportsSent};
-use admin_api::settings::{ON, SEND_REPORTS};
+use admin_types::reports::{ReportKind, ReportsSent};
+use admin_types::settings::{ON, SEND_REPORTS};
 use core_types::{Address, Disk, DiskError, DiskErrorKind, Domain, OpenMode};
 use directory::Recipient;
 use mailstore::{DeliverTo, EnvelopeFrom};
-use relay::https::Request;
+use outbound::https::Request;
 use relay::policy::TLS_REPORT_ENVID;
 use tokio::time::{Instant, sleep, timeout};
 use worker::Worker;

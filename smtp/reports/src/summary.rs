@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin_api::reports::{Report, ReportKind, ReportRow};
+use admin_types::reports::{Report, ReportKind, ReportRow};
 
 /// Distinct rows that are kept of one report. Its totals include all rows.
 const ROWS_MAX: usize = 1000;

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use admin_api::reports::{ReceivedReports, ReportKind, ReportSearch};
+use admin_types::reports::{ReceivedReports, ReportKind, ReportSearch};
 use async_trait::async_trait;
 use core_types::{Clock, Domain, NodeId};
 use dns::{Addresses, Answer, Dns, DnsError, MailExchanger, RData, RecordType};
@@ -78,7 +78,7 @@ fn node(test: &TestStore, disk: &FaultyDisk) -> Reports {
     Reports::new(Dependencies {
         store: test.store.clone(),
         counters: Arc::default(),
-        https: relay::https::Client {
+        https: outbound::https::Client {
             tls: ClientTls::new(None).unwrap(),
             dns: zone(),
             outbound: zone(),

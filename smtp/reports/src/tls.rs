@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use admin_api::reports::{Report, ReportKind};
-use admin_api::values::{format_time, parse_time};
+use admin_types::reports::{Report, ReportKind};
+use admin_types::values::{format_time, parse_time};
 use core_types::UnixMillis;
 use relay::policy::SessionResult;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use admin_api::scanners::{Direction, Protocol, Scanner};
+use admin_types::scanners::{Direction, Protocol, Scanner};
 
 use crate::Endpoint;
 

@@ -4,8 +4,8 @@ use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use admin_api::scanners::{OnFailure, Protocol};
-use admin_api::{Check, HealthCode};
+use admin_types::scanners::{OnFailure, Protocol};
+use admin_types::{Check, HealthCode};
 use core_types::Address;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};

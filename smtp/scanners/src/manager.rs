@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::scanners::{NewScanner, NodeTested, Scanner, ScannerTested, TestResult};
+use admin_types::scanners::{NewScanner, NodeTested, Scanner, ScannerTested, TestResult};
 use core_types::NodeId;
 use directory::{Directory, LookupError, RecordError};
 use futures_util::future::join_all;

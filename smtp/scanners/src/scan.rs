@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::scanners::{OnFailure, Protocol};
+use admin_types::scanners::{OnFailure, Protocol};
 use directory::LookupError;
 use mailstore::{HeaderEdit, MailStore};
 use state::records::{Record, Scope, Value, Version};

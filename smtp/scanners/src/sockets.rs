@@ -51,7 +51,7 @@ impl Sockets for SystemSockets {
 impl Endpoint {
     /// Parses `HOST:PORT` or a path, also in the notations of Postfix and Sendmail.
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let text = admin_api::values::trim(text);
+        let text = admin_types::values::trim(text);
         let prefixes = ["unix:", "local:", "inet:", "inet6:", "tcp:"];
         let rest = prefixes.iter().find_map(|prefix| text.strip_prefix(prefix));
         // A host may be called like a prefix.

@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use admin_api::scanners::{NewScanner, Protocol, Scanner, ScannerTested};
+use admin_types::scanners::{NewScanner, Protocol, Scanner, ScannerTested};
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Address, NodeId};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use admin_api::settings::{GLOBAL_ADDRESS_BOOK, GLOBAL_ADDRESS_BOOK_EXCLUDE, ON};
+use admin_types::settings::{GLOBAL_ADDRESS_BOOK, GLOBAL_ADDRESS_BOOK_EXCLUDE, ON};
 use core_types::{AccountId, Address, Domain};
 use directory::{Access, Account, Directory};
 use identity::tenants;

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use admin_api::system_state::{from_hex, to_hex};
+use data_encoding::HEXLOWER_PERMISSIVE;
 use state::records::Version;
 
 use crate::home::allow_if;
@@ -91,14 +91,17 @@ impl Collection {
     }
 
     pub(crate) fn token(&self, version: Version, after: Option<&str>) -> String {
-        let after = after.map(|name| format!(".{}", to_hex(name.as_bytes())));
+        let after = after.map(|name| format!(".{}", HEXLOWER_PERMISSIVE.encode(name.as_bytes())));
         format!("{}{version}{}", self.token_prefix(), after.unwrap_or_default())
     }
 
     fn parse_token(&self, token: &str) -> Option<(Version, Option<String>)> {
         let rest = token.strip_prefix(&self.token_prefix())?;
         match rest.split_once('.') {
-            Some((version, after)) => Some((version.parse().ok()?, Some(String::from_utf8(from_hex(after)?).ok()?))),
+            Some((version, after)) => Some((
+                version.parse().ok()?,
+                Some(String::from_utf8(HEXLOWER_PERMISSIVE.decode(after.as_bytes()).ok()?).ok()?),
+            )),
             None => Some((rest.parse().ok()?, None)),
         }
     }

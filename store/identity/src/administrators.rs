@@ -1,6 +1,6 @@
 //! Administrators and their one-time links. Each is a record of the cluster, under the login name.
 
-use admin_api::{Authority, Role};
+use admin_types::{Authority, Role};
 use core_types::{Entropy, UnixMillis};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
@@ -70,7 +70,7 @@ impl Administrator {
 /// A login name in its stored form. It has no colon, so it cannot pass for a `unix:` or `system:` caller.
 #[must_use]
 pub fn parse_name(text: &str) -> Option<String> {
-    let name = admin_api::values::trim(text).to_lowercase();
+    let name = admin_types::values::trim(text).to_lowercase();
     let is_valid = name.len() <= NAME_BYTES_MAX
         && name.starts_with(char::is_alphanumeric)
         && name.chars().all(|c| c.is_alphanumeric() || "._-+@'".contains(c));

@@ -4,8 +4,8 @@
 
 mod validation;
 
-use admin_api::applications::Application;
-use admin_api::tenants::{ancestors, contains, parent};
+use admin_types::applications::Application;
+use admin_types::tenants::{ancestors, contains, parent};
 use core_types::Address;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use directory::{Directory, RecordError, RecordType, Typed};

@@ -1,4 +1,4 @@
-//! Administrators, tenants, applications, API tokens, web sessions and second factors.
+//! Administrators, tenants, applications, web sessions and second factors.
 
 pub mod administrators;
 pub mod app_tokens;
@@ -8,5 +8,4 @@ pub mod id_token_keys;
 pub mod secrets;
 pub mod sessions;
 pub mod tenants;
-pub mod tokens;
 pub mod webauthn;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::Authority;
+use admin_types::Authority;
 use core_types::{AccountId, Clock, Entropy};
 use directory::{Directory, LookupError, RecordError, WebAccount};
 use serde::{Deserialize, Serialize};

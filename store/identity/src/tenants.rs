@@ -4,7 +4,7 @@ mod branding;
 
 use std::collections::BTreeMap;
 
-use admin_api::tenants::TenantQuota;
+use admin_types::tenants::TenantQuota;
 use core_types::Domain;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use directory::{Directory, RecordError, RecordType, Typed};
@@ -48,7 +48,7 @@ impl RecordType for Ownership {
 
 /// A tenant's name as it is stored, or why it is invalid.
 pub fn parse_name(text: &str) -> Result<String, String> {
-    let name = admin_api::values::trim(text).trim_matches('/').to_lowercase();
+    let name = admin_types::values::trim(text).trim_matches('/').to_lowercase();
     let is_valid = |part: &str| {
         part.starts_with(char::is_alphanumeric)
             && part.chars().count() <= PART_CHARS_MAX
@@ -95,7 +95,7 @@ pub async fn subtree(directory: &Directory, top: Option<&str>) -> Result<Vec<(St
             break;
         }
     }
-    tenants.retain(|(name, _)| admin_api::tenants::contains(top, Some(name)));
+    tenants.retain(|(name, _)| admin_types::tenants::contains(top, Some(name)));
     tenants.sort_by(|(one, _), (other, _)| one.split('/').cmp(other.split('/')));
     Ok(tenants)
 }
@@ -131,7 +131,7 @@ pub async fn domains(directory: &Directory, top: Option<&str>) -> Result<BTreeMa
     let mut domains = BTreeMap::new();
     for (record, domain) in read.await? {
         let ownership: Ownership = record.as_ref().map(decode).transpose()?.unwrap_or_default();
-        if admin_api::tenants::contains(top, ownership.tenant.as_deref()) {
+        if admin_types::tenants::contains(top, ownership.tenant.as_deref()) {
             domains.insert(domain, ownership);
         }
     }

@@ -13,8 +13,8 @@ mod wishes;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use admin_api::storage::{DomainStorage, StoragePass, StorageStatus};
-use admin_api::{Check, HealthCode};
+use admin_types::storage::{DomainStorage, StoragePass, StorageStatus};
+use admin_types::{Check, HealthCode};
 use blobstore::{BlobError, Fetcher};
 use directory::LookupError;
 use mailstore::MailStore;

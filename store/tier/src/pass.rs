@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::storage::StoragePass;
+use admin_types::storage::StoragePass;
 use blobstore::{BlobError, BlobStore, Forms, Stub};
 use core_types::{BlobId, NodeId, UnixMillis};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use admin_api::storage::{DomainStorage, Durability, StorageChange, StoragePolicy};
+use admin_types::storage::{DomainStorage, Durability, StorageChange, StoragePolicy};
 use blobstore::BlobError;
 use core_types::limits::{BLOB_COPIES, TIER_AGE_MIN};
 use core_types::{Domain, GroupId};
@@ -147,7 +147,7 @@ fn changed(mut policy: StoragePolicy, change: &StorageChange) -> Result<StorageP
 }
 
 fn parse_target(text: &str) -> Result<Option<String>, String> {
-    let text = admin_api::values::trim(text);
+    let text = admin_types::values::trim(text);
     if text.eq_ignore_ascii_case("off") {
         return Ok(None);
     }

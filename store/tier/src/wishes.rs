@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use admin_api::storage::StoragePolicy;
+use admin_types::storage::StoragePolicy;
 use blobstore::BlobError;
 use core_types::{BlobId, GroupId, Uid, UnixMillis};
 use mailstore::MailStore;

@@ -27,7 +27,7 @@ mod xml;
 
 use std::sync::Arc;
 
-use admin_api::settings;
+use admin_types::settings;
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};

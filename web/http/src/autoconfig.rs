@@ -93,7 +93,7 @@ impl Settings {
     }
 
     async fn of_address(context: &Context, text: &str) -> Result<Self, Refusal> {
-        let address = Address::parse(&admin_api::values::clean_address(text));
+        let address = Address::parse(&admin_types::values::clean_address(text));
         let address = address.map_err(|_| Refusal::BadRequest("the mail address is malformed"))?;
         let domain = local_domain(&context.directory, address.domain.as_str()).await?;
         Self::new(context, domain.ok_or(Refusal::NoSuchDomain)?, Some(address)).await

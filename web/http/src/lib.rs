@@ -97,7 +97,7 @@ impl Context {
     pub async fn dav_server(&self) -> Result<Option<DavServer>, RecordError> {
         let switch = self
             .directory
-            .query(|reader| reader.setting(admin_api::settings::DAV.name))
+            .query(|reader| reader.setting(admin_types::settings::DAV.name))
             .await?;
         let server = self
             .servers()

@@ -1,6 +1,6 @@
 //! The MTA-STS policy of the local domains, and the TXT record that announces it (RFC 8461).
 
-use admin_api::certificates::MTA_STS_MODE;
+use admin_types::certificates::MTA_STS_MODE;
 use async_trait::async_trait;
 use axum::Router;
 use axum::extract::State;

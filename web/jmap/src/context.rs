@@ -26,7 +26,7 @@ pub struct Dependencies {
     /// The users' web sessions.
     pub login: login::Login,
     /// Posts to push subscriptions.
-    pub https: relay::https::Client,
+    pub https: outbound::https::Client,
     /// Generates the P-256 key of an encrypted push.
     pub ecdh_key: fn() -> Option<EphemeralPrivateKey>,
 }
@@ -41,7 +41,7 @@ pub struct Context {
     pub(crate) pool: Arc<dyn BlockingPool>,
     pub(crate) shutdown: Shutdown,
     pub(crate) login: login::Login,
-    pub(crate) https: relay::https::Client,
+    pub(crate) https: outbound::https::Client,
     pub(crate) ecdh_key: fn() -> Option<EphemeralPrivateKey>,
     pub(crate) authenticator: web::Authenticator,
     pub(crate) concurrency: Arc<Concurrency>,

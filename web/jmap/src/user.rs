@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings;
+use admin_types::settings;
 use directory::{Access, Account, Revocation};
 use jmap_proto::MethodError;
 use login::ApiSession;

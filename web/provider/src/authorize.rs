@@ -2,7 +2,7 @@
 //!
 //! Nobody is asked for consent: an owner has registered the application for its users.
 
-use admin_api::applications::Application;
+use admin_types::applications::Application;
 use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;

@@ -6,7 +6,7 @@ mod credentials;
 mod listing;
 mod webdav;
 
-use admin_api::applications::Application;
+use admin_types::applications::Application;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::{get, post};

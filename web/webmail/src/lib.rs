@@ -44,7 +44,7 @@ pub struct Context {
     /// Stores calendar objects, and sends their invitations.
     pub scheduling: Scheduling,
     /// Connects to WebDAV servers.
-    pub https: relay::https::Client,
+    pub https: outbound::https::Client,
 }
 
 /// The webmail, as a service for [`PATHS`].

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use admin_api::Health::{Error, Warning};
+use admin_types::Health::{Error, Warning};
 use async_trait::async_trait;
 use core_types::{Domain, UnixMillis};
 use dns::{RecordSource, RecordType};
@@ -147,7 +147,7 @@ impl Site {
         std::mem::take(&mut self.authority.orders.lock().unwrap())
     }
 
-    async fn entry(&self, name: &str) -> admin_api::certificates::Certificate {
+    async fn entry(&self, name: &str) -> admin_types::certificates::Certificate {
         let list = list(self.directory(), self.test.clock.now()).await.unwrap();
         list.certificates.into_iter().find(|it| it.name == name).unwrap()
     }
@@ -170,7 +170,7 @@ impl Node {
         self.tls.info_for(Some(name)).covers(name)
     }
 
-    fn severities(&self) -> Vec<admin_api::Health> {
+    fn severities(&self) -> Vec<admin_types::Health> {
         self.health.checks().iter().map(|check| check.severity).collect()
     }
 }

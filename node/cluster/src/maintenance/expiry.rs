@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::settings::TRASH_EXPIRE_AFTER;
+use admin_types::settings::TRASH_EXPIRE_AFTER;
 use core_types::GroupId;
 use mailstore::Expiry;
 use tokio::time::{Instant, sleep};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::retention::KEEP_DELETED;
+use admin_types::retention::KEEP_DELETED;
 use mailstore::{MailStore, StoreError};
 use tokio::time::Instant;
 

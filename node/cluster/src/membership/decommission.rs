@@ -12,7 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api as api;
+use admin_types as api;
 use core_types::{GroupId, NodeId};
 use state::rows::{GroupRow, NodeDuty, NodeRow};
 use transport::RequestError;

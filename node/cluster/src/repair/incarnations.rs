@@ -7,8 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::{AdminError, Kind};
-use admin_api as api;
+use admin_error::{AdminError, Kind};
+use admin_types as api;
 use core_types::GroupId;
 use raft::log::GroupKey;
 use raft::survivor::{RecoverError, RecoveryPreview};

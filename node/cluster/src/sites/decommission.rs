@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use admin::AdminError;
-use admin_api as api;
+use admin_error::AdminError;
+use admin_types as api;
 use core_types::{GroupId, NodeId, SiteId};
 use futures_util::future::join_all;
 use raft::log::GroupKey;

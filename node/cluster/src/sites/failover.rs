@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::{AdminError, Kind};
+use admin_error::{AdminError, Kind};
 use core_types::{GroupId, SiteId};
 use state::rows::GroupRow;
 use state::{DirectoryOp, Outcome, SiteOp};

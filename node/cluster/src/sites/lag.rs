@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin::AdminError;
-use admin_api::{self as api, Check, HealthCode, MirrorState};
+use admin_error::AdminError;
+use admin_types::{self as api, Check, HealthCode, MirrorState};
 use core_types::{GroupId, Incarnation, NodeId, SiteId, UnixMillis};
 use serde::{Deserialize, Serialize};
 use state::rows::NodeDuty;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use admin_api::{Check, HealthCode};
+use admin_types::{Check, HealthCode};
 use core_types::NodeId;
 use futures_util::future::join_all;
 use state::rows::NodeUplink;

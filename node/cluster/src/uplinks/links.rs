@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin_api as api;
+use admin_types as api;
 use core_types::{GroupId, NodeId, SiteId};
 use queue::Routes;
 use serde::{Deserialize, Serialize};

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 
 use core_types::limits::RELAY_CONNECT_TIMEOUT;
 use listener::TlsError;
+use outbound::tls::Certificate;
 use smtp_proto::client::{self, Config, End, Stage, Tls};
 
 use super::Attempt;
 use crate::policy::{Check, FailureKind};
 use crate::servers::{Security, Server};
 use crate::session::{Broken, Closed, Handshake, Session};
-use crate::tls::Certificate;
 use crate::{Fate, Outcome, Status, mx};
 
 impl Attempt<'_> {

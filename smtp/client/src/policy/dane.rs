@@ -4,13 +4,14 @@ use std::fmt;
 
 use core_types::Domain;
 use dns::{RData, RecordType, Validated};
+use outbound::tls::public_key;
 use ring::digest::{SHA256, SHA512, digest};
 use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use serde::{Deserialize, Serialize};
 
+use super::chain::verify_chain;
 use super::{Failure, FailureKind};
-use crate::tls::{public_key, verify_chain};
 use crate::{Dns, DnsError};
 
 /// Certificates of a chain that are looked at.

@@ -11,12 +11,13 @@ use dns::RecordType;
 use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
 use listener::TlsError;
+use outbound::https;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
 use super::sts::{self, Sts};
 use super::{Dane, Failure, FailureKind, Policies, dane};
-use crate::{RelayClient, https};
+use crate::RelayClient;
 
 /// The time for all DANE lookups of one mail server.
 const DANE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin_api::daily_report::Counts;
+use admin_types::daily_report::Counts;
 use core_types::{Disk, DiskError, DiskErrorKind, OpenMode};
 use tokio::sync::oneshot;
 

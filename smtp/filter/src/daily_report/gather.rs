@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin_api::Check;
-use admin_api::daily_report::Counts;
+use admin_types::Check;
+use admin_types::daily_report::Counts;
 use core_types::{NodeId, SiteId};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};

@@ -7,8 +7,8 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::daily_report::{Report, ReportDay, SEND, TO};
-use admin_api::settings::ON;
+use admin_types::daily_report::{Report, ReportDay, SEND, TO};
+use admin_types::settings::ON;
 use core_types::{Address, BlobId, GroupId};
 use directory::{Account, RecordType, Typed};
 use mailstore::{DeliverTo, EnvelopeFrom};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use admin_api::daily_report::Counter;
-use admin_api::{BlobStatus, DiskStatus, Health, HealthCode, QueueStatus};
+use admin_types::daily_report::Counter;
+use admin_types::{BlobStatus, DiskStatus, Health, HealthCode, QueueStatus};
 use bytes::Bytes;
 use core_types::{Address, Clock, GroupId, NodeId, OpenMode, SiteId};
 use mailstore::testing::TestStore;
@@ -20,7 +20,7 @@ use super::*;
 #[derive(Default)]
 struct FakeNode {
     counts: std::sync::Mutex<Counts>,
-    checks: std::sync::Mutex<Vec<admin_api::Check>>,
+    checks: std::sync::Mutex<Vec<admin_types::Check>>,
 }
 
 #[async_trait]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use admin_api::Check;
-use admin_api::daily_report::{Counter, Counts, Report};
-use admin_api::values::{format_time, is_invisible};
+use admin_types::Check;
+use admin_types::daily_report::{Counter, Counts, Report};
+use admin_types::values::{format_time, is_invisible};
 
 use super::DAY_MILLIS;
 use super::gather::{Facts, Snapshot};

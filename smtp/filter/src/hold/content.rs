@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use admin_api::hold::HeldContent;
+use admin_types::hold::HeldContent;
 use core_types::{GroupId, QueueId};
 use mailstore::{MessageBytes, StoreError};
 use mime::{Part, Structure};

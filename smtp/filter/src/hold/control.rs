@@ -1,6 +1,6 @@
 //! Releases and deletes held mail. The group's leader does it under a lock, so each message has one winner.
 
-use admin_api::hold::{HoldAction, HoldControl, HoldControlled};
+use admin_types::hold::{HoldAction, HoldControl, HoldControlled};
 use core_types::{GroupId, QueueId};
 use futures_util::future::join_all;
 use mailstore::StoreError;

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use admin_api::hold::{HoldAction, HoldFilter, HoldSearch};
+use admin_types::hold::{HoldAction, HoldFilter, HoldSearch};
 use core_types::{GroupId, QueueId};
 use directory::RecordType;
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use admin_api::hold::{HeldContent, HoldControl, HoldControlled, HoldSearch};
+use admin_types::hold::{HeldContent, HoldControl, HoldControlled, HoldSearch};
 use core_types::{GroupId, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use admin_api::hold::{EXPIRE_AFTER, HeldContent, HeldMessage, HoldFilter, HoldPage, HoldSearch};
+use admin_types::hold::{EXPIRE_AFTER, HeldContent, HeldMessage, HoldFilter, HoldPage, HoldSearch};
 use core_types::{GroupId, QueueId};
 use futures_util::future::join_all;
 use queue::{Seen, for_each_entry};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use admin_api::hold::{HoldFilter, REASONS};
-use admin_api::values::{clean_address, parse_time, trim};
+use admin_types::hold::{HoldFilter, REASONS};
+use admin_types::values::{clean_address, parse_time, trim};
 use core_types::limits::QUEUE_EXPIRY;
 use core_types::{AccountId, Address, Domain, QueueId};
 use queue::{ALL_ENTRIES, filter_reason};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-use admin_api::hold::{HoldAction, HoldControl, HoldFilter, HoldPage, HoldSearch};
+use admin_types::hold::{HoldAction, HoldControl, HoldFilter, HoldPage, HoldSearch};
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Address, Clock, QueueId, UnixMillis};

@@ -1,6 +1,6 @@
 //! The part of the queue and of held mail that a tenant or a user may see.
 
-use admin_api::tenants::Holdings;
+use admin_types::tenants::Holdings;
 use core_types::{AccountId, Address};
 use serde::{Deserialize, Serialize};
 use state::rows::{Destination, QueueEntry};

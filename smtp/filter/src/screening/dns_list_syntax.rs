@@ -4,8 +4,8 @@
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
-use admin_api::settings::{OFF, ON};
-use admin_api::values::trim;
+use admin_types::settings::{OFF, ON};
+use admin_types::values::trim;
 use core_types::Domain;
 
 /// Entries of one setting. Each zone costs a query for each client or link.

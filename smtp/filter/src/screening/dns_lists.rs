@@ -8,8 +8,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use admin_api::senders::{DNS_LISTS, URI_LISTS};
-use admin_api::{Check, HealthCode};
+use admin_types::senders::{DNS_LISTS, URI_LISTS};
+use admin_types::{Check, HealthCode};
 use directory::Directory;
 use dns::{Dns, DnsError, RData, RecordType};
 use futures_util::future::join_all;

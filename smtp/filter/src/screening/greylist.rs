@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin_api::senders::GREYLIST_DELAY;
+use admin_types::senders::GREYLIST_DELAY;
 use core_types::{Address, UnixMillis};
 use directory::Directory;
 use dns::Dns;

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use admin_api::senders::{Action, SenderEntry, Senders, Switch};
-use admin_api::values::clean_address;
+use admin_types::senders::{Action, SenderEntry, Senders, Switch};
+use admin_types::values::clean_address;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use core_types::{Address, Domain};
 use directory::{Account, Directory, Networks, RecordError, RecordType};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin_api::senders::Switch;
+use admin_types::senders::Switch;
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{GroupId, NodeId, UnixMillis};

@@ -1,6 +1,6 @@
 //! What `everpost classifier` does.
 
-use admin_api::classifier::{ModelStatus, Trained};
+use admin_types::classifier::{ModelStatus, Trained};
 use directory::Account;
 use spam::Class;
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use admin_api::dkim::DkimState::{self, Active, Pending, Retired};
+use admin_types::dkim::DkimState::{self, Active, Pending, Retired};
 use core_types::{Address, Domain, UnixMillis};
 use dns::RecordSource;
 use mailauth::testing::FakeDns;

@@ -1,6 +1,6 @@
 //! What holds for all protocols: limits, failure policies, health and management.
 
-use admin_api::scanners::{Direction, OnFailure, TestResult};
+use admin_types::scanners::{Direction, OnFailure, TestResult};
 use core_types::SiteId;
 use mailstore::HeaderEdit;
 use state::DirectoryOp;

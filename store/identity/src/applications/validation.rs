@@ -1,7 +1,7 @@
 //! Checks an application's settings, and brings them into their stored form.
 
-use admin_api::applications::Application;
-use admin_api::values::trim;
+use admin_types::applications::Application;
+use admin_types::values::trim;
 use url::{Host, Url};
 
 use super::PLACEHOLDERS;

@@ -1,8 +1,8 @@
 //! The name, logo and colours of the pages. A lookup never fails: a page without its branding still works.
 
-use admin_api::tenants::{Branding, ancestors};
-use admin_api::values::trim;
-use admin_api::{Authority, Caller};
+use admin_types::tenants::{Branding, ancestors};
+use admin_types::values::trim;
+use admin_types::{Authority, Caller};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use core_types::{Address, Domain};

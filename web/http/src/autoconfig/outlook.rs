@@ -14,7 +14,7 @@ use crate::{Context, Refusal, host};
 
 /// As in Exchange, an error is a document with status 200.
 pub(super) async fn serve(State(context): State<Context>, body: Bytes) -> Result<Response, Refusal> {
-    let request = admin_api::values::decode_text(&body).unwrap_or_default();
+    let request = admin_types::values::decode_text(&body).unwrap_or_default();
     let schema = text_of(&request, "AcceptableResponseSchema");
     let response = match text_of(&request, "EMailAddress") {
         None => error(600, "Invalid Request"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use admin_api::settings;
+use admin_types::settings;
 use axum::http::{Request, Response, StatusCode, header};
 use bytes::Bytes;
 use directory::LookupError;
@@ -156,7 +156,7 @@ async fn exchange(
         request = request.header(header::CONTENT_ENCODING, "aes128gcm");
         body = keys.encrypt(context, &body).ok_or("the keys are invalid")?;
     }
-    let client = relay::https::Client {
+    let client = outbound::https::Client {
         allow_private: allows_private(context).await?,
         ..context.https.clone()
     };

@@ -216,7 +216,7 @@ impl Editor<'_> {
                 .host()
                 .trim_matches(['[', ']'])
                 .parse()
-                .is_ok_and(|address| !relay::is_public(address))
+                .is_ok_and(|address| !outbound::is_public(address))
         {
             return Err(SetError::invalid_property(
                 "url",

@@ -72,8 +72,8 @@ impl World {
     /// Another node, with one protected page.
     pub(crate) fn node(&self, realm: Realm) -> Router {
         let (clock, entropy) = (self.test.store.clock().clone(), self.test.store.entropy().clone());
-        let https = relay::https::Client {
-            tls: relay::ClientTls::new(None).unwrap(),
+        let https = outbound::https::Client {
+            tls: outbound::ClientTls::new(None).unwrap(),
             dns: Arc::new(Offline),
             outbound: Arc::new(Offline),
             timeout: Duration::ZERO,
@@ -123,7 +123,7 @@ impl dns::Dns for Offline {
 }
 
 #[async_trait::async_trait]
-impl relay::Outbound for Offline {
+impl outbound::Outbound for Offline {
     async fn connect(&self, _: SocketAddr) -> std::io::Result<listener::BoxStream> {
         Err(std::io::ErrorKind::ConnectionRefused.into())
     }

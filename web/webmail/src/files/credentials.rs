@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use admin_api::applications::Application;
+use admin_types::applications::Application;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use directory::{Account, RecordType};

@@ -3,13 +3,13 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use admin_api::applications::Application;
+use admin_types::applications::Application;
 use axum::body::{Body, Bytes};
 use axum::http::request::Builder;
 use axum::http::{Request, StatusCode, header};
 use axum::response::Response;
+use outbound::{ClientTls, https};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use relay::{ClientTls, https};
 use ui::Cx;
 
 use super::credentials::Credentials;

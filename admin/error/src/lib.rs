@@ -1,14 +1,11 @@
 //! What can go wrong with a request, and the one table that maps it to HTTP and to exit codes.
 
+mod conversions;
+
+use admin_types::{Failure, FailureDetail};
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use consensus::ProposeError;
-use directory::{LookupError, PasswordError};
-use mailstore::StoreError;
-use state::Refusal;
-
-use admin_api::{Failure, FailureDetail};
 
 /// Why a request was not carried out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,6 +55,12 @@ impl Kind {
         }
     }
 
+    /// The HTTP status.
+    #[must_use]
+    pub fn status(self) -> StatusCode {
+        self.row().0
+    }
+
     /// The exit code of the command line.
     #[must_use]
     pub fn exit_code(self) -> u8 {
@@ -91,69 +94,6 @@ impl AdminError {
 
 impl IntoResponse for AdminError {
     fn into_response(self) -> Response {
-        (self.kind.row().0, Json(self.failure())).into_response()
-    }
-}
-
-impl From<AdminError> for admin_api::local::Response {
-    fn from(error: AdminError) -> Self {
-        Self {
-            status: error.kind.row().0.as_u16(),
-            body: serde_json::to_vec(&error.failure()).unwrap_or_default(),
-        }
-    }
-}
-
-impl From<Refusal> for AdminError {
-    fn from(refusal: Refusal) -> Self {
-        let kind = match &refusal {
-            Refusal::NoSuchAccount | Refusal::NoSuchMailbox | Refusal::NoSuchObject(_) => Kind::NoSuchObject,
-            Refusal::AlreadyExists | Refusal::OverQuota | Refusal::Limit(_) => Kind::Exists,
-            Refusal::InUse(_) | Refusal::InboxStays | Refusal::BadToken | Refusal::NeedsLevel(_) => Kind::NotAllowed,
-            Refusal::IntoItself | Refusal::BadName(_) | Refusal::Invalid(_) => Kind::Usage,
-            Refusal::OpIdReused | Refusal::AlreadySettled => Kind::Failed,
-            Refusal::NeedsMajority => Kind::Unreachable,
-            Refusal::Held(_) | Refusal::Moved(_) | Refusal::RecordConflict(_) => Kind::TryAgain,
-        };
-        Self::new(kind, refusal.to_string())
-    }
-}
-
-impl From<ProposeError> for AdminError {
-    fn from(error: ProposeError) -> Self {
-        let kind = match &error {
-            ProposeError::Unknown | ProposeError::StaleAndUnknown => Kind::TryAgain,
-            ProposeError::TooLarge => Kind::Usage,
-            _ => Kind::Unreachable,
-        };
-        Self::new(kind, error.to_string())
-    }
-}
-
-impl From<StoreError> for AdminError {
-    fn from(error: StoreError) -> Self {
-        match error {
-            StoreError::Refused(refusal) => refusal.into(),
-            StoreError::Unknown => Self::new(Kind::TryAgain, error.to_string()),
-            StoreError::Unavailable(_) => Self::new(Kind::Unreachable, error.to_string()),
-            _ => Self::new(Kind::Failed, error.to_string()),
-        }
-    }
-}
-
-impl From<LookupError> for AdminError {
-    fn from(error: LookupError) -> Self {
-        Self::new(Kind::Unreachable, error.to_string())
-    }
-}
-
-impl From<PasswordError> for AdminError {
-    fn from(error: PasswordError) -> Self {
-        let kind = if matches!(error, PasswordError::Failed(_)) {
-            Kind::Failed
-        } else {
-            Kind::Usage
-        };
-        Self::new(kind, error.to_string())
+        (self.kind.status(), Json(self.failure())).into_response()
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
 
-/// For [`crate::endpoints::SENDERS`]: whose list is meant. With neither field, it is the cluster's.
+/// For `endpoints::SENDERS`: whose list is meant. With neither field, it is the cluster's.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SenderScope {
@@ -17,7 +17,7 @@ pub struct SenderScope {
     pub account: Option<String>,
 }
 
-/// For [`crate::endpoints::CHANGE_SENDERS`]. A sender is an address, a domain or a network.
+/// For `endpoints::CHANGE_SENDERS`. A sender is an address, a domain or a network.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct SenderChange {

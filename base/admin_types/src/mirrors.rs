@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::MIRRORS`]: one for each mailbox group that has one.
+/// For `endpoints::MIRRORS`: one for each mailbox group that has one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Mirror {
     /// The group.
@@ -52,7 +52,7 @@ impl std::fmt::Display for MirrorState {
     }
 }
 
-/// For [`crate::endpoints::CHANGE_MIRRORS`], which answers with the groups that were meant. One of `site`, `domain` and
+/// For `endpoints::CHANGE_MIRRORS`, which answers with the groups that were meant. One of `site`, `domain` and
 /// `account` says whose mail.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -75,7 +75,7 @@ pub struct MirrorChange {
     pub dry_run: bool,
 }
 
-/// For [`crate::endpoints::SET_DOMAIN_SITE`]
+/// For `endpoints::SET_DOMAIN_SITE`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DomainHome {
@@ -83,7 +83,7 @@ pub struct DomainHome {
     pub site: Option<String>,
 }
 
-/// For [`crate::endpoints::CLOSE_SITE`], asked again until the site is removed.
+/// For `endpoints::CLOSE_SITE`, asked again until the site is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CloseSite {

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::CONFIRM_RECOVERY`]
+/// For `endpoints::CONFIRM_RECOVERY`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LostNodes {

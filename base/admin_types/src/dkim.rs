@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::DKIM_KEYS`]
+/// For `endpoints::DKIM_KEYS`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DkimKey {
     /// The domain.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::SCANNERS`]. This is also the value of a scanner's directory record.
+/// For `endpoints::SCANNERS`. This is also the value of a scanner's directory record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Scanner {
     /// Its name. Scanners run in the order of their names.
@@ -66,7 +66,7 @@ pub enum OnFailure {
     Defer,
 }
 
-/// For [`crate::endpoints::ADD_SCANNER`]
+/// For `endpoints::ADD_SCANNER`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NewScanner {
     /// The scanner.
@@ -79,7 +79,7 @@ pub struct NewScanner {
     pub force: bool,
 }
 
-/// For [`crate::endpoints::ADD_SCANNER`] and [`crate::endpoints::TEST_SCANNER`]
+/// For `endpoints::ADD_SCANNER` and `endpoints::TEST_SCANNER`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ScannerTested {
     /// The scanner.

@@ -28,7 +28,7 @@ pub struct ModelStatus {
     pub trusted: Option<bool>,
 }
 
-/// For [`crate::endpoints::TRAIN_CLASSIFIER`].
+/// For `endpoints::TRAIN_CLASSIFIER`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Training {

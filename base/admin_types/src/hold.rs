@@ -40,7 +40,7 @@ pub struct HoldFilter {
     pub before: Option<String>,
 }
 
-/// For [`crate::endpoints::SEARCH_HELD`]
+/// For `endpoints::SEARCH_HELD`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct HoldSearch {
@@ -94,7 +94,7 @@ pub struct HeldMessage {
     pub subject: Option<String>,
 }
 
-/// For [`crate::endpoints::SHOW_HELD`]
+/// For `endpoints::SHOW_HELD`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct HeldContent {
     /// The message, once for each recipient that the id selects.
@@ -117,7 +117,7 @@ pub enum HoldAction {
     Delete,
 }
 
-/// For [`crate::endpoints::CONTROL_HELD`]: one batch of one group.
+/// For `endpoints::CONTROL_HELD`: one batch of one group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HoldControl {

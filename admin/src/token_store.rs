@@ -5,10 +5,9 @@ use admin_api::{Authority, Role, policy};
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use core_types::{Entropy, UnixMillis};
 use directory::{Directory, RecordError, RecordType, Typed};
+use identity::administrators::{self, Administrator};
 use serde::{Deserialize, Serialize};
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope};
-
-use crate::administrators::{self, Administrator};
 
 /// What a token may do.
 #[must_use]

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::settings::{Definition, Scope, Unset, ValueType};
 
-/// For [`crate::endpoints::CERTIFICATES`]
+/// For `endpoints::CERTIFICATES`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Certificates {
     /// The URL of the CA's directory; `null` while ACME is off.
@@ -33,7 +33,7 @@ pub struct Certificate {
     pub error: Option<String>,
 }
 
-/// For [`crate::endpoints::RENEW_CERTIFICATES`]
+/// For `endpoints::RENEW_CERTIFICATES`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Renew {
     /// The host name; `null` for all.

@@ -85,7 +85,7 @@ pub struct Branding {
     pub header_color: Option<String>,
 }
 
-/// For [`crate::endpoints::SET_BRANDING`]
+/// For `endpoints::SET_BRANDING`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BrandingChange {

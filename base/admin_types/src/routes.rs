@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::ROUTES`], and the body of [`crate::endpoints::SET_ROUTE`].
+/// For `endpoints::ROUTES`, and the body of `endpoints::SET_ROUTE`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Route {
@@ -16,7 +16,7 @@ pub struct Route {
     pub problem: Option<String>,
 }
 
-/// For [`crate::endpoints::TEST_ROUTE`]
+/// For `endpoints::TEST_ROUTE`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RouteTest {
@@ -27,7 +27,7 @@ pub struct RouteTest {
     pub from: Option<String>,
 }
 
-/// The answer to [`crate::endpoints::TEST_ROUTE`].
+/// The answer to `endpoints::TEST_ROUTE`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RouteTested {
     /// The domain whose route counts; `*`, or nothing where no route is set.
@@ -42,7 +42,7 @@ pub struct RouteTested {
     pub remote: Option<String>,
 }
 
-/// For [`crate::endpoints::TEST_UPLINKS`]: one for each uplink that has a host name.
+/// For `endpoints::TEST_UPLINKS`: one for each uplink that has a host name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UplinkTested {
     /// Whose it is.

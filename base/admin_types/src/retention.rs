@@ -22,7 +22,7 @@ pub const BATCH_MESSAGES: usize = 500;
 /// Starts the id of a deleted event, task or contact, or of a collection of them.
 pub const OBJECT_PREFIX: &str = "object:";
 
-/// For [`crate::endpoints::SEARCH_DELETED`]. All criteria must match.
+/// For `endpoints::SEARCH_DELETED`. All criteria must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct DeletedSearch {
@@ -100,7 +100,7 @@ impl DeletedMessage {
     }
 }
 
-/// For [`crate::endpoints::UNDELETE`]
+/// For `endpoints::UNDELETE`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Undelete {
     /// The account's address.
@@ -115,7 +115,7 @@ pub struct Undelete {
     pub finish: bool,
 }
 
-/// For [`crate::endpoints::PURGE`]
+/// For `endpoints::PURGE`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Purge {
     /// The account's address.
@@ -137,7 +137,7 @@ pub struct BatchDone {
     pub job: Option<String>,
 }
 
-/// For [`crate::endpoints::PURGE_STATUS`]
+/// For `endpoints::PURGE_STATUS`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PurgeJobs {
     /// The jobs to report on; all if it is empty.

@@ -152,7 +152,7 @@ pub struct BackupStatus {
     pub corruption: Option<String>,
 }
 
-/// For [`crate::endpoints::RECORD_BACKUP`]
+/// For `endpoints::RECORD_BACKUP`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BackupReport {
     /// The folder or bucket.

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::NODE_PROCESS`]
+/// For `endpoints::NODE_PROCESS`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Process {
     /// Identifies this start of the node.
@@ -16,7 +16,7 @@ pub struct Process {
     pub problem: Option<String>,
 }
 
-/// For [`crate::endpoints::RESTART_NODE`]
+/// For `endpoints::RESTART_NODE`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Restart {

@@ -29,7 +29,7 @@ pub const TO: Definition = Definition {
     guide: "guides/daily-report.md#the-recipient",
 };
 
-/// For [`crate::endpoints::SHOW_DAILY_REPORT`] and [`crate::endpoints::SEND_DAILY_REPORT`]
+/// For `endpoints::SHOW_DAILY_REPORT` and `endpoints::SEND_DAILY_REPORT`
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReportDay {

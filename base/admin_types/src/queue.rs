@@ -77,7 +77,7 @@ pub struct QueueFilter {
     pub group: Option<u32>,
 }
 
-/// For [`crate::endpoints::SEARCH_QUEUE`]
+/// For `endpoints::SEARCH_QUEUE`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct QueueSearch {
@@ -89,7 +89,7 @@ pub struct QueueSearch {
     pub after: Option<String>,
 }
 
-/// The answer to [`crate::endpoints::SEARCH_QUEUE`], the oldest entries first.
+/// The answer to `endpoints::SEARCH_QUEUE`, the oldest entries first.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueuePage {
     /// How many entries fit, on all pages.
@@ -171,7 +171,7 @@ pub enum QueueAction {
     Drop,
 }
 
-/// For [`crate::endpoints::CONTROL_QUEUE`]
+/// For `endpoints::CONTROL_QUEUE`
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct QueueControl {
@@ -181,7 +181,7 @@ pub struct QueueControl {
     pub entries: Vec<(u32, String)>,
 }
 
-/// The answer to [`crate::endpoints::CONTROL_QUEUE`]: an entry is in one of the lists, or it was done.
+/// The answer to `endpoints::CONTROL_QUEUE`: an entry is in one of the lists, or it was done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QueueControlled {
     /// With how many it was done.

@@ -2,7 +2,33 @@
 //!
 //! A released code never changes its name or its meaning.
 
-use crate::{Check, Health};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// How things stand.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    /// All is well.
+    Ok,
+    /// Mail works; something needs attention.
+    Warning,
+    /// Something does not work.
+    Error,
+}
+
+/// Something that is not as it should be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Check {
+    /// The code of a [`HealthCode`]. It is text because a newer node can report codes that the client does not know.
+    pub code: String,
+    /// How bad.
+    pub severity: Health,
+    /// What is wrong.
+    pub message: String,
+    /// One sentence that says what to do.
+    pub advice: String,
+}
 
 /// The registry's entry for a [`HealthCode`].
 #[derive(Clone, Copy, Debug)]

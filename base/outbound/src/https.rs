@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use dns::{Dns, DnsError};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{Connection, SendRequest};
@@ -17,7 +18,7 @@ use listener::{BoxStream, TlsError};
 use tokio::time::timeout;
 
 use crate::tls::Certificate;
-use crate::{ClientTls, Dns, DnsError, Outbound, is_public};
+use crate::{ClientTls, Outbound, is_public};
 
 /// See the module.
 #[derive(Clone)]

@@ -7,16 +7,13 @@ use std::sync::Arc;
 
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
 use listener::{BoxStream, Fingerprint, TlsError, pem};
+use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use tokio_rustls::TlsConnector;
 use x509_parser::prelude::{SubjectPublicKeyInfo, parse_x509_certificate};
-
-use crate::policy::{Failure, FailureKind};
 
 /// Shakes hands with other servers. Clones share what they know of earlier sessions.
 #[derive(Clone)]
@@ -28,15 +25,16 @@ pub struct ClientTls {
 }
 
 /// A connection after its handshake.
-pub(crate) struct Secured {
-    pub(crate) stream: BoxStream,
+pub struct Secured {
+    /// The encrypted stream.
+    pub stream: BoxStream,
     /// The certificates that the server presented, its own first.
-    pub(crate) chain: Vec<CertificateDer<'static>>,
+    pub chain: Vec<CertificateDer<'static>>,
 }
 
 /// Whose certificate will do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Certificate {
+pub enum Certificate {
     /// Any: it keeps out who only listens.
     Any,
     /// One of the server's name, from an authority that is trusted.
@@ -106,17 +104,12 @@ impl ClientTls {
     }
 
     /// The trusted authorities.
-    pub(crate) fn roots(&self) -> &RootCertStore {
+    pub fn roots(&self) -> &RootCertStore {
         &self.roots
     }
 
     /// Shakes hands with the server of this name.
-    pub(crate) async fn connect(
-        &self,
-        stream: BoxStream,
-        host: &str,
-        certificate: Certificate,
-    ) -> Result<Secured, TlsError> {
+    pub async fn connect(&self, stream: BoxStream, host: &str, certificate: Certificate) -> Result<Secured, TlsError> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             TlsError::Handshake(io::Error::other(
                 "the server's name is none that a certificate may have",
@@ -150,36 +143,8 @@ impl std::fmt::Debug for ClientTls {
     }
 }
 
-/// Checks that a chain leads to one of `roots`, is valid now, and is for one of `names`.
-pub(crate) fn verify_chain(
-    chain: &[CertificateDer<'_>],
-    roots: &RootCertStore,
-    names: &[&str],
-    now: UnixTime,
-) -> Result<(), Failure> {
-    let failed = |error: rustls::Error| match error {
-        rustls::Error::InvalidCertificate(CertificateError::Expired | CertificateError::ExpiredContext { .. }) => {
-            FailureKind::CertificateExpired.because("the certificate has expired")
-        }
-        error => FailureKind::CertificateNotTrusted.because(error.to_string()),
-    };
-    let (leaf, issuers) = chain
-        .split_first()
-        .ok_or_else(|| failed(rustls::Error::NoCertificatesPresented))?;
-    let leaf = ParsedCertificate::try_from(leaf).map_err(failed)?;
-    let algorithms = rustls::crypto::ring::default_provider().signature_verification_algorithms;
-    verify_server_cert_signed_by_trust_anchor(&leaf, roots, issuers, now, algorithms.all).map_err(failed)?;
-    let is_its_name =
-        |name: &&str| ServerName::try_from(*name).is_ok_and(|name| verify_server_name(&leaf, &name).is_ok());
-    if names.iter().any(is_its_name) {
-        return Ok(());
-    }
-    let name = names.first().copied().unwrap_or_default();
-    Err(FailureKind::CertificateHostMismatch.because(format!("the certificate is not for {name}")))
-}
-
 /// The key is read without webpki, which refuses the X.509 v1 certificates that appliances make for themselves.
-pub(crate) fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfo<'_>, CertificateError> {
+pub fn public_key(certificate: &[u8]) -> Result<SubjectPublicKeyInfo<'_>, CertificateError> {
     let (_, parsed) = parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
     Ok(parsed.tbs_certificate.subject_pki)
 }

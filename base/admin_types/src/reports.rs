@@ -5,7 +5,7 @@ use std::fmt;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-/// For [`crate::endpoints::REPORTS`]. A report must match every value that is given.
+/// For `endpoints::REPORTS`. A report must match every value that is given.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct ReportSearch {
@@ -91,7 +91,7 @@ pub struct UnreadableReport {
     pub reason: String,
 }
 
-/// The answer of [`crate::endpoints::SEND_REPORTS`].
+/// The answer of `endpoints::SEND_REPORTS`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReportsSent {
     /// Reports that were queued or posted.

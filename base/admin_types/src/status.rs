@@ -1,0 +1,121 @@
+//! The status of a node and its cluster.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Check, GroupStatus, Health, QueueStatus, backup};
+
+/// For `endpoints::STATUS`
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Status {
+    /// `ok`, `warning` or `error`: the worst of the checks.
+    pub health: Health,
+    /// The node that answers.
+    pub node: u64,
+    /// The cluster, hexadecimal.
+    pub cluster: String,
+    /// The program's version.
+    pub version: String,
+    /// Every node of the cluster.
+    pub nodes: Vec<NodeStatus>,
+    /// Every group with a replica on this node.
+    pub groups: Vec<GroupStatus>,
+    /// The site's other mailbox groups, as one of their replicas reports them. The key is absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remote_groups: Vec<GroupStatus>,
+    /// The blobs on this node.
+    pub blobs: BlobStatus,
+    /// This node's disk.
+    pub disk: DiskStatus,
+    /// Entries in the queues of this node's site.
+    pub queue: u64,
+    /// Where they stand.
+    #[serde(default)]
+    pub queue_status: QueueStatus,
+    /// Messages that this node has spooled, since no group could take them.
+    #[serde(default)]
+    pub spool: u64,
+    /// The certificate that mail clients get. The key is absent on a node that serves none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<CertificateStatus>,
+    /// The scheduled or most recent backup. The key is absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<backup::BackupStatus>,
+    /// What is not as it should be.
+    pub checks: Vec<Check>,
+}
+
+impl Status {
+    /// The groups with a local replica, then the site's other groups.
+    pub fn all_groups(&self) -> impl Iterator<Item = &GroupStatus> {
+        self.groups.iter().chain(&self.remote_groups)
+    }
+}
+
+/// The TLS certificate of the answering node's mail services.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CertificateStatus {
+    /// Whether its issuer is its subject.
+    pub self_signed: bool,
+    /// When it expires, in milliseconds since 1970.
+    pub expires: u64,
+    /// The same day in UTC, as `2031-01-31`.
+    pub expiry_date: String,
+}
+
+/// One node, as the answering node sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeStatus {
+    /// Its id.
+    pub node: u64,
+    /// Its name.
+    pub name: String,
+    /// The site's name.
+    pub site: String,
+    /// Where its cluster port is.
+    pub address: String,
+    /// `self`, `connected`, `relayed` (reached through another node) or `unreachable`.
+    pub state: String,
+    /// Microseconds of a round trip, where there is a connection.
+    pub rtt_micros: Option<u64>,
+    /// `active`, or `leaving`: it is drained, or being drained.
+    pub duty: String,
+    /// Its configured roles. Empty below feature level 6.
+    #[serde(default)]
+    pub roles: Vec<String>,
+    /// Its configured failure domain.
+    #[serde(default)]
+    pub failure_domain: Option<String>,
+}
+
+impl NodeStatus {
+    /// Whether it is a store node that is not drained.
+    #[must_use]
+    pub fn may_vote(&self) -> bool {
+        self.duty == "active" && (self.roles.is_empty() || self.roles.iter().any(|role| role == "store"))
+    }
+}
+
+/// The blobs of the answering node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct BlobStatus {
+    /// Files.
+    pub count: u64,
+    /// Their octets on disk.
+    pub bytes: u64,
+    /// Blobs that fewer voters than wanted are known to have. After a start nothing is known of a voter that has not answered yet.
+    pub under_replicated: u64,
+    /// Copies found damaged since the start.
+    pub corrupt: u64,
+    /// Blobs that are durable in the journal, and do not have their own file yet.
+    pub journal_backlog: u64,
+}
+
+/// The disk of the answering node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct DiskStatus {
+    /// Octets that can still be written.
+    pub free_bytes: u64,
+    /// Octets of the index.
+    pub index_bytes: u64,
+}

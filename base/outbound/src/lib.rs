@@ -1,0 +1,12 @@
+//! Connections to other servers: which addresses are public, client TLS, and the HTTPS client.
+//!
+//! Not here: SMTP and its TLS policies (`relay`), or the choice of an uplink (`egress`).
+
+pub mod https;
+mod network;
+mod reach;
+pub mod tls;
+
+pub use network::Outbound;
+pub use reach::is_public;
+pub use tls::ClientTls;
