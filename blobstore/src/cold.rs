@@ -8,18 +8,19 @@
 mod stubs;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::BlobId;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_MARKS_MAX};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 pub use self::stubs::{Claim, Forms, Stub};
 use crate::BlobStore;
 use crate::error::BlobError;
-use crate::files::{Files, Source, Stored, lock};
+use crate::files::{Files, Source, Stored};
 use crate::run::run;
 
 /// Where cold blobs are kept. An object is a blob's compressed file.
@@ -79,8 +80,8 @@ impl Cold {
     }
 
     fn forget(&self, id: BlobId) {
-        lock(&self.cache).retain(|stored| stored.id != id);
-        lock(&self.lost).remove(&id);
+        self.cache.lock().retain(|stored| stored.id != id);
+        self.lost.lock().remove(&id);
     }
 }
 
@@ -196,13 +197,13 @@ impl BlobStore {
     /// The blobs whose object was missing or corrupt at the last read.
     #[must_use]
     pub fn lost_in_tier(&self) -> BTreeSet<BlobId> {
-        lock(&self.cold().lost).clone()
+        self.cold().lost.lock().clone()
     }
 
     /// Whether a blob is one of those.
     #[must_use]
     pub fn is_lost_in_tier(&self, id: BlobId) -> bool {
-        lock(&self.cold().lost).contains(&id)
+        self.cold().lost.lock().contains(&id)
     }
 
     /// This store's claim on each of these objects, given by blob and name.
@@ -245,14 +246,14 @@ impl BlobStore {
             // It may have come back from the tier since the caller looked.
             return self.on_files(move |files| files.open_stored(id)).await;
         };
-        let cached = || lock(&self.cold().cache).iter().find(|stored| stored.id == id).cloned();
+        let cached = || self.cold().cache.lock().iter().find(|stored| stored.id == id).cloned();
         if let Some(stored) = cached() {
             return Ok(stored);
         }
         let _memory = self.cold().reserve(stub.size).await?;
         let stored = self.download_only_copy(id, &stub).await?;
         let stored = self.on_files(move |files| spill(files, stored)).await?;
-        let mut cache = lock(&self.cold().cache);
+        let mut cache = self.cold().cache.lock();
         cache.push_front(stored.clone());
         cache.truncate(CACHED_BLOBS);
         Ok(stored)
@@ -285,7 +286,7 @@ impl BlobStore {
         };
         let stored = run(self.pool(), verify).await?;
         if stored.is_some() {
-            lock(&self.cold().lost).remove(&id);
+            self.cold().lost.lock().remove(&id);
         }
         Ok(stored)
     }
@@ -298,7 +299,7 @@ impl BlobStore {
         if self.stub(id).await?.as_ref() != Some(stub) {
             return Err(BlobError::NotFound(id));
         }
-        let mut lost = lock(&self.cold().lost);
+        let mut lost = self.cold().lost.lock();
         if lost.len() < BLOB_MARKS_MAX {
             lost.insert(id);
         }

@@ -7,17 +7,18 @@
 //! Not here: the record format (see `journal`), the files (see `flush`).
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use core_types::{BlobId, Disk, DiskErrorKind, Entropy, File, OpenMode};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::BlobConfig;
 use crate::error::BlobError;
-use crate::files::{Files, lock};
+use crate::files::Files;
 use crate::journal::{self, HEADER_BYTES, Header, KEY_OFFSETS, Key, Mark, RECORDS_START};
 use crate::run::run;
 
@@ -211,13 +212,13 @@ impl Journal {
         if !self.poisoned.load(Ordering::Acquire) {
             return Ok(());
         }
-        Err(BlobError::SyncFailed(lock(&self.poison).clone().unwrap_or_default()))
+        Err(BlobError::SyncFailed(self.poison.lock().clone().unwrap_or_default()))
     }
 
     /// Takes note of an error: after a failed sync nothing is taken any more.
     pub(crate) fn note<T>(&self, result: Result<T, BlobError>) -> Result<T, BlobError> {
         if let Err(BlobError::SyncFailed(reason)) = &result {
-            lock(&self.poison).get_or_insert_with(|| reason.clone());
+            self.poison.lock().get_or_insert_with(|| reason.clone());
             self.poisoned.store(true, Ordering::Release);
             tracing::error!(reason, "disk sync failed; the blob store accepts no more writes");
             self.poison_noted.notify_waiters();
@@ -228,38 +229,38 @@ impl Journal {
 
     /// The blobs that have no durable file yet.
     pub(crate) fn ids(&self) -> Vec<BlobId> {
-        lock(&self.index).places.keys().copied().collect()
+        self.index.lock().places.keys().copied().collect()
     }
 
     /// Where a blob is that has no durable file yet.
     pub(crate) fn place(&self, id: BlobId) -> Option<Position> {
-        lock(&self.index).places.get(&id).cloned()
+        self.index.lock().places.get(&id).cloned()
     }
 
     /// Blobs and octets without a durable file.
     pub(crate) fn backlog(&self) -> (u64, u64) {
-        let index = lock(&self.index);
+        let index = self.index.lock();
         (index.places.len() as u64, index.backlog_bytes)
     }
 
     /// Whether a segment takes records now.
     pub(crate) fn has_open_segment(&self) -> bool {
-        lock(&self.index).segments.values().any(|segment| !segment.closed)
+        self.index.lock().segments.values().any(|segment| !segment.closed)
     }
 
     /// When the latest batch became durable.
     pub(crate) fn last_commit(&self) -> Option<Instant> {
-        lock(&self.index).last_commit
+        self.index.lock().last_commit
     }
 
     /// Why files cannot be written at the moment.
     pub(crate) fn flush_error(&self) -> Option<BlobError> {
-        lock(&self.index).filing_error.clone()
+        self.index.lock().filing_error.clone()
     }
 
     /// The next blobs to be written, oldest first; they stay in the index.
     pub(crate) fn next_to_flush(&self, count: usize) -> Vec<(BlobId, Position)> {
-        let index = lock(&self.index);
+        let index = self.index.lock();
         let with_place = |id: &BlobId| index.places.get(id).map(|place| (*id, place.clone()));
         index.queue.iter().filter_map(with_place).take(count).collect()
     }
@@ -268,7 +269,7 @@ impl Journal {
     /// the journal has nothing else: one that was put again meanwhile has another record, which is still to be filed.
     /// Blocks.
     pub(crate) fn flushed(&self, ids: &[BlobId], damaged: &[(BlobId, Position)]) -> Vec<BlobId> {
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         for id in ids {
             index.remove(*id);
         }
@@ -297,14 +298,14 @@ impl Journal {
 
     /// Files cannot be written now.
     pub(crate) fn flush_failed(&self, error: BlobError) {
-        lock(&self.index).filing_error = Some(error);
+        self.index.lock().filing_error = Some(error);
         self.progress.notify_waiters();
     }
 
     /// Lets go of segments that nothing waits for. Blocks.
     fn release_finished(&self) {
         let finished: Vec<(u64, Segment)> = {
-            let mut index = lock(&self.index);
+            let mut index = self.index.lock();
             let done = |segment: &Segment| segment.closed && segment.waiting == 0;
             let seqs: Vec<u64> = index
                 .segments
@@ -327,14 +328,14 @@ impl Journal {
             if let Err(error) = segment.file.write_at(0, &mark.encode()) {
                 tracing::warn!(%error, "cannot write the checkpoint mark of a blob journal segment");
             }
-            lock(&self.index).free_slots.push(segment.slot);
+            self.index.lock().free_slots.push(segment.slot);
         }
     }
 
     /// Writes every record to its file and deletes the segments, in which old records stay readable. Puts wait meanwhile.
     pub(crate) async fn wipe(&self) -> Result<(), BlobError> {
         let (done, answer) = oneshot::channel();
-        lock(&self.wipes).push(done);
+        self.wipes.lock().push(done);
         self.wipe_wanted.notify_one();
         answer.await.map_err(|_| BlobError::Closed)?
     }
@@ -348,7 +349,7 @@ impl Journal {
             tokio::pin!(progress);
             progress.as_mut().enable();
             self.check()?;
-            if lock(&self.index).segments.is_empty() {
+            if self.index.lock().segments.is_empty() {
                 break;
             }
             if let Some(error) = self.flush_error() {
@@ -376,7 +377,7 @@ impl Journal {
         let mut batch_number = 0;
         let mut next: Option<Append> = None;
         loop {
-            let wipes = std::mem::take(&mut *lock(&self.wipes));
+            let wipes = std::mem::take(&mut *self.wipes.lock());
             for done in wipes {
                 current = None;
                 let _ = done.send(self.delete_segments().await);
@@ -447,7 +448,7 @@ impl Journal {
         match self.note(result) {
             Ok(places) => {
                 {
-                    let mut index = lock(&self.index);
+                    let mut index = self.index.lock();
                     for (append, place) in batch.iter().zip(places) {
                         index.add(append.id, place);
                     }
@@ -493,7 +494,7 @@ impl Journal {
             progress.as_mut().enable();
             self.check()?;
             {
-                let mut index = lock(&self.index);
+                let mut index = self.index.lock();
                 if let Some(slot) = index.free_slots.pop() {
                     break slot;
                 }
@@ -511,11 +512,11 @@ impl Journal {
         let (file, key) = match self.note(begun) {
             Ok(begun) => begun,
             Err(error) => {
-                lock(&self.index).free_slots.push(slot);
+                self.index.lock().free_slots.push(slot);
                 return Err(error);
             }
         };
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         index.seq_last += 1;
         let seq = index.seq_last;
         let segment = Segment {
@@ -536,7 +537,7 @@ impl Journal {
     }
 
     fn close_all(&self) {
-        for segment in lock(&self.index).segments.values_mut() {
+        for segment in self.index.lock().segments.values_mut() {
             segment.closed = true;
         }
         self.release_finished();

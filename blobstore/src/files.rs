@@ -7,11 +7,12 @@
 //! Not here: the journal, which blobs are wanted, async.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, File, OpenMode};
+use parking_lot::Mutex;
 
 use crate::cold::Cold;
 use crate::error::BlobError;
@@ -142,7 +143,7 @@ impl Files {
     /// file and syncing its directory leaves a name that only looks durable, so each directory is synced once in a process's life
     /// before anything in it counts.
     pub(crate) fn exists(&self, id: BlobId) -> bool {
-        self.is_named(id) && (lock(&self.synced).contains(&key(id)) || self.sync_directory_of(id).is_ok())
+        self.is_named(id) && (self.synced.lock().contains(&key(id)) || self.sync_directory_of(id).is_ok())
     }
 
     /// Whether there is a file, durable or not.
@@ -223,14 +224,14 @@ impl Files {
         let temps = prepared.iter().flat_map(|blob| blob.beside.iter().chain([&*blob.file]));
         let files: Vec<&dyn File> = temps.map(|temp| &*temp.file).collect();
         self.disk.sync_many(BLOB_DIR, &files, &parents)?;
-        lock(&self.directories).extend(&keys);
+        self.directories.lock().extend(&keys);
 
-        let renames_before = *lock(&self.naming);
+        let renames_before = *self.naming.lock();
         let mut new = Vec::new();
         for blob in prepared {
-            let mut renames = lock(&self.naming);
+            let mut renames = self.naming.lock();
             *renames += 1;
-            lock(&self.synced).remove(&key(blob.id));
+            self.synced.lock().remove(&key(blob.id));
             if !self.is_named(blob.id) {
                 new.push(blob.id);
             }
@@ -255,16 +256,16 @@ impl Files {
             return Ok(synced?);
         }
         // A rename by another thread may have come too late for this sync.
-        let renames = lock(&self.naming);
+        let renames = self.naming.lock();
         if *renames == renames_before + prepared.len() as u64 {
-            lock(&self.synced).extend(keys);
+            self.synced.lock().extend(keys);
         }
         Ok(())
     }
 
     /// Quarantines a blob's file if it is wrong indeed, or, with `unread_too`, if the disk does not read it; whether it was.
     pub(crate) fn quarantine(&self, id: BlobId, unread_too: bool) -> Result<bool, BlobError> {
-        let _naming = lock(&self.naming);
+        let _naming = self.naming.lock();
         match self.verify(id) {
             Err(BlobError::Corrupt(_)) => {}
             Err(BlobError::Disk(_)) if unread_too => {}
@@ -295,7 +296,7 @@ impl Files {
     /// Removes a blob's file and releases its stub. Returns the bytes freed. The name is gone durably only after the
     /// directory's next sync: one that comes back is collected again.
     pub(crate) fn remove(&self, id: BlobId) -> Result<u64, BlobError> {
-        let _naming = lock(&self.naming);
+        let _naming = self.naming.lock();
         self.release_stub(id)?;
         self.remove_local(id)
     }
@@ -343,7 +344,7 @@ impl Files {
     /// Makes a name durable that was found.
     pub(crate) fn sync_directory_of(&self, id: BlobId) -> Result<(), BlobError> {
         self.disk.sync_dir(&directory(id))?;
-        lock(&self.synced).insert(key(id));
+        self.synced.lock().insert(key(id));
         Ok(())
     }
 
@@ -351,7 +352,7 @@ impl Files {
     fn create_directories(&self, keys: &BTreeSet<[u8; 2]>) -> Result<Vec<String>, BlobError> {
         let mut parents = BTreeSet::new();
         for &key @ [first, _] in keys {
-            let known = lock(&self.directories);
+            let known = self.directories.lock();
             if known.contains(&key) {
                 continue;
             }
@@ -449,10 +450,6 @@ impl Stored {
             Kind::Plain => format::compress(&raw).map(Bytes::from),
         }
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn open_compressed(id: BlobId, file: Arc<dyn File>) -> Result<Stored, BlobError> {

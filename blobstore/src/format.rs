@@ -13,11 +13,11 @@
 //! Not here: files, journal, peers.
 
 use std::cell::RefCell;
-use std::sync::{Mutex, PoisonError};
 
 use blake3::hazmat::{HasherExt, Mode, left_subtree_len, merge_subtrees_non_root, merge_subtrees_root};
 use core_types::BlobId;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_FRAME_BYTES};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::error::BlobError;
@@ -343,7 +343,7 @@ pub fn plain_table(outline: &Outline) -> Table {
 /// [`BlobError::Malformed`] when zstd refuses.
 pub fn compress(raw: &[u8]) -> Result<Vec<u8>, BlobError> {
     let refused = |error: std::io::Error| BlobError::Malformed(format!("zstd: {error}"));
-    let idle = || COMPRESSORS.lock().unwrap_or_else(PoisonError::into_inner);
+    let idle = || COMPRESSORS.lock();
     let mut compressor = idle().pop().unwrap_or_default();
     compressor.set_compression_level(ZSTD_LEVEL).map_err(refused)?;
     compressor

@@ -1,14 +1,14 @@
 //! What the store counts, and who is told when a blob is found to be wrong.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use core_types::BlobId;
 use core_types::limits::BLOB_PAGE_MAX;
+use parking_lot::Mutex;
 
 use crate::error::BlobError;
-use crate::files::lock;
 
 /// Told of each blob that has to be fetched from a replica. Must not block.
 pub type CorruptHook = Arc<dyn Fn(BlobId) + Send + Sync>;
@@ -53,8 +53,8 @@ pub struct BlobStatus {
 
 impl Health {
     pub(crate) fn set_hook(&self, hook: CorruptHook) {
-        *lock(&self.hook) = Some(Arc::clone(&hook));
-        for id in std::mem::take(&mut *lock(&self.untold)) {
+        *self.hook.lock() = Some(Arc::clone(&hook));
+        for id in std::mem::take(&mut *self.untold.lock()) {
             hook(id);
         }
     }
@@ -88,7 +88,7 @@ impl Health {
 
     /// Notes what the disk did not read in this scrub; gives what it did not read in the one before.
     pub(crate) fn replace_unread(&self, unread: BTreeSet<BlobId>) -> BTreeSet<BlobId> {
-        std::mem::replace(&mut *lock(&self.unread), unread)
+        std::mem::replace(&mut *self.unread.lock(), unread)
     }
 
     pub(crate) fn journal_damaged(&self, count: u64) {
@@ -99,11 +99,11 @@ impl Health {
     pub(crate) fn corrupt(&self, id: BlobId) {
         self.corrupt.fetch_add(1, Ordering::Relaxed);
         tracing::error!(blob = %id, "the local copy of a blob is corrupt and was quarantined");
-        let hook = lock(&self.hook).clone();
+        let hook = self.hook.lock().clone();
         match hook {
             Some(hook) => hook(id),
             None => {
-                let mut untold = lock(&self.untold);
+                let mut untold = self.untold.lock();
                 // Whoever is left out is found by the next comparison.
                 if untold.len() < BLOB_PAGE_MAX {
                     untold.push(id);

@@ -11,13 +11,13 @@
 //! Not here: what a line says.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use core_types::limits::{MANIFEST_FILE_BYTES_MAX, MANIFEST_LINE_BYTES_MAX};
 use core_types::{BlockingPool, Disk, DiskErrorKind, File, GroupId, OpenMode};
+use parking_lot::Mutex;
 
 use crate::error::BlobError;
-use crate::files::lock;
 use crate::format::malformed;
 use crate::run::run;
 
@@ -90,7 +90,7 @@ impl Manifest {
         if line.len() > MANIFEST_LINE_BYTES_MAX || line.contains('\n') || line.contains('\r') {
             return Err(malformed("invalid manifest line"));
         }
-        let mut waiting = lock(&self.0.waiting);
+        let mut waiting = self.0.waiting.lock();
         let bytes = waiting.entry(group).or_default();
         push_line(bytes, line);
         Ok(bytes.len())
@@ -102,7 +102,7 @@ impl Manifest {
     /// Errors of the disk; the lines then wait on. After [`BlobError::SyncFailed`] the node has to stop.
     pub async fn sync(&self) -> Result<(), BlobError> {
         let _writing = self.0.writing.lock().await;
-        let waiting = std::mem::take(&mut *lock(&self.0.waiting));
+        let waiting = std::mem::take(&mut *self.0.waiting.lock());
         if waiting.is_empty() {
             return Ok(());
         }
@@ -116,7 +116,7 @@ impl Manifest {
                     Err(BlobError::Closed)
                 };
                 if let Err(error) = written {
-                    let mut waiting = lock(&inner.waiting);
+                    let mut waiting = inner.waiting.lock();
                     let newer = waiting.remove(&group).unwrap_or_default();
                     waiting.insert(group, [bytes, newer].concat());
                     if result.is_ok() {

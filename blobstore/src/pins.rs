@@ -8,15 +8,13 @@
 //! them protect each other, which does no harm.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use core_types::BlobId;
 use core_types::limits::PURGE_DELAY;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-use crate::files::lock;
 
 /// See the module.
 pub(crate) struct Pins {
@@ -42,7 +40,7 @@ pub(crate) struct Removal<'a> {
 
 impl Drop for Removal<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.pins.state);
+        let mut state = self.pins.state.lock();
         state.removing.remove(&self.id);
         state.marks.remove(&self.id);
         drop(state);
@@ -67,7 +65,7 @@ impl Pins {
             tokio::pin!(removed);
             removed.as_mut().enable();
             {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 if !state.removing.contains(&id) {
                     state.pins.insert(key(id), self.opened.elapsed());
                     state.marks.remove(&id);
@@ -86,13 +84,13 @@ impl Pins {
     /// Forgets pins whose time is over.
     pub(crate) fn prune(&self) {
         let now = self.opened.elapsed();
-        lock(&self.state).pins.retain(|_, pinned| now < *pinned + self.grace);
+        self.state.lock().pins.retain(|_, pinned| now < *pinned + self.grace);
     }
 
     /// Takes note that nothing refers to a blob; whether it has been so for the grace time, without a pin.
     pub(crate) fn mark(&self, id: BlobId, marks_max: usize) -> bool {
         let now = self.opened.elapsed();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if is_pinned(&state, id, now, self.grace) {
             state.marks.remove(&id);
             return false;
@@ -108,13 +106,13 @@ impl Pins {
 
     /// Something refers to the blob (again).
     pub(crate) fn unmark(&self, id: BlobId) {
-        lock(&self.state).marks.remove(&id);
+        self.state.lock().marks.remove(&id);
     }
 
     /// Checks once more that there is no pin, and keeps puts of the blob waiting from then on.
     pub(crate) fn begin_removal(&self, id: BlobId) -> Option<Removal<'_>> {
         let now = self.opened.elapsed();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if is_pinned(&state, id, now, self.grace) || !state.marks.contains_key(&id) || !state.removing.insert(id) {
             return None;
         }
@@ -123,12 +121,12 @@ impl Pins {
 
     /// Whether a blob was put, or may have been before the start, too recently for a purge to erase it.
     pub(crate) fn is_recent(&self, id: BlobId) -> bool {
-        self.is_recent_in(&lock(&self.state), id)
+        self.is_recent_in(&self.state.lock(), id)
     }
 
     /// [`Self::begin_removal`] for a purge, which needs no mark and waits for [`PURGE_DELAY`] only.
     pub(crate) fn begin_erasure(&self, id: BlobId) -> Option<Removal<'_>> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if self.is_recent_in(&state, id) || !state.removing.insert(id) {
             return None;
         }
@@ -141,7 +139,7 @@ impl Pins {
     }
 
     pub(crate) fn marked_count(&self) -> u64 {
-        lock(&self.state).marks.len() as u64
+        self.state.lock().marks.len() as u64
     }
 }
 

@@ -5,16 +5,16 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::NodeId;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::error::BlobError;
-use crate::files::lock;
 
 /// Ends with when it was there.
 pub(crate) type Put = Shared<BoxFuture<'static, Result<Instant, BlobError>>>;
@@ -27,7 +27,7 @@ impl Puts {
     /// Makes the message durable on a node by `begin`, unless that is under way, or was done a moment ago.
     /// The put goes on whether or not the result is awaited.
     pub(crate) fn put(&self, node: NodeId, begin: impl FnOnce() -> BoxFuture<'static, Result<(), BlobError>>) -> Put {
-        let mut puts = lock(&self.0);
+        let mut puts = self.0.lock();
         if let Some(known) = puts.get(&node).filter(|known| is_good(known)) {
             return known.clone();
         }

@@ -5,17 +5,18 @@
 //! knows the replicas reads on from them (see `fetch`).
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use core_types::BlobId;
 use core_types::limits::BLOB_FRAME_BYTES;
 use futures_util::Stream;
+use parking_lot::Mutex;
 
 use crate::BlobStore;
 use crate::error::BlobError;
 use crate::fetch::RemoteBlob;
-use crate::files::{Source, Stored, lock};
+use crate::files::{Source, Stored};
 use crate::run::{compute, run};
 use crate::writer::Encoded;
 
@@ -122,7 +123,7 @@ impl BlobReader {
     }
 
     async fn frame(&self, index: usize) -> Result<Bytes, BlobError> {
-        if let Some((last, frame)) = lock(&self.last_frame).as_ref()
+        if let Some((last, frame)) = self.last_frame.lock().as_ref()
             && *last == index
         {
             return Ok(frame.clone());
@@ -141,7 +142,7 @@ impl BlobReader {
                 frame?
             }
         };
-        *lock(&self.last_frame) = Some((index, frame.clone()));
+        *self.last_frame.lock() = Some((index, frame.clone()));
         Ok(frame)
     }
 }

@@ -5,19 +5,20 @@
 //! [`BLOB_TRANSFER_IDLE`].
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::limits::{BLOB_PAGE_MAX, BLOB_TRANSFER_IDLE, BLOB_TRANSFERS_MAX, BLOB_VERIFIES_MAX};
 use core_types::{BlobId, GroupId, NodeId};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 use transport::{Handler, Refused};
 
 use crate::BlobStore;
 use crate::error::BlobError;
-use crate::files::{Stored, lock};
+use crate::files::Stored;
 use crate::format::Outline;
 use crate::receiving::Receiving;
 use crate::repair::{self, ReferencesOf};
@@ -71,7 +72,7 @@ impl BlobService {
             } => self.frame((from, transfer), index, encoded).await,
             Request::Commit { transfer, id } => self.commit((from, transfer), id).await,
             Request::Abort { transfer } => {
-                lock(&self.transfers).remove(&(from, transfer));
+                self.transfers.lock().remove(&(from, transfer));
                 Ok(Response::Received { frames: 0 })
             }
             Request::Describe { id } => Ok(Response::Outline(self.store.stored(id).await?.table.outline())),
@@ -110,7 +111,7 @@ impl BlobService {
 
     async fn begin(&self, key: (NodeId, u64), id: BlobId, outline: Outline) -> Result<Response, BlobError> {
         {
-            let mut transfers = lock(&self.transfers);
+            let mut transfers = self.transfers.lock();
             transfers.retain(|_, transfer| transfer.touched.elapsed() < BLOB_TRANSFER_IDLE);
             let same = transfers.get(&key).and_then(|transfer| transfer.receiving.as_ref());
             if let Some(receiving) = same.filter(|receiving| receiving.id() == id) {
@@ -131,7 +132,7 @@ impl BlobService {
             receiving: Some(receiving),
         };
         // A request that is asked again takes nothing back: its frames may have begun to come.
-        lock(&self.transfers).entry(key).or_insert(transfer);
+        self.transfers.lock().entry(key).or_insert(transfer);
         Ok(Response::Received { frames: 0 })
     }
 
@@ -151,11 +152,11 @@ impl BlobService {
                     touched: Instant::now(),
                     receiving: Some(receiving),
                 };
-                lock(&self.transfers).insert(key, transfer);
+                self.transfers.lock().insert(key, transfer);
                 Ok(Response::Received { frames })
             }
             Ok(Err(error)) | Err(error) => {
-                lock(&self.transfers).remove(&key);
+                self.transfers.lock().remove(&key);
                 Err(error)
             }
         }
@@ -168,7 +169,7 @@ impl BlobService {
             return Ok(if stored { Response::Stored } else { Response::Missing });
         };
         let stored = self.finish(receiving, id).await;
-        lock(&self.transfers).remove(&key);
+        self.transfers.lock().remove(&key);
         stored
     }
 
@@ -185,7 +186,7 @@ impl BlobService {
     /// for that.
     async fn take(&self, key: (NodeId, u64)) -> Option<Receiving> {
         loop {
-            if let Some(receiving) = lock(&self.transfers).get_mut(&key)?.receiving.take() {
+            if let Some(receiving) = self.transfers.lock().get_mut(&key)?.receiving.take() {
                 return Some(receiving);
             }
             sleep(TAKE_AGAIN).await;

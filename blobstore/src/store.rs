@@ -5,7 +5,7 @@
 //!
 //! Not here: other nodes (see `replicator`), which blobs are wanted.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,13 +14,14 @@ use core_types::limits::{
     BLOB_RESERVE_BYTES, MESSAGE_MEMORY_BYTES_MAX,
 };
 use core_types::{BlobId, BlockingPool, Disk, Entropy};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::committer::{Append, Appended, Journal};
 use crate::error::BlobError;
-use crate::files::{Files, Stored, lock};
+use crate::files::{Files, Stored};
 use crate::flush::flush_all;
 use crate::health::{BlobStatus, CorruptHook, Health};
 use crate::pins::Pins;
@@ -225,7 +226,7 @@ impl BlobStore {
     /// # Errors
     /// Errors of the disk.
     pub async fn has_free(&self, bytes: u64) -> Result<bool, BlobError> {
-        let known = *lock(&self.0.free_space);
+        let known = *self.0.free_space.lock();
         if let Some((measured, free)) = known
             && measured.elapsed() < self.0.config.free_space_age_max
             && free >= bytes.saturating_add(AMPLE_BYTES)
@@ -234,7 +235,7 @@ impl BlobStore {
         }
         let (files, measured) = (Arc::clone(&self.0.files), Instant::now());
         let free = run(self.pool(), move || files.disk.free_bytes()).await??;
-        *lock(&self.0.free_space) = Some((measured, free));
+        *self.0.free_space.lock() = Some((measured, free));
         Ok(free >= bytes)
     }
 

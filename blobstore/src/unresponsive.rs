@@ -4,14 +4,12 @@
 //! bounded, and the first answer makes them voters like the others again. Who reads asks them last.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Mutex;
 use std::time::Duration;
 
 use core_types::NodeId;
 use core_types::limits::BLOB_SILENT_FOR;
+use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::files::lock;
 
 /// See the module.
 #[derive(Default)]
@@ -26,7 +24,7 @@ struct Silence {
 impl UnresponsiveVoters {
     /// Those of these voters that are not waited for.
     pub(crate) fn among(&self, voters: &[NodeId]) -> BTreeSet<NodeId> {
-        let mut silent = lock(&self.0);
+        let mut silent = self.0.lock();
         let now = Instant::now();
         silent.retain(|_, silence| silence.until > now);
         voters
@@ -38,7 +36,7 @@ impl UnresponsiveVoters {
 
     /// Whether a put may try this voter, in the background.
     pub(crate) fn begin_to_try(&self, voter: NodeId) -> bool {
-        let mut silent = lock(&self.0);
+        let mut silent = self.0.lock();
         silent
             .get_mut(&voter)
             .is_none_or(|silence| !std::mem::replace(&mut silence.is_tried, true))
@@ -54,17 +52,17 @@ impl UnresponsiveVoters {
             until: Instant::now() + time,
             is_tried: false,
         };
-        lock(&self.0).insert(voter, silence);
+        self.0.lock().insert(voter, silence);
     }
 
     /// It answered a request.
     pub(crate) fn answered(&self, voter: NodeId) {
-        lock(&self.0).remove(&voter);
+        self.0.lock().remove(&voter);
     }
 
     /// A request was not sent: that says nothing new.
     pub(crate) fn not_asked(&self, voter: NodeId) {
-        if let Some(silence) = lock(&self.0).get_mut(&voter) {
+        if let Some(silence) = self.0.lock().get_mut(&voter) {
             silence.is_tried = false;
         }
     }

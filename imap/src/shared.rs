@@ -1,10 +1,11 @@
 //! What the sessions of one node share: how many each account has, and which messages were announced.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::limits::{IMAP_RECENT_MAILBOXES_MAX, SESSIONS_PER_ACCOUNT_MAX};
 use core_types::{AccountId, MailboxGuid, Uid};
+use parking_lot::Mutex;
 
 /// See the module.
 #[derive(Default)]
@@ -23,7 +24,7 @@ pub(crate) struct SessionPermit {
 impl Shared {
     /// Counts a session; `None` when the account has too many here.
     pub(crate) fn admit(self: &Arc<Self>, account: AccountId) -> Option<SessionPermit> {
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         let count = sessions.entry(account).or_insert(0);
         if *count >= SESSIONS_PER_ACCOUNT_MAX {
             return None;
@@ -37,7 +38,7 @@ impl Shared {
 
     /// The first UID of a mailbox that is recent; `None` when this node does not know.
     pub(crate) fn recent_from(&self, mailbox: MailboxGuid) -> Option<Uid> {
-        lock(&self.announced).get(&mailbox).copied()
+        self.announced.lock().get(&mailbox).copied()
     }
 
     /// A session is about to be told of all messages up to `last`. Returns the first UID that is recent for it: no other
@@ -46,7 +47,7 @@ impl Shared {
         let Some(last) = last.filter(|_| !read_only) else {
             return self.recent_from(mailbox).unwrap_or_default();
         };
-        let mut announced = lock(&self.announced);
+        let mut announced = self.announced.lock();
         if announced.len() >= IMAP_RECENT_MAILBOXES_MAX && !announced.contains_key(&mailbox) {
             announced.pop_first();
         }
@@ -59,7 +60,7 @@ impl Shared {
 
 impl Drop for SessionPermit {
     fn drop(&mut self) {
-        let mut sessions = lock(&self.shared.sessions);
+        let mut sessions = self.shared.sessions.lock();
         match sessions.get_mut(&self.account) {
             Some(count) if *count > 1 => *count -= 1,
             _ => {
@@ -67,10 +68,6 @@ impl Drop for SessionPermit {
             }
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]
@@ -88,7 +85,7 @@ mod tests {
         assert!(shared.admit(AccountId([2; 16])).is_some());
         drop(permits);
         assert!(shared.admit(one).is_some());
-        assert!(lock(&shared.sessions).is_empty());
+        assert!(shared.sessions.lock().is_empty());
     }
 
     #[test]

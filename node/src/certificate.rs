@@ -2,12 +2,13 @@
 //!
 //! Who renews certificates writes the chain and the key one after the other. Until they fit, the old certificate stays.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use admin_api::{CertificateStatus, Check, Health, HealthCode};
 use core_types::UnixMillis;
 use listener::{CertificateInfo, ServerTls};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use worker::Worker;
 
@@ -36,7 +37,7 @@ struct Found {
 
 impl Certificate {
     fn lock(&self) -> MutexGuard<'_, Found> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+        self.found.lock()
     }
 
     /// Notes the certificate that the listeners use.

@@ -5,9 +5,9 @@
 //!
 //! Not here: the node-wide bounds on the log, which override both rules (`groups::maintenance`).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::config::Config;
@@ -69,7 +69,7 @@ impl Transfers {
     }
 
     fn state(&self) -> MutexGuard<'_, TransferState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

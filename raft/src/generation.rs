@@ -23,11 +23,12 @@
 mod kept;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::kv::prefix_end;
 use core_types::{Batch, BlockingPool, GroupId, Incarnation, KvEngine, KvError, KvRead};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::RwLock;
 
 use crate::blocking;
@@ -386,7 +387,7 @@ impl GroupRows {
 
     fn pins(&self) -> MutexGuard<'_, Pins> {
         // Nothing that can panic runs while it is held.
-        self.pins.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pins.lock()
     }
 
     fn scan_under(

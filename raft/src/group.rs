@@ -16,7 +16,7 @@ mod status;
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::mutants::{self, Mutant};
@@ -24,6 +24,7 @@ use core_types::{GroupId, Incarnation, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{EmptyNode, Raft};
+use parking_lot::Mutex;
 use state::digest::Digest;
 use state::{Command, Effect};
 use tokio::sync::{RwLock, broadcast};
@@ -350,12 +351,12 @@ impl Inner {
 
     /// How long ago a leader was heard here, or the replica was opened.
     pub(crate) fn heard_leader(&self) -> Duration {
-        Self::locked(&self.led).heard.elapsed()
+        self.led.lock().heard.elapsed()
     }
 
     /// Whether this replica has all that was decided by the time of the leader's last word, or leads.
     pub(crate) fn is_level(&self) -> bool {
-        self.is_leader() || Self::locked(&self.led).is_level
+        self.is_leader() || self.led.lock().is_level
     }
 
     /// Whether people can be served from here. A replica that only follows may have come a moment ago: it shows what was long ago until it has
@@ -364,7 +365,7 @@ impl Inner {
         if self.replica.closed().is_some() || !self.replica.has_what_was_before() || self.is_mirror() {
             return false;
         }
-        if Self::locked(&self.led).was_level.is_some() {
+        if self.led.lock().was_level.is_some() {
             return true;
         }
         let metrics = self.raft.metrics();
@@ -374,10 +375,6 @@ impl Inner {
 
     fn closed_by(&self, error: &str) -> GroupError {
         GroupError::Closed(self.replica.closed().unwrap_or_else(|| error.to_owned()))
-    }
-
-    fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-        mutex.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Asks the leader, wherever it is, and again while there is time.

@@ -9,8 +9,8 @@ mod maintenance;
 pub(crate) mod retire;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +20,7 @@ use core_types::{
 use futures_util::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
 use openraft::{Raft, SnapshotPolicy};
+use parking_lot::{Mutex, MutexGuard};
 use state::{Command, Effect, MachineKind, Outcome};
 use tokio::sync::broadcast;
 use tokio::task::JoinHandle;
@@ -143,7 +144,7 @@ impl Groups {
                 () = maintaining => {}
             }
         });
-        *inner.maintenance.lock().unwrap_or_else(PoisonError::into_inner) = Some(task);
+        *inner.maintenance.lock() = Some(task);
         Self { inner }
     }
 
@@ -312,12 +313,7 @@ impl Groups {
 
     /// Stops all groups, then makes the index durable.
     pub async fn shutdown(&self) {
-        let task = self
-            .inner
-            .maintenance
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let task = self.inner.maintenance.lock().take();
         if let Some(task) = task {
             task.abort();
         }
@@ -425,7 +421,7 @@ impl Consensus for Groups {
 
 impl Inner {
     fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, Group>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock()
     }
 
     pub(crate) fn group(&self, group: GroupId) -> Option<Group> {

@@ -7,9 +7,10 @@
 //! Not here: beginning a life ([`crate::recovery`]).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{GroupId, Incarnation, NodeId};
+use parking_lot::{Mutex, MutexGuard};
 use state::MachineKind;
 
 use crate::blocking;
@@ -27,14 +28,14 @@ pub(crate) struct LatestIncarnations(Mutex<BTreeMap<GroupId, Incarnation>>);
 
 impl LatestIncarnations {
     pub(crate) fn hear(&self, group: GroupId, life: Incarnation) {
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.0.lock();
         let known = heard.entry(group).or_insert(life);
         *known = life.max(*known);
     }
 
     /// A life of a group that came after this one.
     pub(crate) fn later(&self, group: GroupId, life: Incarnation) -> Option<Incarnation> {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.0.lock();
         heard.get(&group).copied().filter(|heard| *heard > life)
     }
 }
@@ -175,7 +176,7 @@ impl Groups {
 
 impl Inner {
     fn behind(&self) -> MutexGuard<'_, BTreeMap<GroupId, Behind>> {
-        self.left_behind.lock().unwrap_or_else(PoisonError::into_inner)
+        self.left_behind.lock()
     }
 
     async fn end_incarnation(&self, ended: &Group, life: Incarnation) {

@@ -3,10 +3,10 @@
 //! This only selects between requests that are all correct, so a wrong guess costs time and nothing else.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// How long a node counts as older. It may have been upgraded since; finding out costs one refused request.
@@ -25,6 +25,6 @@ impl OlderPeers {
     }
 
     fn locked(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -15,10 +15,11 @@
 //! Not here: finding out that a replica is damaged ([`crate::log`], the comparison of digests), and when to try again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{GroupId, Incarnation, NodeId};
 use futures_util::future::BoxFuture;
+use parking_lot::MutexGuard;
 use state::MachineKind;
 use transport::{CallError, Class};
 
@@ -179,7 +180,7 @@ impl Inner {
     }
 
     pub(crate) fn lock_quarantine(&self) -> MutexGuard<'_, BTreeMap<GroupId, ReplicaHandles>> {
-        self.set_aside.lock().unwrap_or_else(PoisonError::into_inner)
+        self.set_aside.lock()
     }
 
     /// Asks until somebody who leads the group has committed that this node is no member.

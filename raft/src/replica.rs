@@ -5,10 +5,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use core_types::{BlockingPool, Disk, GroupId, Incarnation, KvRead};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use state::digest::Digest;
 use state::{Applied, ApplyError, Command, Effect, MachineKind};
@@ -81,7 +82,7 @@ struct Attempted {
 impl Attempts {
     /// Whether it is time for an attempt, which is counted then.
     pub(crate) fn begin(&self) -> bool {
-        let mut attempted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempted = self.0.lock();
         let now = Instant::now();
         let waited = attempted.last.map(|last| now.saturating_duration_since(last));
         if waited.is_some_and(|waited| waited >= ATTEMPTS_FORGOTTEN) {
@@ -263,7 +264,7 @@ impl Replica {
 
     /// Up to which entry it knows too little to take part in an election.
     pub(crate) fn behind(&self) -> Option<u64> {
-        *self.behind.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.behind.lock()
     }
 
     /// Whether it has applied what the replica had that it takes the place of.
@@ -273,7 +274,7 @@ impl Replica {
     }
 
     pub(crate) fn has_caught_up(&self) {
-        *self.behind.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.behind.lock() = None;
     }
 
     pub(crate) fn watch_closed(&self) -> watch::Receiver<Option<String>> {
@@ -320,7 +321,7 @@ impl Replica {
     }
 
     pub(crate) fn growth(&self) -> MutexGuard<'_, LogGrowth> {
-        self.growth.lock().unwrap_or_else(PoisonError::into_inner)
+        self.growth.lock()
     }
 
     pub(crate) fn is_snapshot_due(&self) -> bool {
@@ -335,7 +336,7 @@ impl Replica {
     }
 
     fn snapshot_bytes(&self) -> u64 {
-        let current = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.snapshot.lock();
         current.as_ref().map_or(0, |file| file.length)
     }
 
@@ -356,13 +357,13 @@ impl Replica {
     }
 
     pub(crate) fn current_snapshot(&self) -> Option<SnapshotFile> {
-        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.snapshot.lock().clone()
     }
 
     /// Makes a verified file the group's snapshot, unless there is a newer one, and gives back the one that is not needed
     /// any more.
     pub(crate) fn replace_snapshot(&self, file: SnapshotFile) -> Option<SnapshotFile> {
-        let mut current = self.snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.snapshot.lock();
         match current.as_ref() {
             Some(old) if old.header.meta.last_log_id > file.header.meta.last_log_id => Some(file),
             Some(old) if old.path == file.path => {
@@ -374,7 +375,7 @@ impl Replica {
     }
 
     fn locked_digests(&self) -> MutexGuard<'_, VecDeque<DigestAt>> {
-        self.digests.lock().unwrap_or_else(PoisonError::into_inner)
+        self.digests.lock()
     }
 }
 

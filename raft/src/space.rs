@@ -2,10 +2,11 @@
 //!
 //! Not here: what is done about it (the leader refuses, `groups` opens replicas again); the blobs' own reserve.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{BlockingPool, Disk};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use crate::blocking;
@@ -57,6 +58,6 @@ impl Space {
     }
 
     fn locked(&self) -> MutexGuard<'_, SpaceSample> {
-        self.looked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.looked.lock()
     }
 }

@@ -33,12 +33,13 @@ mod takeover;
 mod wire;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{AccountId, Clock, DiskError, Entropy, GroupId, NodeId, OpId, UnixMillis};
+use parking_lot::{Mutex, MutexGuard};
 use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -246,7 +247,7 @@ impl GroupRouter {
     /// The groups whose journal cannot be read here, and why. This node does not go on alone with them.
     #[must_use]
     pub fn unread(&self) -> Vec<(GroupId, String)> {
-        let unread = self.inner.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        let unread = self.inner.unread.lock();
         unread.iter().map(|(group, (_, why))| (*group, why.clone())).collect()
     }
 
@@ -268,7 +269,7 @@ impl GroupRouter {
     /// The last merge in each group that this node saw to since it started.
     #[must_use]
     pub fn merges(&self) -> Vec<Merge> {
-        let merges = self.inner.merges.lock().unwrap_or_else(PoisonError::into_inner);
+        let merges = self.inner.merges.lock();
         merges.values().map(|(_, merge)| *merge).collect()
     }
 
@@ -276,9 +277,9 @@ impl GroupRouter {
     /// merged before this process began counts as merged then.
     pub async fn just_merged(&self) -> u64 {
         let lately = {
-            let merges = self.inner.merges.lock().unwrap_or_else(PoisonError::into_inner);
+            let merges = self.inner.merges.lock();
             let lately = merges.values().filter(|(at, _)| at.elapsed() < MERGE_SETTLES);
-            let abroad = *self.inner.handed_abroad.lock().unwrap_or_else(PoisonError::into_inner);
+            let abroad = *self.inner.handed_abroad.lock();
             let abroad = abroad.filter(|at| at.elapsed() < MERGE_SETTLES).map(|_| 1);
             lately.map(|(_, merge)| merge.ops.max(1)).chain(abroad).sum()
         };
@@ -294,15 +295,15 @@ impl GroupRouter {
 
 impl Inner {
     fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, watch::Sender<Mode>>> {
-        self.standings.lock().unwrap_or_else(PoisonError::into_inner)
+        self.standings.lock()
     }
 
     fn ahead_of(&self) -> MutexGuard<'_, BTreeMap<GroupId, NodeId>> {
-        self.ahead_of.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ahead_of.lock()
     }
 
     fn note_merge(&self, merge: Merge) {
-        let mut merges = self.merges.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut merges = self.merges.lock();
         // What is handed in once more changes nothing, and is no news.
         let is_same = |last: &Merge| (last.survivor, last.ops) == (merge.survivor, merge.ops);
         if merge.counts != MergeCounts::default() || !merges.get(&merge.group).is_some_and(|(_, last)| is_same(last)) {
@@ -312,19 +313,19 @@ impl Inner {
 
     /// Notes whether the journal of a group can be read here.
     fn note_read(&self, group: GroupId, error: Option<&DiskError>) {
-        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unread = self.unread.lock();
         let since = unread.remove(&group).map_or_else(Instant::now, |(since, _)| since);
         unread.extend(error.map(|error| (group, (since, error.to_string()))));
     }
 
     /// For how long that has not been so.
     fn unread_for(&self, group: GroupId) -> Duration {
-        let unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        let unread = self.unread.lock();
         unread.get(&group).map_or(Duration::ZERO, |(since, _)| since.elapsed())
     }
 
     fn turn(&self, group: GroupId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut turns = self.turns.lock();
         Arc::clone(turns.entry(group).or_default())
     }
 

@@ -30,12 +30,13 @@ mod write_back;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Disk, GroupId, Incarnation, KvEngine, NodeId, OpId, SiteId, UnixMillis};
+use parking_lot::Mutex;
 use platform::{FaultyDisk, InlinePool, SeededEntropy};
 use state::{Command, DirectoryOp, KeptEngine, MachineKind, Op};
 use tokio::time::timeout;
@@ -105,7 +106,7 @@ impl Net {
     /// Records a Raft request, and refuses it if the node is too old for it.
     fn inspect(&self, to: NodeId, request: &[u8]) -> Result<(), CallError> {
         use crate::frame::{Frame, Request, decode};
-        let mut recorded = self.recorded.lock().unwrap();
+        let mut recorded = self.recorded.lock();
         let Some(recorded) = recorded.as_mut() else {
             return Ok(());
         };
@@ -115,7 +116,7 @@ impl Net {
             Request::ProposeAndCommit { .. } | Request::ConfirmedReadIndex { .. }
         );
         recorded.push(frame);
-        if is_new && self.older.lock().unwrap().contains(&to) {
+        if is_new && self.older.lock().contains(&to) {
             // The version, then a variant that the type does not have.
             let error = decode::<Request>(&[1, 200, 0, 0, 0]).unwrap_err();
             return Err(CallError::Refused(error.to_string()));
@@ -124,33 +125,30 @@ impl Net {
     }
 
     pub(super) fn cut_off(&self, node: u64) {
-        let all: Vec<NodeId> = self.services.lock().unwrap().keys().copied().collect();
+        let all: Vec<NodeId> = self.services.lock().keys().copied().collect();
         for other in all {
-            self.cut
-                .lock()
-                .unwrap()
-                .extend([(NodeId(node), other), (other, NodeId(node))]);
+            self.cut.lock().extend([(NodeId(node), other), (other, NodeId(node))]);
         }
     }
 
     pub(super) fn heal(&self) {
-        self.cut.lock().unwrap().clear();
+        self.cut.lock().clear();
     }
 
     /// From now on the way to and from a node takes so long.
     pub(super) fn set_far(&self, node: u64, delay: Duration) {
-        self.far.lock().unwrap().insert(NodeId(node), delay);
+        self.far.lock().insert(NodeId(node), delay);
     }
 
     /// How long a message is under way between the two.
     fn delay(&self, from: NodeId, to: NodeId) -> Duration {
-        let far = self.far.lock().unwrap();
+        let far = self.far.lock();
         let far = [from, to].into_iter().filter_map(|node| far.get(&node));
         far.max().copied().unwrap_or_default()
     }
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
-        from != to && self.cut.lock().unwrap().contains(&(from, to))
+        from != to && self.cut.lock().contains(&(from, to))
     }
 }
 
@@ -166,7 +164,7 @@ impl Rpc for LocalRpc {
     }
 
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
-        let abroad = self.net.abroad.lock().unwrap();
+        let abroad = self.net.abroad.lock();
         let is_abroad = abroad.contains(&node);
         (is_abroad != abroad.contains(&self.node)).then_some(SiteId(is_abroad.into()))
     }
@@ -183,32 +181,31 @@ impl Rpc for LocalRpc {
         if self.remote_site(to).is_some() && self.is_reachable(to) && service == ServiceId::RAFT {
             delay += Duration::from_millis(30);
             let frame: crate::frame::Frame = crate::frame::decode(&request).unwrap();
-            self.net.crossed.lock().unwrap().push(frame.request);
+            self.net.crossed.lock().push(frame.request);
         }
         tokio::time::sleep(Duration::from_millis(1) + delay).await;
         if service == ServiceId::RAFT {
             self.net.inspect(to, &request)?;
         }
         let is_of_islands = service == ServiceId::ISLAND;
-        if is_of_islands && self.net.hanging.lock().unwrap().contains(&to) {
+        if is_of_islands && self.net.hanging.lock().contains(&to) {
             tokio::time::sleep(time_limit).await;
             return Err(CallError::NoAnswer(to));
         }
-        let mut service = self.net.services.lock().unwrap().get(&to).cloned();
+        let mut service = self.net.services.lock().get(&to).cloned();
         if is_of_islands && service.is_some() {
-            service = self.net.islands.lock().unwrap().get(&to).cloned();
+            service = self.net.islands.lock().get(&to).cloned();
         }
         let Some(service) = service.filter(|_| !self.net.is_cut(self.node, to)) else {
             return Err(CallError::Unreachable(to));
         };
-        if self.net.lagging.lock().unwrap().contains(&to) && !is_of_islands && brings_entries(&request) {
+        if self.net.lagging.lock().contains(&to) && !is_of_islands && brings_entries(&request) {
             return Err(CallError::Unreachable(to));
         }
         let is_lost = self
             .net
             .loses_answer
             .lock()
-            .unwrap()
             .is_some_and(|loses| !is_of_islands && loses(&request));
         let from = self.node;
         // A request goes on at the other end when its asker has given it up.
@@ -226,11 +223,11 @@ impl Rpc for LocalRpc {
     }
 
     async fn has_stopped(&self, node: NodeId) -> bool {
-        !self.is_reachable(node) && self.net.refusing.lock().unwrap().contains(&node)
+        !self.is_reachable(node) && self.net.refusing.lock().contains(&node)
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {
-        !self.net.is_cut(self.node, to) && self.net.services.lock().unwrap().contains_key(&to)
+        !self.net.is_cut(self.node, to) && self.net.services.lock().contains_key(&to)
     }
 }
 
@@ -350,18 +347,14 @@ impl Cluster {
             ..self.config.clone()
         };
         let groups = Groups::with_machine(config, dependencies, machine.apply);
-        self.net
-            .services
-            .lock()
-            .unwrap()
-            .insert(NodeId(node), Arc::new(groups.clone()));
+        self.net.services.lock().insert(NodeId(node), Arc::new(groups.clone()));
         self.running.insert(node, groups.clone());
         groups
     }
 
     /// Power loss.
     pub(super) async fn crash(&mut self, node: u64) {
-        self.net.services.lock().unwrap().remove(&NodeId(node));
+        self.net.services.lock().remove(&NodeId(node));
         self.machines[&node].disk.crash_strictly();
         let groups = self.running.remove(&node).unwrap();
         groups.shutdown().await;
@@ -370,7 +363,7 @@ impl Cluster {
 
     /// An orderly stop.
     pub(super) async fn stop(&mut self, node: u64) {
-        self.net.services.lock().unwrap().remove(&NodeId(node));
+        self.net.services.lock().remove(&NodeId(node));
         let groups = self.running.remove(&node).unwrap();
         groups.shutdown().await;
         self.logs.remove(&node);

@@ -13,12 +13,13 @@ mod relay;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::{NodeId, SiteId, limits};
 use openraft::raft::AppendEntriesRequest;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 use transport::{CallError, Class, Rpc};
@@ -141,7 +142,7 @@ impl Tree {
     }
 
     fn sites(&self) -> MutexGuard<'_, BTreeMap<SiteId, Site>> {
-        self.sites.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sites.lock()
     }
 
     fn at<T>(&self, site: SiteId, work: impl FnOnce(&mut Site) -> T) -> T {

@@ -1,12 +1,13 @@
 //! What everybody in a run writes into: what was found wrong, how often things happened, and the evidence for the judge.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use oracle::Violation;
 use oracle::coverage::Coverage;
 use oracle::judge::{Judge, Last};
 use oracle::time::Time;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The book of one run. Clones are the same.
 #[derive(Clone)]
@@ -35,7 +36,7 @@ impl Default for Book {
 
 impl Book {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Virtual time since the run began.

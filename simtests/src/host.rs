@@ -7,7 +7,7 @@ mod mount;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use blobstore::BlobConfig;
@@ -21,6 +21,7 @@ use mailstore::MailStore;
 use node::Node;
 use node::commands::JoiningNode;
 use oracle::schedule::Stored;
+use parking_lot::{Mutex, MutexGuard};
 use platform::{CallClass, CallEvent, FaultyDisk, SeededEntropy};
 use raft::index::WriteBack;
 use raft::survivor::GroupRouter;
@@ -130,7 +131,7 @@ impl Watch {
         if is_durable && call.path.starts_with(Stored::BlobJournal.path_prefix()) {
             self.receipts.fetch_add(1, Ordering::Relaxed);
         }
-        let mut trap = self.trap.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trap = self.trap.lock();
         if let Some((prefix, classes)) = trap.as_ref()
             && call.path.starts_with(prefix.as_str())
             && classes.contains(&call.class)
@@ -347,7 +348,7 @@ impl Host {
 
     /// A new, empty machine in its place: the next node here joins, when it is given a token. The node is down.
     pub fn wipe(&self) {
-        *self.0.token.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.token.lock() = None;
         let mut state = self.lock();
         self.0.disk.wipe();
         state.engine = Arc::default();
@@ -360,13 +361,13 @@ impl Host {
 
     /// From the next call of such a class on such data on, [`Self::is_trapped`].
     pub fn set_trap(&self, prefix: &str, classes: &[CallClass]) {
-        let mut trap = self.0.watch.trap.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut trap = self.0.watch.trap.lock();
         *trap = Some((prefix.to_owned(), classes.to_vec()));
     }
 
     /// No trap any more.
     pub fn remove_trap(&self) {
-        *self.0.watch.trap.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.0.watch.trap.lock() = None;
         self.0.watch.trapped.store(false, Ordering::Relaxed);
     }
 
@@ -384,7 +385,7 @@ impl Host {
 
     /// Gives it what it joins with.
     pub fn set_token(&self, token: String) {
-        *self.0.token.lock().expect("no panic") = Some(token);
+        *self.0.token.lock() = Some(token);
     }
 
     /// The node, while it runs.
@@ -468,7 +469,7 @@ impl Host {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 
     /// The computer's software.
@@ -544,7 +545,7 @@ impl Host {
             } else {
                 let mut port = port::JOINING;
                 loop {
-                    let token = self.0.token.lock().expect("no panic").clone();
+                    let token = self.0.token.lock().clone();
                     let Some(token) = token else {
                         tokio::time::sleep(Duration::from_millis(50)).await;
                         continue;

@@ -7,9 +7,9 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use core_types::mutants::Mutant;
+use parking_lot::Mutex;
 
 use crate::child;
 use crate::run::Family;
@@ -85,19 +85,19 @@ impl Hunt {
         std::thread::scope(|scope| {
             for _ in 0..self.jobs.max(1) {
                 scope.spawn(|| {
-                    while found.lock().unwrap_or_else(PoisonError::into_inner).is_none() {
-                        let Some(seed) = queue.lock().unwrap_or_else(PoisonError::into_inner).next() else {
+                    while found.lock().is_none() {
+                        let Some(seed) = queue.lock().next() else {
                             break;
                         };
                         if let Some(finding) = self.run(mutant, seed) {
-                            let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
+                            let mut found = found.lock();
                             *found = Some(found.take().map_or(finding.clone(), |other| other.min(finding)));
                         }
                     }
                 });
             }
         });
-        found.into_inner().unwrap_or_else(PoisonError::into_inner)
+        found.into_inner()
     }
 
     fn run(&self, mutant: Mutant, seed: u64) -> Option<Finding> {

@@ -9,12 +9,13 @@ pub mod motion;
 pub mod replicas;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{Entropy, GroupId};
 use oracle::Violation;
 use oracle::time::Time;
+use parking_lot::{Mutex, MutexGuard};
 use platform::SeededEntropy;
 
 use crate::book::Book;
@@ -115,7 +116,7 @@ impl Inspect {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// A look, if it is time for one.

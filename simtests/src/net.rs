@@ -12,7 +12,7 @@ use std::future::Future;
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -22,6 +22,7 @@ use core_types::Entropy;
 use futures_util::FutureExt;
 use listener::BoxStream;
 use oracle::schedule::{Fault, Link};
+use parking_lot::{Mutex, MutexGuard};
 use platform::SeededEntropy;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
@@ -78,7 +79,7 @@ struct Passage {
 
 impl Weather {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Where a machine is.
@@ -420,13 +421,12 @@ impl AsyncUdpSocket for SimUdp {
         buffers: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let mut readable = self.readable.lock().expect("nobody panics with the socket");
+        let mut readable = self.readable.lock();
         let (Some(buffer), Some(meta)) = (buffers.first_mut(), meta.first_mut()) else {
             return Poll::Ready(Ok(0));
         };
         if let Some(routed) = &self.routed
-            && let Poll::Ready(Some((from, octets))) =
-                routed.lock().expect("nobody panics with the socket").poll_recv(cx)
+            && let Poll::Ready(Some((from, octets))) = routed.lock().poll_recv(cx)
         {
             let length = octets.len().min(buffer.len());
             buffer[..length].copy_from_slice(&octets[..length]);

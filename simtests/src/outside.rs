@@ -9,12 +9,13 @@ mod way;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::Domain;
 use oracle::outbound::{Answer, Decision, Learnt};
 use oracle::rng::Rng;
 use oracle::time::Time;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::book::Book;
 use crate::client::Failure;
@@ -74,7 +75,7 @@ impl Outside {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The host's software.

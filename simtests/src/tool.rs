@@ -6,8 +6,9 @@ mod shrinking;
 mod totals;
 
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::child;
 use crate::run::{Family, Report};
@@ -72,14 +73,14 @@ impl Campaign {
             if self.until.is_some_and(|until| begin.elapsed() >= until) {
                 return None;
             }
-            queue.lock().unwrap_or_else(PoisonError::into_inner).next()
+            queue.lock().next()
         };
         std::thread::scope(|scope| {
             for _ in 0..self.parallel.max(1) {
                 scope.spawn(|| {
                     while let Some(job) = next() {
                         let report = self.in_a_child(job);
-                        let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
+                        let mut totals = totals.lock();
                         progress.clear();
                         totals.add(&report, &job.command());
                         progress.show(&totals);
@@ -88,7 +89,7 @@ impl Campaign {
             }
         });
         progress.clear();
-        let mut totals = totals.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let mut totals = totals.into_inner();
         totals.not_begun = self.jobs.len() as u64 - totals.seeds;
         totals
     }

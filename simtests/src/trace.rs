@@ -1,7 +1,9 @@
 //! Everything that happens in a run, hashed in order: two runs of a seed must come to the same hash.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// The history of one run. Clones write into the same one.
 #[derive(Clone)]
@@ -35,7 +37,7 @@ impl Trace {
 
     /// Something happened: `kind` at `who`, with bytes that count.
     pub fn note(&self, who: &str, kind: &str, what: &str, bytes: &[u8]) {
-        let mut inner = self.0.lock().expect("nobody panics with the trace");
+        let mut inner = self.0.lock();
         let at = turmoil::sim_elapsed().unwrap_or(inner.now);
         inner.now = at;
         inner.events += 1;
@@ -61,20 +63,20 @@ impl Trace {
     /// Hash of everything so far, and how much it was.
     #[must_use]
     pub fn hash(&self) -> (String, u64) {
-        let inner = self.0.lock().expect("nobody panics with the trace");
+        let inner = self.0.lock();
         (inner.hasher.finalize().to_hex()[..16].to_owned(), inner.events)
     }
 
     /// The lines that were kept.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
-        let inner = self.0.lock().expect("nobody panics with the trace");
+        let inner = self.0.lock();
         inner.lines.clone().unwrap_or_default()
     }
 
     /// Hashes along the way: after how many events, and which.
     #[must_use]
     pub fn checkpoints(&self) -> Vec<(u64, [u8; 8])> {
-        self.0.lock().expect("nobody panics with the trace").checkpoints.clone()
+        self.0.lock().checkpoints.clone()
     }
 }

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// When each address last had a message accepted. Clones share the list.
@@ -16,12 +17,12 @@ pub struct KnownClients(Arc<Mutex<BTreeMap<IpAddr, Instant>>>);
 
 impl KnownClients {
     pub(crate) fn contains(&self, client: IpAddr) -> bool {
-        let clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let clients = self.0.lock();
         clients.get(&client).is_some_and(|at| at.elapsed() < KNOWN_FOR)
     }
 
     pub(crate) fn insert(&self, client: IpAddr) {
-        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.0.lock();
         if clients.len() >= CLIENTS_MAX && !clients.contains_key(&client) {
             // Being forgotten costs a client one delay.
             clients.clear();

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use admin_types::certificates as api;
 use admin_types::values::format_time;
 use admin_types::{Check, HealthCode};
 use core_types::{Domain, UnixMillis};
 use directory::{Directory, RecordError};
+use parking_lot::{Mutex, MutexGuard};
 use state::records::Scope;
 
 use crate::lease::LeaseRecord;
@@ -46,7 +46,7 @@ impl Health {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Check>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -3,12 +3,12 @@
 //! A file is never appended to after a restart or a failed write, so only its end can be torn.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use admin_types::audit::AuditEntry;
 use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
+use parking_lot::Mutex;
 
-use crate::lock;
 use crate::segment::{self, READ_BYTES_MAX, SEGMENT_BYTES, Stream};
 
 pub(crate) struct Journal {
@@ -33,7 +33,7 @@ impl Journal {
         let fits = |open: &OpenSegment| {
             open.bytes + line.len() <= SEGMENT_BYTES && segment::end_of(&open.name) == segment::end_of_day(entry.time)
         };
-        let mut segments = lock(&self.open);
+        let mut segments = self.open.lock();
         let key = (stream, segment::origin(entry));
         let mut open = match segments.remove(&key).filter(fits) {
             Some(open) => open,
@@ -60,7 +60,7 @@ impl Journal {
 
     /// A segment's lines, and whether more may follow. A segment that was removed has none.
     pub(crate) fn read(&self, name: &str) -> Result<(Vec<u8>, bool), DiskError> {
-        let segments = lock(&self.open);
+        let segments = self.open.lock();
         let lines = self.disk.open(&path(name), OpenMode::Read).and_then(|file| {
             let mut lines = vec![0; file.len()?.min(READ_BYTES_MAX as u64) as usize];
             file.read_exact_at(0, &mut lines).map(|()| lines)
@@ -70,7 +70,7 @@ impl Journal {
 
     /// Closes and removes a segment. If a crash brings it back, it is replicated again to no effect.
     pub(crate) fn remove(&self, name: &str) -> Result<(), DiskError> {
-        lock(&self.open).retain(|_, open| open.name != name);
+        self.open.lock().retain(|_, open| open.name != name);
         or_empty(self.disk.remove(&path(name)))
     }
 

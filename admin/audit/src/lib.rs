@@ -12,12 +12,13 @@ mod replication;
 mod search;
 mod segment;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use admin_types::audit::AuditEntry;
 use core_types::{BlockingPool, Clock, Disk, DiskError, Entropy, NodeId};
 use directory::{Directory, LookupError, RecordError};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use crate::bursts::Bursts;
@@ -108,7 +109,7 @@ impl Log {
     pub async fn record(&self, event: Event) -> Result<(), Error> {
         let admitted = match event.stream() {
             Stream::Administrators | Stream::Users => Some(event),
-            Stream::Bulk | Stream::Refusals => lock(&self.0.bursts).admit(event),
+            Stream::Bulk | Stream::Refusals => self.0.bursts.lock().admit(event),
         };
         match admitted {
             Some(event) => self.write(event.stream(), self.stamp(event)).await,
@@ -118,7 +119,7 @@ impl Log {
 
     /// Records an event in the background. Any event that repeats is only counted, for a summary.
     pub fn note(&self, event: Event) {
-        let Some(event) = lock(&self.0.bursts).admit(event) else {
+        let Some(event) = self.0.bursts.lock().admit(event) else {
             return;
         };
         let (log, stream, entry) = (self.clone(), event.stream(), self.stamp(event));
@@ -127,7 +128,7 @@ impl Log {
 
     /// Records what was only counted so far.
     pub async fn write_summaries(&self) {
-        let summaries = lock(&self.0.bursts).take_summaries();
+        let summaries = self.0.bursts.lock().take_summaries();
         let log = self.clone();
         // In a task, so that a caller that is cancelled loses none.
         let written = tokio::spawn(async move {
@@ -172,8 +173,4 @@ impl Log {
         }));
         result.await.map_err(|_| Error::Stopping)?
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

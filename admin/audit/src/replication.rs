@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use worker::Worker;
 
 use crate::segment::{self, Stream};
-use crate::{Error, Event, Log, RECORD_KIND, lock};
+use crate::{Error, Event, Log, RECORD_KIND};
 
 impl Log {
     /// Runs the background work, forever.
@@ -40,7 +40,7 @@ impl Log {
             loop {
                 sleep(BURST_PERIOD).await;
                 self.write_summaries().await;
-                lock(&self.0.bursts).end_period();
+                self.0.bursts.lock().end_period();
             }
         };
         let prune = async {

@@ -3,10 +3,11 @@
 //! hyper drops the redundant field before a handler sees it, so this looks at the bytes. It misses pipelined requests;
 //! for those hyper lets `Transfer-Encoding` win, and closes the connection afterwards.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::http::Method;
 use listener::BoxStream;
+use parking_lot::{Mutex, MutexGuard};
 use tokio_util::io::InspectReader;
 
 /// The first bytes that a client has sent since the last response.
@@ -38,7 +39,7 @@ impl RawHead {
     }
 
     fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

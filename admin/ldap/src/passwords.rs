@@ -3,13 +3,13 @@
 //! A server's "no" is final. The hash is written in the background, so a login needs no quorum.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use admin_api::ldap::LdapLink;
 use admin_api::{Check, HealthCode};
 use async_trait::async_trait;
 use directory::{Directory, ExternalPasswords, LookupError, Typed};
+use parking_lot::{Mutex, MutexGuard};
 use state::records::Scope;
 use state::rows::{Credential, DirectoryAccountRow};
 use tokio::time::{Instant, timeout};
@@ -147,7 +147,7 @@ impl Passwords {
     }
 
     fn outages(&self) -> MutexGuard<'_, BTreeMap<String, Outage>> {
-        let mut outages = self.outages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outages = self.outages.lock();
         outages.retain(|_, outage| outage.tried.elapsed() < FORGET_AFTER);
         outages
     }

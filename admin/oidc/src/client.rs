@@ -1,7 +1,7 @@
 //! Requests to a provider, and the cache of its discovery document and keys.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::oidc::OidcProvider;
@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use core_types::Clock;
 use outbound::{ClientTls, https};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Semaphore;
@@ -67,7 +68,7 @@ impl Clients {
 
     /// A change of the provider empties its cache.
     pub(crate) fn of(&self, provider: OidcProvider) -> Result<Arc<Client>, Error> {
-        let mut by_name = lock(&self.by_name);
+        let mut by_name = self.by_name.lock();
         if let Some(client) = by_name.get(&provider.name).filter(|client| client.provider == provider) {
             return Ok(Arc::clone(client));
         }
@@ -99,7 +100,7 @@ impl Clients {
 impl Client {
     /// The cached metadata. While the provider is down, old ones are used and only one caller at a time waits for it.
     pub(crate) async fn metadata(&self) -> Fetched {
-        let cached = lock(&self.cached).clone();
+        let cached = self.cached.lock().clone();
         let Some((since, metadata)) = cached.filter(|(since, _)| since.elapsed() < STALE_TIME) else {
             return self.refresh().await;
         };
@@ -118,7 +119,7 @@ impl Client {
         let result = self.discover().await.map(Arc::new);
         let result = result.map_err(|error| Error::Unavailable(error.to_string()));
         match &result {
-            Ok(metadata) => *lock(&self.cached) = Some((Instant::now(), Arc::clone(metadata))),
+            Ok(metadata) => *self.cached.lock() = Some((Instant::now(), Arc::clone(metadata))),
             Err(error) => {
                 let (provider, reason) = (self.provider.name.as_str(), error.to_string());
                 tracing::warn!(provider, reason, "cannot fetch the OpenID Connect keys");
@@ -219,10 +220,6 @@ pub(crate) fn https_url(text: &str) -> Result<Url, Error> {
     let is_plain = |url: &Url| url.scheme() == "https" && !url.authority().contains('@') && url.fragment().is_none();
     let url = Url::parse(text).ok().filter(is_plain);
     url.ok_or_else(|| Error::Invalid(format!("{} is not a URL of the form https://HOST/PATH", excerpt(text))))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";

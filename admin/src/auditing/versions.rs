@@ -4,13 +4,14 @@
 //! changes on other nodes. Without a directory quorum there is no lease, and only this node's changes are ordered.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use admin_api::objects::{ObjectName, ObjectVersion};
 use axum::Json;
 use axum::extract::State;
 use directory::{Directory, RecordError};
+use parking_lot::Mutex;
 use serde_json::Value;
 use state::Refusal;
 use state::records::{self, DirectoryChange, Expected, RecordKey, Scope, Version};
@@ -58,7 +59,7 @@ impl Locks {
     /// Waits for the changes of this object that are under way, but not for one that hangs.
     pub(super) async fn lock(&self, object: &Object) -> Option<OwnedMutexGuard<()>> {
         let lock = {
-            let mut locks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.0.lock();
             locks.retain(|_, lock| lock.strong_count() > 0);
             let slot = locks.entry(key_of(object)).or_default();
             let lock = slot.upgrade().unwrap_or_default();

@@ -25,3 +25,7 @@ pub use ids::{
 pub use interfaces::{BlockingPool, Clock, Entropy, UnixMillis};
 pub use kv::{Batch, KvEngine, KvError, KvRead};
 pub use mailbox::{Flags, Keyword, MailboxName, ModSeq, Uid, UidValidity};
+
+/// A future whose type is erased. An `async fn` is compiled again in each crate that awaits it, with all that it awaits;
+/// a plain function that returns this is compiled once.
+pub type BoxFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;

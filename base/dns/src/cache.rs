@@ -4,11 +4,11 @@
 //! 64 KiB they could fill gigabytes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use hickory_proto::rr::{Name, RData, RecordType};
 use hickory_proto::serialize::binary::BinEncodable;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Answer, DnsError};
@@ -36,7 +36,7 @@ pub(crate) struct Cache(Mutex<BTreeMap<Question, Entry>>);
 impl Cache {
     pub(crate) fn get(&self, name: &Name, kind: RecordType) -> Option<Result<Answer, DnsError>> {
         let question = question(name, kind);
-        let entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.lock();
         let entry = entries.get(&question)?;
         let ttl = entry.expires.saturating_duration_since(Instant::now());
         let answer = entry.records.clone().map(|records| Answer { records, ttl });
@@ -61,7 +61,7 @@ impl Cache {
             expires: Instant::now() + ttl.min(TTL_MAX),
             records: records.map(<[RData]>::to_vec),
         };
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         if entries.len() >= ENTRIES_MAX {
             entries.clear();
         }
@@ -94,6 +94,6 @@ mod tests {
         assert_eq!(cache.get(&name("small"), kind), None);
         assert_eq!(cache.get(&name("gone"), kind), Some(Err(DnsError::NoSuchName)));
         (0..ENTRIES_MAX).for_each(|number| cache.insert(&name(&format!("n{number}")), kind, None, ttl));
-        assert!(cache.0.lock().unwrap().len() <= ENTRIES_MAX);
+        assert!(cache.0.lock().len() <= ENTRIES_MAX);
     }
 }

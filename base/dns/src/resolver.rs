@@ -10,7 +10,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -22,6 +22,7 @@ use hickory_resolver::net::{DnsError as ResponseError, NetError, NoRecords};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use hickory_resolver::{NameServerPool, PoolContext, TlsConfig, TokioResolver, system_conf};
+use parking_lot::Mutex;
 
 use crate::cache::Cache;
 use crate::dnssec::{Support, Validator};
@@ -93,7 +94,7 @@ impl Resolver {
 
     async fn answer(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
         let name = Name::from_ascii(name).map_err(|_| DnsError::NoSuchName)?;
-        let servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let servers = self.servers.lock().clone();
         let found = servers.records(name.clone(), kind).await;
         if matches!(found, Err(DnsError::Unavailable(_)))
             && let Some(others) = self.others_than(&servers).await
@@ -109,7 +110,7 @@ impl Resolver {
         // It reads files.
         let looking = tokio::task::spawn_blocking(move || {
             let (config, options) = system().ok()?;
-            let mut servers = current.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut servers = current.lock();
             if servers.addresses != addresses(&config) {
                 *servers = Servers::new(config, options, servers.dnssec.clone()).ok()?;
                 tracing::info!(servers = ?servers.addresses, "DNS did not answer; switching to the system's new name servers");
@@ -316,7 +317,7 @@ impl Dns for Resolver {
     async fn validated(&self, name: &str, kind: RecordType) -> Result<Validated, DnsError> {
         let mut name = Name::from_ascii(name).map_err(|_| DnsError::NoSuchName)?;
         name.set_fqdn(true);
-        let servers = self.servers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let servers = self.servers.lock().clone();
         servers.validated(&name, kind).await.map_err(DnsError::Unavailable)
     }
 }
@@ -504,12 +505,7 @@ mod tests {
         let system = Arc::clone(&named);
         let system: System = Arc::new(move || {
             let mut config = ResolverConfig::from_parts(None, Vec::new(), Vec::new());
-            config.name_servers = system
-                .lock()
-                .unwrap()
-                .iter()
-                .map(|server| name_server(*server))
-                .collect();
+            config.name_servers = system.lock().iter().map(|server| name_server(*server)).collect();
             let mut options = ResolverOpts::default();
             (options.timeout, options.attempts) = (Duration::from_millis(500), 0);
             Ok((config, options))
@@ -517,7 +513,7 @@ mod tests {
         let resolver = Resolver::of_system(system, Dnssec::default()).unwrap();
         let before = exchangers(&resolver, "x.example").await;
         assert!(matches!(before, Err(DnsError::Unavailable(_))), "{before:?}");
-        *named.lock().unwrap() = vec![server().await];
+        *named.lock() = vec![server().await];
         assert_eq!(exchangers(&resolver, "x.example").await.unwrap().len(), 2);
     }
 

@@ -1,9 +1,10 @@
 //! A data directory whose files are encrypted, and the check that it is opened with the right key.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use core_types::{Disk, DiskError, Entropy, File, OpenMode};
+use parking_lot::{Mutex, RwLock};
 
 use crate::file::EncryptedFile;
 use crate::header::Header;
@@ -112,7 +113,7 @@ impl Disk for EncryptedDisk {
             path: path.to_owned(),
             key: self.key.clone(),
             entropy: Arc::clone(&self.entropy),
-            lock: self.locks.lock().unwrap_or_else(PoisonError::into_inner).of(path),
+            lock: self.locks.lock().of(path),
             cipher: OnceLock::new(),
         }))
     }
@@ -131,7 +132,7 @@ impl Disk for EncryptedDisk {
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         {
-            let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut locks = self.locks.lock();
             if let Some(lock) = locks.by_path.get(from).and_then(Weak::upgrade) {
                 locks.insert(to, &lock);
             }

@@ -8,9 +8,10 @@
 
 use std::fmt;
 use std::io::{Read, Write};
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use core_types::{DiskError, DiskErrorKind, Entropy, File};
+use parking_lot::RwLock;
 
 use crate::header::{HEADER_BYTES, Header};
 use crate::xts::{BLOCK_BYTES, Direction, Xts};
@@ -106,7 +107,7 @@ impl EncryptedFile {
 
 impl File for EncryptedFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, DiskError> {
-        let _guard = self.lock.read().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock.read();
         let count = self.content_length()?.saturating_sub(offset).min(buffer.len() as u64) as usize;
         if count == 0 {
             return Ok(0);
@@ -125,7 +126,7 @@ impl File for EncryptedFile {
         if bytes.is_empty() {
             return Ok(());
         }
-        let _guard = self.lock.write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock.write();
         let (length, cipher) = (self.content_length()?, self.cipher_to_write()?);
         if offset > length {
             self.clear_padding(cipher, length)?;
@@ -138,7 +139,7 @@ impl File for EncryptedFile {
     }
 
     fn set_len(&self, new_length: u64) -> Result<(), DiskError> {
-        let _guard = self.lock.write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock.write();
         let length = self.content_length()?;
         if new_length == length {
             return Ok(());
@@ -150,7 +151,7 @@ impl File for EncryptedFile {
     }
 
     fn len(&self) -> Result<u64, DiskError> {
-        let _guard = self.lock.read().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock.read();
         self.content_length()
     }
 }

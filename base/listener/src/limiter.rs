@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
+use parking_lot::Mutex;
 
 /// Counts connections. Clones count together; see [`Limiter::listener`] for those that do so in part.
 #[derive(Clone, Debug)]
@@ -74,8 +75,8 @@ impl Limiter {
     #[must_use]
     pub fn admit(&self, address: IpAddr) -> Option<Permit> {
         let address = client(address);
-        let mut by_address = lock(&self.counts.by_address);
-        let mut total = lock(&self.counts.total);
+        let mut by_address = self.counts.by_address.lock();
+        let mut total = self.counts.total.lock();
         let here = by_address.get(&address).copied().unwrap_or(0);
         if *total >= self.total_max || (here >= self.per_address_max && !address.is_loopback()) {
             self.counts.refused.fetch_add(1, Ordering::Relaxed);
@@ -93,13 +94,13 @@ impl Limiter {
     /// How many there are, at all listeners.
     #[must_use]
     pub fn count(&self) -> usize {
-        *lock(&self.counts.total)
+        *self.counts.total.lock()
     }
 
     /// The open connections of this listener.
     #[must_use]
     pub fn open(&self) -> u64 {
-        lock(&self.counts.by_address).values().sum::<usize>() as u64
+        self.counts.by_address.lock().values().sum::<usize>() as u64
     }
 
     /// The connections that this listener has admitted.
@@ -117,8 +118,8 @@ impl Limiter {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        let mut by_address = lock(&self.counts.by_address);
-        let mut total = lock(&self.counts.total);
+        let mut by_address = self.counts.by_address.lock();
+        let mut total = self.counts.total.lock();
         *total = total.saturating_sub(1);
         match by_address.get_mut(&self.address) {
             Some(count) if *count > 1 => *count -= 1,
@@ -138,10 +139,6 @@ fn client(address: IpAddr) -> IpAddr {
         }
         other => other,
     }
-}
-
-fn lock<T>(counts: &Mutex<T>) -> MutexGuard<'_, T> {
-    counts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

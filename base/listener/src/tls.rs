@@ -2,10 +2,11 @@
 //! their listener, and a full handshake is cheap for connections that live as long as mail's do.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
+use std::sync::Arc;
 
 use core_types::UnixMillis;
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use rustls::crypto::ring::default_provider;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -186,13 +187,13 @@ struct Certificates {
 
 impl Resolver {
     fn choose(&self, name: Option<&str>) -> ServerCertificate {
-        let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.read();
         let named = name.and_then(|name| all.by_name.get(name.trim_end_matches('.')));
         named.or(all.default.as_ref()).unwrap_or(&all.own).clone()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, Certificates> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }
 

@@ -32,10 +32,11 @@ mod state;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{Disk, DiskError, DiskErrorKind, Entropy, File, OpenMode};
+use parking_lot::{Mutex, MutexGuard};
 
 pub use call::{CallClass, CallEvent, DiskCall};
 pub use faults::{Delay, Effect, FaultRule, RuleId};
@@ -353,7 +354,7 @@ impl FaultyDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 }
 

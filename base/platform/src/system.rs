@@ -1,10 +1,10 @@
 //! The system's clock, randomness and threads, and their counterparts for tests.
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use core_types::{BlockingPool, Clock, Entropy, UnixMillis};
+use parking_lot::Mutex;
 use ring::agreement::{ECDH_P256, EphemeralPrivateKey};
 use tokio::runtime::RuntimeFlavor;
 
@@ -88,7 +88,7 @@ impl SeededEntropy {
 
 impl Entropy for SeededEntropy {
     fn fill(&self, buffer: &mut [u8]) {
-        let mut state = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut state = self.0.lock();
         for chunk in buffer.chunks_mut(8) {
             *state ^= *state >> 12;
             *state ^= *state << 25;

@@ -8,12 +8,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::limits::{FRAME_BYTES_MAX, PEER_REQUESTS_MAX, PEER_STREAMS_MAX};
 use core_types::{NodeId, UnixMillis};
+use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
@@ -295,20 +295,16 @@ impl Link {
     }
 
     pub(crate) fn reaches(&self, node: NodeId) -> bool {
-        self.reaches
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .1
-            .contains(&node)
+        self.reaches.lock().1.contains(&node)
     }
 
     pub(crate) fn reached(&self) -> BTreeSet<NodeId> {
-        self.reaches.lock().unwrap_or_else(PoisonError::into_inner).1.clone()
+        self.reaches.lock().1.clone()
     }
 
     /// Takes the peer's notice; returns the nodes that it has gained or lost.
     pub(crate) fn set_reaches(&self, reach: Reach) -> Vec<NodeId> {
-        let mut known = self.reaches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.reaches.lock();
         if reach.seq <= known.0 {
             return Vec::new();
         }

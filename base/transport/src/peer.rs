@@ -4,12 +4,13 @@
 //! that the lower id dialled is used by both sides, the other one still answers what is under way and is closed soon after.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::NodeId;
 use core_types::limits::{LANES_MAX, UPLINKS_MAX};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -151,21 +152,21 @@ impl Peer {
     }
 
     pub(crate) fn dial(&self) -> Dial {
-        *self.dial.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.dial.lock()
     }
 
     pub(crate) fn change_dial(&self, change: impl FnOnce(&mut Dial)) {
-        change(&mut self.dial.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.dial.lock());
     }
 
     /// From now on these paths are dialled.
     pub(crate) fn set_dialled(&self, paths: BTreeSet<Path>) {
-        self.ways.lock().unwrap_or_else(PoisonError::into_inner).dialled = paths;
+        self.ways.lock().dialled = paths;
     }
 
     /// An attempt on a path is over. One that failed says nothing of the peer while others were not tried.
     pub(crate) fn tried(&self, path: &Path, succeeded: bool) {
-        let mut ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ways = self.ways.lock();
         ways.failed.insert(path.clone());
         let is_over = succeeded || ways.dialled.is_subset(&ways.failed);
         if is_over {
@@ -184,7 +185,7 @@ impl Peer {
     /// Somebody wants to reach this node; `true` when the task that dials has to be started.
     pub(crate) fn want(&self) -> bool {
         let now = Instant::now();
-        let mut dial = self.dial.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut dial = self.dial.lock();
         let was_wanted = dial.wanted_until.is_some_and(|until| until > now);
         dial.wanted_until = Some(now + WANTED);
         let start = !std::mem::replace(&mut dial.started, true);
@@ -237,7 +238,7 @@ impl Peer {
         }
         let (mut links, now) = (self.links(), Instant::now());
         links.retain(|link| link.is_usable() && !link.is_metered());
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let ways = self.ways.lock();
         let candidates: Vec<Candidate> = links.iter().map(|link| ways.candidate(link, now)).collect();
         let serial = selection::choose(&candidates, None)?;
         links.into_iter().find(|link| link.serial == serial)
@@ -247,7 +248,7 @@ impl Peer {
     pub(crate) fn side_lanes(&self) -> Vec<Arc<Link>> {
         let Some(used) = self.usable() else { return Vec::new() };
         let (mut links, now) = (self.links(), Instant::now());
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let ways = self.ways.lock();
         let mut taken = BTreeSet::from([used.path()]);
         links.retain(|link| link.far.is_some() && ways.candidate(link, now).is_good() && taken.insert(link.path()));
         links.truncate(LANES_MAX - 1);
@@ -265,21 +266,21 @@ impl Peer {
 
     /// Whether a path has worked for long enough since it last did not.
     pub(crate) fn is_trusted(&self, path: &Path) -> bool {
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let ways = self.ways.lock();
         ways.is_trusted(path, Instant::now())
     }
 
     /// The paths that are dialled and have no connection.
     pub(crate) fn lacking(&self) -> Vec<Path> {
         let taken = self.links().iter().filter_map(|link| link.path()).collect();
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let ways = self.ways.lock();
         ways.dialled.difference(&taken).cloned().collect()
     }
 
     /// The best of several connections to another site.
     fn choose(&self, mut links: Vec<Arc<Link>>) -> Option<Arc<Link>> {
         let now = Instant::now();
-        let mut ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ways = self.ways.lock();
         links.retain(|link| link.is_open());
         let candidates: Vec<Candidate> = links.iter().map(|link| ways.candidate(link, now)).collect();
         let used = ways.used.as_ref().map(|used| used.serial);
@@ -320,19 +321,19 @@ impl Peer {
 
     /// The connection that carries the requests to another site, as of the last request.
     pub(crate) fn used(&self) -> Option<(u64, Used)> {
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let ways = self.ways.lock();
         ways.used.clone().map(|used| (used.serial, used))
     }
 
     /// How often a path failed lately, each time soon after the last one.
     pub(crate) fn failures(&self, path: &Path) -> u32 {
-        let ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let ways = self.ways.lock();
         ways.trust.get(path).map_or(0, |trust| trust.failures(Instant::now()))
     }
 
     /// A path to another site works, or does not.
     pub(crate) fn judge(&self, path: Path, works: bool) {
-        let mut ways = self.ways.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ways = self.ways.lock();
         if ways.trust.len() >= PATHS_MAX {
             // Uplinks that were renamed again and again.
             ways.trust.clear();
@@ -353,13 +354,13 @@ impl Peer {
     }
 
     pub(crate) fn links(&self) -> Vec<Arc<Link>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.links.lock().clone()
     }
 
     /// Takes a new connection; connections of an earlier boot of the peer are over. `true` when there are several now.
     pub(crate) fn add(&self, link: &Arc<Link>) -> bool {
         self.stop_signs.connected();
-        let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.lock();
         let (same, earlier): (Vec<_>, Vec<_>) = links.drain(..).partition(|other| other.boot == link.boot);
         *links = same;
         links.push(Arc::clone(link));
@@ -373,10 +374,7 @@ impl Peer {
 
     pub(crate) fn remove(&self, link: &Link) {
         self.stop_signs.disconnected(link);
-        self.links
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .retain(|other| other.serial != link.serial);
+        self.links.lock().retain(|other| other.serial != link.serial);
     }
 
     /// Closes all connections of a path but the one that both sides use. Between sites that waits until none is silent: the other side may

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::NodeId;
+use parking_lot::Mutex;
 use quinn::{ConnectionError, TransportErrorCode};
 use rustls::AlertDescription;
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ impl Refusals {
 
     /// For how long such refusals have gone on; `None` for the first.
     fn stranger_since(&self, node: NodeId, now: Instant) -> Option<Duration> {
-        let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut strangers = self.strangers.lock();
         strangers.retain(|_, (_, latest)| now.duration_since(*latest) < STRANGER_MEMORY);
         if let Some((first, latest)) = strangers.get_mut(&node) {
             *latest = now;
@@ -62,7 +62,7 @@ impl Refusals {
 
     /// How many went unwritten since the last line, when one is due now.
     fn count(&self, address: IpAddr, now: Instant) -> Option<u64> {
-        let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.addresses.lock();
         if let Some(entry) = addresses.get_mut(&address) {
             if now.duration_since(entry.written) < QUIET {
                 entry.suppressed = entry.suppressed.saturating_add(1);
@@ -172,7 +172,7 @@ mod tests {
         let refusals = Refusals::default();
         let has_warned = |node| {
             refusals.note_stranger(NodeId(node), (address(1), 1).into(), "not a member");
-            refusals.addresses.lock().unwrap().remove(&address(1)).is_some()
+            refusals.addresses.lock().remove(&address(1)).is_some()
         };
         assert!(!has_warned(4) && !has_warned(4));
         tokio::time::advance(JOIN_GRACE).await;
@@ -189,7 +189,7 @@ mod tests {
         for number in 0..5000 {
             refusals.count(address(number), start);
         }
-        assert_eq!(refusals.addresses.lock().unwrap().len(), ADDRESSES_MAX);
+        assert_eq!(refusals.addresses.lock().len(), ADDRESSES_MAX);
         assert_eq!(refusals.count(address(9999), start + QUIET), Some(0));
     }
 }

@@ -9,12 +9,12 @@
 //!
 //! Not here: where keys come from ([`crate::Peers`]); a defence against a request that is played again, which TLS is.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use core_types::limits::{FRAME_BYTES_MAX, SEAL_KEYS_MAX};
 use core_types::{Entropy, NodeId};
+use parking_lot::Mutex;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
 use tokio::time::Instant;
 
@@ -54,12 +54,12 @@ pub(crate) struct PeerKeys(Mutex<Option<(Instant, Vec<KeyId>)>>);
 
 impl PeerKeys {
     pub(crate) fn hear(&self, ids: Vec<KeyId>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), ids));
+        *self.0.lock() = Some((Instant::now(), ids));
     }
 
     /// The newest of ours that it may have. One that had none of them may have just started.
     pub(crate) fn best_of<'k>(&self, ours: &'k [SealKey]) -> Option<&'k SealKey> {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = self.0.lock();
         let lately = heard.as_ref().filter(|(at, _)| at.elapsed() < HEARD_FOR);
         let common = lately.and_then(|(_, ids)| ours.iter().rfind(|key| ids.contains(&key.id)));
         common.or_else(|| ours.last())

@@ -1,8 +1,7 @@
 //! What this crate's own tests share.
 
-use std::sync::Mutex;
-
 use core_types::Entropy;
+use parking_lot::Mutex;
 
 /// Randomness that repeats: SplitMix64.
 pub(crate) struct Seeded(Mutex<u64>);
@@ -15,7 +14,7 @@ impl Seeded {
 
 impl Entropy for Seeded {
     fn fill(&self, buffer: &mut [u8]) {
-        let mut state = self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut state = self.0.lock();
         for byte in buffer {
             *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
             let mut mixed = *state;

@@ -5,10 +5,11 @@
 //! a self-signed certificate of the token's key. Membership of a node is asked after the handshake, in `accept`.
 
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{Clock, NodeId};
+use parking_lot::RwLock;
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption, verify_server_cert_signed_by_trust_anchor};
@@ -52,16 +53,16 @@ impl Credentials {
 
     pub(crate) fn replace(&self, identity: NodeIdentity) -> Result<(), TlsError> {
         let key = certified(identity.chain(), identity.key())?;
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = (Arc::new(identity), key);
+        *self.0.write() = (Arc::new(identity), key);
         Ok(())
     }
 
     pub(crate) fn identity(&self) -> Arc<NodeIdentity> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).0)
+        Arc::clone(&self.0.read().0)
     }
 
     fn key(&self) -> Arc<CertifiedKey> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).1)
+        Arc::clone(&self.0.read().1)
     }
 }
 

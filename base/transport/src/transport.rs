@@ -6,14 +6,15 @@
 //! are others, what may be asked twice ([`ServiceId::may_repeat`]) is sent again by the next one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::limits::{FRAME_BYTES_MAX, HANDSHAKES_RETRY};
 use core_types::{Clock, Entropy, NodeId, SiteId};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -244,22 +245,18 @@ impl Transport {
     /// The names of the uplinks whose sockets work.
     #[must_use]
     pub fn uplinks(&self) -> Vec<String> {
-        let uplinks = self.inner.uplinks.read().unwrap_or_else(PoisonError::into_inner);
+        let uplinks = self.inner.uplinks.read();
         uplinks.iter().map(|port| port.name.to_string()).collect()
     }
 
     /// Lets a service answer from now on; replaces an earlier one of that id.
     pub fn register(&self, id: ServiceId, service: Arc<dyn Service>) {
-        self.inner
-            .services
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(id, service);
+        self.inner.services.write().insert(id, service);
     }
 
     /// Lets holders of join tokens join through this node from now on.
     pub fn register_join(&self, service: Arc<dyn JoinService>) {
-        *self.inner.join.write().unwrap_or_else(PoisonError::into_inner) = Some(service);
+        *self.inner.join.write() = Some(service);
     }
 
     /// The address of the cluster socket.
@@ -435,7 +432,7 @@ impl Inner {
 
     /// What is known of a node, made when it is asked for first; `None` when this node shuts down.
     pub(crate) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut peers = self.peers.lock();
         if self.is_closing() {
             return None;
         }
@@ -446,23 +443,15 @@ impl Inner {
 
     /// What is known of a node with which this one has had to do.
     pub(crate) fn known_peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.peers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&node)
-            .cloned()
+        self.peers.lock().get(&node).cloned()
     }
 
     pub(crate) fn service(&self, id: ServiceId) -> Option<Arc<dyn Service>> {
-        self.services
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .get(&id)
-            .cloned()
+        self.services.read().get(&id).cloned()
     }
 
     pub(crate) fn join_service(&self) -> Option<Arc<dyn JoinService>> {
-        self.join.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.join.read().clone()
     }
 
     pub(crate) fn new_link(
@@ -489,12 +478,12 @@ impl Inner {
     }
 
     fn lock_uplinks(&self) -> RwLockWriteGuard<'_, Vec<Arc<Port>>> {
-        self.uplinks.write().unwrap_or_else(PoisonError::into_inner)
+        self.uplinks.write()
     }
 
     /// This node's sockets, its own one first.
     fn ports(&self) -> Vec<Arc<Port>> {
-        let uplinks = self.uplinks.read().unwrap_or_else(PoisonError::into_inner);
+        let uplinks = self.uplinks.read();
         std::iter::once(&self.own).chain(uplinks.iter()).cloned().collect()
     }
 
@@ -697,12 +686,7 @@ impl Inner {
     }
 
     fn all_peers(&self) -> Vec<Arc<Peer>> {
-        self.peers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .values()
-            .cloned()
-            .collect()
+        self.peers.lock().values().cloned().collect()
     }
 
     fn is_serving(&self) -> bool {
@@ -719,8 +703,8 @@ impl Inner {
                 .close(CloseCode::Shutdown.number(), CloseCode::Shutdown.reason());
         }
         // Services often hold the transport: without this neither would ever be dropped.
-        self.services.write().unwrap_or_else(PoisonError::into_inner).clear();
-        *self.join.write().unwrap_or_else(PoisonError::into_inner) = None;
+        self.services.write().clear();
+        *self.join.write() = None;
         for peer in self.all_peers() {
             peer.wake.notify_one();
         }

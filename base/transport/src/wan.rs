@@ -10,13 +10,14 @@
 //!
 //! Not here: which connections there are (`dial`, `paths`), which of them is used (`selection`).
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -84,7 +85,7 @@ impl WanState {
     }
 
     fn told(&self) -> PeerReport {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.told.lock().clone()
     }
 
     /// The path that it takes, once the other end has said by which uplink it goes.
@@ -145,11 +146,11 @@ impl WanState {
 
     /// Since when nothing has been acknowledged, where that is long.
     pub(crate) fn silent_since(&self) -> Option<Instant> {
-        *self.silent_since.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.silent_since.lock()
     }
 
     fn set_silent(&self, is_silent: bool) {
-        let mut since = self.silent_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut since = self.silent_since.lock();
         *since = is_silent.then(|| since.unwrap_or_else(Instant::now));
     }
 
@@ -159,13 +160,13 @@ impl WanState {
 
     /// Whether nothing has been acknowledged since something was found overdue.
     pub(crate) fn is_late(&self, link: &Link) -> bool {
-        let late_at = *self.late_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let late_at = *self.late_at.lock();
         late_at.is_some_and(|progress| progress == self.progress(link))
     }
 
     /// Takes what the other end tells; `theirs` is its uplink as the directory has it, if it does. Says whether the path is news.
     pub(crate) fn hear(&self, sight: PathReport, theirs: Option<End>) -> bool {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         let name = |end: &Option<End>| end.as_ref().map(|end| Arc::clone(&end.name));
         let news = theirs.is_some() && name(&theirs) != name(&told.theirs);
         told.observed = sight.observed;
@@ -202,7 +203,7 @@ pub(crate) async fn ask(
 
 /// Something is overdue, and nothing was acknowledged after `progress`.
 fn find_late(inner: &Inner, far: &WanState, progress: Progress) {
-    let before = (far.late_at.lock().unwrap_or_else(PoisonError::into_inner)).replace(progress);
+    let before = (far.late_at.lock()).replace(progress);
     if before != Some(progress) {
         inner.bump();
     }

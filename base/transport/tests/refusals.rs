@@ -12,7 +12,7 @@
 mod net;
 
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -22,6 +22,7 @@ use core_types::{Clock, NodeId, UnixMillis};
 use net::{
     Answers, CLUSTER, Directory, LONG_TIMEOUT, Net, SECOND, Seeded, Stranger, SystemClock, echo, identity, usual,
 };
+use parking_lot::Mutex;
 use rustls::AlertDescription;
 use transport::frame::{Frame, Hello, Request, Route, Status};
 use transport::{
@@ -422,7 +423,7 @@ impl JoinService for Door {
         if !self.0.spend_token(&token_key) {
             return Err(Refused("the token is spent".to_owned()));
         }
-        *self.1.lock().unwrap() = Some(request);
+        *self.1.lock() = Some(request);
         Ok(Bytes::from_static(b"welcome"))
     }
 }
@@ -453,7 +454,7 @@ async fn a_pending_token_joins_and_the_dead_address_is_passed_over() {
     let token = token(&net, &["127.0.0.1:9", &address.to_string()], 5);
     net.directory.add_token(token.key().unwrap().public());
     assert_eq!(join_with(&net, &token).await.unwrap(), "welcome");
-    assert_eq!(door.1.lock().unwrap().as_deref(), Some(b"my key".as_slice()));
+    assert_eq!(door.1.lock().as_deref(), Some(b"my key".as_slice()));
 }
 
 #[tokio::test]

@@ -8,9 +8,10 @@ mod idle_gate;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep};
 
 pub use crate::idle_gate::IdleGate;
@@ -82,7 +83,7 @@ impl Workers {
     /// Registers a loop. One that is started again under the same name continues the earlier counts.
     pub fn register(&self, name: &str) -> Worker {
         Worker {
-            history: Arc::clone(lock(&self.histories).entry(name.to_owned()).or_default()),
+            history: Arc::clone(self.histories.lock().entry(name.to_owned()).or_default()),
             origin: *self.origin.get_or_init(Instant::now),
         }
     }
@@ -90,7 +91,7 @@ impl Workers {
     /// The status of every worker, ordered by name.
     pub fn statuses(&self) -> Vec<WorkerStatus> {
         let status = |(name, shared): (&String, &Arc<Mutex<History>>)| {
-            let history = lock(shared);
+            let history = shared.lock();
             let state = match history.busy_since {
                 Some(since) => State::Busy(since.elapsed()),
                 None if Arc::strong_count(shared) == 1 => State::Stopped,
@@ -106,7 +107,7 @@ impl Workers {
                 last_error: history.last_error.clone().map(|(at, error)| (at.elapsed(), error)),
             }
         };
-        lock(&self.histories).iter().map(status).collect()
+        self.histories.lock().iter().map(status).collect()
     }
 }
 
@@ -123,7 +124,7 @@ impl Worker {
 
     /// Starts a run.
     pub fn start(&self) -> Run<'_> {
-        lock(&self.history).busy_since = Some(Instant::now());
+        self.history.lock().busy_since = Some(Instant::now());
         Run {
             worker: self,
             has_failed: AtomicBool::new(false),
@@ -135,7 +136,7 @@ impl Run<'_> {
     /// Records an error. The run goes on, and counts as one failure however many errors it has.
     pub fn fail(&self, error: &dyn Display) {
         let error = (Instant::now(), error.to_string());
-        lock(&self.worker.history).last_error = Some(error);
+        self.worker.history.lock().last_error = Some(error);
         self.has_failed.store(true, Ordering::Relaxed);
     }
 
@@ -145,17 +146,13 @@ impl Run<'_> {
 
 impl Drop for Run<'_> {
     fn drop(&mut self) {
-        let mut history = lock(&self.worker.history);
+        let mut history = self.worker.history.lock();
         history.busy_since = None;
         history.last_run = Some(Instant::now());
         history.is_failing = *self.has_failed.get_mut();
         history.runs += 1;
         history.errors += u64::from(history.is_failing);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use core_types::{BlobId, DiskError, DiskErrorKind, File, OpenMode};
 use serde::{Deserialize, Serialize};
 
 use crate::error::BlobError;
-use crate::files::{BLOB_DIR, Files, Stored, beside_path, compressed_path, directory, lock, plain_path, read_tail};
+use crate::files::{BLOB_DIR, Files, Stored, beside_path, compressed_path, directory, plain_path, read_tail};
 use crate::format::{self, Kind};
 
 /// Where a cold blob is.
@@ -87,7 +87,7 @@ impl Files {
     }
 
     pub(super) fn remove_corrupt_stub(&self, id: BlobId) -> Result<(), BlobError> {
-        let _naming = lock(&self.naming);
+        let _naming = self.naming.lock();
         match self.read_stub(id) {
             Err(BlobError::Corrupt(_)) => self.release_stub(id),
             other => other.map(drop),
@@ -118,7 +118,7 @@ impl Files {
             if !needs_file {
                 self.disk.create_dir_all(&directory(id))?;
             }
-            let _naming = lock(&self.naming);
+            let _naming = self.naming.lock();
             if needs_file && !self.is_named(id) {
                 continue;
             }
@@ -135,7 +135,7 @@ impl Files {
 
     /// Removes a blob's file if it still has this stub. Returns the bytes freed.
     pub(super) fn remove_if_stubbed(&self, id: BlobId, stub: &Stub) -> Result<u64, BlobError> {
-        let _naming = lock(&self.naming);
+        let _naming = self.naming.lock();
         match self.read_stub(id)? {
             Some(current) if current == *stub => self.remove_local(id),
             _ => Err(BlobError::NotFound(id)),
@@ -166,14 +166,14 @@ impl Files {
         };
         new.iter().try_for_each(|(temp, _)| temp.file.sync_data())?;
         {
-            let _naming = lock(&self.naming);
+            let _naming = self.naming.lock();
             if !self.is_named(id) && !self.has_stub(id) {
                 return Err(BlobError::NotFound(id));
             }
             new.iter().try_for_each(|(temp, path)| temp.name(path))?;
         }
         self.disk.sync_dir(&directory(id))?;
-        let _naming = lock(&self.naming);
+        let _naming = self.naming.lock();
         for (_, path) in &new {
             optional(self.disk.open(path, OpenMode::Read))?.ok_or(BlobError::NotFound(id))?;
         }
@@ -203,7 +203,7 @@ impl Files {
     }
 
     pub(super) fn claim(&self, id: BlobId, name: &str) -> Result<Claim, BlobError> {
-        let _naming = lock(&self.naming);
+        let _naming = self.naming.lock();
         Ok(Claim {
             stub_size: self
                 .read_stub(id)?

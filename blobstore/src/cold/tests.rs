@@ -16,13 +16,13 @@ struct Memory {
 #[async_trait]
 impl ColdTier for Memory {
     async fn get(&self, stub: &Stub) -> Result<Option<Bytes>, BlobError> {
-        Ok(lock(&self.objects).get(&stub.name).cloned())
+        Ok(self.objects.lock().get(&stub.name).cloned())
     }
 
     async fn put(&self, stub: &Stub, file: Bytes) -> Result<(), BlobError> {
         let mut file = file.to_vec();
         file[20] ^= u8::from(self.corrupts_writes.load(Ordering::Relaxed));
-        lock(&self.objects).insert(stub.name.clone(), file.into());
+        self.objects.lock().insert(stub.name.clone(), file.into());
         Ok(())
     }
 }
@@ -82,7 +82,7 @@ async fn a_lost_object_is_reported_and_a_put_restores_the_blob() {
     let (disk, raw) = (FaultyDisk::new(), message(3000, 1));
     let (store, tier, id, stub) = stubbed(&disk, &raw).await;
     store.evict(id, &stub, false).await.unwrap();
-    lock(&tier.objects).clear();
+    tier.objects.lock().clear();
     assert!(matches!(get(&store, id).await, Err(BlobError::Tier(_))));
     assert_eq!(store.lost_in_tier(), BTreeSet::from([id]));
     put(&store, &raw).await.unwrap();

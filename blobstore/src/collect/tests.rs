@@ -1,13 +1,13 @@
 //! Collection never takes what is referred to or was put lately; scrubbing finds what went bad.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use core_types::limits::BLOB_GRACE;
+use parking_lot::Mutex;
 use platform::FaultyDisk;
 
 use super::*;
-use crate::files::{compressed_path, lock};
+use crate::files::compressed_path;
 use crate::testing::{get, message, open, put, seal};
 
 fn references(ids: &[BlobId]) -> (Arc<Mutex<BTreeSet<BlobId>>>, IsReferenced) {
@@ -16,7 +16,7 @@ fn references(ids: &[BlobId]) -> (Arc<Mutex<BTreeSet<BlobId>>>, IsReferenced) {
     (
         set,
         Arc::new(move |id| {
-            let referenced = lock(&asked).contains(&id);
+            let referenced = asked.lock().contains(&id);
             Box::pin(async move { Ok(referenced) })
         }),
     )
@@ -91,10 +91,10 @@ async fn a_reference_that_comes_back_takes_the_mark_away() {
     let (set, referenced) = references(&[]);
     pass_grace().await;
     store.collect_pass(Arc::clone(&referenced), true).await.unwrap();
-    lock(&set).insert(id);
+    set.lock().insert(id);
     store.collect_pass(Arc::clone(&referenced), true).await.unwrap();
     pass_grace().await;
-    lock(&set).clear();
+    set.lock().clear();
     assert_eq!(
         store.collect_pass(referenced, true).await.unwrap().removed,
         0,
@@ -195,7 +195,7 @@ async fn what_the_disk_does_not_read_in_two_scrubs_is_set_aside_and_told_of() {
     let store = open(&disk).await;
     let told = Arc::new(Mutex::new(Vec::new()));
     let hook = Arc::clone(&told);
-    store.set_corrupt_hook(Arc::new(move |id| lock(&hook).push(id)));
+    store.set_corrupt_hook(Arc::new(move |id| hook.lock().push(id)));
     let mut ids = Vec::new();
     for seed in 1..=3 {
         ids.push(put(&store, &message(3000, seed)).await.unwrap());
@@ -205,10 +205,10 @@ async fn what_the_disk_does_not_read_in_two_scrubs_is_set_aside_and_told_of() {
     disk.make_range_unreadable(&path, 100..101);
     let first = store.scrub_pass(0).await.unwrap();
     assert_eq!((first.failed, first.corrupt, first.checked), (1, 0, 2));
-    assert!(lock(&told).is_empty() && disk.paths().contains(&path), "it may pass");
+    assert!(told.lock().is_empty() && disk.paths().contains(&path), "it may pass");
     let second = store.scrub_pass(0).await.unwrap();
     assert_eq!((second.failed, second.corrupt), (0, 1));
-    assert_eq!(*lock(&told), [ids[0]]);
+    assert_eq!(*told.lock(), [ids[0]]);
     assert!(!store.has(ids[0]).await.unwrap());
     assert!(disk.paths().iter().any(|path| path.starts_with("quarantine/")));
     put(&store, &message(3000, 1)).await.unwrap();

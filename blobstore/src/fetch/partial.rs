@@ -3,13 +3,13 @@
 //! They are temporary files, and do not outlive the process.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use core_types::BlobId;
 use core_types::limits::{BLOB_PART_KEPT, BLOB_PARTS_MAX};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::files::lock;
 use crate::receiving::Receiving;
 
 /// The oldest first, each with the task that drops it when nobody comes for it.
@@ -23,7 +23,7 @@ impl PartialBlobs {
             tokio::time::sleep(BLOB_PART_KEPT).await;
             drop(parts.upgrade().and_then(|parts| parts.take(id)));
         });
-        let mut parts = lock(&self.0);
+        let mut parts = self.0.lock();
         parts.retain(|(other, _)| other.id() != id);
         if parts.len() >= BLOB_PARTS_MAX {
             parts.pop_front();
@@ -32,7 +32,7 @@ impl PartialBlobs {
     }
 
     pub(super) fn take(&self, id: BlobId) -> Option<Receiving> {
-        let mut parts = lock(&self.0);
+        let mut parts = self.0.lock();
         let place = parts.iter().position(|(part, _)| part.id() == id)?;
         parts.remove(place).map(|(part, _)| part)
     }

@@ -1,15 +1,13 @@
 //! A blob at another site, and lanes of several speeds that lead there. Time is that of a paused clock.
 
-use std::sync::Mutex;
-
 use async_trait::async_trait;
 use core_types::limits::{BLOB_FRAME_BYTES, BLOB_FRAMES_AHEAD_MAX, BLOB_PART_KEPT};
+use parking_lot::Mutex;
 use platform::FaultyDisk;
 use transport::{Service, ServiceId};
 
 use super::*;
 use crate::BlobService;
-use crate::files::lock;
 use crate::testing::{get, message, open, put};
 
 const THERE: &[NodeId] = &[NodeId(2)];
@@ -55,7 +53,7 @@ impl Rpc for Lines {
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
         if let Ok(Request::ReadFrame { index, .. }) = BlobProtocol::decode_request(&request) {
-            lock(&self.asked).push((lane, index as usize, class));
+            self.asked.lock().push((lane, index as usize, class));
             let time = Duration::from_secs(self.seconds[lane]);
             tokio::time::sleep(time.min(timeout)).await;
             if time > timeout || index as usize >= self.cut_at.load(Ordering::SeqCst) {
@@ -103,12 +101,12 @@ impl Scene {
 
     /// The seconds that it took, and the frames that were asked for.
     async fn fetch(&self) -> (u64, Vec<usize>) {
-        lock(&self.lines.asked).clear();
+        self.lines.asked.lock().clear();
         let begun = Instant::now();
         self.fetcher.fetch(self.id, THERE).await.unwrap();
         let seconds = begun.elapsed().as_secs();
         assert!(get(&self.fetcher.store, self.id).await.unwrap() == self.raw);
-        (seconds, lock(&self.lines.asked).iter().map(|asked| asked.1).collect())
+        (seconds, self.lines.asked.lock().iter().map(|asked| asked.1).collect())
     }
 }
 
@@ -148,6 +146,6 @@ async fn only_what_is_urgent_and_at_another_site_is_no_bulk() {
         let Scene { lines, fetcher, id, .. } = Scene::new(1, &[1]).await;
         let fetcher = if is_urgent { fetcher.urgently() } else { fetcher };
         fetcher.fetch(id, &[NodeId(node)]).await.unwrap();
-        assert_eq!(*lock(&lines.asked), [(0, 0, class)]);
+        assert_eq!(*lines.asked.lock(), [(0, 0, class)]);
     }
 }

@@ -1,17 +1,16 @@
 //! Repair over several stores: what it costs, what it counts, and that it ends with every blob everywhere.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::Entropy;
+use parking_lot::Mutex;
 use platform::{FaultyDisk, SeededEntropy};
 use transport::{CallError, Protocol, Service, ServiceId};
 
 use super::*;
 use crate::BlobService;
-use crate::files::lock;
 use crate::testing::{message, open, put};
 use crate::wire::BlobProtocol;
 
@@ -24,14 +23,14 @@ struct Listed(Arc<Mutex<BTreeSet<BlobId>>>);
 #[async_trait]
 impl References for Listed {
     async fn page(&self, after: Option<BlobId>, limit: usize) -> Result<Vec<BlobId>, BlobError> {
-        let ids = lock(&self.0);
+        let ids = self.0.lock();
         // Small pages, so that paging is seen; whoever compares gets what he asks for.
         let limit = if limit > BLOB_PAGE_MAX { limit } else { 3 };
         Ok(ids.iter().copied().filter(|id| Some(*id) > after).take(limit).collect())
     }
 
     async fn are_referenced(&self, ids: &[BlobId]) -> Result<Vec<bool>, BlobError> {
-        let referenced = lock(&self.0);
+        let referenced = self.0.lock();
         Ok(ids.iter().map(|id| referenced.contains(id)).collect())
     }
 }
@@ -57,19 +56,19 @@ impl Rpc for NetRpc {
         if !self.is_reachable(to) {
             return Err(CallError::Unreachable(to));
         }
-        lock(&self.1.asked).push(BlobProtocol::decode_request(&bytes).unwrap());
-        let service = lock(&self.1.services).get(&to).cloned().unwrap();
+        self.1.asked.lock().push(BlobProtocol::decode_request(&bytes).unwrap());
+        let service = self.1.services.lock().get(&to).cloned().unwrap();
         let answer = service.serve(self.0, bytes).await;
         answer.map_err(|refused| CallError::Refused(refused.0))
     }
 
     fn is_remote(&self, to: NodeId) -> bool {
-        let mirror = lock(&self.1.mirror);
+        let mirror = self.1.mirror.lock();
         mirror.contains(&to) != mirror.contains(&self.0)
     }
 
     fn is_reachable(&self, to: NodeId) -> bool {
-        let away = lock(&self.1.away);
+        let away = self.1.away.lock();
         !away.contains(&to) && !away.contains(&self.0)
     }
 }
@@ -105,7 +104,7 @@ impl Cluster {
             let store = open(&FaultyDisk::new()).await;
             let listed: Arc<dyn References> = Arc::new(referenced.clone());
             let service = BlobService::new(store.clone()).with_references(Arc::new(move |_| Arc::clone(&listed)));
-            lock(&net.services).insert(*node, Arc::new(service));
+            net.services.lock().insert(*node, Arc::new(service));
             let repair = Repair::new(store.clone(), Arc::new(NetRpc(*node, Arc::clone(&net))), GROUP);
             let unheard = Vec::new();
             nodes.insert(*node, Node { store, repair, unheard });
@@ -136,7 +135,7 @@ impl Cluster {
     }
 
     fn set_away(&self, node: u64, away: bool) {
-        let mut all = lock(&self.net.away);
+        let mut all = self.net.away.lock();
         if away {
             all.insert(NodeId(node));
         } else {
@@ -154,7 +153,7 @@ impl Cluster {
             id = put(&self.nodes[node].store, &raw).await.unwrap();
             self.nodes[node].store.flush().await.unwrap();
         }
-        lock(&self.referenced.0).insert(id);
+        self.referenced.0.lock().insert(id);
         for node in self.nodes.values_mut() {
             node.unheard.push(Change::Added(id, holders.clone()));
         }
@@ -162,7 +161,7 @@ impl Cluster {
     }
 
     fn release(&mut self, id: BlobId) {
-        lock(&self.referenced.0).remove(&id);
+        self.referenced.0.lock().remove(&id);
         for node in self.nodes.values_mut() {
             node.unheard.push(Change::Released(id));
         }
@@ -219,7 +218,7 @@ impl Cluster {
     /// Of what is referred to: how many have fewer than three copies, and how many none.
     async fn naive(&self) -> (u64, u64) {
         let (mut few, mut none) = (0, 0);
-        let referenced = lock(&self.referenced.0).clone();
+        let referenced = self.referenced.0.lock().clone();
         for id in referenced {
             let copies = self.holders(id).await;
             few += u64::from(copies < 3);
@@ -229,7 +228,7 @@ impl Cluster {
     }
 
     fn has_asked(&self) -> Vec<Request> {
-        std::mem::take(&mut *lock(&self.net.asked))
+        std::mem::take(&mut *self.net.asked.lock())
     }
 }
 
@@ -345,7 +344,7 @@ async fn what_is_missed_while_everything_is_compared_is_found_by_the_next_compar
     assert!(!cluster.nodes[&NodeId(1)].repair.is_complete_locally());
     cluster.round(NodeId(1)).await;
     assert!(cluster.nodes[&NodeId(1)].repair.is_complete_locally());
-    let first = *lock(&cluster.referenced.0).first().unwrap();
+    let first = *cluster.referenced.0.lock().first().unwrap();
     assert_eq!(cluster.holders(first).await, 3);
     assert_eq!(cluster.naive().await, (0, 0));
 }
@@ -434,8 +433,8 @@ async fn what_only_a_learner_has_is_fetched_from_it() {
 /// One thing that happens.
 async fn happen(cluster: &mut Cluster, entropy: &dyn Entropy) {
     let any = NodeId(1 + entropy.below(cluster.voters.len() as u64));
-    let away = lock(&cluster.net.away).clone();
-    let referenced: Vec<BlobId> = lock(&cluster.referenced.0).iter().copied().collect();
+    let away = cluster.net.away.lock().clone();
+    let referenced: Vec<BlobId> = cluster.referenced.0.lock().iter().copied().collect();
     let pick = |ids: &[BlobId]| ids.get(entropy.below(ids.len().max(1) as u64) as usize).copied();
     match entropy.below(12) {
         0..=2 => {
@@ -483,7 +482,7 @@ async fn whatever_happened_all_is_everywhere_in_the_end_and_the_counts_are_true(
         for _ in 0..entropy.below(60) {
             happen(&mut cluster, entropy).await;
         }
-        lock(&cluster.net.away).clear();
+        cluster.net.away.lock().clear();
         for _ in 0..2 {
             for node in cluster.voters.clone() {
                 cluster.round(node).await;
@@ -516,7 +515,7 @@ async fn the_count_is_true_at_any_time_when_nothing_is_lost_behind_our_backs() {
         }
         for _ in 0..40 {
             // No lost file, no missed change, no restart.
-            let away = lock(&cluster.net.away).clone();
+            let away = cluster.net.away.lock().clone();
             let any = NodeId(1 + entropy.below(3));
             match entropy.below(6) {
                 0..=1 => {
@@ -524,7 +523,7 @@ async fn the_count_is_true_at_any_time_when_nothing_is_lost_behind_our_backs() {
                     cluster.deliver(&up).await;
                 }
                 2 => {
-                    let first = lock(&cluster.referenced.0).first().copied();
+                    let first = cluster.referenced.0.lock().first().copied();
                     if let Some(id) = first {
                         cluster.release(id);
                     }
@@ -535,7 +534,7 @@ async fn the_count_is_true_at_any_time_when_nothing_is_lost_behind_our_backs() {
                     cluster.compare(any).await;
                 }
             }
-            let away = lock(&cluster.net.away).clone();
+            let away = cluster.net.away.lock().clone();
             let (few, _) = cluster.naive().await;
             for node in cluster.voters.clone().difference(&away) {
                 cluster.repair_missing(*node).await;
@@ -556,7 +555,7 @@ async fn one_node_of_a_mirror_fetches_for_all_unless_it_is_away_or_does_not() {
     let mut cluster = Cluster::new(3).await;
     let (first, second) = (NodeId(2), NodeId(3));
     (cluster.voters, cluster.learners) = ([NodeId(1)].into(), [first, second].into());
-    lock(&cluster.net.mirror).clone_from(&cluster.learners);
+    cluster.net.mirror.lock().clone_from(&cluster.learners);
     cluster.restart(first);
     cluster.restart(second);
     let id = cluster.deliver(&[1]).await;
@@ -586,9 +585,9 @@ async fn a_healthy_node_rests_and_seldom_asks_its_peers() {
     let repair = &mut cluster.nodes.get_mut(&NodeId(1)).unwrap().repair;
     let pass_after = async |repair: &mut Repair, pause| {
         tokio::time::advance(pause).await;
-        lock(&net.asked).clear();
+        net.asked.lock().clear();
         while repair.compare_when_due(&referenced).await.unwrap() != Compared::End {}
-        (lock(&net.asked).len(), repair.report().lacking_here)
+        (net.asked.lock().len(), repair.report().lacking_here)
     };
     pass_after(repair, Duration::ZERO).await;
     assert_eq!(pass_after(repair, REST_PER_BLOB).await, (0, 0));
@@ -596,7 +595,7 @@ async fn a_healthy_node_rests_and_seldom_asks_its_peers() {
     repair.missed_changes();
     assert_eq!(pass_after(repair, Duration::ZERO).await, (2, 0));
 
-    lock(&referenced.0).insert(BlobId::of(b"lost"));
+    referenced.0.lock().insert(BlobId::of(b"lost"));
     assert_eq!(pass_after(repair, Duration::ZERO).await, (0, 0));
     assert_eq!(pass_after(repair, REST_PER_BLOB).await, (0, 1));
     assert_ne!(pass_after(repair, Duration::ZERO).await.0, 0);

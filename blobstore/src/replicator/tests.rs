@@ -1,19 +1,19 @@
 //! Several stores, and requests between them in memory: replication, reading from peers, repair.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::BlobId;
 use core_types::limits::{BLOB_FETCH_TIMEOUT, BLOB_SILENT_FOR, FRAME_BYTES_MAX};
+use parking_lot::Mutex;
 use platform::{FaultyDisk, SeededEntropy};
 use tokio::time::Instant;
 use transport::{CallError, Protocol, Service, ServiceId};
 
 use super::*;
-use crate::files::{compressed_path, lock};
+use crate::files::compressed_path;
 use crate::testing::{get, message, open, put, read_all, seal};
 use crate::wire::BlobProtocol;
 use crate::{BlobService, Fetcher};
@@ -64,8 +64,8 @@ impl Rpc for NetRpc {
     ) -> Result<Bytes, CallError> {
         assert_eq!(service, ServiceId::BLOB);
         assert!(request.len() as u64 <= FRAME_BYTES_MAX);
-        lock(&self.net.asked).push(to);
-        let fault = lock(&self.net.faults).get(&to).copied();
+        self.net.asked.lock().push(to);
+        let fault = self.net.faults.lock().get(&to).copied();
         let mut bytes = request.to_vec();
         match fault {
             Some(Fault::Unreachable) => return Err(CallError::Unreachable(to)),
@@ -81,7 +81,10 @@ impl Rpc for NetRpc {
             tokio::time::sleep(timeout).await;
             return Err(CallError::NoAnswer(to));
         }
-        let service = lock(&self.net.services)
+        let service = self
+            .net
+            .services
+            .lock()
             .get(&to)
             .cloned()
             .ok_or(CallError::Unreachable(to))?;
@@ -89,7 +92,7 @@ impl Rpc for NetRpc {
             .serve(self.node, bytes.into())
             .await
             .map_err(|refused| CallError::Refused(refused.0))?;
-        let mut largest = lock(&self.net.largest);
+        let mut largest = self.net.largest.lock();
         *largest = (*largest).max(answer.len()).max(request.len());
         let mut answer = answer.to_vec();
         if fault == Some(Fault::Lies) && answer.len() > 1000 {
@@ -119,7 +122,11 @@ impl Cluster {
         for node in (1..=nodes).map(NodeId) {
             let disk = FaultyDisk::new();
             let store = open(&disk).await;
-            lock(&cluster.net.services).insert(node, Arc::new(BlobService::new(store.clone())));
+            cluster
+                .net
+                .services
+                .lock()
+                .insert(node, Arc::new(BlobService::new(store.clone())));
             cluster.disks.insert(node, disk);
             cluster.stores.insert(node, store);
         }
@@ -142,7 +149,7 @@ impl Cluster {
     }
 
     fn fault(&self, node: u64, fault: Fault) {
-        lock(&self.net.faults).insert(NodeId(node), fault);
+        self.net.faults.lock().insert(NodeId(node), fault);
     }
 
     async fn replicate(&self, node: u64, raw: &[u8]) -> (BlobId, Receipts) {
@@ -172,7 +179,7 @@ async fn all_voters_get_a_copy_whether_the_putter_is_one_or_not() {
         }
         assert!(!cluster.store(4).has(id).await.unwrap());
     }
-    assert!(*lock(&cluster.net.largest) < MIB + 20_000, "one frame at a time");
+    assert!(*cluster.net.largest.lock() < MIB + 20_000, "one frame at a time");
 }
 
 #[tokio::test(start_paused = true)]
@@ -226,7 +233,7 @@ async fn a_voter_that_was_silent_is_not_waited_for_until_it_answers() {
             last = id;
         }
         assert!(!cluster.store(3).has(last).await.unwrap());
-        lock(&cluster.net.faults).clear();
+        cluster.net.faults.lock().clear();
         tokio::time::sleep(BLOB_PUT_TIMEOUT).await;
         let (_, id, _) = timed(&cluster, &replicator, &message(length, 50)).await;
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -277,7 +284,10 @@ async fn a_hung_voter_has_one_put_to_bear_at_a_time() {
     cluster.fault(3, Fault::Silent);
     timed(&cluster, &replicator, &message(500, 1)).await;
     let asked = || {
-        lock(&cluster.net.asked)
+        cluster
+            .net
+            .asked
+            .lock()
             .iter()
             .filter(|node| **node == NodeId(3))
             .count()
@@ -420,11 +430,11 @@ async fn a_message_for_many_groups_goes_to_each_node_once() {
     let store = || replicator.store(&sealed, GroupId(1), Incarnation(1), 0, &VOTERS);
     let all = futures_util::future::join_all((0..16).map(|_| store())).await;
     assert!(all.into_iter().all(|receipts| receipts.unwrap().nodes.len() == 3));
-    assert_eq!(lock(&cluster.net.asked).len(), 2);
+    assert_eq!(cluster.net.asked.lock().len(), 2);
     // What is not referred to may be gone after a while.
     tokio::time::sleep(Duration::from_secs(2)).await;
     store().await.unwrap();
-    assert_eq!(lock(&cluster.net.asked).len(), 4);
+    assert_eq!(cluster.net.asked.lock().len(), 4);
 }
 
 #[tokio::test(start_paused = true)]
@@ -438,7 +448,7 @@ async fn a_put_that_nobody_waited_for_counts_no_longer_than_another() {
     assert!(given_up.is_err());
     tokio::time::sleep(Duration::from_secs(5)).await;
     put().await.unwrap();
-    assert_eq!(lock(&cluster.net.asked).len(), 2);
+    assert_eq!(cluster.net.asked.lock().len(), 2);
 }
 
 #[tokio::test(start_paused = true)]

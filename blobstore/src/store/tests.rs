@@ -1,8 +1,8 @@
 //! The store of one node, on a disk that forgets what was not synced.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use platform::{CallClass, DiskCall, Effect, FaultRule, FaultyDisk, InlinePool, SeededEntropy};
 
 use super::*;
@@ -97,7 +97,7 @@ async fn a_flipped_bit_anywhere_is_never_served_and_the_file_is_set_aside() {
             store.flush().await.unwrap();
             let told = Arc::new(Mutex::new(Vec::new()));
             let hook = Arc::clone(&told);
-            store.set_corrupt_hook(Arc::new(move |id| hook.lock().unwrap().push(id)));
+            store.set_corrupt_hook(Arc::new(move |id| hook.lock().push(id)));
             disk.flip_bit(&path, offset as u64, (offset % 8) as u8);
             match get(&store, id).await {
                 // A bit of zstd's own header may be without meaning.
@@ -106,10 +106,7 @@ async fn a_flipped_bit_anywhere_is_never_served_and_the_file_is_set_aside() {
                     assert_eq!(wrong, id);
                     assert!(matches!(get(&store, id).await, Err(BlobError::NotFound(_))));
                     assert!(disk.paths().iter().any(|path| path.starts_with("quarantine/")));
-                    assert_eq!(
-                        (store.status().corrupt, told.lock().unwrap().as_slice()),
-                        (1, [id].as_slice())
-                    );
+                    assert_eq!((store.status().corrupt, told.lock().as_slice()), (1, [id].as_slice()));
                     put(&store, &raw).await.unwrap();
                     assert!(get(&store, id).await.unwrap() == raw, "a good copy may come again");
                 }
@@ -501,9 +498,9 @@ async fn damage_of_an_acknowledged_record_is_reported_and_the_rest_is_kept() {
     let store = open(&disk).await;
     let told = Arc::new(Mutex::new(Vec::new()));
     let hook = Arc::clone(&told);
-    store.set_corrupt_hook(Arc::new(move |id| hook.lock().unwrap().push(id)));
+    store.set_corrupt_hook(Arc::new(move |id| hook.lock().push(id)));
     assert_eq!(store.status().journal_damage, 1);
-    assert_eq!(*told.lock().unwrap(), [ids[0]]);
+    assert_eq!(*told.lock(), [ids[0]]);
     assert!(matches!(get(&store, ids[0]).await, Err(BlobError::NotFound(_))));
     for id in &ids[1..] {
         assert!(get(&store, *id).await.is_ok());
@@ -543,7 +540,7 @@ async fn a_record_that_the_disk_does_not_read_any_more_is_damaged_and_holds_up_n
     let store = open(&disk).await;
     let told = Arc::new(Mutex::new(Vec::new()));
     let hook = Arc::clone(&told);
-    store.set_corrupt_hook(Arc::new(move |id| hook.lock().unwrap().push(id)));
+    store.set_corrupt_hook(Arc::new(move |id| hook.lock().push(id)));
     let no_names = disk.add_rule(FaultRule::always(Effect::Eio).on(&[CallClass::Rename]));
     let lost = put(&store, &message(600, 1)).await.unwrap();
     let kept = put(&store, &message(600, 2)).await.unwrap();
@@ -551,9 +548,9 @@ async fn a_record_that_the_disk_does_not_read_any_more_is_damaged_and_holds_up_n
     disk.remove_rule(no_names);
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(disk.paths().contains(&compressed_path(kept)));
-    assert!(told.lock().unwrap().is_empty(), "it may pass");
+    assert!(told.lock().is_empty(), "it may pass");
     tokio::time::sleep(Duration::from_secs(10)).await;
-    assert_eq!(*told.lock().unwrap(), [lost]);
+    assert_eq!(*told.lock(), [lost]);
     assert!(matches!(get(&store, lost).await, Err(BlobError::NotFound(_))));
     store.flush().await.unwrap();
     // The same message again, while the disk does not read what it wrote first.
@@ -565,7 +562,7 @@ async fn a_record_that_the_disk_does_not_read_any_more_is_damaged_and_holds_up_n
     disk.remove_rule(no_names);
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(get(&store, again).await.unwrap() == message(600, 3));
-    assert_eq!(told.lock().unwrap().len(), 1);
+    assert_eq!(told.lock().len(), 1);
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Sessions over a mail store, in the words on the wire.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, missing_docs, reason = "tests")]
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
@@ -11,6 +11,7 @@ use directory::Access;
 use listener::{BoxStream, Connection, Limiter, ServerTls, Shutdown, Stopper};
 use mailstore::testing::TestStore;
 use managesieve::Context;
+use parking_lot::Mutex;
 use sasl::testing::ScramClient;
 use state::records::Scope;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -330,7 +331,7 @@ struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl std::io::Write for Log {
     fn write(&mut self, octets: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(octets);
+        self.0.lock().extend_from_slice(octets);
         Ok(octets.len())
     }
 
@@ -355,7 +356,7 @@ async fn logins_are_logged_for_fail2ban_and_five_failures_close() {
     let wrong = plain("a\"\nb", "wrong");
     client.expect(&[(wrong.as_str(), "NO \"Wrong"); 4]).await;
     client.expect(&[(&wrong, "BYE")]).await;
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let log = String::from_utf8(log.0.lock().clone()).unwrap();
     let fields = r#"protocol="managesieve" client=192.0.2.1 outcome="#;
     assert!(log.contains(&format!(r#"login {fields}"ok" user="{USER}""#)), "{log}");
     let failed = format!(r#"login failed {fields}"bad_credentials" user="a\"\nb""#);

@@ -1,6 +1,8 @@
 //! The log lines that fail2ban filters and audits match on.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::client::Server;
 
@@ -9,7 +11,7 @@ struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl std::io::Write for Log {
     fn write(&mut self, octets: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(octets);
+        self.0.lock().extend_from_slice(octets);
         Ok(octets.len())
     }
 
@@ -39,7 +41,7 @@ async fn logins_and_deletions_are_logged_with_stable_fields() {
     client.append("Junk", b"x").await;
     client.ok("DELETE Junk").await;
     client.fails("DELETE INBOX", "NO").await;
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let log = String::from_utf8(log.0.lock().clone()).unwrap();
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("protocol=")).collect();
     let fields = r#"protocol="imap" client=127.0.0.1 outcome="#;
     let expected = [

@@ -4,10 +4,11 @@
 //! off until after its certificate expired renews it while it starts.
 
 use std::error::Error;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::UnixMillis;
+use parking_lot::Mutex;
 use transport::{Authority, NodeIdentity};
 
 use crate::files::{self, IDENTITY};
@@ -30,7 +31,7 @@ impl Renewal {
     /// Why the certificate is not renewed although it is due.
     #[must_use]
     pub fn error(&self) -> Option<String> {
-        lock(&self.error).clone()
+        self.error.lock().clone()
     }
 }
 
@@ -41,7 +42,7 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
         worker.tick(INTERVAL).await;
         let run = worker.start();
         let error = renew(&cluster).await.err().map(|error| error.to_string());
-        let previous = std::mem::replace(&mut *lock(&cluster.health.certificate.error), error.clone());
+        let previous = std::mem::replace(&mut *cluster.health.certificate.error.lock(), error.clone());
         if let Some(error) = error {
             run.fail(&error);
             if previous.is_none() {
@@ -63,7 +64,7 @@ async fn renew(cluster: &Cluster) -> Result<(), Failure> {
     if renewed.expires() <= identity.expires() {
         return Err("a node's clock is beyond the last date that a certificate can have".into());
     }
-    let _file = lock(&cluster.health.certificate.file);
+    let _file = cluster.health.certificate.file.lock();
     write(cluster, &renewed)?;
     cluster.transport.set_identity(renewed)?;
     tracing::info!("this node's cluster certificate was renewed");
@@ -81,7 +82,7 @@ fn latest_time(cluster: &Cluster) -> UnixMillis {
 
 /// Stores the identity in use in the format of the data directory's level.
 pub(crate) fn rewrite_identity(cluster: &Cluster) -> Result<(), Failure> {
-    let _file = lock(&cluster.health.certificate.file);
+    let _file = cluster.health.certificate.file.lock();
     write(cluster, &cluster.transport.identity())
 }
 
@@ -95,8 +96,4 @@ fn write(cluster: &Cluster, identity: &NodeIdentity) -> Result<(), Failure> {
         files::write_sealed(disk, IDENTITY, &bytes)?;
     }
     Ok(())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

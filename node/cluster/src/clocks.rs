@@ -5,11 +5,12 @@
 //! The other nodes' times are counted on with the monotonic clock, so a jump of the local clock is caught at once.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::OP_TIME_STEP_MAX;
 use core_types::{Clock, NodeId, UnixMillis};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use transport::{Peers as _, Rpc as _};
 
@@ -116,7 +117,7 @@ impl Clocks {
     }
 
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

@@ -10,12 +10,13 @@ mod retention;
 pub mod scrub;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::RepairReport;
 use core_types::{AccountId, GroupId};
 use mailstore::MailStore;
+use parking_lot::{Mutex, MutexGuard};
 use raft::{Group, Groups};
 use state::Outcome;
 use tokio::sync::mpsc;
@@ -72,7 +73,7 @@ struct Found {
 
 impl Health {
     fn lock(&self) -> MutexGuard<'_, Found> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner)
+        self.found.lock()
     }
 
     /// Wants each group's blobs here to be looked at once more; the number of that look.

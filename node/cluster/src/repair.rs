@@ -9,12 +9,13 @@ pub mod incarnations;
 mod salvage;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use consensus::Consensus as _;
 use core_types::{GroupId, NodeId};
+use parking_lot::{Mutex, MutexGuard};
 use raft::{FailedReplica, Group, RepairError};
 use tokio::task::JoinSet;
 
@@ -38,7 +39,7 @@ struct RepairState {
 
 impl Repairs {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, RepairState>> {
-        self.replicas.lock().unwrap_or_else(PoisonError::into_inner)
+        self.replicas.lock()
     }
 
     /// How many files in `salvaged/` wait for an administrator.

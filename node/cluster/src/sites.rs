@@ -14,11 +14,12 @@ pub use failover::fail_over;
 pub use lag::mirrors;
 pub(crate) use lag::until_mirrored;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_error::{AdminError, Kind};
 use admin_types::{Check, Mirror};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use transport::ServiceId;
@@ -46,7 +47,7 @@ impl Default for Mirrors {
 
 impl Mirrors {
     fn seen(&self) -> MutexGuard<'_, (Vec<Mirror>, Vec<Check>)> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen.lock()
     }
 
     /// The health checks of the mirrors.

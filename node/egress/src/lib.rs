@@ -15,7 +15,7 @@ mod tunnel;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::{self as api, HealthCode};
@@ -23,6 +23,7 @@ use async_trait::async_trait;
 use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
 use core_types::{Domain, NodeId};
 use directory::LookupError;
+use parking_lot::{Mutex, MutexGuard};
 use relay::policy::Policies;
 use relay::{Fate, Outbound, Outcome, Relay, RelayClient, Route, Status, Task, Way};
 use state::DirectoryOp;
@@ -114,7 +115,7 @@ impl Egress {
     }
 
     fn troubles(&self) -> MutexGuard<'_, BTreeMap<String, Option<String>>> {
-        self.troubles.lock().unwrap_or_else(PoisonError::into_inner)
+        self.troubles.lock()
     }
 
     fn own(&self, uplink: &str) -> Option<&Own> {

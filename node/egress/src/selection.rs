@@ -4,11 +4,11 @@
 //! that got no connection where the next one did is *blocked*, and comes last for a while.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::limits::EXITS_PER_ATTEMPT_MAX;
 use core_types::{Entropy, NodeId};
+use parking_lot::Mutex;
 use relay::{Fate, Outcome, Status};
 use state::rows::Exit;
 use tokio::time::Instant;
@@ -84,7 +84,7 @@ pub(super) struct Blocked(Mutex<BTreeMap<(NodeId, String), Instant>>);
 
 impl Blocked {
     pub(super) fn has(&self, node: NodeId, exit: &Exit) -> bool {
-        let mut blocked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocked = self.0.lock();
         blocked.retain(|_, since| since.elapsed() < BLOCKED_FOR);
         blocked.contains_key(&(node, exit.uplink.clone()))
     }
@@ -97,7 +97,7 @@ impl Blocked {
         {
             return;
         }
-        let mut blocked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocked = self.0.lock();
         blocked.remove(&(by.node, by.exit.uplink.clone()));
         for Candidate { node, exit, .. } in unconnected {
             if blocked.insert((*node, exit.uplink.clone()), Instant::now()).is_none() {

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -14,6 +14,7 @@ use bytes::{Bytes, BytesMut};
 use core_types::limits::{EXIT_TUNNELS_MAX, RELAY_BLOCK_TIMEOUT, RELAY_CONNECT_TIMEOUT};
 use core_types::{Domain, Entropy, NodeId};
 use listener::BoxStream;
+use parking_lot::MutexGuard;
 use relay::{Addresses, Dns, DnsError, MailExchanger, Outbound};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
@@ -196,7 +197,7 @@ pub(super) struct Tunnels {
     /// The only port that is connected to.
     port: u16,
     by: ByUplink,
-    open: std::sync::Mutex<Open>,
+    open: parking_lot::Mutex<Open>,
 }
 
 struct Tunnel {
@@ -212,7 +213,7 @@ impl Tunnels {
             dns,
             port,
             by,
-            open: std::sync::Mutex::default(),
+            open: parking_lot::Mutex::default(),
         }
     }
 
@@ -229,7 +230,7 @@ impl Tunnels {
     }
 
     fn locked(&self) -> MutexGuard<'_, Open> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     async fn answer(&self, from: NodeId, request: Request) -> io::Result<Response> {

@@ -4,7 +4,7 @@ mod file;
 mod history;
 mod jobs;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use admin::{AdminError, ApprovedJob, Kind};
@@ -14,6 +14,7 @@ use admin_api::statistics::{History, NodeResources, Resources};
 use async_trait::async_trait;
 use core_types::NodeId;
 use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use state::rows::NodeRow;
@@ -68,7 +69,7 @@ impl Operations {
     async fn run(&self, backend: &Backend, file: &File, mut measure: Measure) {
         let (worker, mut saved) = (backend.cluster.workers.register("statistics"), Hours::default());
         for round in 1u64.. {
-            *lock(&self.resources) = measure();
+            *self.resources.lock() = measure();
             self.jobs.expire_plans(backend.cluster.clock.now().0);
             let stopped = tokio::time::timeout(MEASURE_INTERVAL, backend.cluster.shutdown.stopped()).await;
             let (run, hours) = (worker.start(), self.count(backend));
@@ -86,7 +87,7 @@ impl Operations {
 
     /// Brings the current hour up to date.
     fn count(&self, backend: &Backend) -> Hours {
-        let (cluster, mut hours) = (&backend.cluster, lock(&self.hours));
+        let (cluster, mut hours) = (&backend.cluster, self.hours.lock());
         let counts = backend.trace.recorder().tally().take_for_history();
         hours.add(cluster.clock.now().0, &counts, cluster.store.blobs().status().bytes);
         hours.clone()
@@ -101,7 +102,7 @@ impl Operations {
     async fn answer(&self, request: &str) -> Result<String, Refused> {
         let backend = self.backend().map_err(Refused::because)?;
         let json = match serde_json::from_str(request).map_err(Refused::because)? {
-            Request::Resources => serde_json::to_string(&*lock(&self.resources)),
+            Request::Resources => serde_json::to_string(&*self.resources.lock()),
             Request::History(now) => serde_json::to_string(&self.count(&backend).history(now)),
             Request::Jobs => serde_json::to_string(&self.jobs.list()),
             Request::Job(id) => serde_json::to_string(&self.jobs.find(&id)),
@@ -246,10 +247,6 @@ transport::impl_service!(Operations, OperationsProtocol);
 
 fn invalid(error: serde_json::Error) -> AdminError {
     AdminError::new(Kind::Failed, format!("invalid message between nodes: {error}"))
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const STOPPING: &str = "the node is stopping";

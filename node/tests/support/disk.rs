@@ -4,11 +4,12 @@
 //! that whatever does not wait for them is seen to run ahead. A [`Trace`] keeps the calls of several disks in one order.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
 use std::time::Duration;
 
 use core_types::{Disk, DiskError, DiskErrorKind, File, NodeId, OpenMode};
+use parking_lot::{Mutex, RwLock};
 use platform::FaultyDisk;
 
 /// What one life of a node, or the whole site, runs on.
@@ -33,11 +34,11 @@ impl Power {
 
     /// Returns when no call is under way any more, and none passes from then on.
     pub(crate) fn cut(&self) {
-        *self.on.write().unwrap() = false;
+        *self.on.write() = false;
     }
 
     pub(crate) fn is_on(&self) -> bool {
-        *self.on.read().unwrap()
+        *self.on.read()
     }
 
     fn tick(&self) {
@@ -82,15 +83,15 @@ pub(crate) struct Trace(Arc<Mutex<Vec<(NodeId, Event)>>>);
 
 impl Trace {
     pub(crate) fn note(&self, node: NodeId, event: Event) {
-        self.0.lock().unwrap().push((node, event));
+        self.0.lock().push((node, event));
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.0.lock().unwrap().len()
+        self.0.lock().len()
     }
 
     pub(crate) fn events(&self) -> Vec<(NodeId, Event)> {
-        self.0.lock().unwrap().clone()
+        self.0.lock().clone()
     }
 }
 
@@ -110,7 +111,7 @@ impl PoweredDisk {
     fn with<T>(&self, act: impl FnOnce() -> Result<T, DiskError>) -> Result<T, DiskError> {
         self.own.tick();
         self.site.tick();
-        let (own, site) = (self.own.on.read().unwrap(), self.site.on.read().unwrap());
+        let (own, site) = (self.own.on.read(), self.site.on.read());
         if *own && *site {
             act()
         } else {

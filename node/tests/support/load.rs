@@ -1,13 +1,14 @@
 //! What clients of three nodes do at the same time, what they were told, and whether it holds afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{Compared, Repair, RepairReport};
 use core_types::{BlobId, Entropy, Flags, GroupId, MailboxGuid, MessageGuid, NodeId, Uid, UidValidity};
 use directory::Account;
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom, StoreError};
+use parking_lot::Mutex;
 use platform::SeededEntropy;
 use state::command::FlagChange;
 use state::rows::MessageRow;
@@ -45,17 +46,17 @@ pub(crate) struct Ledger(Arc<Mutex<Vec<Sent>>>);
 
 impl Ledger {
     pub(crate) fn acknowledged(&self) -> usize {
-        let sent = self.0.lock().unwrap();
+        let sent = self.0.lock();
         sent.iter().filter(|sent| sent.is_placed || sent.is_queued).count()
     }
 
     pub(crate) fn flag_changes(&self) -> usize {
-        let sent = self.0.lock().unwrap();
+        let sent = self.0.lock();
         sent.iter().filter(|sent| sent.is_flagged == Some(true)).count()
     }
 
     fn change<T>(&self, index: usize, change: impl FnOnce(&mut Sent) -> T) -> T {
-        change(&mut self.0.lock().unwrap()[index])
+        change(&mut self.0.lock()[index])
     }
 }
 
@@ -115,7 +116,7 @@ impl Client {
     }
 
     fn enter(&self, account: usize, blob: BlobId, bytes: &Arc<Vec<u8>>) -> usize {
-        let mut sent = self.ledger.0.lock().unwrap();
+        let mut sent = self.ledger.0.lock();
         sent.push(Sent {
             account,
             blob,
@@ -364,7 +365,7 @@ async fn verify_node(site: &Site, running: &Running, ledger: &Ledger) {
             *queued.entry(entry.blob).or_default() += 1;
         }
     }
-    let sent = std::mem::take(&mut *ledger.0.lock().unwrap());
+    let sent = std::mem::take(&mut *ledger.0.lock());
     for sent in &sent {
         let rows = found.remove(&(sent.account, sent.blob)).unwrap_or_default();
         assert!(rows.len() <= 1, "{context}: twice: {sent:?} {rows:?}");
@@ -395,6 +396,6 @@ async fn verify_node(site: &Site, running: &Running, ledger: &Ledger) {
         let bytes = reader.read(0..reader.len(), 1 << 20).await.unwrap();
         assert!(bytes == **sent.bytes, "{context}: the bytes of {place:?} differ");
     }
-    *ledger.0.lock().unwrap() = sent;
+    *ledger.0.lock() = sent;
     assert!(found.is_empty(), "{context}: messages that nobody sent: {found:?}");
 }

@@ -4,7 +4,7 @@
 //! is in memory; a power loss leaves all of it, nothing, or an earlier state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,6 +17,7 @@ use core_types::{
 };
 use directory::{Account, Directory, OpIds, PasswordCost};
 use mailstore::{MailStore, Spool, SpoolService};
+use parking_lot::Mutex;
 use platform::{FaultyDisk, InlinePool, SeededEntropy, TokioPool};
 use raft::log::{LogConfig, SharedLog};
 use raft::{Groups, Timers};
@@ -45,17 +46,17 @@ pub(crate) struct Net {
 
 impl Net {
     pub(crate) fn cut_off(&self, node: u64) {
-        self.cut_off.lock().unwrap().insert(NodeId(node));
+        self.cut_off.lock().insert(NodeId(node));
     }
 
     #[allow(dead_code, reason = "only the spool's tests need it")]
     pub(crate) fn silence(&self, service: ServiceId) {
-        self.silent.lock().unwrap().insert(service.0);
+        self.silent.lock().insert(service.0);
     }
 
     pub(crate) fn heal(&self) {
-        self.cut_off.lock().unwrap().clear();
-        self.silent.lock().unwrap().clear();
+        self.cut_off.lock().clear();
+        self.silent.lock().clear();
     }
 
     /// From now on this node answers for a service.
@@ -64,17 +65,17 @@ impl Net {
             service: answers,
             powers: powers.clone(),
         };
-        let mut services = self.services.lock().unwrap();
+        let mut services = self.services.lock();
         services.insert((node, service.0), Arc::new(powered));
     }
 
     fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
-        let cut_off = self.cut_off.lock().unwrap();
+        let cut_off = self.cut_off.lock();
         from != to && (cut_off.contains(&from) || cut_off.contains(&to))
     }
 
     fn service(&self, node: NodeId, service: ServiceId) -> Option<Arc<dyn Service>> {
-        self.services.lock().unwrap().get(&(node, service.0)).cloned()
+        self.services.lock().get(&(node, service.0)).cloned()
     }
 }
 
@@ -128,7 +129,7 @@ impl Rpc for LifeRpc {
             .net
             .service(to, service)
             .filter(|_| self.is_on() && !self.net.is_cut(self.node, to))
-            .filter(|_| !self.net.silent.lock().unwrap().contains(&service.0))
+            .filter(|_| !self.net.silent.lock().contains(&service.0))
         else {
             return Err(CallError::Unreachable(to));
         };
@@ -364,7 +365,7 @@ impl Site {
             };
             running.powers[0].cut();
             let id = NodeId(*node);
-            self.net.services.lock().unwrap().retain(|(other, _), _| *other != id);
+            self.net.services.lock().retain(|(other, _), _| *other != id);
             lost.push((*node, running));
         }
         for (node, running) in lost {

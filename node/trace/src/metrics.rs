@@ -3,12 +3,10 @@
 //! Labels come only from fields whose values are constants in the code.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use admin_types::trace::TraceEvent;
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::Histogram;
-
-use crate::recorder::lock;
 
 const ACCEPT_BUCKETS: [f64; 12] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0];
 const QUEUE_BUCKETS: [f64; 12] = [
@@ -87,7 +85,7 @@ impl Metrics {
     /// The counters now.
     #[must_use]
     pub fn counts(&self) -> Counts {
-        lock(&self.counts).clone()
+        self.counts.lock().clone()
     }
 
     pub(crate) fn count_mail(&self, event: &TraceEvent) {
@@ -97,7 +95,7 @@ impl Metrics {
                 histogram.observe(millis as f64 / 1000.0);
             }
         };
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         if let Some(count) = counts.recipients.get_mut(event.event.as_str()) {
             *count += 1;
         }
@@ -121,14 +119,14 @@ impl Metrics {
 
     pub(crate) fn count_login(&self, event: &TraceEvent) {
         let labels = (label(event, "protocol"), label(event, "outcome"));
-        *lock(&self.counts).logins.entry(labels).or_default() += 1;
+        *self.counts.lock().logins.entry(labels).or_default() += 1;
     }
 
     pub(crate) fn count_refusal(&self, event: &TraceEvent) {
         let is_temporary = event.field("code").is_some_and(|code| code.starts_with('4'));
         let class = if is_temporary { "temporary" } else { "permanent" };
         let labels = (label(event, "protocol"), class.to_owned());
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         *counts.refusals.entry(labels).or_default() += 1;
         if let Some(stage) = event.field("stage") {
             *counts.filter_refusals.entry(stage.to_owned()).or_default() += 1;
@@ -136,7 +134,7 @@ impl Metrics {
     }
 
     pub(crate) fn count_dropped(&self, events: usize) {
-        lock(&self.counts).dropped_events += events as u64;
+        self.counts.lock().dropped_events += events as u64;
     }
 }
 

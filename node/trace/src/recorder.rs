@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::trace::TraceEvent;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tracing::field::{Field, Visit};
@@ -77,7 +78,7 @@ impl Recorder {
 
     /// Takes the buffered events.
     pub(crate) fn take(&self) -> BTreeMap<Stream, Buffer> {
-        std::mem::take(&mut *lock(&self.0.buffers))
+        std::mem::take(&mut *self.0.buffers.lock())
     }
 
     /// Returns once an event was recorded since the last call.
@@ -92,7 +93,7 @@ impl Recorder {
         let at = now.checked_sub(Duration::from_millis(took.unwrap_or(0))).unwrap_or(now);
         let values = event.fields.values();
         let bytes: usize = values.map(|value| value.len() + FIELD_OVERHEAD_BYTES).sum();
-        let mut buffers = lock(&self.0.buffers);
+        let mut buffers = self.0.buffers.lock();
         let buffer = buffers.entry(stream).or_default();
         if buffer.bytes + bytes > BUFFER_BYTES_MAX {
             return self.0.metrics.count_dropped(1);
@@ -177,8 +178,4 @@ impl Visit for Line {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.record_str(field, &format!("{value:?}"));
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

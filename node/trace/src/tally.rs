@@ -1,11 +1,8 @@
 //! The counts for the daily report and the history, derived from the log lines of mail, refusals and logins.
 
-use std::sync::Mutex;
-
 use admin_types::daily_report::{Counter, Counts};
 use admin_types::trace::TraceEvent;
-
-use crate::recorder::lock;
+use parking_lot::Mutex;
 
 /// What has happened since it was last taken.
 #[derive(Debug, Default)]
@@ -18,13 +15,13 @@ impl Tally {
     /// Returns the counts, and starts again at zero.
     #[must_use]
     pub fn take(&self) -> Counts {
-        std::mem::take(&mut *lock(&self.report))
+        std::mem::take(&mut *self.report.lock())
     }
 
     /// Like [`Self::take`], for the history, which takes its counts at other times.
     #[must_use]
     pub fn take_for_history(&self) -> Counts {
-        std::mem::take(&mut *lock(&self.history))
+        std::mem::take(&mut *self.history.lock())
     }
 
     pub(crate) fn count(&self, message: &str, event: &TraceEvent) {
@@ -33,8 +30,8 @@ impl Tally {
             .into_iter()
             .chain(is_virus.then_some(Counter::Viruses))
         {
-            *lock(&self.report).entry(counter).or_default() += 1;
-            *lock(&self.history).entry(counter).or_default() += 1;
+            *self.report.lock().entry(counter).or_default() += 1;
+            *self.history.lock().entry(counter).or_default() += 1;
         }
     }
 }

@@ -9,11 +9,12 @@ mod device;
 
 use std::io;
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::{Check, HealthCode};
 use listener::Shutdown;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -39,7 +40,7 @@ pub struct Trouble(Mutex<Option<String>>);
 impl Trouble {
     fn set(&self, address: Ipv4Addr, why: Option<&str>) {
         let message = why.map(|why| format!("this node cannot hold the floating address {address}: {why}."));
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         if message.is_some() && *known != message {
             tracing::warn!(%address, why, "cannot acquire the floating address; retrying");
         }
@@ -48,7 +49,7 @@ impl Trouble {
 
     /// The health check, if it fails.
     pub fn check(&self) -> Option<Check> {
-        let message = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+        let message = self.0.lock().clone()?;
         Some(HealthCode::FloatingUnusable.check(message))
     }
 }

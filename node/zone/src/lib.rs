@@ -26,13 +26,14 @@ mod workers;
 
 use std::collections::BTreeMap;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use admin_api::{Check, HealthCode};
 use cluster::{Cluster, StartError};
 use core_types::{Domain, NodeId};
 use directory::Directory;
 use dns::{Dns, RecordSource};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -127,7 +128,7 @@ impl Zones {
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock()
     }
 
     fn snapshot(&self) -> Option<Arc<Snapshot>> {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster::StartError;
@@ -18,6 +18,7 @@ use hickory_server::net::xfer::Protocol;
 use hickory_server::server::Request;
 use hickory_server::zone_handler::MessageResponseBuilder;
 use listener::{BoxStream, Connection, Limiter, Listening, PlainLogin, serve_listener};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
@@ -175,11 +176,7 @@ impl Responder {
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
         loop {
             let (length, client) = socket.recv_from(&mut buffer).await?;
-            let verdict = self
-                .limit
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .admit(client.ip());
+            let verdict = self.limit.lock().admit(client.ip());
             let catalog = self.zones.shared().catalog.clone();
             let query = buffer.get(..length).unwrap_or_default();
             if let Some(response) = respond_by_udp(catalog.as_deref(), query, client, verdict) {

@@ -6,12 +6,13 @@
 //! sides.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{Batch, GroupId, Incarnation, KvEngine, NodeId, Slot};
+use parking_lot::{Mutex, RwLock};
 use state::{Command, Effect, MachineKind, MemoryEngine, Outcome};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
@@ -84,7 +85,7 @@ impl LocalGroups {
 
     /// From now on this node answers for a group by itself and takes its changes, or only shows it, or has its majority again.
     pub fn set_alone(&self, group: GroupId, takes_changes: Option<bool>) {
-        let mut alone = self.alone.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut alone = self.alone.lock();
         match takes_changes {
             Some(takes_changes) => {
                 let since = Instant::now();
@@ -96,7 +97,7 @@ impl LocalGroups {
 
     /// Says whether something large is being written: nobody can read the group's rows meanwhile.
     pub fn set_writing(&self, group: GroupId, is_writing: bool) {
-        let mut writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writing = self.writing.lock();
         if is_writing {
             writing.insert(group);
         } else {
@@ -105,13 +106,13 @@ impl LocalGroups {
     }
 
     fn is_writing(&self, group: GroupId) -> bool {
-        let writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let writing = self.writing.lock();
         writing.contains(&group)
     }
 
     /// Says whether this node has a replica of a group. It is what it is, whoever is told of it.
     pub fn set_here(&self, group: GroupId, is_here: bool) {
-        let mut absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut absent = self.absent.lock();
         if is_here {
             absent.remove(&group);
         } else {
@@ -129,18 +130,15 @@ impl LocalGroups {
 
     /// From now on every group has these voters and learners.
     pub fn set_members(&self, voters: Vec<NodeId>, learners: Vec<NodeId>) {
-        *self.members.lock().unwrap_or_else(PoisonError::into_inner) = (voters, learners);
+        *self.members.lock() = (voters, learners);
     }
 
     /// Makes a group unavailable, or available again.
     pub fn set_available(&self, group: GroupId, available: bool) {
-        let mut cut = self.cut.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cut = self.cut.lock();
         if available {
             cut.remove(&group);
-            self.silent
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .remove(&group);
+            self.silent.lock().remove(&group);
         } else {
             cut.insert(group);
         }
@@ -158,15 +156,11 @@ impl LocalGroups {
     /// Makes a group unavailable, so that whoever asks it waits in vain until its patience ends.
     pub fn fall_silent(&self, group: GroupId) {
         self.set_available(group, false);
-        self.silent.lock().unwrap_or_else(PoisonError::into_inner).insert(group);
+        self.silent.lock().insert(group);
     }
 
     async fn keep_waiting(&self, group: GroupId, time_limit: Duration) {
-        let is_silent = self
-            .silent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&group);
+        let is_silent = self.silent.lock().contains(&group);
         if is_silent {
             tokio::time::sleep(time_limit).await;
         }
@@ -188,19 +182,16 @@ impl LocalGroups {
     }
 
     fn set_next(&self, group: GroupId, next: Next) {
-        self.next
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(group, next);
+        self.next.lock().insert(group, next);
     }
 
     fn take_next(&self, group: GroupId) -> Option<Next> {
-        self.next.lock().unwrap_or_else(PoisonError::into_inner).remove(&group)
+        self.next.lock().remove(&group)
     }
 
     /// From now on what is proposed to the group is taken, and not decided before its maker's patience ends.
     pub fn hang(&self, group: GroupId) {
-        let mut hanging = self.hanging.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hanging = self.hanging.lock();
         hanging.entry(group).or_default();
     }
 
@@ -209,7 +200,7 @@ impl LocalGroups {
     /// # Errors
     /// [`Unavailable`], when one cannot be applied.
     pub fn go_on(&self, group: GroupId) -> Result<Vec<Outcome>, Unavailable> {
-        let mut hanging = self.hanging.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hanging = self.hanging.lock();
         let late = hanging.remove(&group).unwrap_or_default();
         late.iter().map(|command| self.apply(group, command)).collect()
     }
@@ -221,7 +212,7 @@ impl LocalGroups {
     /// [`Unavailable`], when there is no such group.
     pub fn fall_behind(&self, group: GroupId) -> Result<(), Unavailable> {
         let local = self.local(group)?;
-        let mut behind = local.behind.write().unwrap_or_else(PoisonError::into_inner);
+        let mut behind = local.behind.write();
         let mut all = Batch::default();
         for (key, value) in local.engine.entries() {
             all.put(key, value);
@@ -236,7 +227,7 @@ impl LocalGroups {
 
     /// Whether the group hangs; if so it has taken the command.
     fn is_taken(&self, group: GroupId, command: &Command) -> bool {
-        let mut hanging = self.hanging.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut hanging = self.hanging.lock();
         let taken = hanging.get_mut(&group).map(|taken| taken.push(command.clone()));
         taken.is_some()
     }
@@ -249,7 +240,7 @@ impl LocalGroups {
             MachineKind::Mailbox
         };
         let applied = {
-            let _order = local.behind.write().unwrap_or_else(PoisonError::into_inner);
+            let _order = local.behind.write();
             let failed = |error: String| Unavailable(group, error);
             let applied = match self.alone(group) {
                 Some(_) => state::apply_on_island(&local.engine, Slot(1), command),
@@ -273,7 +264,7 @@ impl LocalGroups {
     }
 
     fn majority(&self, group: GroupId) -> Result<&Local, Unavailable> {
-        if self.cut.lock().unwrap_or_else(PoisonError::into_inner).contains(&group) {
+        if self.cut.lock().contains(&group) {
             return Err(Unavailable(group, "no majority".to_owned()));
         }
         self.local(group)
@@ -282,14 +273,14 @@ impl LocalGroups {
 
 impl Local {
     fn catch_up(&self) {
-        *self.behind.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.behind.write() = None;
     }
 }
 
 #[async_trait]
 impl Consensus for LocalGroups {
     fn groups(&self) -> Vec<GroupId> {
-        let absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
+        let absent = self.absent.lock();
         let here = self.groups.keys().filter(|group| !absent.contains(group));
         here.copied().collect()
     }
@@ -331,7 +322,7 @@ impl Consensus for LocalGroups {
     }
 
     fn alone(&self, group: GroupId) -> Option<Alone> {
-        let alone = self.alone.lock().unwrap_or_else(PoisonError::into_inner);
+        let alone = self.alone.lock();
         alone.get(&group).copied()
     }
 
@@ -340,7 +331,7 @@ impl Consensus for LocalGroups {
         while self.is_writing(group) {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let behind = local.behind.read().unwrap_or_else(PoisonError::into_inner);
+        let behind = local.behind.read();
         read(behind.as_ref().unwrap_or(&local.engine));
         Ok(())
     }
@@ -351,7 +342,7 @@ impl Consensus for LocalGroups {
 
     fn membership(&self, group: GroupId) -> Result<Membership, Unavailable> {
         self.local(group)?;
-        let (voters, learners) = self.members.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let (voters, learners) = self.members.lock().clone();
         Ok(Membership {
             incarnation: Incarnation(1),
             index: 0,

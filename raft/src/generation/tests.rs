@@ -197,7 +197,7 @@ impl KvRead for Counting {
 
 impl KvEngine for Counting {
     fn write(&self, batch: &Batch) -> Result<(), KvError> {
-        self.batches.lock().unwrap().push(batch.len());
+        self.batches.lock().push(batch.len());
         self.engine.write(batch)
     }
 
@@ -220,7 +220,7 @@ struct CountingPool(Mutex<usize>);
 
 impl BlockingPool for CountingPool {
     fn execute(&self, job: Box<dyn FnOnce() + Send>) {
-        *self.0.lock().unwrap() += 1;
+        *self.0.lock() += 1;
         job();
     }
 }
@@ -239,23 +239,23 @@ async fn a_large_state_is_cleared_in_pieces_between_which_others_run() {
         }
         install.finish(b"row").await.unwrap();
     }
-    *pool.0.lock().unwrap() = 0;
-    engine.batches.lock().unwrap().clear();
+    *pool.0.lock() = 0;
+    engine.batches.lock().clear();
     let other = tokio::spawn(async {});
     assert!(rows.collect_piece(&pool).await.unwrap(), "there is more");
     assert!(other.is_finished(), "whoever waited had its turn");
     rows.collect(&pool).await.unwrap();
-    let batches = engine.batches.lock().unwrap().clone();
+    let batches = engine.batches.lock().clone();
     assert_eq!(batches.iter().sum::<usize>(), 5000);
     assert!(batches.iter().all(|keys| *keys <= CLEAR_KEYS), "{batches:?}");
-    assert!(*pool.0.lock().unwrap() >= 5000 / CLEAR_KEYS);
+    assert!(*pool.0.lock() >= 5000 / CLEAR_KEYS);
     assert_eq!(live_count(&*rows), 5000);
     // The same when the whole replica goes.
-    engine.batches.lock().unwrap().clear();
+    engine.batches.lock().clear();
     GroupRows::remove(engine.clone(), &pool, GroupId(7), Incarnation(1))
         .await
         .unwrap();
-    assert!(engine.batches.lock().unwrap().iter().all(|keys| *keys <= CLEAR_KEYS));
+    assert!(engine.batches.lock().iter().all(|keys| *keys <= CLEAR_KEYS));
     assert!(engine.engine.entries().is_empty());
 }
 

@@ -57,7 +57,7 @@ impl Inner {
         // A leader is quiescent only while all reachable members confirm its digest.
         if self.replica.closed().is_some() || !self.is_leader() || self.is_quiescent() {
             // Whoever leads now sees for itself: nobody would take back here what was found before.
-            *Self::locked(&self.alarm) = None;
+            *self.alarm.lock() = None;
             return;
         }
         let membership = self.membership();
@@ -79,14 +79,14 @@ impl Inner {
             }
         }
         match judge(&all, &membership.voters) {
-            Verdict::Agree => *Self::locked(&self.alarm) = None,
+            Verdict::Agree => *self.alarm.lock() = None,
             Verdict::Tie(index) => {
                 let text = format!("replicas differ at entry {index}, and there is no majority for either state");
                 tracing::error!(group = self.replica.group.0, text);
-                *Self::locked(&self.alarm) = Some(text);
+                *self.alarm.lock() = Some(text);
             }
             Verdict::Odd { majority, nodes } => {
-                *Self::locked(&self.alarm) = None;
+                *self.alarm.lock() = None;
                 for node in nodes {
                     if node == self.node() {
                         self.compare_with_majority(majority).await;

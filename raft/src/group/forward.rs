@@ -80,7 +80,7 @@ impl Inner {
     /// This replica's vote, if it is for this leader and the two are a quorum.
     async fn vote_that_confirms(&self, leader: NodeId, deadline: Instant) -> Option<Vote> {
         // A replica that is rebuilt, or that starts from an old disk image, may have forgotten a higher vote.
-        if self.replica.behind().is_some() || Self::locked(&self.led).was_level.is_none() {
+        if self.replica.behind().is_some() || self.led.lock().was_level.is_none() {
             return None;
         }
         let pair = [self.node(), leader];

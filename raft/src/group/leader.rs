@@ -60,7 +60,7 @@ impl Inner {
                 if let Err(error) = checked {
                     return Attempt::Refused(error);
                 }
-                let mut skipped = Self::locked(&self.skipped);
+                let mut skipped = self.skipped.lock();
                 skipped.extend(receipts.skipped.iter().filter(|node| membership.voters.contains(node)));
                 skipped.retain(|node| membership.voters.contains(node) && !receipts.nodes.contains(node));
             }

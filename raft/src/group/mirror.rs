@@ -21,7 +21,7 @@ impl Group {
         let (rpc, membership) = (&self.inner.network.rpc, self.membership());
         let mut members = membership.voters.union(&membership.learners);
         let is_reached = members.any(|node| rpc.is_remote(*node) && rpc.is_reachable(*node));
-        let led = Inner::locked(&self.inner.led);
+        let led = self.inner.led.lock();
         Some(Mirror {
             is_reached,
             silent: led.heard.elapsed(),

@@ -4,13 +4,14 @@
 //! read index depends on it. In any doubt the timer runs again. See `docs/design/quiescence.md`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{GroupId, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use openraft::{Instant as _, ServerState};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
 use super::{Group, Inner};
@@ -76,7 +77,7 @@ impl Default for Quiescence {
 impl Quiescence {
     /// Whether `node` has just confirmed all that this heartbeat would tell it.
     pub(crate) fn covers(&self, node: NodeId, heartbeat: &AppendEntriesRequest<TypeConfig>) -> bool {
-        let state = Inner::locked(&self.0);
+        let state = self.0.lock();
         state.leading().is_some_and(|idle| {
             heartbeat.vote.leader_id.term == idle.term
                 && heartbeat.leader_commit == Some(types::log_id(idle.term, idle.index))
@@ -205,7 +206,7 @@ impl Inner {
             self.quiescence().checked_at = Instant::now();
         }
         let heard = Instant::now();
-        let mut led = Self::locked(&self.led);
+        let mut led = self.led.lock();
         (led.heard, led.is_level, led.was_level) = (heard, true, Some(heard));
         drop(led);
         let mut state = self.quiescence();
@@ -383,6 +384,6 @@ impl Inner {
     }
 
     fn quiescence(&self) -> MutexGuard<'_, State> {
-        Self::locked(&self.network.quiescence.0)
+        self.network.quiescence.0.lock()
     }
 }

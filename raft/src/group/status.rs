@@ -189,8 +189,8 @@ impl Inner {
             membership,
             lag,
             digest: self.replica.digests().last().map(|at| (at.index, at.digest)),
-            not_taking_blobs: Self::locked(&self.skipped).clone(),
-            alarm: Self::locked(&self.alarm).clone(),
+            not_taking_blobs: self.skipped.lock().clone(),
+            alarm: self.alarm.lock().clone(),
             closed,
         }
     }

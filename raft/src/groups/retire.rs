@@ -7,11 +7,12 @@
 //! Not here: deciding that nothing depends on the replica (crate `cluster`).
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{GroupId, NodeId};
 use futures_util::future::BoxFuture;
+use parking_lot::MutexGuard;
 
 use super::Groups;
 use crate::config::{OpenError, RepairError};
@@ -39,7 +40,7 @@ impl Groups {
     }
 
     pub(super) fn withdrawn(&self) -> MutexGuard<'_, BTreeSet<GroupId>> {
-        self.inner.withdrawn.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.withdrawn.lock()
     }
 
     /// What this node has of a replica that its log lists.

@@ -15,9 +15,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use core_types::{Batch, KvEngine, KvError, KvRead};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use redb::{Database, DatabaseError, ReadOnlyTable, ReadableDatabase as _, TableDefinition};
 
 use super::cipher::Values;
@@ -120,11 +121,11 @@ impl RedbEngine {
     }
 
     fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.writer.lock()
     }
 
     fn read<T>(&self, read: impl FnOnce(Packed<'_>) -> Result<T, KvError>) -> Result<T, KvError> {
-        let entries = Arc::clone(&self.entries.read().unwrap_or_else(PoisonError::into_inner));
+        let entries = Arc::clone(&self.entries.read());
         let result = self.values.read(&*entries, |entries| read(Packed(entries)));
         result.inspect_err(|error| self.note_error(error))
     }
@@ -132,7 +133,7 @@ impl RedbEngine {
     /// Shows the last commit to new readers.
     fn publish(&self, database: &Database) -> Result<(), KvError> {
         let entries = Entries::of(database)?;
-        *self.entries.write().unwrap_or_else(PoisonError::into_inner) = entries;
+        *self.entries.write() = entries;
         Ok(())
     }
 

@@ -27,12 +27,13 @@ use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use core_types::limits::{
     INDEX_BACKLOG_BATCHES_MAX, INDEX_BACKLOG_BYTES_MAX, INDEX_BATCH_ROWS_MAX, INDEX_WRITE_TIME_MAX,
 };
 use core_types::{Batch, KvEngine, KvError, KvRead};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::cipher::Values;
@@ -251,10 +252,10 @@ impl SledEngine {
 
     /// Writes while nobody else does.
     fn write_alone(&self, write: impl FnOnce(&mut Backlog) -> sled::Result<()>) -> Result<(), KvError> {
-        let mut backlog = locked(&self.backlog);
-        *locked(&self.writing) = Some(Instant::now());
+        let mut backlog = self.backlog.lock();
+        *self.writing.lock() = Some(Instant::now());
         let written = self.guarded(|| write(&mut backlog));
-        *locked(&self.writing) = None;
+        *self.writing.lock() = None;
         written
     }
 
@@ -300,7 +301,7 @@ impl SledEngine {
 
     /// The right to write.
     fn lock_redo(&self) -> Result<MutexGuard<'_, Redo>, KvError> {
-        let redo = locked(&self.redo);
+        let redo = self.redo.lock();
         self.unfinished.get().cloned().map_or(Ok(redo), Err)
     }
 
@@ -439,7 +440,10 @@ impl KvEngine for SledEngine {
     }
 
     fn damage(&self) -> Option<String> {
-        let is_stuck = locked(&self.writing).is_some_and(|since| since.elapsed() >= INDEX_WRITE_TIME_MAX);
+        let is_stuck = self
+            .writing
+            .lock()
+            .is_some_and(|since| since.elapsed() >= INDEX_WRITE_TIME_MAX);
         let stuck = || format!("a write has been blocked for {} s", INDEX_WRITE_TIME_MAX.as_secs());
         if is_stuck {
             sled_files::distrust(&self.directory);
@@ -474,10 +478,6 @@ fn row_bytes((key, value): Row<'_>) -> usize {
     let bytes = value.map_or(0, <[u8]>::len);
     let is_large_bucket = bytes >= LARGE_VALUE_BYTES && matches!(Storage::of(key), Storage::Bucket { .. });
     ROW_BYTES + key.len() + if is_large_bucket { BUCKET_COST * bytes } else { bytes }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Opens an index that this process had open: sled's threads keep its lock for a moment after the last handle is dropped.

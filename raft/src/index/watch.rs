@@ -7,11 +7,12 @@
 //! which the groups look after.
 
 use std::io;
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::Weak;
 use std::thread;
 use std::time::Duration;
 
 use core_types::limits::INDEX_WRITE_TIME_MAX;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Since when somebody writes.
@@ -44,7 +45,7 @@ pub(super) fn start(
         loop {
             thread::sleep(timeout.pause);
             let Some(writing) = writing.upgrade() else { return };
-            let since = *writing.lock().unwrap_or_else(PoisonError::into_inner);
+            let since = *writing.lock();
             if since.is_some_and(|since| since.elapsed() >= timeout.most) {
                 return end(&format!("a write has been blocked for {} s", timeout.most.as_secs()));
             }

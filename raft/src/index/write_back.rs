@@ -7,10 +7,11 @@
 //! The tables are never locked during a call of the engine or of a reader's callback.
 //! Not here: the atomicity of a large batch, which is the engine's.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use core_types::{Batch, BlockingPool, KvEngine, KvError, KvRead};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use state::overlay::Changed;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
@@ -97,11 +98,11 @@ impl WriteBack {
     }
 
     fn tables(&self) -> RwLockReadGuard<'_, Tables> {
-        self.tables.read().unwrap_or_else(PoisonError::into_inner)
+        self.tables.read()
     }
 
     fn tables_mut(&self) -> RwLockWriteGuard<'_, Tables> {
-        self.tables.write().unwrap_or_else(PoisonError::into_inner)
+        self.tables.write()
     }
 
     fn check_failure(&self) -> Result<(), KvError> {
@@ -134,7 +135,7 @@ impl WriteBack {
 
     /// Writes the frozen table, or waits for whoever does. Blocks.
     fn write_frozen(&self) -> Result<(), KvError> {
-        let _flushing = self.flushing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _flushing = self.flushing.lock();
         self.check_failure()?;
         let Some(frozen) = self.tables().frozen.clone() else {
             return Ok(());

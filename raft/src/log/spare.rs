@@ -7,9 +7,10 @@
 //!
 //! Not here: headers and names (`writer`).
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{Disk, DiskErrorKind, File, OpenMode};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::{Inner, LogConfig, LogError};
 
@@ -51,14 +52,14 @@ pub(crate) fn path_of(config: &LogConfig) -> String {
 
 impl Spares {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// What there is, once no step is under way. Blocks no longer than a step.
     pub(crate) fn take(&self) -> Option<Spare> {
         let mut state = self.lock();
         while matches!(*state, State::Busy) {
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut state);
         }
         match std::mem::take(&mut *state) {
             State::Here(spare) => Some(spare),
@@ -73,7 +74,7 @@ impl Spares {
 
     /// Whether one is to be begun for the segment after this one.
     fn is_wanted(&self, number: u64) -> bool {
-        let mut begun = self.begun_for.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut begun = self.begun_for.lock();
         let is_new = *begun != number;
         *begun = number;
         is_new

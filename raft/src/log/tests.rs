@@ -21,13 +21,13 @@ pub(super) struct LatePool(Jobs);
 
 impl BlockingPool for LatePool {
     fn execute(&self, job: Box<dyn FnOnce() + Send>) {
-        self.0.lock().unwrap().push(job);
+        self.0.lock().push(job);
     }
 }
 
 impl LatePool {
     pub(super) fn take(&self) -> Vec<Box<dyn FnOnce() + Send>> {
-        std::mem::take(&mut *self.0.lock().unwrap())
+        std::mem::take(&mut *self.0.lock())
     }
 
     /// Runs the jobs that wait; those that they submit wait for the next time.
@@ -72,12 +72,8 @@ pub(super) fn open(disk: &FaultyDisk) -> SharedLog {
 pub(super) fn submit(log: &SharedLog, key: GroupKey, records: Vec<Record>) -> Result<(), LogError> {
     let result = Arc::new(Mutex::new(None));
     let told = Arc::clone(&result);
-    log.submit(
-        key,
-        records,
-        Box::new(move |result| *told.lock().unwrap() = Some(result)),
-    );
-    let result = result.lock().unwrap().take();
+    log.submit(key, records, Box::new(move |result| *told.lock() = Some(result)));
+    let result = result.lock().take();
     result.expect("completed on return")
 }
 

@@ -339,7 +339,7 @@ impl Drop for Guard<'_> {
 /// Writes what waits, batch by batch, until nothing does.
 pub(crate) fn drain(inner: &Arc<Inner>) {
     let mut guard = Guard(inner, false);
-    let mut writer = inner.writer.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+    let mut writer = inner.writer.lock();
     let mut idle = false;
     loop {
         let copies = super::rewrite::next_batch(inner);

@@ -3,7 +3,6 @@
 
 use std::io::Cursor;
 use std::sync::Arc;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use core_types::{BlockingPool, Disk, GroupId, Incarnation, NodeId};
@@ -12,6 +11,7 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{EntryResponder, RaftLogStorageExt, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{EntryPayload, RaftSnapshotBuilder, StorageError};
+use parking_lot::Mutex;
 use platform::{FaultyDisk, InlinePool, RealDisk, SeededEntropy, TokioPool};
 
 use super::*;
@@ -28,7 +28,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Machine {
     async fn build_snapshot(
         &mut self,
     ) -> Result<openraft::type_config::alias::SnapshotOf<TypeConfig, Self::SnapshotData>, io::Error> {
-        let (last_log_id, last_membership) = self.0.lock().unwrap().clone();
+        let (last_log_id, last_membership) = self.0.lock().clone();
         Ok(openraft::Snapshot {
             meta: SnapshotMeta {
                 last_log_id,
@@ -44,7 +44,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     type SnapshotBuilder = Self;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        Ok(self.0.lock().unwrap().clone())
+        Ok(self.0.lock().clone())
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
@@ -53,7 +53,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     {
         while let Some((entry, responder)) = entries.try_next().await? {
             {
-                let mut state = self.0.lock().unwrap();
+                let mut state = self.0.lock();
                 state.0 = Some(entry.log_id);
                 if let EntryPayload::Membership(membership) = &entry.payload {
                     state.1 = StoredMembership::new(Some(entry.log_id), membership.clone());
@@ -71,7 +71,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, _: Self::SnapshotData) -> Result<(), io::Error> {
-        *self.0.lock().unwrap() = (meta.last_log_id, meta.last_membership.clone());
+        *self.0.lock() = (meta.last_log_id, meta.last_membership.clone());
         Ok(())
     }
 

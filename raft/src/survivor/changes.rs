@@ -5,10 +5,11 @@
 //! the rebuilding of a replica.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::{Batch, KvEngine, KvError, KvRead};
+use parking_lot::{Mutex, MutexGuard};
 use state::MemoryEngine;
 use state::overlay::Changed;
 
@@ -118,7 +119,7 @@ impl Scratch {
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tables.lock()
     }
 }
 

@@ -2,10 +2,10 @@
 //! The merge goes by that: who was shown the island may have seen the trunk's mail vanish.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::{GroupId, KvError, KvRead, MailboxGuid, Uid};
+use parking_lot::Mutex;
 use state::island;
 use state::mailbox::Reader;
 use tokio::time::Instant;
@@ -110,12 +110,12 @@ impl<'a> RecordingView<'a> {
     }
 
     fn into_mailboxes(self) -> BTreeSet<MailboxGuid> {
-        self.mailboxes.into_inner().unwrap_or_else(PoisonError::into_inner)
+        self.mailboxes.into_inner()
     }
 
     fn note(&self, key: &[u8]) {
         if let Some(mailbox) = island::mailbox_of(key) {
-            let mut mailboxes = self.mailboxes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut mailboxes = self.mailboxes.lock();
             mailboxes.insert(mailbox);
         }
     }

@@ -7,11 +7,12 @@
 //! Not here: the survivor's answers ([`super::service`]); who goes on when the survivor is lost ([`super::successor`]); what becomes of the copy when
 //! the majority is back ([`super::replica_merge`]).
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{Batch, BlockingPool, DiskError, GroupId, KvRead, NodeId};
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use state::{Command, Effect, MachineKind, MemoryEngine, Outcome, Overlay, island};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -141,7 +142,7 @@ impl Follower {
     }
 
     fn locked(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

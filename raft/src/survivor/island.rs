@@ -8,13 +8,14 @@ mod turns;
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::{ISLAND_BYTES_MAX, ISLAND_MEMORY_BYTES_MAX};
 use core_types::{
     AccountId, BlockingPool, Disk, DiskError, DiskErrorKind, KvError, KvRead, MailboxGuid, NodeId, QueueId, UnixMillis,
 };
+use parking_lot::{Mutex, MutexGuard};
 use state::island::{self, IslandId, MergeStep, Part, QueuePart};
 use state::{
     Applied, ApplyError, Command, Effect, MailboxOp, MergeCounts, Op, Outcome, ReadError, apply_on_island,
@@ -631,7 +632,7 @@ impl Island {
     }
 
     fn locked(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

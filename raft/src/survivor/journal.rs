@@ -126,7 +126,7 @@ pub(crate) struct Journal {
     pool: Arc<dyn BlockingPool>,
     file: Arc<dyn File>,
     twin: Option<Duplicate>,
-    waiting: Arc<std::sync::Mutex<Waiting>>,
+    waiting: Arc<parking_lot::Mutex<Waiting>>,
     writer: Arc<Mutex<Writer>>,
     durable: Arc<watch::Sender<Durable>>,
 }
@@ -490,7 +490,7 @@ impl Journal {
     /// Hands a record over; in the order of these calls they stand in the file. Durable after [`Self::wait`] with what it returns.
     pub(crate) fn hand_over(&self, record: &Record) -> Result<u64, DiskError> {
         let payload = encoded(&self.path, record)?;
-        let mut waiting = self.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         waiting.payloads.push(payload);
         waiting.count += 1;
         Ok(waiting.count)
@@ -498,7 +498,7 @@ impl Journal {
 
     /// How many records were handed over.
     pub(crate) fn handed_over(&self) -> u64 {
-        let waiting = self.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let waiting = self.waiting.lock();
         waiting.count
     }
 
@@ -522,7 +522,7 @@ impl Journal {
             return Ok(());
         }
         let (payloads, all) = {
-            let mut waiting = self.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let mut waiting = self.waiting.lock();
             (std::mem::take(&mut waiting.payloads), waiting.count)
         };
         let (durable, waiting) = (Arc::clone(&self.durable), Arc::clone(&self.waiting));
@@ -536,7 +536,7 @@ impl Journal {
                 }
                 // They go to the same place, in the same order: what stands there of them is overwritten with itself.
                 Err(error) if error.kind == DiskErrorKind::Full => {
-                    let mut waiting = waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+                    let mut waiting = waiting.lock();
                     drop(waiting.payloads.splice(0..0, payloads));
                 }
                 Err(error) => writer.failed = Some(error.clone()),

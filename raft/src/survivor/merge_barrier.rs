@@ -9,12 +9,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId, Incarnation, NodeId};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use parking_lot::{Mutex, MutexGuard};
 use state::island::MergeStep;
 use state::{GroupOp, Op, Outcome};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -109,7 +110,7 @@ impl MergeBarriers {
     }
 
     fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, MergeBarrier>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

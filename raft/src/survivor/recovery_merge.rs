@@ -9,7 +9,7 @@
 //!
 //! Not here: the queue, whose messages need copies on the present voters first; letting go of what was handed in.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use core_types::{AccountId, Address, Batch, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
 use futures_util::future::BoxFuture;
@@ -64,7 +64,7 @@ impl GroupRouter {
             let left = handed?;
             self.merge_journals(key).await?;
             if trunk.inner.is_mirror() {
-                *self.inner.handed_abroad.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+                *self.inner.handed_abroad.lock() = Some(Instant::now());
             }
             Ok(left)
         })

@@ -9,12 +9,13 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::NodeId;
 use core_types::limits::{CHUNK_BYTES, ISLAND_COPIES, ISLAND_COPY_TIMEOUT};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
@@ -68,7 +69,7 @@ impl State {
 impl JournalShipper {
     /// Sends the island's journal to these nodes for as long as there is the island.
     pub(crate) fn add(island: &Arc<Island>, rpc: &Arc<dyn Rpc>, nodes: impl IntoIterator<Item = NodeId>) {
-        let (mut state, mut tasks) = (island.feeds.locked(), lock(&island.feeds.tasks));
+        let (mut state, mut tasks) = (island.feeds.locked(), island.feeds.tasks.lock());
         for node in nodes {
             if let Entry::Vacant(new) = state.feeds.entry(node) {
                 new.insert(ShippingTarget::default());
@@ -154,12 +155,8 @@ impl JournalShipper {
     }
 
     fn locked(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Sends the journal to one node.

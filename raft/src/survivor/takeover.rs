@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::GroupId;
 use futures_util::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 use transport::RequestError;
 
@@ -77,7 +77,7 @@ impl Takeovers {
     }
 
     fn locked(&self) -> MutexGuard<'_, BTreeMap<GroupId, Takeover>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

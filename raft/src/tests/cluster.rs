@@ -140,7 +140,7 @@ async fn an_answer_that_was_lost_is_asked_for_again_by_the_same_op_id() {
     let leader = cluster.leader().await;
     let follower = if leader == 1 { 2 } else { 1 };
     let mut effects = cluster.running[&leader].effects(GROUP).unwrap();
-    *cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+    *cluster.net.loses_answer.lock() = Some(|request| {
         let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
         request.proposal().is_some()
     });
@@ -148,7 +148,7 @@ async fn an_answer_that_was_lost_is_asked_for_again_by_the_same_op_id() {
     let asked = cluster.group(follower);
     let asking = tokio::spawn(async move { asked.propose(&command, Duration::from_secs(10)).await });
     tokio::time::sleep(Duration::from_millis(1500)).await;
-    *cluster.net.loses_answer.lock().unwrap() = None;
+    *cluster.net.loses_answer.lock() = None;
     assert_eq!(asking.await.unwrap().unwrap().outcome, Outcome::Done);
     assert!(effects.try_recv().is_ok());
     assert!(effects.try_recv().is_err());
@@ -236,7 +236,7 @@ async fn a_membership_that_changed_does_not_hide_that_an_attempt_may_have_come_t
     let mut cluster = Cluster::start(4, 3).await;
     let leader = cluster.leader().await;
     let follower = if leader == 1 { 2 } else { 1 };
-    *cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+    *cluster.net.loses_answer.lock() = Some(|request| {
         let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
         request.proposal().is_some()
     });
@@ -246,7 +246,7 @@ async fn a_membership_that_changed_does_not_hide_that_an_attempt_may_have_come_t
     let asking = tokio::spawn(async move { asked.propose(&command, Duration::from_secs(10)).await });
     tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.group(leader).add_learner(NodeId(4)).await.unwrap();
-    *cluster.net.loses_answer.lock().unwrap() = None;
+    *cluster.net.loses_answer.lock() = None;
     assert_eq!(asking.await.unwrap(), Err(GroupError::StaleAndUnknown));
 }
 

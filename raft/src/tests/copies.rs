@@ -197,14 +197,14 @@ async fn a_node_with_a_copy_may_crash_at_any_step() {
 #[tokio::test(start_paused = true)]
 async fn a_copy_that_does_not_follow_is_waited_for_once() {
     let mut site = Site::alone(4, 2..5).await;
-    site.cluster.net.hanging.lock().unwrap().insert(NodeId(4));
+    site.cluster.net.hanging.lock().insert(NodeId(4));
     let begun = Instant::now();
     for number in 5..40 {
         site.deliver_again(3, number).await;
     }
     assert!(begun.elapsed() < Duration::from_millis(1500), "{:?}", begun.elapsed());
     assert_eq!(site.holders(3), [3]);
-    site.cluster.net.hanging.lock().unwrap().clear();
+    site.cluster.net.hanging.lock().clear();
     tokio::time::sleep(Duration::from_secs(12)).await;
     assert_eq!(site.holders(3), [3, 4]);
     site.crash(3).await;

@@ -19,8 +19,8 @@ async fn write_until(
         seq += 1;
         let name = format!("c{client}-{seq}");
         let node = 1 + (seq + client) % 3;
-        let group = groups.lock().unwrap().get(&node).and_then(|groups| groups.group(GROUP));
-        let Some(group) = group.filter(|_| net.services.lock().unwrap().contains_key(&NodeId(node))) else {
+        let group = groups.lock().get(&node).and_then(|groups| groups.group(GROUP));
+        let Some(group) = group.filter(|_| net.services.lock().contains_key(&NodeId(node))) else {
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
@@ -70,18 +70,18 @@ async fn run(seed: u64) -> usize {
             1 => {
                 let other = 1 + chance.below(3);
                 let pairs = [(NodeId(node), NodeId(other)), (NodeId(other), NodeId(node))];
-                cluster.net.cut.lock().unwrap().extend(pairs);
+                cluster.net.cut.lock().extend(pairs);
                 tokio::time::sleep(Duration::from_millis(chance.below(1500))).await;
                 cluster.net.heal();
             }
             _ => {
-                shared.lock().unwrap().remove(&node);
-                cluster.net.services.lock().unwrap().remove(&NodeId(node));
+                shared.lock().remove(&node);
+                cluster.net.services.lock().remove(&NodeId(node));
                 cluster.machines[&node].disk.crash(seed * 1000 + round);
                 cluster.running.remove(&node).unwrap().shutdown().await;
                 tokio::time::sleep(Duration::from_millis(chance.below(1000))).await;
                 cluster.boot(node).await;
-                shared.lock().unwrap().insert(node, cluster.running[&node].clone());
+                shared.lock().insert(node, cluster.running[&node].clone());
             }
         }
     }

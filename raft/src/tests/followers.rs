@@ -128,7 +128,7 @@ async fn a_follower_that_heard_nothing_for_a_while_shows_nothing_old() {
     let mut site = Site::alone(5, 2..4).await;
     site.until_served(5).await;
     let hanging = |site: &Site, nodes: &[u64]| {
-        *site.cluster.net.hanging.lock().unwrap() = nodes.iter().copied().map(NodeId).collect();
+        *site.cluster.net.hanging.lock() = nodes.iter().copied().map(NodeId).collect();
     };
     hanging(&site, &[5]);
     for number in 4..7 {

@@ -8,12 +8,12 @@ use crate::types::Vote;
 
 impl Net {
     pub(super) fn record(&self) {
-        *self.recorded.lock().unwrap() = Some(Vec::new());
+        *self.recorded.lock() = Some(Vec::new());
     }
 
     /// How many of the recorded requests of a group match.
     pub(super) fn count(&self, group: GroupId, matches: impl Fn(&Request) -> bool) -> usize {
-        let recorded = self.recorded.lock().unwrap();
+        let recorded = self.recorded.lock();
         let frames = recorded.iter().flatten();
         frames
             .filter(|frame| frame.group == group && matches(&frame.request))
@@ -64,7 +64,6 @@ async fn a_deposed_leader_and_one_of_five_voters_confirm_no_read() {
         .net
         .cut
         .lock()
-        .unwrap()
         .retain(|(from, to)| !(pair.contains(from) && pair.contains(to)));
     let other = (1..=5).find(|node| !pair.contains(&NodeId(*node))).unwrap();
     cluster.set(other, "a", "1").await.unwrap();
@@ -105,7 +104,7 @@ async fn confirms(cluster: &Cluster, node: u64, from: u64, vote: Vote) -> bool {
 #[tokio::test(start_paused = true)]
 async fn an_older_leader_gets_plain_requests_until_it_is_upgraded() {
     let (mut cluster, leader, follower) = settled(3).await;
-    cluster.net.older.lock().unwrap().insert(NodeId(leader));
+    cluster.net.older.lock().insert(NodeId(leader));
     let begun = Instant::now();
     for value in ["1", "2", "3"] {
         cluster.set(follower, "a", value).await.unwrap();
@@ -124,7 +123,7 @@ async fn an_older_leader_gets_plain_requests_until_it_is_upgraded() {
     };
     assert_eq!(cluster.net.count(GROUP, is_new), 1);
 
-    cluster.net.older.lock().unwrap().clear();
+    cluster.net.older.lock().clear();
     sleep(Duration::from_secs(60)).await;
     cluster.net.record();
     cluster.set(follower, "a", "4").await.unwrap();

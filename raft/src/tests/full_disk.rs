@@ -95,18 +95,18 @@ impl KvRead for Checkpoints {
 
 impl KvEngine for Checkpoints {
     fn write(&self, batch: &Batch) -> Result<(), KvError> {
-        if let Some(error) = self.write.lock().unwrap().take() {
+        if let Some(error) = self.write.lock().take() {
             return Err(error);
         }
         self.rows.write(batch)
     }
 
     fn checkpoint(&self) -> Result<(), KvError> {
-        self.answer.lock().unwrap().clone().map_or(Ok(()), Err)
+        self.answer.lock().clone().map_or(Ok(()), Err)
     }
 
     fn damage(&self) -> Option<String> {
-        self.damage.lock().unwrap().clone()
+        self.damage.lock().clone()
     }
 
     fn size_bytes(&self) -> Result<u64, KvError> {
@@ -124,7 +124,7 @@ struct Threads {
 impl BlockingPool for Threads {
     fn execute(&self, job: Box<dyn FnOnce() + Send>) {
         match self.are_stuck.load(Ordering::Relaxed) {
-            true => self.waiting.lock().unwrap().push(job),
+            true => self.waiting.lock().push(job),
             false => job(),
         }
     }
@@ -162,7 +162,7 @@ async fn damage_that_is_met_in_the_index_stops_the_node() {
     let group = groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     assert_eq!(group.status().closed, None);
-    *engine.damage.lock().unwrap() = Some("a page is rotten".to_owned());
+    *engine.damage.lock() = Some("a page is rotten".to_owned());
     let reason = timeout(TIMEOUT, groups.failed()).await.unwrap();
     assert_eq!(
         reason,
@@ -180,8 +180,8 @@ async fn an_index_that_hangs_stops_the_node_though_everything_waits_for_it() {
     threads.are_stuck.store(true, Ordering::Relaxed);
     // By now there was a checkpoint.
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert!(!threads.waiting.lock().unwrap().is_empty());
-    *engine.damage.lock().unwrap() = Some("a write has been blocked".to_owned());
+    assert!(!threads.waiting.lock().is_empty());
+    *engine.damage.lock() = Some("a write has been blocked".to_owned());
     let reason = timeout(TIMEOUT, groups.failed()).await.unwrap();
     assert!(reason.contains("a write has been blocked"), "{reason}");
 }
@@ -192,16 +192,16 @@ async fn a_checkpoint_without_room_is_tried_again_and_any_other_failure_stops_th
     let groups = groups_on(&disk, &engine);
     let group = groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();
     disk.set_capacity(Some(8 << 20));
-    *engine.answer.lock().unwrap() = Some(KvError::Full);
+    *engine.answer.lock() = Some(KvError::Full);
     for _ in 0..10 {
         assert_eq!(groups.checkpoint().await.unwrap_err().kind, DiskErrorKind::Full);
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
     assert_eq!(group.status().closed, None);
-    *engine.answer.lock().unwrap() = None;
+    *engine.answer.lock() = None;
     groups.checkpoint().await.unwrap();
     assert!(timeout(TIMEOUT, groups.failed()).await.is_err());
-    *engine.answer.lock().unwrap() = Some(KvError::Io("injected".to_owned()));
+    *engine.answer.lock() = Some(KvError::Io("injected".to_owned()));
     groups.checkpoint().await.unwrap_err();
     assert!(timeout(TIMEOUT, groups.failed()).await.unwrap().contains("injected"));
     assert!(group.status().closed.is_some());
@@ -225,7 +225,7 @@ async fn a_refusal_after_an_attempt_of_unknown_outcome_is_no_refusal() {
     let mut cluster = Cluster::start_with(3, 3, |config| config.propose_reserve_bytes = RESERVE).await;
     let leader = cluster.leader().await;
     let follower = if leader == 1 { 2 } else { 1 };
-    *cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+    *cluster.net.loses_answer.lock() = Some(|request| {
         let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
         request.proposal().is_some()
     });
@@ -235,7 +235,7 @@ async fn a_refusal_after_an_attempt_of_unknown_outcome_is_no_refusal() {
     tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.machines[&leader].disk.set_capacity(Some(RESERVE));
     tokio::time::sleep(Duration::from_secs(3)).await;
-    *cluster.net.loses_answer.lock().unwrap() = None;
+    *cluster.net.loses_answer.lock() = None;
     assert_eq!(asking.await.unwrap(), Err(GroupError::Unknown));
     assert_eq!(cluster.shown(leader, "a").await.as_deref(), Some("1"));
 }
@@ -371,7 +371,7 @@ async fn a_replica_whose_index_failed_a_write_is_open_again() {
     let group = groups.open_group(GROUP, LIFE, MachineKind::Directory).await.unwrap();
     group.initialize(&BTreeSet::from([NodeId(1)])).await.unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
-    *engine.write.lock().unwrap() = Some(KvError::Io("injected".to_owned()));
+    *engine.write.lock() = Some(KvError::Io("injected".to_owned()));
     let command = Command {
         op_id: OpId {
             node: NodeId(99),

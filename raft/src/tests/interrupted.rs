@@ -44,7 +44,7 @@ fn subscribe(name: &str, subscribed: bool) -> Op {
 async fn merge_unheard(site: &mut Site) {
     let group = site.cluster.running[&3].group(MAIL).unwrap();
     group.inner.raft.runtime_config().elect(false);
-    *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+    *site.cluster.net.loses_answer.lock() = Some(|request| {
         let request = frame::decode::<Frame>(request).unwrap().request;
         let Some(command) = request.proposal() else {
             return false;
@@ -57,7 +57,7 @@ async fn merge_unheard(site: &mut Site) {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     site.cluster.net.cut_off(3);
-    *site.cluster.net.loses_answer.lock().unwrap() = None;
+    *site.cluster.net.loses_answer.lock() = None;
     assert!(site.faces[&3].island_statuses()[0].is_returning);
 }
 

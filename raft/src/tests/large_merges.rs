@@ -200,12 +200,12 @@ async fn a_client_that_roams_to_a_learner_during_a_long_merge_misses_nothing() {
         survivor.inner.raft.runtime_config().elect(false);
         // The account is merged, but the survivor never learns that its queue is.
         site.enqueue(3, 1).await.unwrap();
-        *site.cluster.net.loses_answer.lock().unwrap() =
+        *site.cluster.net.loses_answer.lock() =
             Some(|request| matches!(proposed(request), Some(MailboxOp::MergeIsland { .. })));
         site.boot(1).await;
         site.boot(2).await;
         site.until_seen(1, 1).await;
-        *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+        *site.cluster.net.loses_answer.lock() = Some(|request| {
             matches!(
                 proposed(request),
                 Some(MailboxOp::MergeIsland { .. } | MailboxOp::MergeQueue { .. })
@@ -216,7 +216,7 @@ async fn a_client_that_roams_to_a_learner_during_a_long_merge_misses_nothing() {
         sleep(AFTER).await;
         assert!(site.faces[&3].island_statuses()[0].is_returning);
         let _ = program.look(&site, 4).await;
-        *site.cluster.net.loses_answer.lock().unwrap() = None;
+        *site.cluster.net.loses_answer.lock() = None;
         program.roam(&site, &[1]).await;
         assert_eq!(program.has, [1, 2].into(), "{has_steps}");
     }

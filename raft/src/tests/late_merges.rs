@@ -84,7 +84,7 @@ async fn a_late_node_of_an_ended_incarnation_does_not_undo_a_move() {
 async fn mail_that_a_mirror_lacked_when_it_was_read_returns_under_a_new_uid() {
     let mut site = Site::start_of(4).await;
     site.allow_steps().await;
-    site.cluster.net.abroad.lock().unwrap().insert(NodeId(4));
+    site.cluster.net.abroad.lock().insert(NodeId(4));
     let mirrored = site.deliver_again(1, 1).await;
     site.until_seen(4, 1).await;
     site.cluster.net.cut_off(4);

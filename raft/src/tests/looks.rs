@@ -152,7 +152,7 @@ async fn nobody_misses_anything_while_a_merge_does_not_end() {
         } else {
             site.enqueue(3, 1).await.unwrap();
         }
-        *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+        *site.cluster.net.loses_answer.lock() = Some(|request| {
             let request = frame::decode::<Frame>(request).unwrap().request;
             let Some(command) = request.proposal() else {
                 return false;
@@ -172,7 +172,7 @@ async fn nobody_misses_anything_while_a_merge_does_not_end() {
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        *site.cluster.net.loses_answer.lock().unwrap() = None;
+        *site.cluster.net.loses_answer.lock() = None;
         program.roam(&site, &[1]).await;
         assert_eq!(
             program.has,

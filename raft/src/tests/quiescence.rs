@@ -48,7 +48,7 @@ async fn requests(cluster: &Cluster) -> (usize, usize) {
     sleep(SECOND).await;
     cluster.net.record();
     sleep(30 * SECOND).await;
-    let all = cluster.net.recorded.lock().unwrap().as_ref().unwrap().len();
+    let all = cluster.net.recorded.lock().as_ref().unwrap().len();
     let heartbeats = cluster
         .net
         .count(GROUP, |request| matches!(request, Request::NodeHeartbeat(_)));
@@ -169,12 +169,7 @@ async fn a_partitioned_leader_confirms_no_read_and_follows_when_it_returns() {
 async fn a_voter_that_misses_heartbeats_does_not_unseat_the_leader() {
     let (cluster, leader, follower) = idle(3).await;
     let term = cluster.group(leader).status().term;
-    cluster
-        .net
-        .cut
-        .lock()
-        .unwrap()
-        .insert((NodeId(leader), NodeId(follower)));
+    cluster.net.cut.lock().insert((NodeId(leader), NodeId(follower)));
     sleep(10 * SECOND).await;
     assert!(cluster.group(leader).inner.heard_voter(NodeId(follower)).unwrap() >= 10 * SECOND);
     cluster.net.heal();
@@ -185,7 +180,7 @@ async fn a_voter_that_misses_heartbeats_does_not_unseat_the_leader() {
 #[tokio::test(start_paused = true)]
 async fn a_leader_whose_responses_are_lost_hears_no_quorum() {
     let (cluster, leader, _) = idle(3).await;
-    *cluster.net.loses_answer.lock().unwrap() = Some(|_| true);
+    *cluster.net.loses_answer.lock() = Some(|_| true);
     sleep(3 * SECOND).await;
     let group = cluster.group(leader);
     assert!(!group.is_quiescent() && group.inner.heard_quorum().unwrap() >= 3 * SECOND);
@@ -230,10 +225,10 @@ async fn what_crosses_to_another_site_does_not_grow_with_its_learners() {
     let mut sizes = Vec::new();
     for nodes in [6, 15] {
         let (mut cluster, leader, _) = idle(nodes).await;
-        cluster.net.abroad.lock().unwrap().extend((4..=nodes).map(NodeId));
+        cluster.net.abroad.lock().extend((4..=nodes).map(NodeId));
         cluster.group(leader).read_barrier(TIMEOUT).await.unwrap();
         assert_eq!(requests(&cluster).await.1, 0);
-        let crossed = std::mem::take(&mut *cluster.net.crossed.lock().unwrap());
+        let crossed = std::mem::take(&mut *cluster.net.crossed.lock());
         assert!(crossed.len() <= 63, "{}", crossed.len());
         sizes.push(
             crossed

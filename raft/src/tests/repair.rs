@@ -566,7 +566,7 @@ async fn a_learner_whose_answers_take_longer_than_a_heartbeat_is_told_too_that_i
     cluster.set(leader, "later", "x").await.unwrap();
     cluster.settle().await;
     let far = cluster.config.timers.heartbeat;
-    cluster.net.far.lock().unwrap().insert(NodeId(learner), far);
+    cluster.net.far.lock().insert(NodeId(learner), far);
     cluster.crash(learner).await;
     cluster.machines[&learner].disk.restore(&image);
     cluster.boot(learner).await;

@@ -11,7 +11,7 @@ const SECOND: Duration = Duration::from_secs(1);
 async fn two_sites(nodes: u64) -> Cluster {
     let cluster = Cluster::start_with(nodes, 3, |config| config.directory_timers = Timers::SITE).await;
     for node in 4..=nodes {
-        cluster.net.abroad.lock().unwrap().insert(NodeId(node));
+        cluster.net.abroad.lock().insert(NodeId(node));
         cluster.group(1).add_learner(NodeId(node)).await.unwrap();
     }
     cluster.settle().await;
@@ -21,13 +21,13 @@ async fn two_sites(nodes: u64) -> Cluster {
 
 /// Makes changes faster than answers come back; how many entries crossed.
 async fn crossings(cluster: &mut Cluster, changes: u64) -> usize {
-    cluster.net.crossed.lock().unwrap().clear();
+    cluster.net.crossed.lock().clear();
     for number in 0..changes {
         cluster.set(1, &format!("n{number}"), "1").await.unwrap();
         sleep(Duration::from_millis(number % 17)).await;
     }
     cluster.settle().await;
-    let crossed = cluster.net.crossed.lock().unwrap();
+    let crossed = cluster.net.crossed.lock();
     crossed.iter().map(entries_in).sum()
 }
 
@@ -35,7 +35,7 @@ async fn crossings(cluster: &mut Cluster, changes: u64) -> usize {
 async fn entries_cross_once_though_nodes_and_leaders_come_and_go() {
     let mut cluster = two_sites(15).await;
     assert_eq!(crossings(&mut cluster, 40).await, 40);
-    let requests = cluster.net.crossed.lock().unwrap().len();
+    let requests = cluster.net.crossed.lock().len();
     assert!(requests < 40, "{requests}");
     // The relay, once its answers are back: what is under way would cross again.
     sleep(SECOND).await;
@@ -65,7 +65,7 @@ async fn a_voter_abroad_is_in_no_bundle_and_a_learner_reads_as_soon() {
         .unwrap();
     sleep(SECOND).await;
     assert_eq!(crossings(&mut cluster, 10).await, 20);
-    for request in cluster.net.crossed.lock().unwrap().iter() {
+    for request in cluster.net.crossed.lock().iter() {
         assert!(!matches!(request, Request::Bundle(bundle) if bundle.targets.contains(&NodeId(7))));
     }
     let mut times = Vec::new();

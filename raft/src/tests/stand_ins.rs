@@ -76,10 +76,10 @@ async fn of_several_the_one_with_the_longest_copy_goes_on_and_the_others_follow_
     let mut site = Site::alone(5, 2..5).await;
     site.until_served(4).await;
     site.until_served(5).await;
-    site.cluster.net.hanging.lock().unwrap().insert(NodeId(4));
+    site.cluster.net.hanging.lock().insert(NodeId(4));
     site.deliver_again(3, 5).await;
     site.crash(3).await;
-    site.cluster.net.hanging.lock().unwrap().clear();
+    site.cluster.net.hanging.lock().clear();
     site.until_on_its_own(5).await;
     site.deliver_again(5, 6).await;
     site.deliver_again(4, 7).await;

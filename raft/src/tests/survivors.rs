@@ -91,14 +91,14 @@ impl Site {
         let looking = face.clone().run(self.settings.subscribe());
         self.tasks.insert(node, tokio::spawn(looking));
         let service: Arc<dyn Service> = Arc::new(face.clone());
-        self.cluster.net.islands.lock().unwrap().insert(NodeId(node), service);
+        self.cluster.net.islands.lock().insert(NodeId(node), service);
         self.faces.insert(node, face);
     }
 
     pub(super) async fn crash(&mut self, node: u64) {
         self.tasks.remove(&node).unwrap().abort();
         self.faces.remove(&node);
-        self.cluster.net.islands.lock().unwrap().remove(&NodeId(node));
+        self.cluster.net.islands.lock().remove(&NodeId(node));
         self.cluster.crash(node).await;
     }
 
@@ -424,8 +424,8 @@ async fn what_the_others_did_after_a_shared_op_stays_though_the_survivor_hears_o
         })
     };
     // The third node asks for a flag, and is cut off before it has an answer; the others have done it.
-    site.cluster.net.lagging.lock().unwrap().insert(NodeId(3));
-    *site.cluster.net.loses_answer.lock().unwrap() = Some(|_| true);
+    site.cluster.net.lagging.lock().insert(NodeId(3));
+    *site.cluster.net.loses_answer.lock() = Some(|_| true);
     let face = site.faces[&3].clone();
     let command = Command {
         op_id: OpId {
@@ -440,7 +440,7 @@ async fn what_the_others_did_after_a_shared_op_stays_though_the_survivor_hears_o
     let asked = tokio::spawn(async move { face.propose(MAIL, command, TIMEOUT * 3).await });
     tokio::time::sleep(Duration::from_millis(200)).await;
     site.cluster.net.cut_off(3);
-    *site.cluster.net.loses_answer.lock().unwrap() = None;
+    *site.cluster.net.loses_answer.lock() = None;
     assert!(matches!(asked.await.unwrap(), Ok(Outcome::Stored { .. })));
     site.ask(1, store(Flags::ANSWERED)).await.unwrap();
     for number in 2..40 {
@@ -448,7 +448,7 @@ async fn what_the_others_did_after_a_shared_op_stays_though_the_survivor_hears_o
     }
     site.cluster.net.heal();
     tokio::time::sleep(Duration::from_secs(5)).await;
-    site.cluster.net.lagging.lock().unwrap().clear();
+    site.cluster.net.lagging.lock().clear();
     site.until_together().await;
     let face: Arc<dyn Consensus> = Arc::new(site.faces[&1].clone());
     let read = face.query(MAIL, |view| {
@@ -599,7 +599,7 @@ async fn what_a_merge_did_is_told_also_when_it_took_long() {
     site.cluster.net.set_far(3, Duration::from_millis(300));
     site.boot(1).await;
     site.boot(2).await;
-    *site.cluster.net.loses_answer.lock().unwrap() = Some(|request| {
+    *site.cluster.net.loses_answer.lock() = Some(|request| {
         let request = crate::frame::decode::<crate::frame::Frame>(request).unwrap().request;
         let Some(command) = request.proposal() else {
             return false;
@@ -607,7 +607,7 @@ async fn what_a_merge_did_is_told_also_when_it_took_long() {
         matches!(command.decode().unwrap().op, Op::Mailbox(MailboxOp::MergeIsland { .. }))
     });
     tokio::time::sleep(Duration::from_secs(20)).await;
-    *site.cluster.net.loses_answer.lock().unwrap() = None;
+    *site.cluster.net.loses_answer.lock() = None;
     site.until_together().await;
     let merges = site.faces[&3].merges();
     let brought: Vec<u32> = merges.iter().map(|merge| merge.counts.brought).collect();

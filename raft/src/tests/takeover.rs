@@ -14,12 +14,7 @@ async fn site_of(nodes: u64) -> Site {
     let mut site = Site::start_of(nodes).await;
     site.done(1, Op::Group(GroupOp::FeatureLevel { level: 6 })).await;
     site.deliver(1, 1).await.unwrap();
-    site.cluster
-        .net
-        .refusing
-        .lock()
-        .unwrap()
-        .extend((1..=nodes).map(NodeId));
+    site.cluster.net.refusing.lock().extend((1..=nodes).map(NodeId));
     sleep(Duration::from_secs(3)).await;
     site
 }
@@ -69,12 +64,12 @@ async fn there_is_no_early_takeover_unless_every_condition_holds() {
         } else {
             site_of(3).await
         };
-        site.cluster.net.refusing.lock().unwrap().extend([1, 2].map(NodeId));
+        site.cluster.net.refusing.lock().extend([1, 2].map(NodeId));
         sleep(Duration::from_secs(2)).await;
         site.crash(1).await;
         site.crash(2).await;
         match lacking {
-            "a refusal" => drop(site.cluster.net.refusing.lock().unwrap().remove(&NodeId(2))),
+            "a refusal" => drop(site.cluster.net.refusing.lock().remove(&NodeId(2))),
             "the setting" => site.settings.send_modify(|settings| settings.after = None),
             "a current replica" => {
                 site.crash(3).await;
@@ -137,7 +132,7 @@ async fn a_healthy_group_sends_no_survivor_request_and_reads_no_journal() {
     #[async_trait]
     impl Service for Counter {
         async fn serve(&self, _: NodeId, request: Bytes) -> Result<Bytes, Refused> {
-            *self.0.lock().unwrap() += 1;
+            *self.0.lock() += 1;
             Ok(request)
         }
     }
@@ -145,16 +140,11 @@ async fn a_healthy_group_sends_no_survivor_request_and_reads_no_journal() {
     // After its start, each node asks the voters once for unmerged changes.
     sleep(Duration::from_secs(4)).await;
     for (node, machine) in &site.cluster.machines {
-        site.cluster
-            .net
-            .islands
-            .lock()
-            .unwrap()
-            .insert(NodeId(*node), counter.clone());
+        site.cluster.net.islands.lock().insert(NodeId(*node), counter.clone());
         machine.disk.start_trace();
     }
     sleep(2 * AFTER).await;
-    assert_eq!(*counter.0.lock().unwrap(), 0);
+    assert_eq!(*counter.0.lock(), 0);
     for machine in site.cluster.machines.values() {
         assert!(!format!("{:?}", machine.disk.trace()).contains("islands"));
     }

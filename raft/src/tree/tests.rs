@@ -169,7 +169,7 @@ impl World {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     fn has(&self, node: u64, fault: Fault) -> bool {

@@ -2,10 +2,11 @@
 //!
 //! Not here: torn batches. An engine applies a batch as a whole or not at all; what sled makes of torn pages is tested with sled.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use core_types::{Batch, Entropy, KvEngine, KvError, KvRead};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::MemoryEngine;
 
@@ -20,7 +21,7 @@ pub struct KeptEngine {
 
 impl KeptEngine {
     fn lock(&self) -> MutexGuard<'_, Vec<Batch>> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
+        self.written.lock()
     }
 
     /// How many batches were written.

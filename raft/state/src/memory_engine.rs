@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::{PoisonError, RwLock};
 
 use core_types::{Batch, KvEngine, KvError, KvRead};
+use parking_lot::RwLock;
 
 /// A sorted map behind a lock. A scan holds the lock: it sees one state, and `visit` must not write.
 #[derive(Debug, Default)]
@@ -20,8 +20,8 @@ impl MemoryEngine {
     }
 
     // A map is never left half changed by a panic, since no foreign code runs while it is written.
-    fn read(&self) -> std::sync::RwLockReadGuard<'_, BTreeMap<Vec<u8>, Vec<u8>>> {
-        self.entries.read().unwrap_or_else(PoisonError::into_inner)
+    fn read(&self) -> parking_lot::RwLockReadGuard<'_, BTreeMap<Vec<u8>, Vec<u8>>> {
+        self.entries.read()
     }
 }
 
@@ -55,7 +55,7 @@ impl KvRead for MemoryEngine {
 
 impl KvEngine for MemoryEngine {
     fn write(&self, batch: &Batch) -> Result<(), KvError> {
-        let mut entries = self.entries.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.write();
         for (key, value) in batch.iter() {
             match value {
                 Some(value) => entries.insert(key.to_vec(), value.to_vec()),

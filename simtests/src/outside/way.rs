@@ -3,13 +3,14 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker, ready};
 
 use async_trait::async_trait;
 use core_types::Domain;
 use listener::BoxStream;
+use parking_lot::{Mutex, MutexGuard};
 use relay::{Addresses, Dns, DnsError, MailExchanger, Outbound};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -84,12 +85,12 @@ impl Connection {
     }
 
     pub(super) fn step(&self) -> MutexGuard<'_, Option<Step>> {
-        self.0.step.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.step.lock()
     }
 
     pub(super) fn break_off(&self) {
         self.0.is_broken.store(true, Ordering::Relaxed);
-        let reader = self.0.reader.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let reader = self.0.reader.lock().take();
         if let Some(reader) = reader {
             reader.wake();
         }
@@ -113,7 +114,7 @@ impl AsyncRead for Counted {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.connection.check()?;
         let known = Arc::clone(&self.connection.0);
-        *known.reader.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
+        *known.reader.lock() = Some(cx.waker().clone());
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
         let read = buffer.filled().len().saturating_sub(before);

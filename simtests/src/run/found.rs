@@ -1,11 +1,12 @@
 //! How a site comes into being, and the last look at it.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::GroupId;
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 
 use super::{NODES, administrator, mirror};
 use crate::check;
@@ -24,15 +25,15 @@ pub(super) struct Slot(Arc<Mutex<Option<Result<(), String>>>>);
 
 impl Slot {
     pub(super) fn set(&self, result: Result<(), String>) {
-        *self.0.lock().expect("no panic") = Some(result);
+        *self.0.lock() = Some(result);
     }
 
     pub(super) fn is_set(&self) -> bool {
-        self.0.lock().expect("no panic").is_some()
+        self.0.lock().is_some()
     }
 
     pub(super) fn take(&self) -> Result<(), String> {
-        self.0.lock().expect("no panic").take().unwrap_or(Ok(()))
+        self.0.lock().take().unwrap_or(Ok(()))
     }
 }
 

@@ -1,8 +1,9 @@
 //! How far the runs are, on stderr: on a terminal a line that is written over, elsewhere a line now and then.
 
 use std::io::{IsTerminal, Write};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::Totals;
 
@@ -42,7 +43,7 @@ impl Progress {
         if elapsed < TIMEOUT {
             return;
         }
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.lock();
         if !self.is_terminal && shown.is_some_and(|shown| shown.elapsed() < EVERY) {
             return;
         }

@@ -1,7 +1,7 @@
 //! What all clients of a run share: the nodes, the judge's book, and which mailboxes there were ever.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{AccountId, GroupId};
 use oracle::flags::FlagLog;
@@ -11,6 +11,7 @@ use oracle::numbering::MailboxView;
 use oracle::renewed::Renewed;
 use oracle::schedule::During;
 use oracle::time::Time;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::book::Book;
 use crate::host::Host;
@@ -111,7 +112,7 @@ impl World {
     }
 
     fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.facts.lock()
     }
 
     /// The places of the machines that are members.

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::limits::{RELAY_IDLE, RELAY_IDLE_CONNECTIONS_MAX, RELAY_MESSAGES_PER_CONNECTION_MAX};
+use parking_lot::Mutex;
 
 use crate::Fingerprint;
 use crate::policy::Check;
@@ -41,7 +42,7 @@ struct State {
 impl Idle {
     /// One that is there already, and on which nothing was said since.
     pub(crate) fn take(&self, key: &Key) -> Option<Session> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         loop {
             let found = state
                 .sessions
@@ -57,7 +58,7 @@ impl Idle {
 
     /// Keeps it for a while, or says goodbye.
     pub(crate) fn keep(&self, key: Key, session: Session) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         // TLS that did not come about is tried anew for each message.
         let is_worn = session.transactions() >= RELAY_MESSAGES_PER_CONNECTION_MAX || session.lacks_offered_tls();
         if is_worn || state.sessions.len() >= RELAY_IDLE_CONNECTIONS_MAX {
@@ -71,14 +72,10 @@ impl Idle {
         let state = Arc::downgrade(&self.0);
         tokio::spawn(async move {
             tokio::time::sleep(RELAY_IDLE).await;
-            let unused = state.upgrade().and_then(|state| lock(&state).sessions.remove(&place));
+            let unused = state.upgrade().and_then(|state| state.lock().sessions.remove(&place));
             if let Some(session) = unused {
                 session.quit().await;
             }
         });
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

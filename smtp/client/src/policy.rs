@@ -13,11 +13,12 @@ mod sts;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{Clock, Domain, UnixMillis};
+use parking_lot::{Mutex, MutexGuard};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use serde::{Deserialize, Serialize};
 
@@ -297,7 +298,7 @@ impl Policies {
     }
 
     fn recent(&self) -> MutexGuard<'_, BTreeMap<Domain, CachedPolicy>> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 }
 

@@ -14,9 +14,10 @@ mod tests;
 mod zip_directory;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use mailstore::{Ingested, MailStore, StoreError};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use self::rules::Rule;
@@ -97,7 +98,7 @@ impl Attachments {
         if self.files.is_empty() && self.obstacles.is_empty() {
             return None;
         }
-        let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut answers = self.answers.lock();
         let answer = answers.entry(rules.to_vec()).or_insert_with(|| {
             // A later version may have stored kinds of rules that this one does not know.
             let mut rules = rules.iter().filter_map(|rule| Rule::parse(rule).ok());

@@ -4,7 +4,7 @@
 //! record that makes it hold on all nodes, and keeps trying while the directory has no quorum.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::filter::StoppedAccount;
@@ -13,6 +13,7 @@ use core_types::{AccountId, Address};
 use directory::{Account, LookupError, Recipient, RecordError, RecordType};
 use identity::tenants::cluster_domains;
 use mailstore::{DeliverTo, EnvelopeFrom, MailStore, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
@@ -275,7 +276,7 @@ impl Stops {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

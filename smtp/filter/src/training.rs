@@ -15,7 +15,7 @@ mod stored;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::BlockingPool;
 use directory::{Account, LookupError, RecordError};
@@ -121,10 +121,6 @@ impl From<LookupError> for TrainingError {
     fn from(error: LookupError) -> Self {
         Self::Directory(error.into())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Tries of a write that conflicts with those of other nodes.

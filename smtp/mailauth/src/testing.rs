@@ -2,14 +2,15 @@
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "only tests use it")]
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use core_types::Domain;
 use dns::{Addresses, Answer, Dns, DnsError, MailExchanger, RData, RecordType};
 use hickory_proto::rr::Name;
 use hickory_proto::rr::rdata::{MX, PTR, TXT};
+use parking_lot::Mutex;
 
 /// Answers from a list of records. It never answers for a name with the label `silent`, and fails for one with `broken`.
 #[derive(Default)]
@@ -37,12 +38,12 @@ impl FakeDns {
             ("PTR", host) => RData::PTR(PTR(Name::from_ascii(host).unwrap())),
             (_, address) => address.parse::<IpAddr>().unwrap().into(),
         };
-        self.records.lock().unwrap().push((name.to_owned(), data));
+        self.records.lock().push((name.to_owned(), data));
     }
 
     /// Removes the records of a name.
     pub fn remove(&self, name: &str) {
-        self.records.lock().unwrap().retain(|(owner, _)| owner != name);
+        self.records.lock().retain(|(owner, _)| owner != name);
     }
 
     /// Makes it answer no question at all, or answer again.
@@ -52,7 +53,7 @@ impl FakeDns {
 
     /// The names that were looked up.
     pub fn asked(&self) -> Vec<String> {
-        self.asked.lock().unwrap().clone()
+        self.asked.lock().clone()
     }
 }
 
@@ -67,14 +68,14 @@ impl Dns for FakeDns {
     }
 
     async fn lookup(&self, name: &str, kind: RecordType) -> Result<Answer, DnsError> {
-        self.asked.lock().unwrap().push(name.to_owned());
+        self.asked.lock().push(name.to_owned());
         if self.is_silent.load(Ordering::Relaxed) || name.split('.').any(|label| label == "silent") {
             std::future::pending::<()>().await;
         }
         if name.split('.').any(|label| label == "broken") {
             return Err(DnsError::Unavailable("SERVFAIL".to_owned()));
         }
-        let records = self.records.lock().unwrap();
+        let records = self.records.lock();
         let mut named = records.iter().filter(|(owner, _)| owner == name).peekable();
         named.peek().ok_or(DnsError::NoSuchName)?;
         let records = named.map(|(_, data)| data.clone());

@@ -4,11 +4,11 @@
 //! decides only about the messages that no other node can have.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use core_types::AccountId;
 use directory::Account;
 use mailstore::{AccountMail, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 use state::Refusal;
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey};
 use tokio::time::{Duration, Instant, timeout};
@@ -108,7 +108,7 @@ impl Outbox {
     }
 
     fn sole(&self) -> MutexGuard<'_, BTreeMap<(AccountId, String), Instant>> {
-        self.sole.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sole.lock()
     }
 }
 

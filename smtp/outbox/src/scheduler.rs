@@ -4,12 +4,13 @@
 //! acts first. The others step in after [`STANDBY`], since the leader may be of a version without an outbox.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId, KvRead};
 use directory::Account;
 use mailstore::{AccountMail, StoreError};
+use parking_lot::Mutex;
 use state::mailbox::Reader;
 use state::records::Record;
 use state::{Effect, ReadError, Refusal};
@@ -44,15 +45,12 @@ pub(crate) struct Wakeups {
 
 impl Wakeups {
     pub(crate) fn add(&self, account: AccountId) {
-        self.accounts
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(account);
+        self.accounts.lock().insert(account);
         self.added.notify_one();
     }
 
     fn take(&self) -> BTreeSet<AccountId> {
-        std::mem::take(&mut self.accounts.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.accounts.lock())
     }
 }
 

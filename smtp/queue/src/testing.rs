@@ -1,11 +1,11 @@
 //! A relay client that says what a test tells it to, and keeps what it was given.
 #![allow(clippy::missing_panics_doc, reason = "only tests use it")]
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::Domain;
+use parking_lot::Mutex;
 use relay::{Envelope, Fate, Outcome, Recipient, Relay, Route, Status, Task};
 
 /// What a domain's server does with a recipient.
@@ -62,20 +62,20 @@ impl FakeRelay {
     /// What was taken so far.
     #[must_use]
     pub fn taken(&self) -> Vec<Taken> {
-        self.taken.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.taken.lock().clone()
     }
 
     /// The domains of all attempts so far.
     #[must_use]
     pub fn attempts(&self) -> Vec<Domain> {
-        self.attempts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.attempts.lock().clone()
     }
 }
 
 #[async_trait]
 impl Relay for FakeRelay {
     async fn hand_over(&self, task: Task<'_>) -> Vec<Outcome> {
-        let attempts = || self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let attempts = || self.attempts.lock();
         attempts().push(task.destination.clone());
         tokio::time::sleep((self.latency)(task.destination)).await;
         let recipients = &task.envelope.recipients;
@@ -109,7 +109,7 @@ impl Relay for FakeRelay {
             recipients: taken.collect(),
             ..task.envelope.clone()
         };
-        let all = || self.taken.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = || self.taken.lock();
         all().push(Taken {
             route: task.route.clone(),
             envelope,

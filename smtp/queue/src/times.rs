@@ -6,11 +6,11 @@
 //! says, and a deadline comes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 use core_types::limits::OP_TIME_STEP_MAX;
 use core_types::{GroupId, UnixMillis};
 use mailstore::MailStore;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::schedule::millis;
@@ -38,7 +38,7 @@ impl Times {
 
     /// Begins anew with a group, since another side of it answers now: its time is not that of the one before.
     pub(crate) fn forget(&self, group: GroupId) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&group);
+        self.0.lock().remove(&group);
     }
 
     /// A group's time now, where its last op was made at `last`, and this node's clock says `clock`.
@@ -46,7 +46,7 @@ impl Times {
         let now = Instant::now();
         // What the group will make of it.
         let clock = clock.min(last.saturating_add(millis(OP_TIME_STEP_MAX)));
-        let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.0.lock();
         let seen = groups.entry(group).or_insert(Seen { time: last, at: now });
         let passed = millis(now.saturating_duration_since(seen.at));
         // A little slower than the clock, which takes over again in the end.

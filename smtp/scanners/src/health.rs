@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use worker::Worker;
 
 use crate::definition::Definition;
-use crate::scan::{lock, within};
+use crate::scan::within;
 use crate::wire::{Failure, Job, SPAM_SCORE, Scanned};
 use crate::{Request, Scanners, Verdict};
 
@@ -70,7 +70,10 @@ impl Scanners {
             let entries = self.entries();
             let probes = entries.iter().map(async |entry| {
                 let result = within(entry.definition.timeout(), self.ping(&entry.definition)).await;
-                lock(&entry.status).probed(result.err().map(|failure| failure.to_string()));
+                entry
+                    .status
+                    .lock()
+                    .probed(result.err().map(|failure| failure.to_string()));
             });
             join_all(Vec::from_iter(probes)).await;
             run.finish();
@@ -81,7 +84,7 @@ impl Scanners {
     /// A health check for each scanner that fails on this node.
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
-        let known = lock(&self.0.known);
+        let known = self.0.known.lock();
         let messages = known.iter().filter_map(|(name, known)| {
             let Some(entry) = &known.entry else {
                 return Some(format!(
@@ -93,7 +96,7 @@ impl Scanners {
                 OnFailure::Mark => "accepted without its scan",
                 OnFailure::Defer => "deferred",
             };
-            let (status, address) = (lock(&entry.status), &scanner.address);
+            let (status, address) = (entry.status.lock(), &scanner.address);
             let error = status.error()?;
             Some(format!(
                 "scanner {name} at {address} fails on this node, so mail is {effect}: {error}."

@@ -14,7 +14,6 @@ use transport::{Class, Handler, Protocol, Refused, RequestError, Rpc, Service, S
 use crate::Scanners;
 use crate::definition::{Definition, KIND, SCANNERS_MAX};
 use crate::health::TEST_TIMEOUT;
-use crate::scan::lock;
 use crate::wire::printable;
 
 const CALL_TIMEOUT: Duration = TEST_TIMEOUT.saturating_add(Duration::from_secs(3));
@@ -218,7 +217,7 @@ impl Tester {
         let entries = self.scanners.entries();
         let stored = entries.iter().find(|it| it.definition.scanner == definition.scanner);
         if let (Some(entry), Ok(_)) = (stored, &result) {
-            lock(&entry.status).scanned(None);
+            entry.status.lock().scanned(None);
         }
         result.map_or_else(Response::Failed, Response::Passed)
     }

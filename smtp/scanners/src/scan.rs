@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::scanners::{OnFailure, Protocol};
 use directory::LookupError;
 use mailstore::{HeaderEdit, MailStore};
+use parking_lot::Mutex;
 use state::records::{Record, Scope, Value, Version};
 use tokio::io::BufStream;
 use tokio::sync::Semaphore;
@@ -110,7 +111,7 @@ impl Scanners {
         };
         let failure = match within(time, limited).await {
             Ok(scanned) => {
-                lock(&entry.status).scanned(None);
+                entry.status.lock().scanned(None);
                 return scanned;
             }
             Err(failure) => failure,
@@ -124,7 +125,7 @@ impl Scanners {
         );
         let is_too_large = matches!(failure, Failure::TooLarge);
         if !is_too_large {
-            lock(&entry.status).scanned(Some(error.clone()));
+            entry.status.lock().scanned(Some(error.clone()));
         }
         let verdict = match scanner.on_failure {
             OnFailure::Mark => Verdict::Unscanned(error),
@@ -180,7 +181,7 @@ impl Scanners {
         let page = directory
             .records(&Scope::Cluster, KIND, "", None, 2 * SCANNERS_MAX)
             .await?;
-        let mut known = lock(&self.0.known);
+        let mut known = self.0.known.lock();
         let mut before = std::mem::take(&mut *known);
         for record in page.records {
             let unchanged = before.remove(&record.name).filter(|it| it.version == record.version);
@@ -194,7 +195,9 @@ impl Scanners {
     }
 
     pub(crate) fn entries(&self) -> Vec<Arc<Entry>> {
-        lock(&self.0.known)
+        self.0
+            .known
+            .lock()
             .values()
             .filter_map(|known| known.entry.clone())
             .collect()
@@ -216,8 +219,4 @@ fn decode(record: &Record) -> Option<Arc<Entry>> {
 pub(crate) async fn within<T>(time: Duration, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let result = timeout(time, work).await;
     result.map_err(|_| Failure::Timeout(time.as_secs()))?
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -8,7 +8,7 @@ mod policy;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::scanners::{NewScanner, Protocol, Scanner, ScannerTested};
@@ -19,6 +19,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use listener::{BoxStream, Listener};
 use mailstore::testing::TestStore;
+use parking_lot::Mutex;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, DuplexStream, duplex};
 use tokio::sync::mpsc;
 use transport::{CallError, Class, Rpc, ServiceId};
@@ -41,14 +42,14 @@ struct FakeSockets {
 #[async_trait]
 impl Sockets for FakeSockets {
     async fn connect(&self, endpoint: &Endpoint) -> io::Result<(BoxStream, Option<IpAddr>)> {
-        let script = self.scripts.lock().unwrap().get(&endpoint.to_string()).cloned();
+        let script = self.scripts.lock().get(&endpoint.to_string()).cloned();
         let (ours, theirs) = duplex(64 * 1024);
         tokio::spawn(script.ok_or(io::ErrorKind::ConnectionRefused)?(BufReader::new(theirs)));
         Ok((Box::new(ours), None))
     }
 
     async fn listen(&self, address: SocketAddr) -> io::Result<Box<dyn Listener>> {
-        let mut listeners = self.listeners.lock().unwrap();
+        let mut listeners = self.listeners.lock();
         if listeners.get(&address).is_some_and(|it| !it.is_closed()) {
             return Err(io::ErrorKind::AddrInUse.into());
         }
@@ -134,7 +135,7 @@ impl World {
         script: impl Fn(Peer) -> F + Send + Sync + 'static,
     ) {
         let script: Script = Arc::new(move |peer| script(peer).boxed());
-        self.sockets.scripts.lock().unwrap().insert(format!("/{name}"), script);
+        self.sockets.scripts.lock().insert(format!("/{name}"), script);
     }
 
     /// The scanner gives this reply and takes whatever comes.

@@ -230,10 +230,10 @@ async fn a_revoked_session_sends_nothing_more() {
 async fn a_change_during_the_password_check_revokes_the_login() {
     /// Hashes when it is told to.
     #[derive(Default)]
-    struct HeldPool(std::sync::Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+    struct HeldPool(parking_lot::Mutex<Vec<Box<dyn FnOnce() + Send>>>);
     impl core_types::BlockingPool for HeldPool {
         fn execute(&self, job: Box<dyn FnOnce() + Send>) {
-            self.0.lock().unwrap().push(job);
+            self.0.lock().push(job);
         }
     }
     let (test, pool) = (TestStore::new(1).await, std::sync::Arc::new(HeldPool::default()));
@@ -248,7 +248,7 @@ async fn a_change_during_the_password_check_revokes_the_login() {
     let (login, ()) = tokio::join!(directory.log_in(USER, b"secret", [127, 0, 0, 1].into()), async {
         sleep(Duration::from_secs(1)).await;
         edit(&test, |access: &mut Access| access.disabled = true).await;
-        let job = pool.0.lock().unwrap().pop().unwrap();
+        let job = pool.0.lock().pop().unwrap();
         job();
     });
     assert_eq!(login.unwrap().revocation.reason(), Some(Revoked::Access));

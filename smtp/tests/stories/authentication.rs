@@ -1,6 +1,6 @@
 //! Authentication of incoming mail, and the signature and sender of what is sent on.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::{Address, Domain, MailboxName, NodeId, UnixMillis};
@@ -8,6 +8,7 @@ use listener::Shutdown;
 use mailauth::testing::FakeDns;
 use mailauth::{DnsVerifier, Keyring, Observer, Origin, Results, Signer, Verdict};
 use mailstore::testing::TestStore;
+use parking_lot::Mutex;
 use queue::testing::{FakeRelay, Taken};
 use smtp::{Checks, Role};
 use state::DirectoryOp;
@@ -21,7 +22,7 @@ struct Seen(Mutex<Vec<Verdict>>);
 
 impl Observer for Seen {
     fn observe(&self, results: &Results) {
-        self.0.lock().unwrap().push(results.dmarc.verdict);
+        self.0.lock().push(results.dmarc.verdict);
     }
 }
 
@@ -156,7 +157,7 @@ async fn a_policy_rejects_or_files_as_junk_only_while_it_is_enforced() {
     rig.set("dmarc.enforce", "off").await;
     assert!(rig.send("From: boss@bank.test\r\n\r\nx").await.starts_with("250"));
     assert!(rig.last().await.contains("dmarc=fail (policy reject, applied none)"));
-    assert_eq!(*rig.seen.0.lock().unwrap(), [Verdict::Fail; 3]);
+    assert_eq!(*rig.seen.0.lock(), [Verdict::Fail; 3]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -308,7 +309,7 @@ async fn the_end_of_a_large_message_decides_its_results() {
     rig.dns.add("_dmarc.example.test TXT v=DMARC1; p=reject");
     assert!(rig.send(&signed).await.starts_with("250"));
     assert!(rig.send(&changed).await.starts_with("550 5.7.1"));
-    assert_eq!(rig.seen.0.lock().unwrap().len(), 4);
+    assert_eq!(rig.seen.0.lock().len(), 4);
 }
 
 #[tokio::test(start_paused = true)]

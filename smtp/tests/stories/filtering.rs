@@ -1,6 +1,6 @@
 //! The filter's policy and actions in sessions. The test scripts what the stages find.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,6 +11,7 @@ use filter::screening::{Client, Listed, Refusal};
 use filter::{Filter, Sender, Stages, Stops};
 use mailstore::testing::TestStore;
 use mailstore::{DeliverTo, MailStore};
+use parking_lot::Mutex;
 use platform::InlinePool;
 use scanners::{Outcome, Request, Verdict};
 use smtp::Role;
@@ -43,7 +44,7 @@ struct Scripted(Mutex<Script>);
 
 impl Scripted {
     async fn script(&self) -> Script {
-        let script = self.0.lock().unwrap().clone();
+        let script = self.0.lock().clone();
         if script.hangs {
             std::future::pending::<()>().await;
         }
@@ -64,12 +65,7 @@ impl Stages for Scripted {
     }
 
     async fn listed(&self, _: Sender<'_>, to: &Address, _: Option<&Account>) -> Option<Listed> {
-        self.0
-            .lock()
-            .unwrap()
-            .listed
-            .clone()
-            .filter(|_| to.to_string() == USER1)
+        self.0.lock().listed.clone().filter(|_| to.to_string() == USER1)
     }
 
     async fn check_message(&self, _: Sender<'_>, _: &[DeliverTo], _: &[String]) -> Result<Vec<Rule>, Refusal> {
@@ -83,7 +79,7 @@ impl Stages for Scripted {
     }
 
     async fn scan(&self, _: &MailStore, _: Request<'_>) -> Outcome {
-        let verdict = self.0.lock().unwrap().verdict.clone();
+        let verdict = self.0.lock().verdict.clone();
         Outcome {
             verdicts: verdict.map(|it| ("av".to_owned(), it)).into_iter().collect(),
             ..Outcome::default()
@@ -129,7 +125,7 @@ impl Rig {
     }
 
     fn find(&self, score: f32, verdict: Option<Verdict>, listed: Option<Listed>) {
-        *self.stages.0.lock().unwrap() = Script {
+        *self.stages.0.lock() = Script {
             score,
             verdict,
             listed,
@@ -322,7 +318,7 @@ async fn below_level_2_nothing_needs_a_queued_plan() {
 #[tokio::test(start_paused = true)]
 async fn a_stage_that_hangs_is_skipped_and_a_scanner_may_defer() {
     let rig = Rig::new().await;
-    rig.stages.0.lock().unwrap().hangs = true;
+    rig.stages.0.lock().hangs = true;
     rig.send(Role::Relay, &[USER1], "250").await;
     rig.find(0.0, Some(Verdict::Defer("timed out".to_owned())), None);
     let mut client = rig.setup(Role::Lmtp).greeted().await;

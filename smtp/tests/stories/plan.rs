@@ -1,7 +1,7 @@
 //! Delivery plans, from a session through the queue and the spool to the mailboxes.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use mailstore::{
     Decision, DeliverTo, DeliveryPlan, EnvelopeFrom, Filing, HeaderEdit, MailStore, PlanRequest, Planner, Spool,
     Verdict,
 };
+use parking_lot::Mutex;
 use platform::{InlinePool, SeededEntropy};
 use queue::testing::FakeRelay;
 use smtp::Role;
@@ -42,9 +43,9 @@ struct TestPlanner {
 #[async_trait]
 impl Planner for TestPlanner {
     async fn plan(&self, _: &MailStore, request: PlanRequest<'_>) -> Verdict {
-        self.notes.lock().unwrap().push(request.notes.map(str::to_owned));
-        self.decisions.lock().unwrap().push(request.decision.clone());
-        let verdict = self.verdicts.lock().unwrap().get(&request.account.id).cloned();
+        self.notes.lock().push(request.notes.map(str::to_owned));
+        self.decisions.lock().push(request.decision.clone());
+        let verdict = self.verdicts.lock().get(&request.account.id).cloned();
         verdict.unwrap_or_else(|| Verdict::Ready(DeliveryPlan::default()))
     }
 }
@@ -68,12 +69,12 @@ impl Rig {
     }
 
     fn plan(&self, user: usize, plan: DeliveryPlan) {
-        let mut verdicts = self.planner.verdicts.lock().unwrap();
+        let mut verdicts = self.planner.verdicts.lock();
         verdicts.insert(self.user(user).id, Verdict::Ready(plan));
     }
 
     fn defer(&self, user: usize, notes: &str) {
-        let mut verdicts = self.planner.verdicts.lock().unwrap();
+        let mut verdicts = self.planner.verdicts.lock();
         let notes = notes.to_owned();
         verdicts.insert(self.user(user).id, Verdict::Deferred { notes });
     }
@@ -283,7 +284,7 @@ async fn each_recipient_gets_its_own_plan_without_the_queue() {
     assert!(rig.filed(2).await.is_empty());
     assert_eq!(rig.filed(3).await, ["Archive", "INBOX"]);
     assert_eq!(rig.filed(4).await, ["INBOX"]);
-    assert_eq!(rig.planner.notes.lock().unwrap().len(), 4, "once for each account");
+    assert_eq!(rig.planner.notes.lock().len(), 4, "once for each account");
     assert!(rig.entries().await.is_empty());
 }
 
@@ -510,13 +511,13 @@ async fn a_deferred_plan_is_evaluated_when_the_group_is_back_and_reported_once()
     ];
     client.script(&dialogue).await;
     rig.work().await;
-    assert_eq!(*rig.planner.notes.lock().unwrap(), [None]);
+    assert_eq!(*rig.planner.notes.lock(), [None]);
 
     // The planner still cannot decide.
     rig.test.set_available(rig.user(1).group, true);
     rig.work().await;
     assert!(rig.filed(1).await.is_empty());
-    assert_eq!(rig.planner.notes.lock().unwrap()[1].as_deref(), Some("score 7"));
+    assert_eq!(rig.planner.notes.lock()[1].as_deref(), Some("score 7"));
 
     rig.plan(1, plan(&["Junk"], &[]));
     rig.work().await;
@@ -557,7 +558,7 @@ async fn the_filters_decision_survives_the_spool_and_the_queue() {
         }
         rig.work().await;
         assert_eq!(rig.filed(1).await, [if has_planner { "Archive" } else { "Junk" }]);
-        let seen = rig.planner.decisions.lock().unwrap().clone();
+        let seen = rig.planner.decisions.lock().clone();
         assert_eq!(seen, vec![decision; 1 + usize::from(has_planner)]);
     }
 }

@@ -4,9 +4,10 @@
 //! order. Not here: storing and exchanging it (crate `cluster`).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{AccountId, Clock, UnixMillis};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::ClientNetwork;
@@ -118,7 +119,7 @@ impl KnownLogins {
     }
 
     fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 }
 

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::limits::PASSWORD_BYTES_MAX;
 use core_types::{AccountId, Address, GroupId};
+use parking_lot::Mutex;
 use sasl::{Bearer, Proof, Verifier};
 use state::ReadError;
 use state::directory::Reader;
@@ -409,7 +409,7 @@ impl LoginCache {
         let Some(hash) = self.hash(row, password) else {
             return false;
         };
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         let time = if is_external(&row.credential) {
             EXTERNAL_CACHE_TIME
         } else {
@@ -427,7 +427,7 @@ impl LoginCache {
 
     fn remember(&self, row: &DirectoryAccountRow, password: &[u8]) {
         let Some(hash) = self.hash(row, password) else { return };
-        let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.entries.lock();
         if entries.by_hash.len() >= CACHE_ENTRIES_MAX {
             entries.by_hash.retain(|_, since| since.elapsed() < CACHE_TIME);
             // Leaves room, so that the next logins do not scan again.

@@ -4,9 +4,10 @@
 //! from being let go.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{Entropy, GroupId, NodeId, OpId};
+use parking_lot::{Mutex, MutexGuard};
 
 /// Gives out op ids.
 #[derive(Debug)]
@@ -70,7 +71,7 @@ impl OpIds {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, Open>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock()
     }
 }
 

@@ -165,11 +165,11 @@ mod tests {
 
     /// Holds its jobs.
     #[derive(Default)]
-    struct Stalled(std::sync::Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+    struct Stalled(parking_lot::Mutex<Vec<Box<dyn FnOnce() + Send>>>);
 
     impl BlockingPool for Stalled {
         fn execute(&self, job: Box<dyn FnOnce() + Send>) {
-            self.0.lock().unwrap().push(job);
+            self.0.lock().push(job);
         }
     }
 
@@ -191,7 +191,7 @@ mod tests {
                         .is_pending()
                 );
             }
-            let jobs = std::mem::take(&mut *pool.0.lock().unwrap());
+            let jobs = std::mem::take(&mut *pool.0.lock());
             assert_eq!(jobs.len(), CONCURRENT_MAX);
             jobs.into_iter().for_each(|job| job());
         }
@@ -207,7 +207,7 @@ mod tests {
             for _ in 0..10 {
                 let _ = std::pin::pin!(passwords.verify(None, b"x")).poll(&mut context);
             }
-            assert_eq!(pool.0.lock().unwrap().len(), expected);
+            assert_eq!(pool.0.lock().len(), expected);
         }
     }
 

@@ -5,10 +5,10 @@
 //! that knows nothing of verifiers.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::{AccountId, Address};
+use parking_lot::Mutex;
 use sasl::{ChannelBindings, ITERATIONS, Realm, Verifier};
 use serde::{Deserialize, Serialize};
 use state::ReadError;
@@ -98,7 +98,7 @@ pub(crate) struct Attempts(Mutex<BTreeMap<[u8; 32], Instant>>);
 
 impl Attempts {
     fn begin(&self, binding: [u8; 32]) -> bool {
-        let mut attempts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempts = self.0.lock();
         attempts.retain(|_, since| since.elapsed() < RETRY_TIME);
         let may_begin = attempts.len() < ATTEMPTS_MAX && !attempts.contains_key(&binding);
         if may_begin {
@@ -108,7 +108,7 @@ impl Attempts {
     }
 
     fn succeed(&self, binding: &[u8; 32]) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(binding);
+        self.0.lock().remove(binding);
     }
 }
 

@@ -1,10 +1,11 @@
 //! How many sessions of one protocol each account has on this node.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::AccountId;
 use core_types::limits::SESSIONS_PER_ACCOUNT_MAX;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The counts. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -38,7 +39,7 @@ impl SessionCount {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<AccountId, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

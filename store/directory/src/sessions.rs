@@ -6,10 +6,11 @@
 //! Not here: what the protocols say when they close.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError, Weak};
+use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId};
+use parking_lot::{Mutex, MutexGuard};
 use state::directory::Reader;
 use state::records::{Record, RecordKey, Scope, Version};
 use state::rows::{Credential, DirectoryAccountRow};
@@ -196,7 +197,7 @@ impl Sessions {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Stamp, watch::Sender<Option<Revoked>>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 }
 

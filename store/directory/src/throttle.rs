@@ -7,10 +7,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::AccountId;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -62,14 +62,14 @@ impl Directory {
         let is_meant = |other: ClientNetwork| network.is_none_or(|network| network == other);
         let mut bans = self.bans().await;
         bans.retain(|ban| is_meant(ban.network));
-        lock(&self.inner.throttle.networks).retain(|other, _| !is_meant(*other));
+        self.inner.throttle.networks.lock().retain(|other, _| !is_meant(*other));
         bans
     }
 }
 
 impl Throttle {
     pub(crate) fn is_banned(&self, peer: IpAddr) -> bool {
-        let networks = lock(&self.networks);
+        let networks = self.networks.lock();
         let count = networks.get(&ClientNetwork::of(peer));
         count.is_some_and(|count| count.banned_until > Instant::now())
     }
@@ -77,9 +77,9 @@ impl Throttle {
     /// When an attempt that is let through a ban may be checked. Parallel connections get no more guesses than one, and
     /// neither do many addresses that fail. A neighbour does not hold up a user whose address has not failed.
     pub(crate) fn take_turn(&self, account: AccountId, peer: IpAddr) -> Instant {
-        let count = lock(&self.networks).get(&ClientNetwork::of(peer)).copied();
+        let count = self.networks.lock().get(&ClientNetwork::of(peer)).copied();
         let has_failed = count.is_some_and(|count| count.has_failed(peer));
-        let (now, mut turns) = (Instant::now(), lock(&self.turns));
+        let (now, mut turns) = (Instant::now(), self.turns.lock());
         turns.retain(|_, next| *next > now);
         let address = Some(peer.to_canonical()).filter(|address| address.is_ipv4() && !has_failed);
         let next = turns
@@ -92,7 +92,7 @@ impl Throttle {
 
     /// Counts a failure and says how late its answer is to come.
     pub(crate) fn record_failure(&self, peer: IpAddr) -> Duration {
-        let mut networks = lock(&self.networks);
+        let mut networks = self.networks.lock();
         let now = Instant::now();
         if networks.len() >= NETWORKS_MAX {
             networks.retain(|_, count| count.decayed(now) >= 1.0);
@@ -124,7 +124,7 @@ impl Throttle {
     }
 
     fn bans(&self) -> Vec<Ban> {
-        let (now, networks) = (Instant::now(), lock(&self.networks));
+        let (now, networks) = (Instant::now(), self.networks.lock());
         let banned = networks.iter().filter(|(_, count)| count.banned_until > now);
         let bans = banned.map(|(network, count)| Ban {
             network: *network,
@@ -133,10 +133,6 @@ impl Throttle {
         });
         bans.collect()
     }
-}
-
-fn lock<T>(counts: &Mutex<T>) -> MutexGuard<'_, T> {
-    counts.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn with_host([low, high]: [u128; 2], peer: IpAddr) -> [u128; 2] {

@@ -3,11 +3,12 @@
 //! Every snapshot reads the mailbox rows and the rights anew, so nothing is ever invalidated.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use core_types::{AccountId, BlockingPool};
 use futures_util::future::try_join_all;
 use mailstore::{AccountMail, StoreError};
+use parking_lot::Mutex;
 use state::rows::MailboxRow;
 
 use crate::index::{Index, Views, message_count};
@@ -96,7 +97,7 @@ impl Emails {
     /// The number of cached accounts.
     #[must_use]
     pub fn account_count(&self) -> usize {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner).entries.len()
+        self.cache.lock().entries.len()
     }
 
     /// Runs a computation on `count` messages without holding up other tasks.
@@ -113,7 +114,7 @@ impl Emails {
     fn entry(&self, key: Key, weight: usize) -> Arc<Latest> {
         // Freed after the lock is released.
         let mut evicted = Vec::new();
-        let cache = &mut *self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let cache = &mut *self.cache.lock();
         let entry = cache.entries.entry(key).or_default();
         let (latest, has_grown) = (Arc::clone(&entry.latest), weight > entry.weight);
         cache.use_count += 1;

@@ -1,12 +1,13 @@
 //! A node's index of the objects of recently used accounts. It is a cache, and follows the record changes on demand.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::AccountId;
 use core_types::limits::GROUPWARE_OBJECTS_MAX;
 use mailstore::{AccountMail, StoreError};
+use parking_lot::Mutex;
 use state::records::{ChangedRecord, Version};
 use tokio::time::Instant;
 
@@ -289,7 +290,7 @@ impl Cache {
     }
 
     pub(crate) fn open(&self, account: AccountId) -> SharedIndex {
-        let slots = &mut *self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slots = &mut *self.slots.lock();
         let slot = slots.by_account.entry(account).or_default();
         slots.by_use.remove(&slot.last_use);
         slots.uses += 1;
@@ -300,7 +301,7 @@ impl Cache {
 
     /// Notes an index's weight, and evicts the least recently used. The last one stays even if it exceeds the budget.
     pub(crate) fn charge(&self, account: AccountId, weight: usize) {
-        let slots = &mut *self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let slots = &mut *self.slots.lock();
         if let Some(slot) = slots.by_account.get_mut(&account) {
             slots.weight = slots.weight + weight - std::mem::replace(&mut slot.weight, weight);
         }

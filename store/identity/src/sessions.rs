@@ -5,12 +5,13 @@
 //! once, and is replicated in the background. If two nodes accept one code, the second write ends its own session.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::Authority;
 use core_types::{AccountId, Clock, Entropy};
 use directory::{Directory, LookupError, RecordError, WebAccount};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -326,7 +327,7 @@ impl Sessions {
     }
 
     fn pending(&self) -> MutexGuard<'_, BTreeMap<Subject, Vec<Change>>> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pending.lock()
     }
 }
 

@@ -6,9 +6,10 @@
 //! Not here: whether a view is current ([`crate::view`]), what a value means.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use core_types::{BlobId, MailboxGuid, ModSeq, Uid};
+use parking_lot::Mutex;
 
 use crate::view::{Entry, MessageList, Version};
 
@@ -89,7 +90,7 @@ impl Cache {
     }
 
     pub(crate) fn open(self: &Arc<Self>, guid: MailboxGuid) -> Arc<OpenMailbox> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if let Some(open) = state.open.get(&guid).and_then(Weak::upgrade) {
             return open;
         }
@@ -104,25 +105,25 @@ impl Cache {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        lock(&self.state).bytes
+        self.state.lock().bytes
     }
 }
 
 impl OpenMailbox {
     pub(crate) fn latest(&self) -> Option<Version> {
-        lock(&self.latest).clone()
+        self.latest.lock().clone()
     }
 
     /// The latest list if it `matches`; it is then known to be that of `modseq`.
     pub(crate) fn matching(&self, matches: impl Fn(&Version) -> bool, modseq: ModSeq) -> Option<Arc<MessageList>> {
-        let mut latest = lock(&self.latest);
+        let mut latest = self.latest.lock();
         let version = latest.as_mut().filter(|version| matches(version))?;
         version.modseq = modseq;
         Some(Arc::clone(&version.list))
     }
 
     pub(crate) fn publish(&self, version: Version) {
-        *lock(&self.latest) = Some(version);
+        *self.latest.lock() = Some(version);
     }
 
     pub(crate) fn column(&self, name: &str) -> Column {
@@ -136,8 +137,8 @@ impl OpenMailbox {
 
 impl Drop for OpenMailbox {
     fn drop(&mut self) {
-        let version = lock(&self.latest).take();
-        let mut state = lock(&self.cache.state);
+        let version = self.latest.lock().take();
+        let mut state = self.cache.state.lock();
         // Another session may have opened the mailbox since the last reference went.
         if state.open.get(&self.guid).is_some_and(|open| open.strong_count() == 0) {
             state.open.remove(&self.guid);
@@ -168,7 +169,7 @@ impl Column {
     /// The cached value of each of these messages.
     #[must_use]
     pub fn values<'a>(&self, messages: impl Iterator<Item = &'a Entry>) -> Vec<Option<Value>> {
-        let mut state = lock(&self.cache.state);
+        let mut state = self.cache.state.lock();
         if !state.items.contains_key(&self.key) {
             return messages.map(|_| None).collect();
         }
@@ -187,7 +188,7 @@ impl Column {
             return;
         }
         let value = Value::from(value);
-        let mut state = lock(&self.cache.state);
+        let mut state = self.cache.state.lock();
         state.change(&self.key, self.cost, |item| {
             item.bytes += value_bytes(&value);
             if let Some((_, old)) = item.values.insert(message.uid, (fingerprint(&message.blob), value)) {
@@ -269,10 +270,6 @@ fn value_bytes(value: &[u8]) -> usize {
     value.len() + VALUE_OVERHEAD_BYTES
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -305,7 +302,7 @@ mod tests {
         drop(open(&cache, 3, 100));
         assert!((20_000..=25_000).contains(&cache.bytes()), "{}", cache.bytes());
         assert_eq!([1, 2, 3].map(|number| is_cached(&cache, number)), [true, false, true]);
-        assert!(lock(&cache.state).open.is_empty());
+        assert!(cache.state.lock().open.is_empty());
     }
 
     #[test]
@@ -344,7 +341,7 @@ mod tests {
             }
             let left = [&costly, &cheap].map(|column| cached_uids(column, &all).len());
             assert!(costly_left.contains(&left[0]) && left[0] + left[1] == 99, "{left:?}");
-            let mut state = lock(&cache.state);
+            let mut state = cache.state.lock();
             state.evict(0);
             assert_eq!((state.bytes, state.cheap_bytes), (0, 0));
         }
@@ -367,7 +364,7 @@ mod tests {
     fn a_budget_of_zero_keeps_nothing() {
         let cache = Cache::new(0);
         open(&cache, 1, 1).column("x").keep(list(1).get(0).unwrap().entry, b"");
-        let state = lock(&cache.state);
+        let state = cache.state.lock();
         assert_eq!((state.bytes, state.items.len(), state.order.len()), (0, 0, 0));
     }
 }

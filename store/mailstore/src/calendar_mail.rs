@@ -2,9 +2,8 @@
 //!
 //! A notice never delays its delivery: it is dropped if the receiver lags.
 
-use std::sync::{PoisonError, RwLock};
-
 use core_types::{AccountId, MessageGuid};
+use parking_lot::RwLock;
 use state::command::DeliveryTarget;
 use tokio::sync::mpsc;
 
@@ -18,23 +17,12 @@ impl MailStore {
     #[must_use]
     pub fn watch_calendar_mail(&self) -> mpsc::Receiver<(AccountId, MessageGuid)> {
         let (sender, receiver) = mpsc::channel(NOTICES_MAX);
-        *self
-            .inner
-            .calendar_mail
-            .0
-            .write()
-            .unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        *self.inner.calendar_mail.0.write() = Some(sender);
         receiver
     }
 
     pub(crate) fn notify_calendar_mail(&self, target: &DeliveryTarget) {
-        if let Some(sender) = &*self
-            .inner
-            .calendar_mail
-            .0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-        {
+        if let Some(sender) = &*self.inner.calendar_mail.0.read() {
             let _ = sender.try_send((target.account, target.guid));
         }
     }

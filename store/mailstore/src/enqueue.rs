@@ -8,7 +8,6 @@
 //! groups would send them twice, or report twice to their sender. An entry for another domain waits there for that same group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::limits::{
@@ -18,6 +17,7 @@ use core_types::limits::{
 use core_types::{AccountId, Address, GroupId, MessageGuid, QueueId, UnixMillis};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use state::MailboxOp;
 use state::command::Receipts;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
@@ -70,12 +70,12 @@ pub(crate) struct LastEnqueued(Mutex<BTreeMap<GroupId, Instant>>);
 
 impl LastEnqueued {
     fn note(&self, group: GroupId) {
-        let mut groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut groups = self.0.lock();
         groups.insert(group, Instant::now());
     }
 
     fn is_recent(&self, group: GroupId) -> bool {
-        let groups = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let groups = self.0.lock();
         groups.get(&group).is_some_and(|at| at.elapsed() < QUORUM_ASSUMED_FOR)
     }
 }

@@ -2,9 +2,8 @@
 //!
 //! A notice never delays its command: it is dropped if the receiver lags. Deliveries cause none.
 
-use std::sync::{PoisonError, RwLock};
-
 use core_types::{Flags, MailboxGuid, MessageGuid, Uid};
+use parking_lot::RwLock;
 use tokio::sync::mpsc;
 
 use crate::{AccountMail, MailStore};
@@ -38,7 +37,7 @@ impl MailStore {
     #[must_use]
     pub fn watch_filed(&self) -> mpsc::Receiver<Filed> {
         let (sender, receiver) = mpsc::channel(NOTICES_MAX);
-        *self.inner.filed.0.write().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        *self.inner.filed.0.write() = Some(sender);
         receiver
     }
 }
@@ -66,7 +65,7 @@ impl AccountMail {
 
     fn notify(&self, from: MailboxGuid, action: FiledAction) {
         let subscriber = &self.store().inner.filed.0;
-        if let Some(sender) = &*subscriber.read().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(sender) = &*subscriber.read() {
             // In a shared mailbox it is the owner's filter that learns.
             let mail = self.unchecked();
             let _ = sender.try_send(Filed { mail, from, action });

@@ -67,13 +67,14 @@ pub use remote::{RemoteService, TextIndex, TextQuery};
 pub use spool::{Spool, SpoolService, SpoolStatus};
 pub use watch::{AccountsWatch, Changed, Watch};
 
-use std::sync::{Arc, RwLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use blobstore::{BlobStore, Fetcher, Replicator};
 use consensus::Consensus;
 use core_types::{Clock, Entropy, GroupId, MessageGuid, UnixMillis};
 use directory::{Account, Directory, OpIds};
+use parking_lot::RwLock;
 use state::{Command, Effect, GroupOp, MailboxOp, Op, Outcome, Refusal};
 use tokio::sync::broadcast::error::RecvError;
 use transport::Rpc;

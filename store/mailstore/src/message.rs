@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use blobstore::{BlobError, BlobReader, Fetcher};
 use bytes::Bytes;
 use core_types::{BlobId, GroupId, NodeId};
 use mime::Structure;
+use parking_lot::{Mutex, MutexGuard};
 use state::rows::MessageRow;
 
 use crate::{AccountMail, MailStore, StoreError};
@@ -117,7 +117,7 @@ impl OpenBlob {
     }
 
     fn reader(&self) -> MutexGuard<'_, BlobReader> {
-        self.reader.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reader.lock()
     }
 }
 

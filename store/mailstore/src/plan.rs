@@ -15,7 +15,7 @@ mod stored;
 mod tracking;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -199,12 +199,12 @@ pub(crate) type Plans = BTreeMap<AccountId, (Account, Verdict)>;
 impl MailStore {
     /// Installs the planner of this node. Call it before the listeners and the queue worker start.
     pub fn set_planner(&self, planner: Arc<dyn Planner>) {
-        *self.inner.planner.write().unwrap_or_else(PoisonError::into_inner) = Some(planner);
+        *self.inner.planner.write() = Some(planner);
     }
 
     fn planner(&self) -> Option<Arc<dyn Planner>> {
         let planner = self.inner.planner.read();
-        planner.unwrap_or_else(PoisonError::into_inner).clone()
+        planner.clone()
     }
 
     /// Asks the planner once for each account of a transaction.

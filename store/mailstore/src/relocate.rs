@@ -8,11 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::{AccountId, Address, BlobId, GroupId, MailboxGuid, NodeId, UnixMillis};
 use futures_util::{StreamExt, stream};
+use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use state::command::Receipts;
 use state::relocation::{self, Brought, Known, NewBytes, Row, Span, Step};
@@ -470,7 +470,7 @@ impl Mover<'_> {
     }
 
     fn marks(&self) -> MutexGuard<'_, Marks> {
-        self.marks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.marks.lock()
     }
 
     async fn copy_differing(&self, known: Vec<Known>) -> Result<usize, StoreError> {

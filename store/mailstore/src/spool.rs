@@ -13,10 +13,11 @@ mod replicas;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::limits::{SPOOL_BYTES_MAX, SPOOL_MESSAGES_MAX};
 use core_types::{BlobId, BlockingPool, Disk, DiskError, DiskErrorKind, GroupId, NodeId, OpenMode, QueueId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::StoreError;
@@ -264,7 +265,7 @@ impl Spool {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

@@ -3,11 +3,11 @@
 //! through each node.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::{AccountId, UnixMillis};
 use directory::Account;
+use parking_lot::Mutex;
 use state::rows::SubmissionRow;
 use state::{MailboxOp, Op, Outcome, Refusal};
 
@@ -64,7 +64,7 @@ pub(crate) struct LocalCounts(Mutex<BTreeMap<AccountId, SubmissionRow>>);
 
 impl LocalCounts {
     fn count(&self, account: AccountId, now: UnixMillis, recipients: u32, limit: u32) -> Option<u64> {
-        let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rows = self.0.lock();
         rows.retain(|_, row| row.counts(now));
         rows.entry(account).or_default().count(now, recipients, limit)
     }

@@ -9,8 +9,8 @@
 )]
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -20,6 +20,7 @@ use consensus::Consensus;
 use consensus::local::LocalGroups;
 use core_types::{AccountId, Address, Clock, Disk, Domain, Entropy, GroupId, NodeId, SiteId, UnixMillis};
 use directory::{Account, Directory, OpIds, PasswordCost};
+use parking_lot::Mutex;
 use platform::{FaultyDisk, InlinePool, ManualClock, SeededEntropy};
 use state::rows::Credential;
 use state::{DirectoryOp, Outcome};
@@ -74,7 +75,7 @@ impl Rpc for Peer {
     }
 
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
-        self.far.lock().unwrap().get(&node)?.0
+        self.far.lock().get(&node)?.0
     }
 
     fn repeat_count(&self, _: NodeId) -> u64 {
@@ -89,7 +90,7 @@ impl Rpc for Peer {
         request: Bytes,
         timeout: Duration,
     ) -> Result<Bytes, CallError> {
-        let other = self.others.lock().unwrap().get(&(to, service)).cloned();
+        let other = self.others.lock().get(&(to, service)).cloned();
         if let Some(other) = other {
             let answer = tokio::time::timeout(timeout, other.serve(self.node, request)).await;
             let answer = answer.map_err(|_| CallError::NoAnswer(to))?;
@@ -107,12 +108,7 @@ impl Rpc for Peer {
     fn is_reachable(&self, to: NodeId) -> bool {
         to == self.node
             || (to == PEER && self.blobs.is_some())
-            || self
-                .far
-                .lock()
-                .unwrap()
-                .get(&to)
-                .is_some_and(|(_, is_reached)| *is_reached)
+            || self.far.lock().get(&to).is_some_and(|(_, is_reached)| *is_reached)
     }
 }
 
@@ -135,17 +131,17 @@ impl TestStore {
 
     /// From now on a node answers so.
     pub fn answer(&self, node: NodeId, service: ServiceId, answers: Arc<dyn Service>) {
-        self.others.lock().unwrap().insert((node, service), answers);
+        self.others.lock().insert((node, service), answers);
     }
 
     /// From now on the transport says that a node stands at another site, and whether it is reached.
     pub fn set_far(&self, node: NodeId, is_reached: bool) {
-        self.far.lock().unwrap().insert(node, (Some(SiteId(2)), is_reached));
+        self.far.lock().insert(node, (Some(SiteId(2)), is_reached));
     }
 
     /// The same for a node of this site.
     pub fn set_near(&self, node: NodeId, is_reached: bool) {
-        self.far.lock().unwrap().insert(node, (None, is_reached));
+        self.far.lock().insert(node, (None, is_reached));
     }
 
     /// With a founded directory and this many accounts.

@@ -6,9 +6,10 @@
 mod accounts;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{AccountId, MailboxGuid};
+use parking_lot::{Mutex, MutexGuard};
 use state::Effect;
 use tokio::sync::watch;
 
@@ -109,7 +110,7 @@ impl Watchers {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Topic, watch::Sender<u64>>> {
-        self.topics.lock().unwrap_or_else(PoisonError::into_inner)
+        self.topics.lock()
     }
 }
 

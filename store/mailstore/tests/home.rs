@@ -1,8 +1,8 @@
 //! Accounts whose group is on other nodes: what a node makes of them that has no replica.
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "tests")]
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -15,6 +15,7 @@ use core_types::{AccountId, Address, Flags, GroupId, MailboxName, NodeId, SiteId
 use directory::Account;
 use mailstore::testing::{DOMAIN, TestStore};
 use mailstore::{AccountMail, DeliverTo, Delivered, EnvelopeFrom, Ingested, RemoteService, StoreError};
+use parking_lot::Mutex;
 use state::DirectoryOp;
 use state::mailbox::Reader;
 use state::records::{Expected, MergePolicy, RecordKey};
@@ -299,7 +300,7 @@ struct Busy {
 impl Service for Busy {
     async fn serve(&self, from: NodeId, request: Bytes) -> Result<Bytes, Refused> {
         let answer = self.home.serve(from, request).await;
-        let message = self.messages.lock().unwrap().pop();
+        let message = self.messages.lock().pop();
         if let Some(message) = message {
             let inbox = self.mail.mailbox_by_name(&MailboxName::inbox()).await.unwrap().unwrap();
             let appended = self.mail.append(inbox.guid, &message, Flags::default(), None).await;

@@ -1,12 +1,13 @@
 //! The delivery planner: finds out whether an account has scripts, and runs them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::BlockingPool;
 use directory::Account;
 use mailstore::{DeliveryPlan, MailStore, PlanRequest, Planner, StoreError, Verdict};
+use parking_lot::{Mutex, MutexGuard};
 use sieve::ScriptName;
 use state::records::Scope;
 use tokio::sync::Semaphore;
@@ -74,7 +75,7 @@ impl SievePlanner {
     }
 
     pub(crate) fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     async fn try_plan(&self, store: &MailStore, request: PlanRequest<'_>) -> Result<DeliveryPlan, StoreError> {

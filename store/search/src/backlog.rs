@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{GroupId, MailboxGuid, Uid};
 use mailstore::{MailStore, StoreError};
+use parking_lot::{Mutex, MutexGuard};
 use state::Effect;
 use state::mailbox::Reader;
 use tokio::sync::Notify;
@@ -218,7 +219,7 @@ impl Backlog {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -1,7 +1,9 @@
 //! Bounds the time that one command, or the indexing of one message, waits for the text of attachments.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// The time that is left for extraction, and whether any text was omitted. Clones share both.
 #[derive(Clone)]
@@ -48,7 +50,7 @@ impl Budget {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -8,10 +8,11 @@ use std::fmt;
 use std::io::{self, BufWriter, Write};
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use core_types::{Disk, DiskError, DiskErrorKind, File, OpenMode};
+use parking_lot::Mutex;
 use tantivy::directory::error::{DeleteError, OpenReadError, OpenWriteError};
 use tantivy::directory::{
     AntiCallToken, FileHandle, OwnedBytes, TerminatingWrite, WatchCallback, WatchHandle, WritePtr,
@@ -265,7 +266,7 @@ impl FileHandle for BlockReader {
         if range.end > self.len() {
             return Err(self.corrupt());
         }
-        let mut last_read = self.last_read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_read = self.last_read.lock();
         if range.start < last_read.0 || range.end > last_read.0 + last_read.1.len() {
             let numbers = range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES);
             *last_read = (numbers.start * BLOCK_BYTES, OwnedBytes::new(self.read_blocks(numbers)?));

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use core_types::BlobId;
 use mailstore::{AccountMail, TextQuery};
+use parking_lot::{Mutex, MutexGuard};
 use tantivy::BitSet;
 
 use crate::catalog::{Place, key_of};
@@ -120,7 +121,7 @@ impl Lookup {
     }
 
     fn known(&self) -> MutexGuard<'_, Candidates> {
-        self.candidates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.candidates.lock()
     }
 }
 

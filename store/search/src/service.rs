@@ -1,10 +1,11 @@
 //! Answers the lookups of nodes that have no replica of an account.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use mailstore::{TextIndex, TextQuery};
+use parking_lot::Mutex;
 
 use crate::{Lookup, Search, segment};
 
@@ -23,7 +24,7 @@ impl Service {
     }
 
     fn lookup(&self, query: &TextQuery) -> Arc<Lookup> {
-        let mut recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.lock();
         if let Some((_, lookup)) = recent.iter().find(|(id, _)| *id == query.search) {
             return Arc::clone(lookup);
         }

@@ -1,7 +1,7 @@
 //! The objects of the tier: their names, their encryption, and the marker that shows a target to be the right one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,9 +10,10 @@ use bytes::Bytes;
 use core_types::{BlobId, BlockingPool, Entropy};
 use encryption::Key;
 use objects::Store;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::{failed, lock};
+use crate::failed;
 
 /// Reads and writes cold blobs in any target. By itself it serves the stubs of a stopped node.
 pub struct Archive {
@@ -75,7 +76,7 @@ impl Archive {
     }
 
     fn target(&self, location: &str) -> Result<Target, BlobError> {
-        let mut targets = lock(&self.targets);
+        let mut targets = self.targets.lock();
         if let Some(target) = targets.get(location) {
             return Ok(target.clone());
         }

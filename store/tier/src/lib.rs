@@ -10,7 +10,7 @@ mod policy;
 mod site;
 mod wishes;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::storage::{DomainStorage, StoragePass, StorageStatus};
@@ -18,6 +18,7 @@ use admin_types::{Check, HealthCode};
 use blobstore::{BlobError, Fetcher};
 use directory::LookupError;
 use mailstore::MailStore;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use transport::{NodeIdentity, Rpc, Service};
@@ -92,14 +93,14 @@ impl Tier {
         });
         Ok(StorageStatus {
             domains: domains.collect(),
-            last_pass: lock(&self.state).last_pass.clone(),
+            last_pass: self.state.lock().last_pass.clone(),
             lost: self.store.blobs().lost_in_tier().len() as u64,
         })
     }
 
     /// Asks for a pass, and returns its number.
     pub fn request_pass(&self, verify: bool) -> u64 {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         *state.request.get_or_insert(false) |= verify;
         self.requested.notify_one();
         state.passes_started + 1
@@ -108,7 +109,7 @@ impl Tier {
     /// The health checks that fail.
     #[must_use]
     pub fn checks(&self) -> Vec<Check> {
-        let (state, mut checks) = (lock(&self.state), Vec::new());
+        let (state, mut checks) = (self.state.lock(), Vec::new());
         let pass_error = state.last_pass.as_ref().and_then(|pass| pass.error.as_ref());
         if let Some(error) = pass_error.or(state.sweep_error.as_ref()) {
             checks.push(
@@ -143,7 +144,7 @@ impl Tier {
             let has_used_tier = !policies.is_empty() || self.store.blobs().has_used_tier().await.unwrap_or(false);
             let is_due = policies != applied || (has_used_tier && Instant::now() >= due);
             let (number, request) = {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 if !is_due && state.request.is_none() {
                     continue;
                 }
@@ -171,7 +172,7 @@ impl Tier {
                 } = report;
                 tracing::info!(moved, recalled, converted, "storage policies applied");
             }
-            lock(&self.state).last_pass = Some(report);
+            self.state.lock().last_pass = Some(report);
             (applied, due, verified_until) = (policies, Instant::now() + pause, now);
         }
     }
@@ -185,17 +186,13 @@ impl Tier {
             if let Some(error) = &error {
                 run.fail(error);
             }
-            lock(&self.state).sweep_error = error;
+            self.state.lock().sweep_error = error;
         }
     }
 }
 
 fn failed(error: impl std::fmt::Display) -> BlobError {
     BlobError::Tier(error.to_string())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Between two looks at the policies, and at the released stubs.

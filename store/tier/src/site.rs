@@ -1,7 +1,7 @@
 //! The other nodes of the site, which share this node's objects: asking for their claims, and answering them.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -10,11 +10,12 @@ use bytes::Bytes;
 use core_types::{BlobId, NodeId, SiteId};
 use directory::Directory;
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use transport::{Class, Handler, NodeIdentity, Protocol, Refused, Rpc, ServiceId};
 
 use crate::mover::{Objects, Peers};
-use crate::{Archive, failed, lock, policy};
+use crate::{Archive, failed, policy};
 
 pub(crate) struct Site {
     directory: Directory,
@@ -65,13 +66,13 @@ impl Site {
     }
 
     async fn targets(&self) -> BTreeSet<String> {
-        let cached = lock(&self.targets).clone();
+        let cached = self.targets.lock().clone();
         if let Some((_, targets)) = cached.filter(|(read, _)| read.elapsed() < TARGETS_AGE_MAX) {
             return targets;
         }
         let policies = policy::read_all(&self.directory).await.unwrap_or_default();
         let targets: BTreeSet<String> = policies.into_values().filter_map(|policy| policy.tier).collect();
-        *lock(&self.targets) = Some((Instant::now(), targets.clone()));
+        *self.targets.lock() = Some((Instant::now(), targets.clone()));
         targets
     }
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use axum::body::{Body, HttpBody};
 use axum::http::{HeaderMap, StatusCode, header};
@@ -13,6 +13,7 @@ use core_types::limits::DAV_XML_BYTES_MAX;
 use directory::{Access, Account};
 use futures_util::StreamExt;
 use groupware::Groupware;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Context;
@@ -125,7 +126,7 @@ impl Queues {
     }
 
     fn semaphore(&self, account: AccountId, queue: Queue) -> Arc<Semaphore> {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.0.lock();
         queues.retain(|_, semaphore| semaphore.strong_count() > 0);
         let known = queues.entry((account, queue)).or_default();
         let concurrent = match queue {

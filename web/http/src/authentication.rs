@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
@@ -14,6 +14,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use core_types::AccountId;
 use core_types::limits::{DOMAIN_BYTES_MAX, LOCAL_PART_BYTES_MAX};
 use directory::{Account, Directory, Login, LoginError};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The logins of one protocol on this node. Clones share everything.
@@ -71,7 +72,7 @@ impl Authenticator {
 
     /// Logs a login, unless one of this client was logged lately.
     pub fn log_success(&self, account: &Account, peer: IpAddr) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged
             .get(&(account.id, peer))
             .is_some_and(|at| at.elapsed() < LOG_INTERVAL)

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use core_types::AccountId;
+use parking_lot::Mutex;
 
 use crate::{Problem, User};
 
@@ -45,7 +46,7 @@ pub(crate) struct Permit(Arc<Concurrency>, Key);
 impl Concurrency {
     pub(crate) fn admit(self: &Arc<Self>, user: &User, limit: Limit) -> Result<Permit, Problem> {
         let key = (user.account.id, limit.name);
-        let mut counts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = self.0.lock();
         let count = counts.entry(key).or_default();
         if *count >= limit.max {
             return Err(Problem::limit(limit.name));
@@ -58,7 +59,7 @@ impl Concurrency {
 impl Drop for Permit {
     fn drop(&mut self) {
         let Self(concurrency, key) = self;
-        match concurrency.0.lock().unwrap_or_else(PoisonError::into_inner).entry(*key) {
+        match concurrency.0.lock().entry(*key) {
             Entry::Occupied(count) if *count.get() == 1 => _ = count.remove(),
             entry => _ = entry.and_modify(|count| *count -= 1),
         }

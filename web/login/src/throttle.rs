@@ -3,9 +3,9 @@
 //! An attempt is counted before it is checked, so parallel requests get no more guesses.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The start of each key's window, and its attempts.
@@ -48,7 +48,7 @@ impl Throttle {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Key, (Instant, u32)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,12 +1,11 @@
 //! Managers of several nodes on one directory, with an authority that signs whatever a node answers for.
 
-use std::sync::Mutex;
-
 use admin_types::Health::{Error, Warning};
 use async_trait::async_trait;
 use core_types::{Domain, UnixMillis};
 use dns::{RecordSource, RecordType};
 use mailstore::testing::{DOMAIN, TestStore};
+use parking_lot::Mutex;
 use platform::{ManualClock, SeededEntropy};
 use rcgen::{CertificateParams, KeyPair};
 use state::DirectoryOp;
@@ -45,14 +44,14 @@ fn sign(name: &str, key: &KeyPair, now: UnixMillis) -> String {
 #[async_trait]
 impl Authority for FakeAuthority {
     async fn issue(&self, order: &Order<'_>) -> Result<String, OrderError> {
-        self.orders.lock().unwrap().push(order.name.to_owned());
+        self.orders.lock().push(order.name.to_owned());
         let challenge = Challenge {
             is_dns: order.plan.uses_dns,
             token: order.name.to_owned(),
             response: "proof".to_owned(),
         };
         order.lease.publish(&challenge).await.map_err(OrderError::new)?;
-        let fault = self.faults.lock().unwrap().get(order.name).copied();
+        let fault = self.faults.lock().get(order.name).copied();
         match fault {
             Some(Fault::Refuse(retry_after)) => {
                 let reason = "no\u{1b} address".to_owned();
@@ -135,7 +134,7 @@ impl Site {
     }
 
     fn fault(&self, name: &'static str, fault: Option<Fault>) {
-        let mut faults = self.authority.faults.lock().unwrap();
+        let mut faults = self.authority.faults.lock();
         faults.remove(name);
         faults.extend(fault.map(|fault| (name, fault)));
     }
@@ -144,7 +143,7 @@ impl Site {
     async fn after(&self, millis: u64) -> Vec<String> {
         self.test.clock.advance(millis);
         sleep(5 * POLL_INTERVAL).await;
-        std::mem::take(&mut self.authority.orders.lock().unwrap())
+        std::mem::take(&mut self.authority.orders.lock())
     }
 
     async fn entry(&self, name: &str) -> admin_types::certificates::Certificate {

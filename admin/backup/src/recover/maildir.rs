@@ -12,10 +12,11 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use core_types::{AccountId, Flags, MailboxGuid, MessageGuid};
+use parking_lot::Mutex;
 use state::manifest::Kept;
 
 /// The target directory.
@@ -168,7 +169,7 @@ impl Folder {
             .map(|(_, letter)| *letter)
             .collect();
         let mut found = Vec::new();
-        let mut keywords = self.keywords.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut keywords = self.keywords.lock();
         let (known, beyond) = &mut *keywords;
         for keyword in &flags.keywords {
             let keyword = keyword.as_str();
@@ -190,7 +191,7 @@ impl Folder {
     }
 
     fn finish(&self) -> io::Result<()> {
-        let keywords = self.keywords.lock().unwrap_or_else(PoisonError::into_inner);
+        let keywords = self.keywords.lock();
         let (known, beyond) = &*keywords;
         if !known.is_empty() {
             let lines = known.iter().take(26).enumerate();

@@ -1,9 +1,10 @@
 //! An open file of the disk. It dies with the life in which it was opened.
 
 use std::fmt;
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::Weak;
 
 use core_types::{DiskError, DiskErrorKind, File};
+use parking_lot::Mutex;
 
 use super::SECTOR_BYTES;
 use super::call::{CallClass, DiskCall};
@@ -27,7 +28,7 @@ impl fmt::Debug for FaultyFile {
 impl Drop for FaultyFile {
     fn drop(&mut self) {
         let Some(shared) = self.shared.upgrade() else { return };
-        let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = shared.lock();
         if shared.life != self.life {
             return;
         }
@@ -50,7 +51,7 @@ impl FaultyFile {
             )
         };
         let shared = self.shared.upgrade().ok_or_else(dead)?;
-        let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = shared.lock();
         if shared.life != self.life {
             return Err(dead());
         }

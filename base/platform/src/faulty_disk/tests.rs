@@ -122,7 +122,7 @@ fn on_a_watched_disk_no_sync_works_after_one_that_failed() {
     let disk = FaultyDisk::new();
     let told = Arc::new(Mutex::new(Vec::new()));
     let hook = Arc::clone(&told);
-    let tell = Box::new(move |error: &DiskError| hook.lock().unwrap().push(error.to_string()));
+    let tell = Box::new(move |error: &DiskError| hook.lock().push(error.to_string()));
     let watched = WatchedDisk::new(Arc::new(disk.clone()), tell);
     watched.create_dir_all("d").unwrap();
     let (one, other) = (
@@ -135,7 +135,7 @@ fn on_a_watched_disk_no_sync_works_after_one_that_failed() {
     for result in [one.sync_data(), other.sync_data(), watched.sync_dir("d")] {
         assert_eq!(result.unwrap_err().kind, DiskErrorKind::SyncFailed);
     }
-    assert_eq!(*told.lock().unwrap(), ["d/1: sync failed (injected)"]);
+    assert_eq!(*told.lock(), ["d/1: sync failed (injected)"]);
     other.write_at(0, b"x").unwrap();
     assert_eq!(watched.list("d").unwrap(), ["1", "2"]);
 }
@@ -366,7 +366,7 @@ fn one_seed_is_one_history_and_the_hook_sees_all_of_it() {
         let lines = Arc::new(Mutex::new(Vec::new()));
         let sink = lines.clone();
         disk.set_hook(Some(Arc::new(move |event: &CallEvent<'_>| {
-            sink.lock().unwrap().push(event.line());
+            sink.lock().push(event.line());
         })));
         disk.reseed(seed);
         for effect in [Effect::Eio, Effect::FlippedRead, Effect::Misdirected, Effect::LostWrite] {
@@ -379,7 +379,7 @@ fn one_seed_is_one_history_and_the_hook_sees_all_of_it() {
         }
         let _ = disk.rename("f", "g");
         let _ = disk.list("");
-        lines.lock().unwrap().clone()
+        lines.lock().clone()
     };
     let lines = run(1);
     assert_eq!(lines, run(1));

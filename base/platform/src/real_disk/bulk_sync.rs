@@ -52,9 +52,9 @@ pub(super) fn in_parallel(count: usize, sync: impl Fn(usize) -> Result<(), DiskE
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
     use core_types::DiskErrorKind;
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -73,7 +73,7 @@ mod tests {
     fn every_item_is_synced_once_and_no_failure_is_lost() {
         let synced = Mutex::new(Vec::new());
         let result = in_parallel(37, |index| {
-            synced.lock().unwrap().push(index);
+            synced.lock().push(index);
             Ok(())
         });
         let mut synced = synced.into_inner().unwrap();

@@ -6,12 +6,13 @@
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use core_types::limits::TCP_HANDSHAKE_BYTES_MAX;
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Endpoint, EndpointConfig, ServerConfig, TokioRuntime, UdpPoller};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
@@ -90,7 +91,7 @@ impl Tunnel {
 
     /// Lifts the limits on unauthenticated connections.
     pub(crate) fn set_authenticated(&self) {
-        *self.socket.slot.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.socket.slot.lock() = None;
     }
 }
 
@@ -119,7 +120,7 @@ impl TunnelSocket {
         loop {
             let length = usize::from(reader.read_u16().await?);
             total_bytes = total_bytes.saturating_add(length);
-            let is_limited = self.slot.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+            let is_limited = self.slot.lock().is_some();
             if !(1..=DATAGRAM_BYTES_MAX).contains(&length) || (is_limited && total_bytes > TCP_HANDSHAKE_BYTES_MAX) {
                 return Err(ErrorKind::InvalidData.into());
             }
@@ -167,7 +168,7 @@ impl AsyncUdpSocket for TunnelSocket {
         buffers: &mut [IoSliceMut<'_>],
         metas: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let mut inbound = self.inbound.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inbound = self.inbound.lock();
         // The end of the stream is no error, which quinn would log: the endpoint is about to be closed.
         let Some(datagram) = ready!(inbound.poll_recv(cx)) else {
             return Poll::Pending;

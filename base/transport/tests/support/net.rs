@@ -5,14 +5,15 @@ use std::fmt;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, RwLock};
 use std::task::{Context, Poll};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Clock, Entropy, NodeId, SiteId, UnixMillis};
+use parking_lot::{Mutex, RwLock};
 use quinn::crypto::rustls::QuicClientConfig;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, TokioRuntime, UdpPoller};
@@ -47,7 +48,7 @@ impl Seeded {
 
 impl Entropy for Seeded {
     fn fill(&self, buffer: &mut [u8]) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         for byte in buffer {
             *state = state
                 .wrapping_mul(6_364_136_223_846_793_005)
@@ -73,10 +74,7 @@ pub struct Directory {
 
 impl Directory {
     pub fn set_member(&self, node: u64, address: &str, key: [u8; 32]) {
-        self.members
-            .write()
-            .unwrap()
-            .insert(NodeId(node), (address.to_owned(), key));
+        self.members.write().insert(NodeId(node), (address.to_owned(), key));
     }
 
     /// Says how a member at another site is reached from here.
@@ -89,32 +87,32 @@ impl Directory {
             gateways: if lets_in { Vec::new() } else { neighbours.clone() },
             neighbours,
         };
-        self.far.write().unwrap().insert((NodeId(from), NodeId(to)), there);
+        self.far.write().insert((NodeId(from), NodeId(to)), there);
     }
 
     pub fn set_seal_keys(&self, node: u64, versions: &[u8]) {
-        self.seal_keys.write().unwrap().insert(NodeId(node), versions.to_vec());
+        self.seal_keys.write().insert(NodeId(node), versions.to_vec());
     }
 
     pub fn set_levels(&self, node: u64, levels: std::ops::RangeInclusive<u32>) {
-        self.levels.write().unwrap().insert(NodeId(node), levels);
+        self.levels.write().insert(NodeId(node), levels);
     }
 
     pub fn remove_member(&self, node: u64) {
-        self.members.write().unwrap().remove(&NodeId(node));
+        self.members.write().remove(&NodeId(node));
     }
 
     pub fn add_token(&self, key: [u8; 32]) {
-        self.tokens.write().unwrap().insert(key);
+        self.tokens.write().insert(key);
     }
 
     pub fn is_pending_token(&self, key: &[u8; 32]) -> bool {
-        self.tokens.read().unwrap().contains(key)
+        self.tokens.read().contains(key)
     }
 
     /// Spends the token; whether it was pending.
     pub fn spend_token(&self, key: &[u8; 32]) -> bool {
-        self.tokens.write().unwrap().remove(key)
+        self.tokens.write().remove(key)
     }
 }
 
@@ -123,38 +121,33 @@ struct SeenBy(NodeId, Arc<Directory>);
 
 impl Peers for SeenBy {
     fn location(&self, node: NodeId) -> Option<PeerLocation> {
-        let address = self.1.members.read().unwrap().get(&node)?.0.clone();
-        let far = self.1.far.read().unwrap().get(&(self.0, node)).cloned();
+        let address = self.1.members.read().get(&node)?.0.clone();
+        let far = self.1.far.read().get(&(self.0, node)).cloned();
         Some(far.unwrap_or_else(|| PeerLocation::near(address)))
     }
 
     fn remote_site(&self, node: NodeId) -> Option<SiteId> {
-        self.1
-            .far
-            .read()
-            .unwrap()
-            .contains_key(&(self.0, node))
-            .then_some(SiteId(2))
+        self.1.far.read().contains_key(&(self.0, node)).then_some(SiteId(2))
     }
 
     fn border_nodes(&self, node: NodeId) -> Option<Arc<[NodeId]>> {
-        self.1.borders.read().unwrap().get(&node).cloned()
+        self.1.borders.read().get(&node).cloned()
     }
 
     fn seal_keys(&self) -> Arc<[SealKey]> {
-        let all = self.1.seal_keys.read().unwrap();
+        let all = self.1.seal_keys.read();
         let versions = all.get(&self.0).map_or(&[0][..], Vec::as_slice);
         versions.iter().map(|version| SealKey::new([*version; 32])).collect()
     }
 
     fn own_uplinks(&self) -> Vec<RemoteUplink> {
-        let far = self.1.far.read().unwrap();
+        let far = self.1.far.read();
         let seen = far.iter().find(|((_, of), _)| *of == self.0);
         seen.map(|(_, there)| there.uplinks.clone()).unwrap_or_default()
     }
 
     fn member_key(&self, node: NodeId) -> Option<[u8; 32]> {
-        self.1.members.read().unwrap().get(&node).map(|member| member.1)
+        self.1.members.read().get(&node).map(|member| member.1)
     }
 
     fn is_pending_token(&self, key: &[u8; 32]) -> bool {
@@ -162,7 +155,7 @@ impl Peers for SeenBy {
     }
 
     fn levels(&self) -> std::ops::RangeInclusive<u32> {
-        self.1.levels.read().unwrap().get(&self.0).cloned().unwrap_or(1..=1)
+        self.1.levels.read().get(&self.0).cloned().unwrap_or(1..=1)
     }
 }
 
@@ -176,16 +169,16 @@ pub struct Wires {
 
 impl Wires {
     pub fn cut(&self, one: SocketAddr, other: SocketAddr) {
-        self.cut.lock().unwrap().extend([(one, other), (other, one)]);
+        self.cut.lock().extend([(one, other), (other, one)]);
     }
 
     /// Loses what goes from the first to the second, and nothing else.
     pub fn cut_one_way(&self, from: SocketAddr, to: SocketAddr) {
-        self.cut.lock().unwrap().insert((from, to));
+        self.cut.lock().insert((from, to));
     }
 
     pub fn mend(&self) {
-        self.cut.lock().unwrap().clear();
+        self.cut.lock().clear();
     }
 
     pub fn retry_count(&self) -> usize {
@@ -193,7 +186,7 @@ impl Wires {
     }
 
     pub fn first_datagram(&self) -> Option<Vec<u8>> {
-        self.first_datagram.lock().unwrap().clone()
+        self.first_datagram.lock().clone()
     }
 
     pub fn socket(self: &Arc<Self>, address: &str) -> (Socket, SocketAddr) {
@@ -230,19 +223,12 @@ impl AsyncUdpSocket for WiredSocket {
         self.wires
             .first_datagram
             .lock()
-            .unwrap()
             .get_or_insert_with(|| transmit.contents.to_vec());
         // RFC 9000 17.2.5: a long header of type 3 is a Retry.
         if transmit.contents[0] & 0xf0 == 0xf0 {
             self.wires.retries.fetch_add(1, Ordering::SeqCst);
         }
-        if self
-            .wires
-            .cut
-            .lock()
-            .unwrap()
-            .contains(&(self.local, transmit.destination))
-        {
+        if self.wires.cut.lock().contains(&(self.local, transmit.destination)) {
             return Ok(());
         }
         self.inner.try_send(transmit)

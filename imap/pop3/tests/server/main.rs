@@ -4,13 +4,14 @@
 
 mod client;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::{POP3_IDLE_TIMEOUT, POP3_JUNK_COMMANDS_MAX, SESSIONS_PER_ACCOUNT_MAX, WRITE_TIMEOUT};
 use core_types::{GroupId, MailboxName};
 use listener::ServerTls;
 use mailstore::testing::TestStore;
+use parking_lot::Mutex;
 use pop3::{Context, serve};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -634,7 +635,7 @@ struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl std::io::Write for Log {
     fn write(&mut self, octets: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().unwrap().extend_from_slice(octets);
+        self.0.lock().extend_from_slice(octets);
         Ok(octets.len())
     }
 
@@ -663,7 +664,7 @@ async fn logins_are_logged_with_stable_fields() {
     client.ask("USER x\" client=::").await;
     client.ask("PASS wrong").await;
     client.log_in(1).await;
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let log = String::from_utf8(log.0.lock().clone()).unwrap();
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("protocol=")).collect();
     let fields = r#"protocol="pop3" client=192.0.2.1 outcome="#;
     let expected = [

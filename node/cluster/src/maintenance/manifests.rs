@@ -8,13 +8,14 @@
 //! Not here: what a line says (`state::manifest`), files (`blobstore`).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{BlobError, Manifest, ManifestLine};
 use consensus::Consensus;
 use core_types::limits::PROPOSE_RESERVE_BYTES;
 use core_types::{GroupId, Incarnation};
+use parking_lot::{Mutex, MutexGuard};
 use raft::Group;
 use state::manifest::{self, Line, Place};
 use state::{Effect, MachineKind};
@@ -45,7 +46,7 @@ impl Manifests {
     }
 
     fn rewrites(&self) -> MutexGuard<'_, BTreeMap<GroupId, u64>> {
-        self.rewrites.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rewrites.lock()
     }
 }
 
@@ -105,12 +106,7 @@ pub(crate) async fn write(cluster: Arc<Cluster>, group: GroupId, incarnation: In
         looked_bytes: 0,
     };
     let writer = Arc::new(tokio::sync::Mutex::new(writer));
-    cluster
-        .manifests
-        .writers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .insert(group, Arc::clone(&writer));
+    cluster.manifests.writers.lock().insert(group, Arc::clone(&writer));
     let mut writer = writer.lock().await;
     let worker = cluster.workers.register(&format!("manifest/{}", group.0));
     writer.run(&book, &worker, &cluster.manifests).await;
@@ -119,11 +115,7 @@ pub(crate) async fn write(cluster: Arc<Cluster>, group: GroupId, incarnation: In
 /// Deletes the manifest of a replica that this node has deleted.
 pub(crate) async fn remove(cluster: &Cluster, group: GroupId) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     let writers = &cluster.manifests.writers;
-    let writer = writers
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .get(&group)
-        .cloned();
+    let writer = writers.lock().get(&group).cloned();
     // A writer holds its lock until it ends.
     if writer.is_some_and(|writer| writer.try_lock().is_err()) {
         return Err(format!("the manifest of group {group} is still being written").into());
@@ -151,7 +143,7 @@ fn applied_by(cluster: &Cluster) -> impl Fn(GroupId) -> Option<u64> + Send + Syn
 /// Takes what is left when no group applies anything any more. The tasks that write have ended; `replicas` are the ones that
 /// were open, which are not found any more once they are stopped.
 pub(crate) async fn finish(cluster: &Cluster, replicas: &[Group]) {
-    let writers = std::mem::take(&mut *cluster.manifests.writers.lock().unwrap_or_else(PoisonError::into_inner));
+    let writers = std::mem::take(&mut *cluster.manifests.writers.lock());
     let applied_by = |group| {
         let replica = replicas.iter().find(|replica| replica.group() == group)?;
         replica.status().applied

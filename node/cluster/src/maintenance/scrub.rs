@@ -2,11 +2,12 @@
 //!
 //! Progress is kept in the file `scrub`. Without a readable one, the schedule restarts.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::BlobStore;
 use core_types::{BlockingPool, Clock, Disk, UnixMillis};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use worker::{Run, Worker};
@@ -36,12 +37,12 @@ pub struct LastScrub(Mutex<Option<UnixMillis>>);
 impl LastScrub {
     /// The time since then; before the first scrub, since the schedule began.
     pub fn age(&self, now: UnixMillis) -> Duration {
-        let completed = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let completed = *self.0.lock();
         Duration::from_millis(now.0.saturating_sub(completed.unwrap_or(now).0))
     }
 
     fn set(&self, completed: UnixMillis) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(completed);
+        *self.0.lock() = Some(completed);
     }
 }
 

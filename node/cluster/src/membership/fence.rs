@@ -12,12 +12,13 @@
 //! Not here: what a fenced node does with its replicas (`raft`, and [`crate::repair`]).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Disk, NodeId, SiteId};
+use parking_lot::{Mutex, MutexGuard};
 use raft::log::LogPosition;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -70,18 +71,15 @@ impl Fence {
     }
 
     fn remembered(&self) -> MutexGuard<'_, Remembered> {
-        self.remembered.lock().unwrap_or_else(PoisonError::into_inner)
+        self.remembered.lock()
     }
 
     fn has_heard(&self, node: NodeId) -> bool {
-        self.heard
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(&node)
+        self.heard.lock().contains(&node)
     }
 
     fn hears(&self, node: NodeId) {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner).insert(node);
+        self.heard.lock().insert(node);
     }
 
     /// Takes over where a node says its log is; gives what was the highest before.
@@ -465,7 +463,7 @@ mod tests {
                 fence = Fence::open(&FaultyDisk::new());
             }
             let heed = |highest| {
-                let mut told = told.lock().unwrap();
+                let mut told = told.lock();
                 told.push(highest);
                 // The replicas are not set aside at once.
                 std::future::ready(told.len() > 3)
@@ -474,7 +472,7 @@ mod tests {
             let heard = fence.exchange(&way, NodeId(2), position, heed).await;
             assert_eq!((heard, fence.has_heard(NodeId(2))), (attempt == 5, attempt == 5));
         }
-        assert_eq!(*told.lock().unwrap(), [highest; 5]);
+        assert_eq!(*told.lock(), [highest; 5]);
         // From now on it is told.
         assert_eq!(peer.remember(NodeId(1), NOWHERE), Some(at(10, 100, 5)));
         assert_eq!(peer.remember(NodeId(3), NOWHERE), None);

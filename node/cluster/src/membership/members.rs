@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use core_types::{NodeId, SiteId, UnixMillis};
+use parking_lot::{RwLock, RwLockReadGuard};
 use state::rows::{JoinTokenRow, NodeRow};
 use transport::{PeerLocation, Peers, RemoteUplink, SealKey};
 
@@ -147,15 +148,12 @@ impl Members {
 
     /// Marks the list as possibly outdated, given the nodes that are known to be removed, or as current.
     pub(crate) fn set_outdated(&self, removed: Option<BTreeSet<NodeId>>) {
-        self.0
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .removed_if_outdated = removed;
+        self.0.write().removed_if_outdated = removed;
     }
 
     /// From now on peers that do not support this feature level are refused.
     pub(crate) fn raise_level(&self, level: u32) {
-        let mut snapshot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut snapshot = self.0.write();
         snapshot.level = snapshot.level.max(level);
     }
 
@@ -167,7 +165,7 @@ impl Members {
     /// Takes over where the nodes stand, and by which uplinks they are reached. What an old directory says, as while its log is read from
     /// the beginning, only adds. Returns everything when anything changed.
     pub(crate) fn place(&self, mut places: files::Places, is_present: bool) -> Option<files::Places> {
-        let mut snapshot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut snapshot = self.0.write();
         if !is_present {
             let known = snapshot.told.clone();
             places
@@ -248,19 +246,19 @@ impl Members {
             .filter(|row| row.expires > now)
             .map(|row| row.token_key)
             .collect();
-        let mut snapshot = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut snapshot = self.0.write();
         let changed = snapshot.nodes != nodes;
         (snapshot.nodes, snapshot.tokens) = (nodes, tokens);
         changed
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Snapshot> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     /// All members.
     pub(crate) fn seed(&self) -> Seed {
-        let snapshot = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let snapshot = self.0.read();
         Seed {
             nodes: snapshot
                 .nodes
@@ -305,12 +303,7 @@ impl Peers for Members {
     }
 
     fn member_key(&self, node: NodeId) -> Option<[u8; 32]> {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .nodes
-            .get(&node)
-            .map(|(_, key)| *key)
+        self.0.read().nodes.get(&node).map(|(_, key)| *key)
     }
 
     fn may_have_joined(&self, node: NodeId) -> bool {
@@ -323,11 +316,7 @@ impl Peers for Members {
     }
 
     fn is_pending_token(&self, key: &[u8; 32]) -> bool {
-        self.0
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .tokens
-            .contains(key)
+        self.0.read().tokens.contains(key)
     }
 }
 

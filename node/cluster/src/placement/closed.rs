@@ -7,10 +7,10 @@
 //! Not here: what follows from it (`plan`); opening and repairing them again, which goes on all the time.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::{GroupId, NodeId};
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Known;
 use super::reachability::Reachability;
@@ -53,7 +53,7 @@ impl Closed {
     }
 
     fn heard(&self) -> MutexGuard<'_, Vec<(GroupId, NodeId, Duration)>> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+        self.heard.lock()
     }
 }
 

@@ -6,10 +6,10 @@
 //! Not here: what follows from it (`plan`).
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::NodeId;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The nodes (or what else is watched) that are away: not reached, or back for a short time only.
@@ -33,7 +33,7 @@ impl<Who: Copy + Ord> Reachability<Who> {
     /// Notes whether a node is reached now.
     pub(crate) fn note(&self, node: Who, reached: bool) {
         let now = Instant::now();
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if !reached {
             let away = all.entry(node).or_insert(Away { since: now, back: None });
             away.back = None;
@@ -48,19 +48,19 @@ impl<Who: Copy + Ord> Reachability<Who> {
     /// For how long a node has been away; `None` when it is reached, and has been for some time. One that ends soon after each
     /// start shows itself again and again, and is away all the time.
     pub(crate) fn away(&self, node: Who) -> Option<Duration> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.get(&node).map(|away| away.since.elapsed())
     }
 
     /// All that are away, with for how long.
     pub(crate) fn all_away(&self) -> Vec<(Who, Duration)> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.iter().map(|(who, away)| (*who, away.since.elapsed())).collect()
     }
 
     /// The same; `None` also while it is reached just now.
     pub(crate) fn missed(&self, node: Who) -> Option<Duration> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.get(&node)
             .filter(|away| away.back.is_none())
             .map(|away| away.since.elapsed())

@@ -3,11 +3,12 @@
 //! Not here: sealing (`transport`).
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::{SEAL_KEY_AGE, SEAL_KEYS_MAX};
 use core_types::{Disk, GroupId, UnixMillis};
+use parking_lot::RwLock;
 use state::DirectoryOp;
 use state::rows::{SealKeyRow, Secret};
 use transport::SealKey;
@@ -31,7 +32,7 @@ struct Ring {
 impl Keyring {
     /// The oldest first.
     pub(crate) fn keys(&self) -> Arc<[SealKey]> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner).keys)
+        Arc::clone(&self.0.read().keys)
     }
 
     /// Takes those of the last start. What cannot be read comes from the directory again.
@@ -49,7 +50,7 @@ impl Keyring {
 
     /// Returns all of them, where they are still to be written down.
     fn add(&self, rows: Vec<SealKeyRow>) -> Option<Vec<SealKeyRow>> {
-        let mut ring = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut ring = self.0.write();
         let all: BTreeSet<SealKeyRow> = ring.rows.iter().copied().chain(rows).collect();
         let mut all = Vec::from_iter(all);
         while all.len() > SEAL_KEYS_MAX {
@@ -64,7 +65,7 @@ impl Keyring {
     }
 
     fn note_kept(&self) {
-        self.0.write().unwrap_or_else(PoisonError::into_inner).is_kept = true;
+        self.0.write().is_kept = true;
     }
 }
 

@@ -3,10 +3,10 @@
 //! The node itself puts them back when the time is over, by its own measure: nobody may reach it any more to say so. So does a restart.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::limits::UPLINK_REST_MAX;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// See the module.
@@ -15,7 +15,7 @@ pub(crate) struct DrainedUplinks(Mutex<BTreeMap<String, Instant>>);
 
 impl DrainedUplinks {
     fn locked(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Has an uplink rest for so long from now on, [`UPLINK_REST_MAX`] at most; no time puts it back.

@@ -1,7 +1,7 @@
 //! The running and recent jobs of this node. The list survives a restart, but a running job does not.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use admin::ApprovedJob;
 use admin_api::jobs::{Job, JobKind, JobState, NewJob};
@@ -11,10 +11,10 @@ use backup::job::Task;
 use cluster::Cluster;
 use core_types::NodeId;
 use ctl::client::Client;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::file::File;
-use super::lock;
 
 pub(super) struct JobList {
     /// The oldest comes first.
@@ -47,7 +47,7 @@ impl JobList {
 
     /// All jobs, each with its last line only.
     pub(super) fn list(&self) -> Vec<Job> {
-        let mut jobs = lock(&self.jobs).clone();
+        let mut jobs = self.jobs.lock().clone();
         for job in &mut jobs {
             job.output = job.output.pop().into_iter().collect();
         }
@@ -55,19 +55,21 @@ impl JobList {
     }
 
     pub(super) fn find(&self, id: &str) -> Option<Job> {
-        lock(&self.jobs).iter().find(|job| job.id == id).cloned()
+        self.jobs.lock().iter().find(|job| job.id == id).cloned()
     }
 
     /// Forgets the plans of maintenance that are too old to be confirmed.
     pub(super) fn expire_plans(&self, now: u64) {
         let is_old = |ended: u64| now.saturating_sub(ended) > PLAN_LIFETIME_MILLIS;
         let is_plan = |job: &Job| job.request.dry_run && job.request.kind.is_maintenance();
-        lock(&self.jobs).retain(|job| !(is_plan(job) && job.ended.is_some_and(is_old)));
+        self.jobs
+            .lock()
+            .retain(|job| !(is_plan(job) && job.ended.is_some_and(is_old)));
     }
 
     /// Returns whether the job was running.
     pub(super) fn cancel(&self, id: &str) -> bool {
-        lock(&self.running).remove(id).is_some()
+        self.running.lock().remove(id).is_some()
     }
 
     pub(super) async fn start(
@@ -100,7 +102,7 @@ impl JobList {
             state: JobState::Running,
             output: Vec::new(),
         };
-        admit(&mut lock(&self.jobs), &job)?;
+        admit(&mut self.jobs.lock(), &job)?;
         let authority = Authority::CLUSTER_OWNER;
         let task = Task {
             client: Client::local(api, Caller { authority, ..caller }),
@@ -109,7 +111,7 @@ impl JobList {
             is_for_tenant: job.tenant.is_some(),
         };
         let (cancel, cancelled) = oneshot::channel();
-        lock(&self.running).insert(id.clone(), cancel);
+        self.running.lock().insert(id.clone(), cancel);
         let (list, clock, shutdown) = (Arc::clone(self), Arc::clone(&cluster.clock), cluster.shutdown.clone());
         tokio::spawn(async move {
             let state = tokio::select! {
@@ -119,7 +121,7 @@ impl JobList {
                 state = list.run(&id, task) => state,
             };
             tracing::info!(job = id, state = state.as_str(), "job ended");
-            lock(&list.running).remove(&id);
+            list.running.lock().remove(&id);
             list.update(&id, |job| (job.state, job.ended) = (state, Some(clock.now().0)));
             list.save_or_warn().await;
         });
@@ -130,7 +132,7 @@ impl JobList {
     /// A full disk must not prevent a backup, so a failure is only logged.
     pub(super) async fn save_or_warn(&self) {
         let file = self.file.lock().await;
-        let jobs = lock(&self.jobs).clone();
+        let jobs = self.jobs.lock().clone();
         if !jobs.is_empty()
             && let Err(error) = file.save(&jobs).await
         {
@@ -150,7 +152,7 @@ impl JobList {
     }
 
     fn update(&self, id: &str, change: impl FnOnce(&mut Job)) {
-        if let Some(job) = lock(&self.jobs).iter_mut().find(|job| job.id == id) {
+        if let Some(job) = self.jobs.lock().iter_mut().find(|job| job.id == id) {
             change(job);
         }
     }

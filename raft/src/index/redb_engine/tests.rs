@@ -169,7 +169,7 @@ struct DiskState {
 
 impl Disk {
     fn state(&self) -> MutexGuard<'_, DiskState> {
-        self.0.lock().unwrap()
+        self.0.lock()
     }
 
     fn open(&self, directory: &Path) -> RedbEngine {

@@ -66,7 +66,7 @@ fn sled_never_has_much_to_write() {
     let engine = SledEngine::open(directory.path(), CACHE).unwrap();
     let backlog = |bytes: usize| {
         engine.write(&batch(&[("key", &"x".repeat(bytes))], &[])).unwrap();
-        *locked(&engine.backlog)
+        *engine.backlog.lock()
     };
     for batches in 1..INDEX_BACKLOG_BATCHES_MAX {
         assert_eq!(backlog(1000).batches, batches);
@@ -76,14 +76,14 @@ fn sled_never_has_much_to_write() {
     assert_eq!(backlog(INDEX_BACKLOG_BYTES_MAX / 2), Backlog::default());
     assert_ne!(backlog(1), Backlog::default());
     engine.checkpoint().unwrap();
-    assert_eq!(*locked(&engine.backlog), Backlog::default());
+    assert_eq!(*engine.backlog.lock(), Backlog::default());
 }
 
 #[test]
 fn a_write_that_does_not_end_is_damage() {
     let directory = tempfile::tempdir().unwrap();
     let engine = SledEngine::open(directory.path(), CACHE).unwrap();
-    let since = |ago| *locked(&engine.writing) = Instant::now().checked_sub(ago);
+    let since = |ago| *engine.writing.lock() = Instant::now().checked_sub(ago);
     since(INDEX_WRITE_TIME_MAX / 2);
     assert_eq!(engine.damage(), None);
     since(INDEX_WRITE_TIME_MAX);

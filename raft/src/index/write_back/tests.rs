@@ -206,12 +206,12 @@ impl KvRead for Failing {
 
 impl KvEngine for Failing {
     fn write(&self, batch: &Batch) -> Result<(), KvError> {
-        let error = self.error.lock().unwrap().clone();
+        let error = self.error.lock().clone();
         error.map_or_else(|| self.rows.write(batch), Err)
     }
 
     fn checkpoint(&self) -> Result<(), KvError> {
-        *self.checkpoints.lock().unwrap() += 1;
+        *self.checkpoints.lock() += 1;
         Ok(())
     }
 
@@ -228,22 +228,22 @@ async fn the_last_flush_is_followed_by_one_more_checkpoint() {
         put(&layer, "a", value).unwrap();
         tokio::time::sleep(3 * layer.policy.pause).await;
     }
-    assert_eq!(*engine.checkpoints.lock().unwrap(), 2);
+    assert_eq!(*engine.checkpoints.lock(), 2);
     tokio::time::sleep(Duration::from_secs(60)).await;
-    assert_eq!(*engine.checkpoints.lock().unwrap(), 3);
+    assert_eq!(*engine.checkpoints.lock(), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_refuses_writes_at_the_bound_and_loses_none() {
     let engine = Arc::new(Failing::default());
-    *engine.error.lock().unwrap() = Some(KvError::Full);
+    *engine.error.lock() = Some(KvError::Full);
     let layer = over(engine.clone(), 1000);
     let accepted = (0..1000).take_while(|row| put(&layer, &format!("{row:04}"), "").is_ok());
     assert_eq!(accepted.count(), 40, "two tables of twice the flush size");
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert!(matches!(layer.checkpoint(), Err(KvError::Full)));
     assert_eq!((layer.damage(), all(&*layer).len()), (None, 40));
-    *engine.error.lock().unwrap() = None;
+    *engine.error.lock() = None;
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(all(&*engine).len(), 40);
     put(&layer, "more", "").unwrap();
@@ -252,12 +252,12 @@ async fn a_full_disk_refuses_writes_at_the_bound_and_loses_none() {
 #[tokio::test(start_paused = true)]
 async fn a_failed_background_write_is_reported_and_never_repeated() {
     let engine = Arc::new(Failing::default());
-    *engine.error.lock().unwrap() = Some(KvError::Io("injected".to_owned()));
+    *engine.error.lock() = Some(KvError::Io("injected".to_owned()));
     let layer = over(engine.clone(), 1000);
     put(&layer, "a", "1").unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(layer.damage().unwrap().contains("injected"));
-    *engine.error.lock().unwrap() = None;
+    *engine.error.lock() = None;
     assert!(put(&layer, "b", "1").is_err() && layer.checkpoint().is_err() && layer.close().is_err());
     assert!(all(&*engine).is_empty());
 }

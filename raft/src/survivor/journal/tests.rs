@@ -120,7 +120,7 @@ async fn those_that_wait_share_a_sync() {
     let waiters: Vec<_> = (1..=last).map(|count| journal.wait(count)).collect();
     drop(writer);
     futures_util::future::try_join_all(waiters).await.unwrap();
-    assert!(journal.waiting.lock().unwrap().payloads.is_empty());
+    assert!(journal.waiting.lock().payloads.is_empty());
     drop(journal);
     assert_eq!(read(&disk).1.len(), 50);
 }

@@ -3,9 +3,8 @@
 //! A command reads most rows several times: to decide, to see whether they changed, and for the digest. The state does
 //! not change meanwhile, and a read of an absent key goes through every layer of the index.
 
-use std::sync::{Mutex, PoisonError};
-
 use core_types::{KvError, KvRead};
+use parking_lot::Mutex;
 
 /// Rows that are remembered. Reason: a delivery to three accounts reads fewer, and they are searched linearly.
 const ROWS_MAX: usize = 32;
@@ -30,7 +29,7 @@ impl<'a> ReadCache<'a> {
 
 impl KvRead for ReadCache<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
-        let mut rows = self.rows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rows = self.rows.lock();
         // Keys of one space differ at their end sooner than at their start.
         let is_it = |(known, _): &&Row| known.last() == key.last() && known == key;
         if let Some((_, value)) = rows.iter().find(is_it) {

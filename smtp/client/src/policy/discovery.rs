@@ -1,7 +1,7 @@
 //! The lookups behind policies, in DNS and over HTTPS.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
 use listener::TlsError;
 use outbound::https;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, timeout};
 
@@ -143,7 +144,7 @@ impl<T: Clone> Shared<T> {
     }
 
     fn cell(&self, key: String, lifetime: Duration) -> Arc<OnceCell<T>> {
-        let (mut cells, now) = (self.0.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut cells, now) = (self.0.lock(), Instant::now());
         if let Some((_, cell)) = cells.get(&key).filter(|(expiry, _)| now < *expiry) {
             return Arc::clone(cell);
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -12,6 +12,7 @@ use dns::{Answer, RData, RecordType, Validated};
 use hickory_proto::rr::Name;
 use hickory_proto::rr::rdata::{MX, TLSA, TXT};
 use listener::{BoxStream, ServerTls};
+use parking_lot::{Mutex, MutexGuard};
 use platform::{ManualClock, SeededEntropy};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, PublicKeyData};
 use relay::policy::{CachedPolicy, Host, Policies, Rules, SessionResult, TLS_REPORT_ENVID};
@@ -95,7 +96,7 @@ impl Scene {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     fn serve(&self, server: Server) {

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Address, Domain};
 use listener::{BoxStream, ServerTls};
+use parking_lot::Mutex;
 use platform::SeededEntropy;
 use relay::{
     Addresses, Body, ClientTls, Dns, DnsError, Envelope, Fate, MailExchanger, Outbound, Outcome, Permission, Recipient,
@@ -123,7 +124,7 @@ impl World {
     }
 
     pub(crate) fn exchanger(&self, domain: &str, preference: u16, host: &str) {
-        let mut tables = self.0.lock().unwrap();
+        let mut tables = self.0.lock();
         let records = tables
             .exchangers
             .entry(domain.to_owned())
@@ -135,22 +136,22 @@ impl World {
     }
 
     pub(crate) fn exchangers(&self, domain: &str, answer: Result<Vec<MailExchanger>, DnsError>) {
-        self.0.lock().unwrap().exchangers.insert(domain.to_owned(), answer);
+        self.0.lock().exchangers.insert(domain.to_owned(), answer);
     }
 
     pub(crate) fn addresses(&self, host: &str, answer: Result<Vec<IpAddr>, DnsError>) {
-        self.0.lock().unwrap().addresses.insert(host.to_owned(), answer);
+        self.0.lock().addresses.insert(host.to_owned(), answer);
     }
 
     /// From now on DNS has no answer for one kind of a host's addresses.
     pub(crate) fn is_half_known(&self, host: &str) {
-        self.0.lock().unwrap().half_known.insert(host.to_owned());
+        self.0.lock().half_known.insert(host.to_owned());
     }
 
     /// A server on port 25, whose name leads to it.
     pub(crate) fn server(&self, host: &str, address: &str, server: Server) {
         self.server_at(SocketAddr::new(address.parse().unwrap(), 25), server);
-        let mut tables = self.0.lock().unwrap();
+        let mut tables = self.0.lock();
         let addresses = tables
             .addresses
             .entry(host.to_owned())
@@ -159,11 +160,11 @@ impl World {
     }
 
     pub(crate) fn server_at(&self, address: SocketAddr, server: Server) {
-        self.0.lock().unwrap().servers.insert(address, server);
+        self.0.lock().servers.insert(address, server);
     }
 
     pub(crate) fn connected(&self) -> Vec<String> {
-        let tables = self.0.lock().unwrap();
+        let tables = self.0.lock();
         tables
             .connected
             .iter()
@@ -172,7 +173,7 @@ impl World {
     }
 
     pub(crate) fn told(&self) -> Vec<String> {
-        self.0.lock().unwrap().told.clone()
+        self.0.lock().told.clone()
     }
 
     pub(crate) fn was_told(&self, beginning: &str) -> usize {
@@ -180,7 +181,7 @@ impl World {
     }
 
     pub(crate) fn messages(&self) -> Vec<Vec<u8>> {
-        self.0.lock().unwrap().messages.clone()
+        self.0.lock().messages.clone()
     }
 
     pub(crate) fn client(&self) -> RelayClient {
@@ -249,7 +250,7 @@ impl World {
                 line.push(stream.read_u8().await.ok()?);
             }
             let line = String::from_utf8(line).unwrap().trim_end().to_owned();
-            self.0.lock().unwrap().told.push(line.clone());
+            self.0.lock().told.push(line.clone());
             let Some(size) = line.strip_prefix("BDAT ").and_then(|rest| rest.strip_suffix(" LAST")) else {
                 return Some(line);
             };
@@ -259,7 +260,7 @@ impl World {
             message.resize(size.parse().unwrap(), 0);
             stream.read_exact(&mut message).await.ok()?;
         }
-        self.0.lock().unwrap().messages.push(message);
+        self.0.lock().messages.push(message);
         Some(".".to_owned())
     }
 }
@@ -268,7 +269,7 @@ impl World {
 impl Outbound for World {
     async fn connect(&self, address: SocketAddr) -> io::Result<BoxStream> {
         let server = {
-            let mut tables = self.0.lock().unwrap();
+            let mut tables = self.0.lock();
             tables.connected.push(address);
             tables.servers.get(&address).cloned()
         };
@@ -326,12 +327,12 @@ impl AsyncWrite for SlowToFlush {
 #[async_trait]
 impl Dns for World {
     async fn mail_exchangers(&self, domain: &Domain) -> Result<Vec<MailExchanger>, DnsError> {
-        let answer = self.0.lock().unwrap().exchangers.get(domain.as_str()).cloned();
+        let answer = self.0.lock().exchangers.get(domain.as_str()).cloned();
         answer.unwrap_or(Err(DnsError::NoSuchName))
     }
 
     async fn addresses(&self, host: &str) -> Result<Addresses, DnsError> {
-        let tables = self.0.lock().unwrap();
+        let tables = self.0.lock();
         let known = tables
             .addresses
             .get(host)

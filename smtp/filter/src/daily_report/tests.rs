@@ -19,14 +19,14 @@ use super::*;
 
 #[derive(Default)]
 struct FakeNode {
-    counts: std::sync::Mutex<Counts>,
-    checks: std::sync::Mutex<Vec<admin_types::Check>>,
+    counts: parking_lot::Mutex<Counts>,
+    checks: parking_lot::Mutex<Vec<admin_types::Check>>,
 }
 
 #[async_trait]
 impl Source for FakeNode {
     fn take_counts(&self) -> Counts {
-        std::mem::take(&mut self.counts.lock().unwrap())
+        std::mem::take(&mut self.counts.lock())
     }
 
     async fn status(&self) -> Option<Status> {
@@ -45,12 +45,12 @@ impl Source for FakeNode {
             spool: 0,
             certificate: None,
             backup: None,
-            checks: self.checks.lock().unwrap().clone(),
+            checks: self.checks.lock().clone(),
         })
     }
 }
 
-type Services = Arc<std::sync::Mutex<BTreeMap<NodeId, Arc<DailyReport>>>>;
+type Services = Arc<parking_lot::Mutex<BTreeMap<NodeId, Arc<DailyReport>>>>;
 
 struct Network(NodeId, Services);
 
@@ -61,7 +61,7 @@ impl Rpc for Network {
     }
 
     async fn call(&self, to: NodeId, _: Class, _: ServiceId, request: Bytes, _: Duration) -> Result<Bytes, CallError> {
-        let service = self.1.lock().unwrap().get(&to).cloned();
+        let service = self.1.lock().get(&to).cloned();
         Ok(service
             .ok_or(CallError::Unreachable(to))?
             .serve(self.0, request)
@@ -138,15 +138,15 @@ impl Site {
             disk: Arc::new(disk),
             pool: Arc::new(InlinePool),
         });
-        self.services.lock().unwrap().insert(NodeId(number), Arc::new(report));
+        self.services.lock().insert(NodeId(number), Arc::new(report));
     }
 
     fn node(&self, number: u64) -> Arc<DailyReport> {
-        Arc::clone(&self.services.lock().unwrap()[&NodeId(number)])
+        Arc::clone(&self.services.lock()[&NodeId(number)])
     }
 
     fn count(&self, number: usize, counter: Counter, count: u64) {
-        self.nodes[number - 1].0.counts.lock().unwrap().insert(counter, count);
+        self.nodes[number - 1].0.counts.lock().insert(counter, count);
     }
 
     async fn set(&self, name: &str, value: &str) {
@@ -198,7 +198,7 @@ async fn a_report_adds_up_the_nodes_survives_a_restart_and_says_what_changed() {
     site.start(2);
     site.after(1).await;
     let check = HealthCode::MailWaits.check(format!("550 \u{1b}[2J\r\n{}", "x".repeat(2000)));
-    site.nodes[1].0.checks.lock().unwrap().push(check);
+    site.nodes[1].0.checks.lock().push(check);
     site.test.add_account("new@example.test", None).await;
     site.after(1).await;
     let sent = site.sent().await;

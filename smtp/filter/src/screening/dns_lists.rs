@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::senders::{DNS_LISTS, URI_LISTS};
@@ -14,6 +14,7 @@ use directory::Directory;
 use dns::{Dns, DnsError, RData, RecordType};
 use futures_util::future::join_all;
 use mailauth::is_private;
+use parking_lot::Mutex;
 use smtp_proto::{Enhanced, Reply};
 use spam::Rule;
 use tokio::time::{Instant, timeout};
@@ -22,7 +23,7 @@ use worker::Worker;
 use super::Refusal;
 use super::dns_list_syntax::{List, ListKind, parse, public_name};
 use super::identity::ancestors;
-use super::memo::{Memo, lock};
+use super::memo::Memo;
 use super::soft_state::id_of;
 
 /// The sum of weights from which a client is refused.
@@ -97,7 +98,7 @@ impl DnsLists {
         let check = |(zone, problem): (&String, &Problem)| {
             HealthCode::DnsListFailing.check(format!("the DNS list {} {}.", public_name(zone), problem.text))
         };
-        lock(&self.problems).iter().map(check).collect()
+        self.problems.lock().iter().map(check).collect()
     }
 
     /// Tests the lists from time to time, and when the settings change.
@@ -108,7 +109,7 @@ impl DnsLists {
             let _run = worker.start();
             let read = directory.query(|reader| Ok((reader.setting(DNS_LISTS.name)?, reader.setting(URI_LISTS.name)?)));
             let Ok(settings) = read.await else { continue };
-            let is_well = lock(&self.problems).is_empty();
+            let is_well = self.problems.lock().is_empty();
             let interval = if is_well { TEST_INTERVAL } else { RETEST_INTERVAL };
             if settings != tested || tested_at.elapsed() >= interval {
                 let (clients, uris) = (settings.0.as_deref(), settings.1.as_deref());
@@ -130,7 +131,7 @@ impl DnsLists {
         }
         let found = join_all(tests).await;
         let problems = zones.into_keys().zip(found);
-        *lock(&self.problems) = problems.filter_map(|(zone, problem)| Some((zone, problem?))).collect();
+        *self.problems.lock() = problems.filter_map(|(zone, problem)| Some((zone, problem?))).collect();
     }
 
     /// RFC 5782 5: every list has one test entry and lacks another. Not all URI lists have theirs.
@@ -155,7 +156,7 @@ impl DnsLists {
     /// Each entry counts once, however many of the names it lists.
     async fn listings(&self, lists: &[List], names: &[&str]) -> Listings {
         let mut zones: BTreeSet<&str> = lists.iter().map(|list| list.zone.as_str()).collect();
-        zones.retain(|zone| !lock(&self.problems).get(*zone).is_some_and(|it| it.is_suspended));
+        zones.retain(|zone| !self.problems.lock().get(*zone).is_some_and(|it| it.is_suspended));
         let (mut asked, mut lookups) = (Vec::new(), Vec::new());
         for zone in zones {
             for name in names {
@@ -172,7 +173,7 @@ impl DnsLists {
                 Err(Failure::ErrorCode(code)) if code != NOT_A_DOMAIN => {
                     let (text, is_suspended) = (explain(code), false);
                     let problem = Problem { text, is_suspended };
-                    lock(&self.problems).entry(zone.to_owned()).or_insert(problem);
+                    self.problems.lock().entry(zone.to_owned()).or_insert(problem);
                 }
                 Err(_) => {}
             }

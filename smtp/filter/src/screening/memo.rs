@@ -1,9 +1,9 @@
 //! Remembers what DNS said about a client, so that a transaction with many recipients waits for it once.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long a value is used.
@@ -20,20 +20,16 @@ impl<V: Clone> Memo<V> {
     }
 
     pub(super) fn get(&self, id: u64) -> Option<V> {
-        let values = lock(&self.0);
+        let values = self.0.lock();
         let (_, value) = values.get(&id).filter(|(made, _)| made.elapsed() < LIFETIME)?;
         Some(value.clone())
     }
 
     pub(super) fn insert(&self, id: u64, value: V) {
-        let mut values = lock(&self.0);
+        let mut values = self.0.lock();
         if values.len() >= ENTRIES_MAX {
             values.clear();
         }
         values.insert(id, (Instant::now(), value));
     }
-}
-
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

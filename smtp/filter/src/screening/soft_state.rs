@@ -7,13 +7,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use core_types::Clock;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
-
-use super::memo::lock;
 
 /// Entries of each kind. Cost: about 200 bytes each.
 pub(super) const ENTRIES_MAX: usize = 16_384;
@@ -199,7 +198,7 @@ impl SoftState {
 
     /// The tables without expired entries.
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        let (now, mut tables) = (self.now(), lock(&self.tables));
+        let (now, mut tables) = (self.now(), self.tables.lock());
         while let Some(key) = tables.find_expired(now) {
             tables.remove(key);
         }

@@ -3,19 +3,19 @@
 //! What waits here is bounded, and is lost when the node stops.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use core_types::AccountId;
 use futures_util::{StreamExt, stream};
 use mailstore::{AccountMail, Filed};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep, timeout};
 use worker::{Run, Worker, Workers};
 
 use super::lessons::{self, Example, LESSONS_MAX, Lesson};
 use super::shared::{DAILY_MAX, Offers};
-use super::{Classifier, TrainingError, lock};
+use super::{Classifier, TrainingError};
 
 /// What is not written yet.
 #[derive(Default)]
@@ -36,7 +36,7 @@ struct Batch {
 impl Backlog {
     /// Keeps examples for the next write of the shared model, as far as there is room.
     pub(super) fn offer(&self, account: AccountId, examples: &[Example]) {
-        let mut offers = lock(&self.offers);
+        let mut offers = self.offers.lock();
         let room = OFFERS_MAX.saturating_sub(offers.values().map(Vec::len).sum());
         if room > 0 {
             let own = offers.entry(account).or_default();
@@ -51,13 +51,13 @@ impl Backlog {
     /// Drops what waits for an account's model, or for the shared one.
     pub(super) fn forget(&self, account: Option<AccountId>) {
         match account {
-            Some(account) => drop(lock(&self.batches).remove(&account)),
-            None => lock(&self.offers).clear(),
+            Some(account) => drop(self.batches.lock().remove(&account)),
+            None => self.offers.lock().clear(),
         }
     }
 
     fn add(&self, mail: AccountMail, lessons: Vec<Lesson>) {
-        let mut batches = lock(&self.batches);
+        let mut batches = self.batches.lock();
         if !lessons.is_empty() && batches.values().map(|batch| batch.lessons.len()).sum::<usize>() < BACKLOG_MAX {
             let batch = batches.entry(mail.account().id).or_insert_with(|| Batch {
                 mail,
@@ -73,7 +73,7 @@ impl Backlog {
     }
 
     fn retry(&self, mut batch: Batch) {
-        let (mut batches, id) = (lock(&self.batches), batch.mail.account().id);
+        let (mut batches, id) = (self.batches.lock(), batch.mail.account().id);
         batch
             .lessons
             .extend(batches.remove(&id).into_iter().flat_map(|newer| newer.lessons));
@@ -124,12 +124,14 @@ impl Classifier {
     async fn write_accounts(&self, worker: Worker) {
         let backlog = &self.0.backlog;
         loop {
-            if lock(&backlog.batches).is_empty() {
+            if backlog.batches.lock().is_empty() {
                 backlog.has_batches.notified().await;
             }
             sleep(BATCH_DELAY).await;
             let now = Instant::now();
-            let due: Vec<_> = lock(&backlog.batches)
+            let due: Vec<_> = backlog
+                .batches
+                .lock()
                 .extract_if(.., |_, batch| batch.due <= now)
                 .collect();
             if !due.is_empty() {
@@ -168,13 +170,13 @@ impl Classifier {
     /// Writes the offers to the shared model. They stay if that may work later.
     pub(super) async fn share_offers(&self) -> Result<(), TrainingError> {
         let backlog = &self.0.backlog;
-        let offers = std::mem::take(&mut *lock(&backlog.offers));
+        let offers = std::mem::take(&mut *backlog.offers.lock());
         if offers.is_empty() {
             return Ok(());
         }
         let result = self.teach_shared(&offers, &[]).await;
         if result.as_ref().is_err_and(TrainingError::is_temporary) {
-            let newer = std::mem::replace(&mut *lock(&backlog.offers), offers);
+            let newer = std::mem::replace(&mut *backlog.offers.lock(), offers);
             newer
                 .iter()
                 .for_each(|(account, examples)| backlog.offer(*account, examples));

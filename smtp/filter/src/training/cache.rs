@@ -3,19 +3,20 @@
 //! Models are loaded in the background. A delivery waits briefly for that, and then takes the old model or none.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::AccountId;
 use directory::Account;
 use futures_util::{StreamExt, stream};
 use mailstore::MailStore;
+use parking_lot::Mutex;
 use spam::Model;
 use state::records::Version;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 
-use super::{account, lock};
+use super::account;
 
 pub(super) struct Cache {
     state: Mutex<State>,
@@ -68,9 +69,9 @@ impl Cache {
         if let Some(mut loading) = self.refresh(account, announced)
             && timeout(WAIT_MAX, loading.changed()).await.is_err()
         {
-            lock(&self.state).waits_from = Instant::now() + RETRY_DELAY;
+            self.state.lock().waits_from = Instant::now() + RETRY_DELAY;
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let entry = state.entries.get_mut(&account.id)?;
         entry.used_at = Instant::now();
         entry.model.clone()
@@ -78,7 +79,7 @@ impl Cache {
 
     /// Starts a load if one is due. Returns the load to wait for.
     fn refresh(&self, account: &Account, announced: Option<Version>) -> Option<watch::Receiver<()>> {
-        let (mut state, now) = (lock(&self.state), Instant::now());
+        let (mut state, now) = (self.state.lock(), Instant::now());
         let Some(version) = announced else {
             // The model was reset. One that this node could not announce yet stays.
             if state.entries.get(&account.id)?.announced.is_some() {
@@ -108,11 +109,11 @@ impl Cache {
     }
 
     pub(super) fn put(&self, id: AccountId, announced: Option<Version>, model: Arc<Model>) {
-        lock(&self.state).insert(id, Entry::new(announced, Some(model)));
+        self.state.lock().insert(id, Entry::new(announced, Some(model)));
     }
 
     pub(super) fn forget(&self, id: AccountId) {
-        lock(&self.state).remove(id);
+        self.state.lock().remove(id);
     }
 
     /// Loads the models that deliveries ask for. Never returns.
@@ -128,7 +129,7 @@ impl Cache {
         let (mail, id, announced) = (store.account(&load.account), load.account.id, Some(load.version));
         match timeout(RETRY_DELAY, account::load(&mail, load.version)).await {
             Ok(Ok(model)) => {
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 if state.entries.get(&id).is_some_and(|entry| entry.announced == announced) {
                     state.insert(id, Entry::new(announced, model.map(Arc::new)));
                 }

@@ -4,9 +4,10 @@
 //! the cache is never stale, and all nodes of a process can share it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use core_types::Domain;
+use parking_lot::Mutex;
 
 use super::SigningKeys;
 use super::pair::Pair;
@@ -18,7 +19,7 @@ static PARSED: Mutex<BTreeMap<Domain, (Pair, SigningKeys)>> = Mutex::new(BTreeMa
 
 /// The keys of a domain's active pair; `None` if they are corrupt.
 pub(super) fn signing_keys(domain: &Domain, pair: Pair) -> Option<SigningKeys> {
-    let mut parsed = PARSED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut parsed = PARSED.lock();
     if let Some((_, keys)) = parsed.get(domain).filter(|(known, _)| *known == pair) {
         return Some(Arc::clone(keys));
     }

@@ -2,8 +2,8 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,6 +11,7 @@ use core_types::Domain;
 use core_types::limits::{QUEUE_DELAY_REPORT, RELAY_DOMAIN_REST_MAX};
 use listener::BoxStream;
 use mailstore::testing::TestStore;
+use parking_lot::Mutex;
 use platform::SeededEntropy;
 use queue::Worker;
 use relay::{Addresses, ClientTls, Dns, DnsError, MailExchanger, Outbound, RelayClient, Settings};
@@ -44,12 +45,12 @@ impl Site {
                 Some("DATA") => "354 go",
                 _ => "250 2.0.0 ok",
             };
-            self.0.lock().unwrap().push(line);
+            self.0.lock().push(line);
         }
     }
 
     fn taken(&self) -> usize {
-        self.0.lock().unwrap().iter().filter(|line| *line == ".\r\n").count()
+        self.0.lock().iter().filter(|line| *line == ".\r\n").count()
     }
 }
 

@@ -1,11 +1,12 @@
 //! What other servers are told, how those are treated that want less, and what the log says of it.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::QueueId;
 use mailstore::testing::TestStore;
+use parking_lot::Mutex;
 use queue::Worker;
 use queue::testing::{FakeRelay, busy, deferred, refused, sent};
 use state::rows::QueuedRecipient;
@@ -62,7 +63,7 @@ struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl io::Write for Log {
     fn write(&mut self, octets: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap().write(octets)
+        self.0.lock().write(octets)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -91,7 +92,7 @@ async fn a_message_is_followed_through_the_log_to_the_other_sides_reply() {
     let to = ["a@one.example", "gone@two.example"];
     let ids: Vec<QueueId> = message_to(&test, &submitted(&test), message, &to, 0).await;
     pass(&test, Duration::from_secs(5)).await;
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let log = String::from_utf8(log.0.lock().clone()).unwrap();
     for (id, said) in ids.iter().zip([
         ["a@one.example", "one.example", "250 2.0.0 taken", "sent"],
         ["gone@two.example", "two.example", "550 5.1.1 no such user", "bounced"],

@@ -8,19 +8,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use core_types::limits::{MESSAGE_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX, SMTP_READ_BYTES_MAX};
 use listener::{BoxStream, Listener};
 use mailstore::{Ingest, Ingested, MailStore, StoreError};
+use parking_lot::Mutex;
 use smtp_proto::{Action, Config, Enhanced, Input, Machine, Reply, Role, Tls, Transaction};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::header::{HEADER_BYTES_MAX, spam_verdict};
-use crate::scan::lock;
 use crate::wire::Failure;
 use crate::{Sockets, Verdict};
 
@@ -102,13 +102,13 @@ impl ReturnPath {
     pub(super) async fn listen(&self, address: SocketAddr, timeout: Duration) -> Result<Arc<SharedListener>, Failure> {
         let deadline = Instant::now() + timeout;
         loop {
-            if let Some(listener) = lock(&self.listeners).get(&address).and_then(Weak::upgrade) {
+            if let Some(listener) = self.listeners.lock().get(&address).and_then(Weak::upgrade) {
                 return Ok(listener);
             }
             match self.sockets.listen(address).await {
                 Ok(listener) => {
                     let listener = Arc::new(SharedListener::new(listener));
-                    let mut listeners = lock(&self.listeners);
+                    let mut listeners = self.listeners.lock();
                     listeners.retain(|_, listener| listener.strong_count() > 0);
                     listeners.insert(address, Arc::downgrade(&listener));
                     return Ok(listener);
@@ -128,7 +128,7 @@ impl ReturnPath {
             trace: trace.to_vec(),
             returned: None,
         };
-        lock(&server.scans).insert(token.clone(), scan);
+        server.scans.lock().insert(token.clone(), scan);
         Ticket { server, token }
     }
 
@@ -141,7 +141,7 @@ impl ReturnPath {
                 continue;
             };
             let server = Arc::clone(&self.server);
-            let mut connections = lock(&self.connections);
+            let mut connections = self.connections.lock();
             connections.make_room();
             let task = connections.tasks.spawn(async move {
                 // The filter reports a broken connection in its reply to the scan.
@@ -176,13 +176,13 @@ impl Connections {
 
 impl Ticket<'_> {
     pub(super) fn returned(self) -> Option<Returned> {
-        lock(&self.server.scans).get_mut(&self.token)?.returned.take()
+        self.server.scans.lock().get_mut(&self.token)?.returned.take()
     }
 }
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        lock(&self.server.scans).remove(&self.token);
+        self.server.scans.lock().remove(&self.token);
     }
 }
 
@@ -280,7 +280,7 @@ impl Server {
             .into_iter()
             .flatten()
             .find_map(|token| {
-                let scans = lock(&self.scans);
+                let scans = self.scans.lock();
                 scans.get(token).map(|scan| (token.clone(), scan.trace.clone()))
             });
         let Some((token, trace)) = found else {
@@ -325,7 +325,7 @@ impl Server {
             Incoming::Header(..) => return Ok(FOREIGN),
         };
         let message = self.store.finish_ingest(body.ingest).await?;
-        let mut scans = lock(&self.scans);
+        let mut scans = self.scans.lock();
         let Some(scan) = scans.get_mut(&body.token) else {
             return Ok(UNEXPECTED);
         };

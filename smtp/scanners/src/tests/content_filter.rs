@@ -14,9 +14,7 @@ async fn say(peer: &mut Peer, text: &str) {
 /// A connection to the return path, after EHLO.
 async fn connect(sockets: &FakeSockets) -> Option<Peer> {
     let (ours, theirs) = duplex(4096);
-    sockets.listeners.lock().unwrap()[&RETURN.parse().unwrap()]
-        .send(theirs)
-        .ok()?;
+    sockets.listeners.lock()[&RETURN.parse().unwrap()].send(theirs).ok()?;
     let mut peer = BufReader::new(ours);
     read_through(&mut peer, "\n").await;
     say(&mut peer, "EHLO filter").await;

@@ -23,7 +23,7 @@ fn milter(world: &World, version: u32, options: u32, replies: &[(&'static str, V
                     None if b"DQ".contains(&data[0]) => Vec::new(),
                     None => packet(b'c', &[]),
                 };
-                seen.lock().unwrap().push(text);
+                seen.lock().push(text);
                 let _ = peer.write_all(&reply).await;
             }
         }
@@ -32,7 +32,7 @@ fn milter(world: &World, version: u32, options: u32, replies: &[(&'static str, V
 }
 
 fn commands(seen: &Mutex<Vec<String>>) -> String {
-    let seen = seen.lock().unwrap();
+    let seen = seen.lock();
     seen.iter()
         .filter_map(|text| text.chars().next())
         .filter(|it| !"DQ".contains(*it))
@@ -66,7 +66,7 @@ async fn the_transaction_is_replayed_without_our_trace_fields() {
         "DEi|ID1|",
         "E",
     ];
-    assert_eq!(seen.lock().unwrap()[1..=expected.len()], expected);
+    assert_eq!(seen.lock()[1..=expected.len()], expected);
 }
 
 #[tokio::test(start_paused = true)]
@@ -110,7 +110,7 @@ async fn changes_stay_below_our_trace_fields_and_cannot_end_the_header() {
     let seen = milter(&world, 6, 0x10_0000, &[("E", exact)]);
     let expected = format!("{TRACE}A: b\r\nX-New:\ta\r\n");
     assert_eq!(world.scan("A: b").await, (Verdict::Clean, Some(expected)));
-    assert!(seen.lock().unwrap().contains(&"LA| b|".to_owned()));
+    assert!(seen.lock().contains(&"LA| b|".to_owned()));
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,11 +4,12 @@
 //! Every octet is verified against the blob's name before it is kept (`blobstore::Fetcher`). Large messages are not kept: they are
 //! read in pieces, and most of their time is the line's.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use blobstore::BlobReader;
 use core_types::BlobId;
 use core_types::limits::{BLOB_FETCH_FAR_TIMEOUT, BLOB_FRAME_BYTES};
+use parking_lot::{Mutex, MutexGuard};
 use state::rows::MessageRow;
 use tokio::sync::{OnceCell, Semaphore};
 
@@ -44,7 +45,7 @@ impl Bodies {
 
 impl Bodies {
     fn kept(&self) -> MutexGuard<'_, Cache<Body>> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock()
     }
 
     /// The place of a message, a new one where there is none.

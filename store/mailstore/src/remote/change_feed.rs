@@ -6,11 +6,12 @@
 //! Memory: [`CHANGES_MAX`] changes; one task for each group that is watched from here.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId, MailboxGuid};
 use futures_util::FutureExt;
+use parking_lot::{Mutex, MutexGuard};
 use state::Effect;
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
@@ -149,7 +150,7 @@ impl ChangeFeed {
     }
 
     fn locked(&self) -> MutexGuard<'_, Recent> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+        self.recent.lock()
     }
 }
 
@@ -182,7 +183,7 @@ impl Drop for SubscriptionSlot {
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        if let Some(task) = self.task.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(task) = self.task.lock().take() {
             task.abort();
         }
     }
@@ -190,7 +191,7 @@ impl Drop for Subscription {
 
 impl Subscription {
     fn locked(&self) -> MutexGuard<'_, BTreeMap<AccountId, usize>> {
-        self.accounts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.accounts.lock()
     }
 }
 
@@ -198,7 +199,7 @@ impl MailStore {
     /// Has those who watch an account's mailboxes hear of changes, wherever it lives.
     pub(crate) fn subscription_for(&self, group: GroupId, account: AccountId) -> SubscriptionSlot {
         let subscription = {
-            let mut listening = self.inner.listening.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut listening = self.inner.listening.0.lock();
             listening.retain(|_, subscription| subscription.strong_count() > 0);
             match listening.get(&group).and_then(Weak::upgrade) {
                 Some(subscription) => subscription,
@@ -209,7 +210,7 @@ impl MailStore {
                         task: Mutex::default(),
                     });
                     let task = tokio::spawn(listen(self.clone(), group, Arc::downgrade(&subscription)));
-                    *subscription.task.lock().unwrap_or_else(PoisonError::into_inner) = Some(task.abort_handle());
+                    *subscription.task.lock() = Some(task.abort_handle());
                     listening.insert(group, Arc::downgrade(&subscription));
                     subscription
                 }

@@ -4,10 +4,10 @@
 //! says where it lives. So nobody sees an older state than before, whatever the directory on this node knows of it yet.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use core_types::{AccountId, GroupId};
+use parking_lot::Mutex;
 use state::relocation::Step;
 use state::{MailboxOp, Refusal};
 use tokio::time::Instant;
@@ -59,7 +59,7 @@ impl AccountLocation {
     }
 
     fn keep_subscribed(&self, hears: SubscriptionSlot) {
-        *self.hears.lock().unwrap_or_else(PoisonError::into_inner) = Some(hears);
+        *self.hears.lock() = Some(hears);
     }
 }
 

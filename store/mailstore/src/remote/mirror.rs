@@ -5,10 +5,10 @@
 //!
 //! Not here: taking over (the node).
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use core_types::{GroupId, UnixMillis};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{AccountMail, MailStore, StoreError};
 
@@ -26,7 +26,7 @@ enum Use {
 
 impl Fallback {
     fn locked(&self) -> MutexGuard<'_, Use> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The session may know more than a mirror from now on.

@@ -1,13 +1,14 @@
 //! Chooses the node to which a request is forwarded, and detects that it has failed.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{BlobError, BlobReader, Fetcher};
 use core_types::{BlobId, GroupId, NodeId, SiteId};
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 use transport::{CallError, Class, Protocol, RequestError};
 
@@ -45,7 +46,7 @@ pub(super) struct Holders {
 
 impl RemotePeers {
     pub(super) fn locked(&self) -> MutexGuard<'_, PeerHistory> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn note_success(&self, holders: &Holders, node: NodeId) {

@@ -1,13 +1,14 @@
 //! Answers other nodes about the groups of this one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use blobstore::Fetcher;
 use core_types::limits::BLOB_FRAME_BYTES;
 use core_types::{BlobId, GroupId, NodeId, UnixMillis};
 use directory::Account;
+use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use state::mailbox::Reader;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -146,7 +147,7 @@ impl InFlight {
 
     /// Held by who brings it; the others wait.
     fn turn(&self, blob: BlobId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut coming = self.messages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut coming = self.messages.lock();
         coming.retain(|_, turn| turn.strong_count() > 0);
         if let Some(turn) = coming.get(&blob).and_then(Weak::upgrade) {
             return turn;

@@ -1,9 +1,8 @@
 //! Structures of messages elsewhere, kept for a while: who lists a mailbox asks for one after the other, and each question takes a way to another site
 //! and back.
 
-use std::sync::{Mutex, PoisonError};
-
 use core_types::{BlobId, MessageGuid, Uid};
+use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use state::rows::MessageRow;
 
@@ -25,12 +24,12 @@ impl Structures {
     }
 
     fn get(&self, blob: BlobId) -> Option<Vec<u8>> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.0.lock();
         kept.get(blob).cloned()
     }
 
     fn keep(&self, new: Vec<(BlobId, ByteBuf)>) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         for (blob, structure) in new {
             let length = structure.len();
             kept.keep(blob, structure.into_vec(), length);

@@ -1,6 +1,6 @@
 //! Lookups in the full-text index of a node that has an account's group.
 
-use std::sync::{PoisonError, Weak};
+use std::sync::Weak;
 
 use async_trait::async_trait;
 use core_types::BlobId;
@@ -33,16 +33,11 @@ pub trait TextIndex: Send + Sync {
 impl MailStore {
     /// Offers this node's index to the others.
     pub fn set_text_index(&self, index: Weak<dyn TextIndex>) {
-        *self.inner.text_index.write().unwrap_or_else(PoisonError::into_inner) = Some(index);
+        *self.inner.text_index.write() = Some(index);
     }
 
     pub(super) async fn serve_text_query(&self, query: TextQuery) -> Vec<u64> {
-        let index = self
-            .inner
-            .text_index
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let index = self.inner.text_index.read().clone();
         match index.and_then(|index| index.upgrade()) {
             Some(index) => index.missing_keys(query).await,
             None => Vec::new(),

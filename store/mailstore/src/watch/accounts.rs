@@ -1,9 +1,10 @@
 //! One watch over all mailboxes of several accounts, which says which of them changed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use core_types::{AccountId, MailboxGuid};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::Watchers;
@@ -61,7 +62,7 @@ impl AccountsWatch {
         let slot = mail.store().subscription_for(mail.group(), account);
         let is_new = self.accounts.insert(account, slot).is_none();
         if is_new {
-            let mut registry = lock(&self.watchers.accounts.0);
+            let mut registry = self.watchers.accounts.0.lock();
             registry.entry(account).or_default().push(Arc::clone(&self.pending));
         }
         is_new
@@ -70,7 +71,7 @@ impl AccountsWatch {
     /// Stops watching the accounts that `keep` refuses.
     pub fn retain(&mut self, keep: impl Fn(&AccountId) -> bool) {
         for account in self.accounts.keys().filter(|account| !keep(account)) {
-            let mut registry = lock(&self.watchers.accounts.0);
+            let mut registry = self.watchers.accounts.0.lock();
             let watches = registry.entry(*account).or_default();
             watches.retain(|pending| !Arc::ptr_eq(pending, &self.pending));
             if watches.is_empty() {
@@ -82,14 +83,14 @@ impl AccountsWatch {
 
     /// Waits until [`Self::take`] has something. Can be cancelled.
     pub async fn changed(&self) {
-        while *lock(&self.pending.changed) == Changed::default() {
+        while *self.pending.changed.lock() == Changed::default() {
             self.pending.wake.notified().await;
         }
     }
 
     /// What changed since the last call.
     pub fn take(&mut self) -> Changed {
-        std::mem::take(&mut *lock(&self.pending.changed))
+        std::mem::take(&mut *self.pending.changed.lock())
     }
 
     /// Makes the next look find a change of this mailbox, or of everything.
@@ -106,7 +107,7 @@ impl Drop for AccountsWatch {
 
 impl Registry {
     pub(super) fn publish(&self, changes: impl Iterator<Item = (AccountId, Option<MailboxGuid>)>) {
-        let registry = lock(&self.0);
+        let registry = self.0.lock();
         for (account, mailbox) in changes {
             for pending in registry.get(&account).into_iter().flatten() {
                 pending.note(mailbox);
@@ -115,7 +116,7 @@ impl Registry {
     }
 
     pub(super) fn publish_all(&self) {
-        for pending in lock(&self.0).values().flatten() {
+        for pending in self.0.lock().values().flatten() {
             pending.note(None);
         }
     }
@@ -123,7 +124,7 @@ impl Registry {
 
 impl Pending {
     fn note(&self, mailbox: Option<MailboxGuid>) {
-        match (&mut *lock(&self.changed), mailbox) {
+        match (&mut *self.changed.lock(), mailbox) {
             (Changed::Mailboxes(mailboxes), Some(mailbox)) if mailboxes.len() < MAILBOXES_MAX => {
                 mailboxes.insert(mailbox);
             }
@@ -131,10 +132,6 @@ impl Pending {
         }
         self.wake.notify_one();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Changed mailboxes that a watch remembers. Reason: beyond that, one listing is cheaper than a read of each.
@@ -164,6 +161,6 @@ mod tests {
         watchers.publish_all();
         watch.changed().await;
         drop(watch);
-        assert!(lock(&watchers.accounts.0).is_empty());
+        assert!(watchers.accounts.0.lock().is_empty());
     }
 }

@@ -1,7 +1,8 @@
 //! How much of the index an op reads.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
+
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -15,14 +16,14 @@ struct Recorder<'a> {
 
 impl KvRead for Recorder<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
-        self.gets.lock().unwrap().push(key.to_vec());
+        self.gets.lock().push(key.to_vec());
         self.engine.get(key)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> bool) -> Result<(), KvError> {
-        self.scanned.lock().unwrap().0 += 1;
+        self.scanned.lock().0 += 1;
         self.engine.scan(from, to, &mut |key, value| {
-            self.scanned.lock().unwrap().1 += 1;
+            self.scanned.lock().1 += 1;
             visit(key, value)
         })
     }
