@@ -3,7 +3,6 @@
 
 mod listings;
 mod objects;
-mod table;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -12,6 +11,7 @@ pub(crate) mod versions;
 use std::time::Duration;
 
 use admin_api::audit::{AuditPage, AuditSearch};
+use admin_api::audit_rule::{AuditClass, AuditRule, Owner};
 use admin_api::hold::HeldContent;
 use admin_api::local::Response;
 use admin_api::tenants::contains;
@@ -22,11 +22,10 @@ use axum::extract::State;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use self::objects::{Object, Owner, own_tenant};
-use self::table::Row;
+use self::objects::{Object, own_tenant};
 use self::versions::Lease;
 use crate::handlers::Answer;
-use crate::pipeline::Call;
+use crate::pipeline::{Call, error_response};
 use crate::router::Body;
 use crate::server::Context;
 use crate::{AdminError, Kind};
@@ -36,7 +35,7 @@ pub(crate) async fn search(State(context): State<Context>, Body(mut search): Bod
     let log = log.ok_or_else(|| AdminError::new(Kind::NotAllowed, "this node keeps no audit log"))?;
     let own = own_tenant(&context);
     // The tenant need not exist any more.
-    let chosen = Owner::Tenant.normalize(&context, search.tenant.as_deref().unwrap_or_default());
+    let chosen = objects::normalize(&context, Owner::Tenant, search.tenant.as_deref().unwrap_or_default());
     search.tenant = Some(chosen).filter(|name| !name.is_empty());
     if !contains(own, search.tenant.as_deref()) {
         return Err(AdminError::new(Kind::NoSuchObject, "there is no such tenant"));
@@ -72,15 +71,15 @@ pub(crate) async fn run(call: &Call) -> Response {
         }
         return response;
     };
-    let tenant_before = act.row.owner.tenant(&call.context, &act.name).await;
-    let response = act.carry_out().await.unwrap_or_else(Response::from);
+    let tenant_before = objects::tenant_of(&call.context, act.rule.owner, &act.name).await;
+    let response = act.carry_out().await.unwrap_or_else(error_response);
     let Some(log) = call.context.node.audit() else {
         return response;
     };
     match log.record(act.finish(tenant_before, &response).await).await {
         Err(error) if is_success(&response) => {
             let text = format!("the request was carried out, but is missing from the audit log: {error}");
-            AdminError::new(Kind::Failed, text).into()
+            error_response(AdminError::new(Kind::Failed, text))
         }
         _ => response,
     }
@@ -89,7 +88,7 @@ pub(crate) async fn run(call: &Call) -> Response {
 /// A request that gets an entry.
 struct Act<'a> {
     call: &'a Call,
-    row: Row,
+    rule: AuditRule,
     request: Value,
     /// The object's name.
     name: String,
@@ -99,8 +98,11 @@ struct Act<'a> {
 
 impl<'a> Act<'a> {
     fn new(call: &'a Call) -> Option<Self> {
-        let row = table::find(call.endpoint.name)?;
-        let parsed = row.has_request.then(|| serde_json::from_slice(&call.body));
+        let rule = call.endpoint.audit;
+        if rule.class == AuditClass::Read {
+            return None;
+        }
+        let parsed = (rule.class != AuditClass::Step).then(|| serde_json::from_slice(&call.body));
         let fields = (call.endpoint.request_fields)();
         // What the handler reads, and under its names: serde ignores other fields, and takes an array for a struct.
         let request: Value = match parsed {
@@ -108,12 +110,12 @@ impl<'a> Act<'a> {
             Some(Ok(Value::Array(given))) => fields.iter().copied().zip(given).collect(),
             _ => Value::Null,
         };
-        let in_request = || row.names.iter().find_map(|pointer| request.pointer(pointer)?.as_str());
+        let in_request = || rule.names.iter().find_map(|pointer| request.pointer(pointer)?.as_str());
         let name = call.parameter.as_deref().or_else(in_request).unwrap_or_default();
-        let name = row.owner.normalize(&call.context, name);
+        let name = objects::normalize(&call.context, rule.owner, name);
         Some(Self {
             call,
-            row,
+            rule,
             request,
             name,
             values: None,
@@ -127,7 +129,7 @@ impl<'a> Act<'a> {
     async fn carry_out(&mut self) -> Result<Response, AdminError> {
         let (call, name) = (self.call, self.name.clone());
         let (context, version) = (&call.context, call.version.as_deref());
-        let Some(kind) = self.row.kind else {
+        let Some(kind) = self.rule.kind else {
             return match version {
                 Some(_) => Err(AdminError::new(Kind::Usage, "this request takes no If-Match")),
                 None => Ok(self.edit_unversioned().await),
@@ -169,23 +171,23 @@ impl<'a> Act<'a> {
     }
 
     async fn edit_unversioned(&mut self) -> Response {
-        let old = listings::read(self.call, self.row.action, &self.name).await;
+        let old = listings::read(self.call, self.rule.action, &self.name).await;
         let response = self.call.run().await;
         if old.is_some() && is_success(&response) {
             objects::catch_up(&self.call.context).await;
-            let new = listings::read(self.call, self.row.action, &self.name).await;
+            let new = listings::read(self.call, self.rule.action, &self.name).await;
             self.values = old.zip(new).filter(|(old, new)| old != new);
         }
         response
     }
 
     fn event(&self) -> Event {
-        let (caller, action) = (&self.call.context.caller, self.row.action);
+        let (caller, action) = (&self.call.context.caller, self.rule.action);
         let verb = self.request.get("action").and_then(Value::as_str);
         let verb = verb.filter(|verb| action.ends_with('.') && VERBS.contains(verb));
         let action = format!("{action}{}", verb.unwrap_or_default());
         let event = Event::by(caller, action.trim_end_matches('.')).object(&values::without_login(&self.name));
-        match self.row.is_bulk || caller.source == Source::System {
+        match matches!(self.rule.class, AuditClass::Bulk | AuditClass::Step) || caller.source == Source::System {
             true => event.bulk(),
             false => event,
         }
@@ -200,7 +202,10 @@ impl<'a> Act<'a> {
             self.request = serde_json::json!({ "id": self.name });
             self.name.clone_from(recipient);
         }
-        let tenant = match (tenant_before, self.row.owner.tenant(context, &self.name).await) {
+        let tenant = match (
+            tenant_before,
+            objects::tenant_of(context, self.rule.owner, &self.name).await,
+        ) {
             // Neither tenant may learn of the other.
             (Some(before), Some(after)) if before != after => None,
             (before, after) => before.or(after),
@@ -236,7 +241,7 @@ async fn try_read(context: &Context, object: &Object) -> Option<Value> {
 async fn caller_tenant(context: &Context) -> Option<String> {
     match &context.caller.authority {
         Authority::Administrator { tenant, .. } => tenant.clone(),
-        Authority::User => Owner::Domain.tenant(context, &context.caller.name).await,
+        Authority::User => objects::tenant_of(context, Owner::Domain, &context.caller.name).await,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Decides whether a caller may make a request: by the row of [`admin_api::policy`], then by the objects it names.
+//! Decides whether a caller may make a request: by the endpoint's policy, then by the objects it names.
 //!
 //! An object outside the caller's reach gets the same refusal whether or not it exists.
 
@@ -9,7 +9,7 @@ mod reach;
 use std::sync::Arc;
 
 use admin_api::Authority;
-use admin_api::policy::{self, Target};
+use admin_api::policy::Target;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -29,10 +29,10 @@ pub(crate) async fn authorize(call: &mut Call) -> Result<Turn, AdminError> {
 }
 
 async fn check(call: &mut Call) -> Result<(), AdminError> {
-    let rule = policy::rule(call.endpoint.method, call.endpoint.path);
-    let Some(rule) = rule.filter(|rule| rule.allows(&call.context.caller.authority)) else {
+    let rule = call.endpoint.policy;
+    if !rule.allows(&call.context.caller.authority) {
         return Err(denied("your role does not allow this"));
-    };
+    }
     call.context.reach = Arc::new(Reach::of(&call.context).await?);
     let (reach, parameter) = (&call.context.reach, call.parameter.as_deref().unwrap_or_default());
     match rule.target {

@@ -132,7 +132,7 @@ fn decode(segment: &str) -> Result<String, AdminError> {
     }
 }
 
-fn error_response(error: AdminError) -> Response {
+pub(crate) fn error_response(error: AdminError) -> Response {
     Response {
         status: error.kind.status().as_u16(),
         body: serde_json::to_vec(&error.failure()).unwrap_or_default(),

@@ -7,6 +7,9 @@ use std::marker::PhantomData;
 use schemars::{Schema, SchemaGenerator};
 use serde::de::{self, DeserializeOwned, Deserializer, Visitor};
 
+use crate::access_rule::Rule;
+use crate::audit_rule::AuditRule;
+
 /// An endpoint with path parameter `P`, request body `Q` and response body `R`; `()` stands for none.
 #[derive(Debug)]
 pub struct Endpoint<P: ?Sized, Q, R> {
@@ -85,6 +88,10 @@ pub struct Description {
     pub path: &'static str,
     /// What it does.
     pub summary: &'static str,
+    /// Who may call it.
+    pub policy: Rule,
+    /// How it is recorded in the audit log.
+    pub audit: AuditRule,
     /// Returns the JSON keys of the request body.
     pub request_fields: fn() -> &'static [&'static str],
     /// The name of the response type.

@@ -1,11 +1,13 @@
 //! The admin API, version 1: its requests and responses, which `everpost --json` prints as they are, and the registry
 //! of [`endpoints`]. The types that lower layers also use are re-exported from `admin_types`.
 
+mod access_rule;
 pub mod account_import;
 pub mod account_search;
 mod addresses;
 pub mod administrators;
 pub mod app_passwords;
+pub mod audit_rule;
 pub mod dns;
 mod endpoint;
 pub mod endpoints;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use admin_api::Authority;
+use admin_api::audit_rule::Owner;
 use admin_api::objects::ObjectKind;
 use admin_api::sieve::{SieveChoice, SieveScope};
 use admin_api::tenants::{contains, parent};
@@ -22,61 +23,32 @@ use crate::server::Context;
 use crate::system_state::{POSTINGS, site_name, texts};
 use crate::{AdminError, Kind, sieve};
 
-/// What decides the tenant of an object.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Owner {
-    /// It has none.
-    Cluster,
-    /// Its name is a domain or an address.
-    Domain,
-    /// Its name is a tenant's.
-    Tenant,
-    /// Its name is an administrator's.
-    Administrator,
-    /// Its name is an application's, which starts with its tenant's.
-    Application,
+/// The one spelling of a name. An invalid one stays as it is.
+pub(super) fn normalize(context: &Context, owner: Owner, name: &str) -> String {
+    let parsed = match owner {
+        Owner::Cluster => None,
+        Owner::Domain if name.contains('@') => parse_address(name).ok().map(|it| it.folded().to_string()),
+        Owner::Domain => parse_domain(name).ok().map(|it| it.to_string()),
+        Owner::Tenant if trim(name).is_empty() => own_tenant(context).map(str::to_owned),
+        Owner::Tenant => identity::tenants::parse_name(name).ok(),
+        Owner::Administrator => identity::administrators::parse_name(name),
+        Owner::Application => identity::applications::parse_name(name).ok(),
+    };
+    parsed.unwrap_or_else(|| trim(name).to_owned())
 }
 
-impl Owner {
-    pub(super) const fn of(kind: ObjectKind) -> Self {
-        use ObjectKind::*;
-        match kind {
-            Quota | Forwarding | Access | Vacation | Alias | List => Self::Domain,
-            Domain | Storage | Filter | Senders | Sieve => Self::Domain,
-            Tenant | Branding => Self::Tenant,
-            Administrator => Self::Administrator,
-            Application => Self::Application,
-            Setting | Route | Scanner | Ldap | Oidc | Target => Self::Cluster,
+/// The tenant of an object, by the local replica.
+pub(super) async fn tenant_of(context: &Context, owner: Owner, name: &str) -> Option<String> {
+    let directory = context.store.directory();
+    match owner {
+        Owner::Cluster => None,
+        Owner::Domain => {
+            let domain = parse_domain(name.rsplit('@').next()?).ok()?;
+            identity::tenants::of_domain(directory, &domain).await.ok()?
         }
-    }
-
-    /// The one spelling of a name. An invalid one stays as it is.
-    pub(super) fn normalize(self, context: &Context, name: &str) -> String {
-        let parsed = match self {
-            Self::Cluster => None,
-            Self::Domain if name.contains('@') => parse_address(name).ok().map(|it| it.folded().to_string()),
-            Self::Domain => parse_domain(name).ok().map(|it| it.to_string()),
-            Self::Tenant if trim(name).is_empty() => own_tenant(context).map(str::to_owned),
-            Self::Tenant => identity::tenants::parse_name(name).ok(),
-            Self::Administrator => identity::administrators::parse_name(name),
-            Self::Application => identity::applications::parse_name(name).ok(),
-        };
-        parsed.unwrap_or_else(|| trim(name).to_owned())
-    }
-
-    /// The tenant of an object, by the local replica.
-    pub(super) async fn tenant(self, context: &Context, name: &str) -> Option<String> {
-        let directory = context.store.directory();
-        match self {
-            Self::Cluster => None,
-            Self::Domain => {
-                let domain = parse_domain(name.rsplit('@').next()?).ok()?;
-                identity::tenants::of_domain(directory, &domain).await.ok()?
-            }
-            Self::Tenant => identity::tenants::parse_name(name).ok(),
-            Self::Administrator => identity::administrators::find(directory, name).await.ok()??.tenant,
-            Self::Application => identity::tenants::parse_name(parent(name)?).ok(),
-        }
+        Owner::Tenant => identity::tenants::parse_name(name).ok(),
+        Owner::Administrator => identity::administrators::find(directory, name).await.ok()??.tenant,
+        Owner::Application => identity::tenants::parse_name(parent(name)?).ok(),
     }
 }
 
@@ -91,8 +63,10 @@ pub(super) fn own_tenant(context: &Context) -> Option<&str> {
 /// Whether an object is within the caller's reach.
 pub(super) async fn is_visible(context: &Context, owner: Owner, name: &str) -> bool {
     match context.caller.authority {
-        Authority::User => owner == Owner::Domain && name == owner.normalize(context, &context.caller.name),
-        Authority::Administrator { .. } => contains(own_tenant(context), owner.tenant(context, name).await.as_deref()),
+        Authority::User => owner == Owner::Domain && name == normalize(context, owner, &context.caller.name),
+        Authority::Administrator { .. } => {
+            contains(own_tenant(context), tenant_of(context, owner, name).await.as_deref())
+        }
     }
 }
 

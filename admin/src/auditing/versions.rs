@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use admin_api::audit_rule::Owner;
 use admin_api::objects::{ObjectName, ObjectVersion};
 use axum::Json;
 use axum::extract::State;
@@ -18,7 +19,7 @@ use state::records::{self, DirectoryChange, Expected, RecordKey, Scope, Version}
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::objects::{self, Object, Owner};
+use super::objects::{self, Object};
 use crate::handlers::Answer;
 use crate::router::Body;
 use crate::server::Context;
@@ -29,7 +30,7 @@ pub(crate) const LEASE_KIND: &str = "edit-lease";
 
 pub(crate) async fn show(State(context): State<Context>, Body(request): Body<ObjectName>) -> Answer<ObjectVersion> {
     let owner = Owner::of(request.kind);
-    let (kind, name) = (request.kind, owner.normalize(&context, &request.name));
+    let (kind, name) = (request.kind, objects::normalize(&context, owner, &request.name));
     if !objects::is_visible(&context, owner, &name).await {
         return Err(AdminError::new(Kind::NoSuchObject, "there is no such object"));
     }
