@@ -4,6 +4,7 @@ use admin_api::Check;
 use admin_api::backup::{self, BackupEvent, BackupReport, BackupStatus, target_name};
 use axum::Json;
 use axum::extract::State;
+use core_types::BoxFuture;
 use directory::{Directory, RecordError, RecordType};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
@@ -79,8 +80,8 @@ pub(crate) async fn targets(directory: &Directory) -> Result<Vec<BackupStatus>, 
 
 /// The scheduled target, or else the one with the newest backup, and its failed checks. Nothing if there is neither,
 /// or if the directory cannot be read.
-pub async fn backup_health(directory: &Directory, now: u64) -> (Option<BackupStatus>, Vec<Check>) {
-    health(directory, now).await.unwrap_or_default()
+pub fn backup_health(directory: &Directory, now: u64) -> BoxFuture<'_, (Option<BackupStatus>, Vec<Check>)> {
+    Box::pin(async move { health(directory, now).await.unwrap_or_default() })
 }
 
 async fn health(directory: &Directory, now: u64) -> Result<(Option<BackupStatus>, Vec<Check>), AdminError> {

@@ -7,7 +7,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use admin_api::GroupStatus;
-use core_types::{GroupId, NodeId};
+use core_types::{BoxFuture, GroupId, NodeId};
 use mailstore::{MailStore, StoreError};
 use queue::QueueSummary;
 use serde::de::DeserializeOwned;
@@ -58,29 +58,31 @@ pub struct GroupSummary {
 ///
 /// # Errors
 /// The directory cannot be read.
-pub async fn site_groups(store: &MailStore) -> Result<Vec<GroupId>, AdminError> {
-    let mut groups = store.groups().groups_at_home();
-    if store.groups().level().await.map_err(StoreError::from)? >= LEVEL
-        && let Some(site) = store.own_site().await?
-    {
-        let read = store
-            .directory()
-            .query(|reader| Ok((reader.groups()?, reader.foundings()?)));
-        let (rows, foundings) = read.await?;
-        groups.extend(rows.iter().filter(|row| row.site == Some(site)).map(|row| row.group));
-        groups.retain(|group| foundings.iter().all(|row| row.group != *group));
-        groups.sort_unstable();
-        groups.dedup();
-    }
-    Ok(groups)
+pub fn site_groups(store: &MailStore) -> BoxFuture<'_, Result<Vec<GroupId>, AdminError>> {
+    Box::pin(async move {
+        let mut groups = store.groups().groups_at_home();
+        if store.groups().level().await.map_err(StoreError::from)? >= LEVEL
+            && let Some(site) = store.own_site().await?
+        {
+            let read = store
+                .directory()
+                .query(|reader| Ok((reader.groups()?, reader.foundings()?)));
+            let (rows, foundings) = read.await?;
+            groups.extend(rows.iter().filter(|row| row.site == Some(site)).map(|row| row.group));
+            groups.retain(|group| foundings.iter().all(|row| row.group != *group));
+            groups.sort_unstable();
+            groups.dedup();
+        }
+        Ok(groups)
+    })
 }
 
 /// Asks the other nodes for a group's summary. That does not wake a quiesced group.
 ///
 /// # Errors
 /// No reachable node serves the group.
-pub async fn remote_summary(store: &MailStore, group: GroupId) -> Result<GroupSummary, AdminError> {
-    forward(store, group, &Summarize {}).await
+pub fn remote_summary(store: &MailStore, group: GroupId) -> BoxFuture<'_, Result<GroupSummary, AdminError>> {
+    Box::pin(async move { forward(store, group, &Summarize {}).await })
 }
 
 /// Has this node or another one answer.
@@ -110,20 +112,28 @@ pub(crate) fn fit_response<T: Serialize>(items: &mut Vec<T>) {
 }
 
 async fn forward<R: GroupRequest>(store: &MailStore, group: GroupId, request: &R) -> Result<R::Response, AdminError> {
-    let message = (
-        group.0,
-        R::NAME.to_owned(),
-        serde_json::to_string(request).map_err(invalid)?,
-    );
-    let (rpc, deadline) = (store.rpc(), Instant::now() + 2 * R::TIMEOUT);
+    let json = serde_json::to_string(request).map_err(invalid)?;
+    let response = forward_json(store, group, R::NAME, json, R::TIMEOUT).await?;
+    serde_json::from_str(&response).map_err(invalid)
+}
+
+async fn forward_json(
+    store: &MailStore,
+    group: GroupId,
+    name: &str,
+    json: String,
+    timeout: Duration,
+) -> Result<String, AdminError> {
+    let message = (group.0, name.to_owned(), json);
+    let (rpc, deadline) = (store.rpc(), Instant::now() + 2 * timeout);
     let mut problem = "no node with a replica is reachable".to_owned();
     for node in replica_nodes(store, group).await? {
-        let left = deadline.saturating_duration_since(Instant::now()).min(R::TIMEOUT);
+        let left = deadline.saturating_duration_since(Instant::now()).min(timeout);
         if left.is_zero() {
             break;
         }
         problem = match GroupProtocol::call(rpc, node, Class::Store, &message, left).await {
-            Ok(Ok(json)) => return serde_json::from_str(&json).map_err(invalid),
+            Ok(Ok(json)) => return Ok(json),
             Ok(Err(reason)) => format!("node {node}: {reason}"),
             Err(error) => format!("node {node}: {error}"),
         };

@@ -7,12 +7,12 @@ use admin_api::endpoints;
 use admin_api::hold::{HeldContent, HoldControl, HoldControlled, HoldPage, HoldSearch};
 use axum::extract::{Path, State};
 use axum::routing::post;
-use axum::serve::Listener;
 use axum::{Json, Router};
-use core_types::GroupId;
+use core_types::{BoxFuture, GroupId};
 use filter::daily_report::DailyReport;
 use filter::hold::Holds;
 use mailstore::MailStore;
+use tokio::net::UnixListener;
 
 use crate::handlers::Answer;
 use crate::router::Body;
@@ -23,21 +23,31 @@ use crate::{AdminError, Kind, Node};
 ///
 /// # Errors
 /// When the socket fails.
-pub async fn serve_hold_list<L>(
-    listener: L,
+pub fn serve_hold_list(
+    listener: UnixListener,
     store: MailStore,
     node: Arc<dyn Node>,
     until: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<()>
-where
-    L: Listener<Addr: std::fmt::Debug>,
-{
+) -> BoxFuture<'static, std::io::Result<()>> {
+    serve_until(listener, store, node, Box::pin(until))
+}
+
+fn serve_until(
+    listener: UnixListener,
+    store: MailStore,
+    node: Arc<dyn Node>,
+    until: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, std::io::Result<()>> {
     let router = Router::new()
         .route(&endpoints::SEARCH_HELD.path, post(search_without_content))
         .fallback(not_allowed)
         .method_not_allowed_fallback(not_allowed)
         .with_state(Context::new(store, node));
-    axum::serve(listener, router).with_graceful_shutdown(until).await
+    Box::pin(
+        axum::serve(listener, router)
+            .with_graceful_shutdown(until)
+            .into_future(),
+    )
 }
 
 async fn search_without_content(State(context): State<Context>, Body(search): Body<HoldSearch>) -> Answer<HoldPage> {
@@ -110,7 +120,7 @@ fn starting() -> AdminError {
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
-    use tokio::net::{UnixListener, UnixStream};
+    use tokio::net::UnixStream;
 
     use super::*;
     use crate::testing::site;

@@ -11,6 +11,7 @@ use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::serve::IncomingStream;
+use core_types::BoxFuture;
 use tokio::net::UnixListener;
 use tokio::net::unix::UCred;
 
@@ -21,12 +22,21 @@ use crate::{AdminError, Kind};
 ///
 /// # Errors
 /// When the socket fails.
-pub async fn serve_socket(
+pub fn serve_socket(
     listener: UnixListener,
     api: Arc<dyn Service>,
     user_name: fn(UCred) -> String,
     until: impl Future<Output = ()> + Send + 'static,
-) -> std::io::Result<()> {
+) -> BoxFuture<'static, std::io::Result<()>> {
+    serve_until(listener, api, user_name, Box::pin(until))
+}
+
+fn serve_until(
+    listener: UnixListener,
+    api: Arc<dyn Service>,
+    user_name: fn(UCred) -> String,
+    until: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, std::io::Result<()>> {
     let handler = move |ConnectInfo(Peer(credentials)): ConnectInfo<Peer>, request: Request| async move {
         let caller = Caller {
             name: format!("unix:{}", credentials.map_or_else(|| "?".to_owned(), user_name)),
@@ -43,47 +53,52 @@ pub async fn serve_socket(
         }
     };
     let router: Router = Router::new().fallback(handler);
-    axum::serve(listener, router.into_make_service_with_connect_info::<Peer>())
-        .with_graceful_shutdown(until)
-        .await
+    let service = router.into_make_service_with_connect_info::<Peer>();
+    Box::pin(
+        axum::serve(listener, service)
+            .with_graceful_shutdown(until)
+            .into_future(),
+    )
 }
 
 /// Reads the body of an authenticated request and, unless `check` objects to it, calls the API.
-pub async fn forward(
-    api: &dyn Service,
+pub fn forward<'a>(
+    api: &'a dyn Service,
     caller: Caller,
-    endpoint: &Description,
+    endpoint: &'a Description,
     request: Request,
     check: fn(&Description, &[u8]) -> Result<(), String>,
-) -> Response {
-    let invalid = |text: String| AdminError::new(Kind::Usage, format!("invalid request: {text}"));
-    let (head, body) = request.into_parts();
-    let limit = body_limit(&caller.authority, endpoint);
-    if body.size_hint().lower() > limit as u64 {
-        let error = invalid(format!("the body is larger than {limit} bytes"));
-        return (StatusCode::PAYLOAD_TOO_LARGE, error).into_response();
-    }
-    let body = to_bytes(body, limit).await.map_err(|error| error.to_string());
-    let body = match body.and_then(|body| check(endpoint, &body).map(|()| body)) {
-        Ok(body) => body.into(),
-        Err(text) => return invalid(text).into_response(),
-    };
-    // RFC 9110 13.1.1.
-    let version = head.headers.get(header::IF_MATCH).filter(|value| *value != "*");
-    let request = local::Request {
-        method: endpoint.method,
-        path: head.uri.path().to_owned(),
-        body,
-        version: version.map(|value| String::from_utf8_lossy(value.as_bytes()).trim_matches('"').to_owned()),
-    };
-    let local::Response { status, body } = api.handle(caller, request).await;
-    let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    let mut response = (status, body).into_response();
-    if !status.is_success() || !endpoint.is(&endpoints::READ_MESSAGES) {
-        let json = HeaderValue::from_static("application/json");
-        response.headers_mut().insert(header::CONTENT_TYPE, json);
-    }
-    response
+) -> BoxFuture<'a, Response> {
+    Box::pin(async move {
+        let invalid = |text: String| AdminError::new(Kind::Usage, format!("invalid request: {text}"));
+        let (head, body) = request.into_parts();
+        let limit = body_limit(&caller.authority, endpoint);
+        if body.size_hint().lower() > limit as u64 {
+            let error = invalid(format!("the body is larger than {limit} bytes"));
+            return (StatusCode::PAYLOAD_TOO_LARGE, error).into_response();
+        }
+        let body = to_bytes(body, limit).await.map_err(|error| error.to_string());
+        let body = match body.and_then(|body| check(endpoint, &body).map(|()| body)) {
+            Ok(body) => body.into(),
+            Err(text) => return invalid(text).into_response(),
+        };
+        // RFC 9110 13.1.1.
+        let version = head.headers.get(header::IF_MATCH).filter(|value| *value != "*");
+        let request = local::Request {
+            method: endpoint.method,
+            path: head.uri.path().to_owned(),
+            body,
+            version: version.map(|value| String::from_utf8_lossy(value.as_bytes()).trim_matches('"').to_owned()),
+        };
+        let local::Response { status, body } = api.handle(caller, request).await;
+        let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut response = (status, body).into_response();
+        if !status.is_success() || !endpoint.is(&endpoints::READ_MESSAGES) {
+            let json = HeaderValue::from_static("application/json");
+            response.headers_mut().insert(header::CONTENT_TYPE, json);
+        }
+        response
+    })
 }
 
 fn body_limit(authority: &Authority, endpoint: &Description) -> usize {

@@ -7,7 +7,7 @@ use admin_api::{Caller, Description, Method};
 use axum::Router;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::header::CONTENT_TYPE;
-use futures_util::future::BoxFuture;
+use core_types::BoxFuture;
 use mailstore::MailStore;
 use percent_encoding::percent_decode_str;
 use tower::ServiceExt;

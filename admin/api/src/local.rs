@@ -1,5 +1,6 @@
 //! Calls the admin API within a node, with the same authorization and audit as a request from outside.
 
+use std::borrow::Cow;
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -36,6 +37,9 @@ pub trait Service: Send + Sync + 'static {
     /// Authorizes a request, carries it out and records it in the audit log.
     fn handle(&self, caller: Caller, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
 }
+
+/// The future of a call.
+pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, FailureDetail>> + Send + 'a>>;
 
 /// The admin API as one caller sees it.
 #[derive(Clone)]
@@ -79,33 +83,43 @@ impl Client {
     }
 
     /// Calls an endpoint that takes no request body.
-    pub async fn call<R: DeserializeOwned>(&self, endpoint: Endpoint<(), (), R>) -> Result<R, FailureDetail> {
-        decode(&self.exchange(endpoint.method, &endpoint.path, Vec::new()).await?)
+    pub fn call<'a, R: DeserializeOwned + 'a>(&'a self, endpoint: Endpoint<(), (), R>) -> Pending<'a, R> {
+        decoded(self.exchange(endpoint.method, endpoint.path, Ok(Vec::new())))
     }
 
     /// Calls an endpoint with its request body.
-    pub async fn send<Q: Serialize, R: DeserializeOwned>(
-        &self,
+    pub fn send<'a, Q: Serialize, R: DeserializeOwned + 'a>(
+        &'a self,
         endpoint: Endpoint<(), Q, R>,
         request: &Q,
-    ) -> Result<R, FailureDetail> {
-        let body = serde_json::to_vec(request).map_err(failed)?;
-        decode(&self.exchange(endpoint.method, &endpoint.path, body).await?)
+    ) -> Pending<'a, R> {
+        decoded(self.exchange(endpoint.method, endpoint.path, serde_json::to_vec(request)))
     }
 
-    async fn exchange(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Vec<u8>, FailureDetail> {
-        let request = Request {
-            method,
-            path: path.to_owned(),
-            body,
-            version: self.version.clone(),
-        };
-        let response = self.service.handle(self.caller.clone(), request).await;
-        match response.status {
-            200..300 => Ok(response.body),
-            _ => Err(decode::<Failure>(&response.body)?.error),
-        }
+    fn exchange(
+        &self,
+        method: Method,
+        path: Cow<'static, str>,
+        body: serde_json::Result<Vec<u8>>,
+    ) -> Pending<'_, Vec<u8>> {
+        Box::pin(async move {
+            let request = Request {
+                method,
+                path: path.into_owned(),
+                body: body.map_err(failed)?,
+                version: self.version.clone(),
+            };
+            let response = self.service.handle(self.caller.clone(), request).await;
+            match response.status {
+                200..300 => Ok(response.body),
+                _ => Err(decode::<Failure>(&response.body)?.error),
+            }
+        })
     }
+}
+
+fn decoded<'a, R: DeserializeOwned + 'a>(response: Pending<'a, Vec<u8>>) -> Pending<'a, R> {
+    Box::pin(async move { decode(&response.await?) })
 }
 
 fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, FailureDetail> {

@@ -8,17 +8,17 @@ use admin_api::account_import::ImportedAccount;
 use admin_api::endpoints;
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use ctl::account_file::{self, Line};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::time::Instant;
 use ui::{Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
 
+use crate::routing::{get, get_post, post};
 use crate::{domains, may};
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/accounts/import", get(upload).post(preview))
+        .route("/accounts/import", get_post(upload, preview))
         .route("/accounts/import/template", get(template))
         .route("/accounts/import/run", post(run))
 }

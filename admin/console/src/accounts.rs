@@ -5,15 +5,15 @@ mod edit;
 use admin_api::account_search::AccountSearch;
 use admin_api::{Account, NewAccount, endpoints};
 use axum::Router;
-use axum::routing::get;
 use ui::{Card, Cx, Error, Field, Form, Html, Page, Reply, Table, row};
 
+use crate::routing::{get, get_post};
 use crate::{domains, may};
 
 pub(crate) fn routes() -> Router {
     edit::routes()
         .route("/accounts", get(list))
-        .route("/accounts/add", get(new).post(add))
+        .route("/accounts/add", get_post(new, add))
 }
 
 /// The form for [`create`], with a choice of domains if there are several.

@@ -3,18 +3,19 @@
 use admin_api::administrators::{AdministratorChange, LoginLink, NewAdministrator};
 use admin_api::objects::ObjectKind;
 use admin_api::{Authority, Role, endpoints};
-use axum::routing::{get, post};
 use axum::{Extension, Router};
 use login::Session;
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
 
+use crate::routing::{get, post};
+
 pub(crate) fn routes() -> Router {
     Router::new()
         .route(LIST, get(list))
-        .route("/administrators/add", post(add))
+        .route("/administrators/add", axum::routing::post(add))
         .route("/administrators/show", get(show))
         .route("/administrators/change", post(change))
-        .route("/administrators/reset", post(reset))
+        .route("/administrators/reset", axum::routing::post(reset))
         .route("/administrators/remove", post(remove))
         .route("/accounts/reset-second-factor", post(reset_second_factor))
 }

@@ -5,17 +5,17 @@ use admin_api::values::clean_address;
 use admin_api::{Alias, endpoints};
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use core_types::Address;
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, row};
 
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/aliases", get(list))
         .route("/aliases/add", post(add))
-        .route("/aliases/show", get(show).post(save))
+        .route("/aliases/show", get_post(show, save))
         .route("/aliases/remove", post(remove))
 }
 

@@ -3,8 +3,9 @@
 use admin_api::app_passwords::AppPasswordNames;
 use admin_api::endpoints;
 use axum::Router;
-use axum::routing::post;
 use ui::{Button, Card, Cx, Html, Reply, Table, row};
+
+use crate::routing::post;
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/accounts/app-passwords/revoke", post(revoke))

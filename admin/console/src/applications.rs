@@ -5,11 +5,11 @@ use admin_api::objects::ObjectKind;
 use admin_api::{Authority, endpoints};
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Page, Reply, Table, Tone, row};
 
 use crate::administrators::tenant_field;
 use crate::may;
+use crate::routing::{get, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()

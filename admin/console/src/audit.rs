@@ -3,11 +3,11 @@
 use admin_api::audit::{AuditEntry, AuditOutcome, AuditSearch};
 use admin_api::endpoints;
 use axum::Router;
-use axum::routing::get;
 use serde_json::Value;
 use ui::{Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::choices::{name_of, select};
+use crate::routing::get;
 
 pub(crate) fn routes() -> Router {
     Router::new()

@@ -4,9 +4,9 @@ use admin_api::jobs::{BackupSearch, JobKind};
 use admin_api::values::format_time;
 use admin_api::{backup, endpoints};
 use axum::Router;
-use axum::routing::get;
 use ui::{Button, Card, Cx, Error, Field, Html, Page, Reply, Table, Tone, row};
 
+use crate::routing::{get, get_post};
 use crate::{jobs, may, setting_form, targets};
 
 pub(crate) fn routes() -> Router {
@@ -14,7 +14,7 @@ pub(crate) fn routes() -> Router {
         .route("/backups", get(overview))
         .route("/backups/contents", get(contents))
         .route("/backups/restore", get(restore))
-        .route("/backups/schedule", get(schedule).post(save_schedule))
+        .route("/backups/schedule", get_post(schedule, save_schedule))
         .route("/backups/targets", get(edit_targets))
 }
 

@@ -3,8 +3,9 @@
 use admin_api::access::ClearBans;
 use admin_api::endpoints;
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Reply, Table, Tone, row};
+
+use crate::routing::{get, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()

@@ -4,9 +4,9 @@ use admin_api::certificates::{self, Certificate, LETS_ENCRYPT, Renew};
 use admin_api::objects::ObjectKind;
 use admin_api::{Setting, endpoints};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
 
+use crate::routing::{get, post};
 use crate::{may, setting_form};
 
 pub(crate) fn routes() -> Router {

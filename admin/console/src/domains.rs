@@ -7,16 +7,16 @@ use admin_api::values::clean_address;
 use admin_api::{CatchAll, Domain, NewDomain, endpoints};
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, row};
 
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(crate) fn routes() -> Router {
     dns::routes()
         .route("/domains", get(list))
         .route("/domains/add", post(add))
-        .route("/domains/settings", get(settings).post(save))
+        .route("/domains/settings", get_post(settings, save))
         .route("/domains/remove", post(remove))
 }
 

@@ -4,10 +4,10 @@ use admin_api::endpoints;
 use admin_api::filter::{FILTER_BUILTIN, FILTER_ENFORCE, FilterChange, FilterPolicy, FilterScope, FilterValue};
 use admin_api::objects::ObjectKind;
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::may;
+use crate::routing::{get, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()

@@ -3,12 +3,12 @@
 use admin_api::endpoints;
 use admin_api::hold::{HeldMessage, HoldAction, HoldControl, HoldFilter, HoldPage, HoldSearch, REASONS};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::choices::{chosen, select};
 use crate::may;
 use crate::queue::{partly_done, selection, summary};
+use crate::routing::{get, post};
 use crate::trace::sender;
 
 pub(crate) fn routes() -> Router {

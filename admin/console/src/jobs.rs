@@ -7,9 +7,10 @@ use std::time::Duration;
 use admin_api::endpoints;
 use admin_api::jobs::{Job, JobKind, JobState, NewJob, parse_kind};
 use axum::Router;
-use axum::routing::{get, post};
 use tokio::time::{sleep, timeout};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
+
+use crate::routing::{get, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()

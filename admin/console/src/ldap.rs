@@ -5,8 +5,9 @@ use admin_api::ldap::{LdapReport, LdapSource, LdapStatus, LdapSync, NewLdapSourc
 use admin_api::objects::ObjectKind;
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
+
+use crate::routing::{get, get_post, post};
 
 /// The changes, and the skipped entries, that a page lists.
 const LINES_MAX: usize = 500;
@@ -14,7 +15,7 @@ const LINES_MAX: usize = 500;
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/ldap", get(list))
-        .route("/ldap/edit", get(edit).post(save))
+        .route("/ldap/edit", get_post(edit, save))
         .route("/ldap/show", get(show))
         .route("/ldap/test", post(test))
         .route("/ldap/preview", post(preview))

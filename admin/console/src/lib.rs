@@ -29,6 +29,7 @@ mod overview;
 mod queue;
 mod reports;
 mod routes;
+mod routing;
 mod scanners;
 mod senders;
 mod setting_form;

@@ -6,16 +6,16 @@ use admin_api::objects::ObjectKind;
 use admin_api::{List, ListChange, Posting, endpoints};
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, row};
 
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/lists", get(index))
         .route("/lists/add", post(add))
-        .route("/lists/show", get(show).post(save))
+        .route("/lists/show", get_post(show, save))
         .route("/lists/remove", post(remove))
 }
 

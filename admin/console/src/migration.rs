@@ -3,9 +3,9 @@
 use admin_api::endpoints;
 use admin_api::jobs::{JobKind, Location};
 use axum::Router;
-use axum::routing::get;
 use ui::{Card, Cx, Field, Form, Page, Reply, Tone};
 
+use crate::routing::get;
 use crate::{jobs, may, targets};
 
 pub(crate) fn routes() -> Router {

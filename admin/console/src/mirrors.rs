@@ -6,9 +6,9 @@ use admin_api::jobs::JobKind;
 use admin_api::values::parse_duration;
 use admin_api::{HealthCode, Mirror, MirrorChange, MirrorState, endpoints};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
+use crate::routing::{get, post};
 use crate::{jobs, may, sites};
 
 pub(crate) fn routes() -> Router {

@@ -5,9 +5,9 @@ use admin_api::statistics::Resources;
 use admin_api::{Departure, Drain, NewNode, NodeStatus, Status, endpoints};
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
 
+use crate::routing::{get, get_post, post};
 use crate::{jobs, may};
 
 pub(crate) fn routes() -> Router {
@@ -15,10 +15,10 @@ pub(crate) fn routes() -> Router {
         .route("/nodes", get(list))
         .route("/nodes/show", get(show))
         .route("/nodes/add", post(add))
-        .route("/nodes/drain", get(show_drain).post(drain))
+        .route("/nodes/drain", get_post(show_drain, drain))
         .route("/nodes/maintenance", get(maintenance))
         .route("/nodes/check", post(check))
-        .route("/nodes/upgrade", get(show_upgrade).post(upgrade))
+        .route("/nodes/upgrade", get_post(show_upgrade, upgrade))
 }
 
 /// The sentences of a plan or a check.

@@ -5,8 +5,9 @@ use admin_api::objects::ObjectKind;
 use admin_api::oidc::OidcProvider;
 use axum::Router;
 use axum::http::StatusCode;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Page, Reply, Table, row};
+
+use crate::routing::{get, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()

@@ -2,11 +2,11 @@
 
 use admin_api::{QueueControl, QueueEntry, QueueFilter, QueueSearch, QueueState, endpoints};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::choices::{chosen, name_of, select};
 use crate::may;
+use crate::routing::{get, post};
 use crate::trace::sender;
 
 pub(crate) fn routes() -> Router {

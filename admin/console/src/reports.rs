@@ -4,8 +4,9 @@ use admin_api::endpoints;
 use admin_api::reports::{Report, ReportKind, ReportSearch};
 use admin_api::settings::REPORTS_ADDRESS;
 use axum::Router;
-use axum::routing::get;
 use ui::{Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, Tone, row};
+
+use crate::routing::get;
 
 pub(crate) fn routes() -> Router {
     Router::new()

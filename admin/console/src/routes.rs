@@ -3,15 +3,15 @@
 use admin_api::objects::ObjectKind;
 use admin_api::{Route, RouteTest, endpoints};
 use axum::Router;
-use axum::routing::{get, post};
 use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route(LIST, get(list).post(save))
+        .route(LIST, get_post(list, save))
         .route("/queue/routes/edit", get(edit))
         .route("/queue/routes/remove", post(remove))
         .route("/queue/routes/test", post(test))

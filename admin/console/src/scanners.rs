@@ -4,16 +4,16 @@ use admin_api::endpoints;
 use admin_api::objects::ObjectKind;
 use admin_api::scanners::{NewScanner, Protocol, Scanner, ScannerTested, TestResult};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
 use crate::choices::{chosen, name_of, select};
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route(LIST, get(list))
-        .route(EDIT, get(edit).post(save))
+        .route(EDIT, get_post(edit, save))
         .route("/filter/scanners/test", post(test))
         .route("/filter/scanners/remove", post(remove))
 }

@@ -5,11 +5,11 @@ use admin_api::filter::FilterScope;
 use admin_api::objects::ObjectKind;
 use admin_api::senders::{Action, DNS_LISTS, GREYLIST, SenderChange, SenderScope, Senders};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Reply, Table, Tone, row};
 
 use crate::choices::{chosen, select};
 use crate::filter::{Scope, page};
+use crate::routing::{get, post};
 use crate::{may, settings};
 
 pub(crate) fn routes() -> Router {

@@ -5,13 +5,14 @@ use admin_api::settings::{self, Definition, OFF, ON, Scope, Unset, ValueType};
 use admin_api::values::{parse_duration, parse_retention};
 use admin_api::{Setting, endpoints};
 use axum::Router;
-use axum::routing::get;
 use ui::{Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Table, row};
+
+use crate::routing::{get, get_post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/settings", get(list))
-        .route(EDIT, get(edit).post(save))
+        .route(EDIT, get_post(edit, save))
 }
 
 /// A link to the page of a setting.

@@ -4,18 +4,18 @@ use admin_api::account_search::{AccountPage, AccountSearch};
 use admin_api::trace::TraceSearch;
 use admin_api::{Alias, Domain, endpoints};
 use axum::Router;
-use axum::routing::get;
 use ui::{Card, Cx, Error, Facts, Field, Form, Html, Page, Reply, Tone, row};
 
 use crate::overview::verdict;
+use crate::routing::{get, get_post};
 use crate::{accounts, domains, may};
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/setup", get(domain_step).post(add_domain))
+        .route("/setup", get_post(domain_step, add_domain))
         .route("/setup/dns", get(dns_step))
-        .route("/setup/accounts", get(accounts_step).post(add_account))
-        .route("/setup/test", get(test_step).post(send_test))
+        .route("/setup/accounts", get_post(accounts_step, add_account))
+        .route("/setup/test", get_post(test_step, send_test))
 }
 
 /// Offers the wizard until a domain other than quickstart's has an address.

@@ -4,16 +4,16 @@ use admin_api::jobs::JobKind;
 use admin_api::values::parse_duration;
 use admin_api::{NewSite, NodeUplinks, Rest, Site, endpoints};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
+use crate::routing::{get, get_post, post};
 use crate::{jobs, may};
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/sites", get(list))
         .route("/sites/add", post(add))
-        .route("/sites/uplinks", get(uplinks).post(drain_uplink))
+        .route("/sites/uplinks", get_post(uplinks, drain_uplink))
 }
 
 /// A menu of sites, with none chosen.

@@ -4,8 +4,9 @@ use admin_api::endpoints;
 use admin_api::jobs::{JobKind, JobTarget, Location, LocationKind, parse_kind};
 use admin_api::objects::ObjectKind;
 use axum::Router;
-use axum::routing::post;
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Reply, Table, row};
+
+use crate::routing::post;
 
 pub(crate) fn routes() -> Router {
     Router::new()

@@ -6,12 +6,12 @@ use admin_api::objects::ObjectKind;
 use admin_api::tenants::{Branding, BrandingChange, Tenant, TenantChoice, TenantQuota};
 use admin_api::{Authority, Domain, endpoints};
 use axum::Router;
-use axum::routing::{get, post};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, row};
 
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
@@ -20,7 +20,7 @@ pub(crate) fn routes() -> Router {
         .route("/tenants/add", post(add))
         .route("/tenants/quota", post(set_quota))
         .route("/tenants/assign", post(assign))
-        .route("/tenants/branding", get(branding).post(set_branding))
+        .route("/tenants/branding", get_post(branding, set_branding))
         .route("/tenants/remove", post(remove))
         .route("/usage", get(usage::show))
         .route("/usage/export", get(usage::export))

@@ -2,17 +2,17 @@
 
 use admin_api::tokens::{NewToken, TokenState};
 use admin_api::{Authority, Role, endpoints, policy};
-use axum::routing::{get, post};
 use axum::{Extension, Router};
 use login::Session;
 use ui::{Button, Card, Cx, Error, Field, Form, Page, Reply, Table, Tone, row};
 
 use crate::administrators::{ROLES, chosen_role, tenant_field};
+use crate::routing::post;
 
 pub(crate) fn routes() -> Router {
     Router::new()
-        .route("/tokens", get(list))
-        .route("/tokens/add", post(add))
+        .route("/tokens", axum::routing::get(list))
+        .route("/tokens/add", axum::routing::post(add))
         .route("/tokens/remove", post(remove))
 }
 

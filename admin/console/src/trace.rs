@@ -3,8 +3,9 @@
 use admin_api::endpoints;
 use admin_api::trace::{TraceSearch, TracedMessage, detail};
 use axum::Router;
-use axum::routing::get;
 use ui::{Card, Cx, Field, Form, Html, Page, Reply, Table, Tone, row};
+
+use crate::routing::get;
 
 pub(crate) fn routes() -> Router {
     Router::new().route("/trace", get(list))

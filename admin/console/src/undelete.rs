@@ -4,17 +4,17 @@ use admin_api::endpoints;
 use admin_api::retention::{BATCH_MESSAGES, DeletedPage, DeletedSearch, LegalHold, Undelete};
 use admin_api::values::{clean_address, parse_time};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Field, Form, Html, Page, Reply, Table, Tone, row};
 
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/undelete", get(search))
         .route("/undelete/selected", post(restore_selected))
         .route("/undelete/all", post(restore_all))
-        .route("/undelete/holds", get(holds).post(add_hold))
+        .route("/undelete/holds", get_post(holds, add_hold))
         .route("/undelete/holds/remove", post(remove_hold))
 }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use admin_api::account_import::ImportedAccount;
 use admin_api::values::{clean_address, decode_text, parse_size, trim};
+use core_types::BoxFuture;
 
 use crate::output::visible;
 
@@ -35,19 +36,21 @@ enum Column {
 ///
 /// # Errors
 /// A sentence that says what is wrong with the file as a whole.
-pub async fn parse_upload(
+pub fn parse_upload(
     bytes: Vec<u8>,
     domain: Option<String>,
     encoding: Option<String>,
     lines_max: usize,
-) -> Result<Vec<Line>, String> {
-    static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
-    let turn = TURN.acquire().await;
-    let parsing = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
-        parse_within(&bytes, domain.as_deref(), encoding.as_deref(), lines_max).map(refuse_duplicates)
-    });
-    parsing.await.map_err(|_| "it is corrupt".to_owned())?
+) -> BoxFuture<'static, Result<Vec<Line>, String>> {
+    Box::pin(async move {
+        static TURN: tokio::sync::Semaphore = tokio::sync::Semaphore::const_new(1);
+        let turn = TURN.acquire().await;
+        let parsing = tokio::task::spawn_blocking(move || {
+            let _turn = turn;
+            parse_within(&bytes, domain.as_deref(), encoding.as_deref(), lines_max).map(refuse_duplicates)
+        });
+        parsing.await.map_err(|_| "it is corrupt".to_owned())?
+    })
 }
 
 /// Parses a file. `domain` completes names without one; `encoding` is a label such as `windows-1252`.

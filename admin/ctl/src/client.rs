@@ -2,6 +2,7 @@
 
 mod remote;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use admin_api::{Caller, Endpoint, Failure as ApiFailure, Method, local};
 use bytes::Bytes;
+use core_types::BoxFuture;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 use hyper_util::rt::TokioIo;
@@ -16,6 +18,7 @@ use listener::BoxStream;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
+use tokio::time::Instant;
 
 use self::remote::Remote;
 use crate::cli::RemoteOptions;
@@ -23,6 +26,9 @@ use crate::{Exit, Failure};
 
 /// The name of the socket in a node's data directory.
 pub const SOCKET: &str = "admin.sock";
+
+/// The future of a request.
+pub type Pending<'a, T> = BoxFuture<'a, Result<T, Failure>>;
 
 /// Where a command finds its node, if it needs one.
 #[derive(Clone, Debug)]
@@ -38,11 +44,13 @@ impl Location {
     ///
     /// # Errors
     /// As [`Client::find`].
-    pub async fn client(&self) -> Result<Client, Failure> {
-        match self {
-            Self::Dir(dir) => Client::find(dir).await,
-            Self::Client(client) => Ok(client.clone()),
-        }
+    pub fn client(&self) -> Pending<'_, Client> {
+        Box::pin(async move {
+            match self {
+                Self::Dir(dir) => Client::find(dir).await,
+                Self::Client(client) => Ok(client.clone()),
+            }
+        })
     }
 }
 
@@ -94,91 +102,125 @@ impl Client {
     ///
     /// # Errors
     /// [`Exit::Unreachable`] when there is none; [`Exit::NotAllowed`] when this user may not open it.
-    pub async fn find(dir: &Path) -> Result<Self, Failure> {
-        let mut candidates = vec![dir.join(SOCKET)];
-        if let Ok(entries) = std::fs::read_dir(dir) {
-            let mut nodes: Vec<_> = entries.flatten().map(|entry| entry.path().join(SOCKET)).collect();
-            nodes.sort();
-            candidates.extend(nodes);
-        }
-        let mut is_denied = false;
-        for socket in candidates {
-            match UnixStream::connect(&socket).await {
-                Ok(_) => return Ok(Self(Transport::Socket(socket))),
-                Err(error) => is_denied |= error.kind() == std::io::ErrorKind::PermissionDenied,
+    pub fn find(dir: &Path) -> Pending<'_, Self> {
+        Box::pin(async move {
+            let mut candidates = vec![dir.join(SOCKET)];
+            if let Ok(entries) = std::fs::read_dir(dir) {
+                let mut nodes: Vec<_> = entries.flatten().map(|entry| entry.path().join(SOCKET)).collect();
+                nodes.sort();
+                candidates.extend(nodes);
             }
-        }
-        if is_denied {
-            let text = format!(
-                "this user may not open the admin socket in {}: run the command as root, or as the user that the node runs as",
-                dir.display()
-            );
-            return Err(Failure::new(Exit::NotAllowed, text));
-        }
-        Err(Failure::new(
-            Exit::Unreachable,
-            format!(
-                "no running node has its admin socket in {}: start the node, or specify its data directory with --dir \
-                 or its configuration file with --config",
-                dir.display()
-            ),
-        ))
+            let mut is_denied = false;
+            for socket in candidates {
+                match UnixStream::connect(&socket).await {
+                    Ok(_) => return Ok(Self(Transport::Socket(socket))),
+                    Err(error) => is_denied |= error.kind() == std::io::ErrorKind::PermissionDenied,
+                }
+            }
+            if is_denied {
+                let text = format!(
+                    "this user may not open the admin socket in {}: run the command as root, or as the user \
+                     that the node runs as",
+                    dir.display()
+                );
+                return Err(Failure::new(Exit::NotAllowed, text));
+            }
+            Err(Failure::new(
+                Exit::Unreachable,
+                format!(
+                    "no running node has its admin socket in {}: start the node, or specify its data directory with \
+                     --dir or its configuration file with --config",
+                    dir.display()
+                ),
+            ))
+        })
     }
 
     /// Calls an endpoint that takes no request body.
     ///
     /// # Errors
     /// What the node answered, or [`Exit::Unreachable`].
-    pub async fn call<R: DeserializeOwned>(&self, endpoint: Endpoint<(), (), R>) -> Result<R, Failure> {
-        self.send(endpoint, &()).await
+    pub fn call<'a, R: DeserializeOwned + 'a>(&'a self, endpoint: Endpoint<(), (), R>) -> Pending<'a, R> {
+        self.send(endpoint, &())
     }
 
     /// Calls an endpoint with its request body.
     ///
     /// # Errors
     /// What the node answered, or [`Exit::Unreachable`].
-    pub async fn send<Q: Serialize, R: DeserializeOwned>(
-        &self,
+    pub fn send<'a, Q: Serialize, R: DeserializeOwned + 'a>(
+        &'a self,
         endpoint: Endpoint<(), Q, R>,
         request: &Q,
-    ) -> Result<R, Failure> {
-        let mut body = serde_json::to_vec(request).map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
-        // `()` stands for no body.
-        if body == b"null" {
-            body.clear();
-        }
-        decode(&self.request(endpoint, "application/json", body.into()).await?)
+    ) -> Pending<'a, R> {
+        let body = serde_json::to_vec(request);
+        decoded(self.request_json(endpoint.method, endpoint.path, body, Duration::ZERO))
     }
 
-    /// Calls an endpoint whose request or response is not JSON. Both bodies pass as they are; [`decode`] reads a JSON
-    /// response.
-    ///
-    /// # Errors
-    /// What the node answered, or [`Exit::Unreachable`].
-    pub async fn send_bytes<Q, R>(&self, endpoint: Endpoint<(), Q, R>, body: Bytes) -> Result<Bytes, Failure> {
-        self.request(endpoint, "application/octet-stream", body).await
-    }
-
-    async fn request<Q, R>(
-        &self,
+    /// Like [`Self::send`], but retries temporary failures.
+    pub(crate) fn send_idempotent<'a, Q: Serialize, R: DeserializeOwned + 'a>(
+        &'a self,
         endpoint: Endpoint<(), Q, R>,
-        content_type: &str,
-        body: Bytes,
-    ) -> Result<Bytes, Failure> {
-        tokio::time::timeout(
-            if self.is_remote() {
-                REMOTE_TIMEOUT
-            } else {
-                REQUEST_TIMEOUT
-            },
-            Box::pin(self.exchange(endpoint.method, &endpoint.path, content_type, body)),
-        )
-        .await
-        .unwrap_or_else(|_| {
-            Err(Failure::new(
-                Exit::TryAgain,
-                "the node did not answer in time: check `everpost status`, and run the command again",
-            ))
+        request: &Q,
+    ) -> Pending<'a, R> {
+        let body = serde_json::to_vec(request);
+        decoded(self.request_json(endpoint.method, endpoint.path, body, RETRY_TIME))
+    }
+
+    /// Like [`Self::send_idempotent`], but both bodies pass as they are; [`decode`] reads a JSON response.
+    pub(crate) fn send_bytes<Q, R>(&self, endpoint: Endpoint<(), Q, R>, body: Vec<u8>) -> Pending<'_, Bytes> {
+        let content_type = "application/octet-stream";
+        self.request(endpoint.method, endpoint.path, content_type, body, RETRY_TIME)
+    }
+
+    fn request_json(
+        &self,
+        method: Method,
+        path: Cow<'static, str>,
+        body: serde_json::Result<Vec<u8>>,
+        retry_time: Duration,
+    ) -> Pending<'_, Bytes> {
+        Box::pin(async move {
+            let mut body = body.map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+            // `()` stands for no body.
+            if body == b"null" {
+                body.clear();
+            }
+            self.request(method, path, "application/json", body, retry_time).await
+        })
+    }
+
+    /// Sends a request, and repeats it after a temporary failure until `retry_time` has passed.
+    fn request(
+        &self,
+        method: Method,
+        path: Cow<'static, str>,
+        content_type: &'static str,
+        body: Vec<u8>,
+        retry_time: Duration,
+    ) -> Pending<'_, Bytes> {
+        Box::pin(async move {
+            let (body, deadline) = (Bytes::from(body), Instant::now() + retry_time);
+            loop {
+                match self.attempt(method, &path, content_type, body.clone()).await {
+                    Err(failure) if failure.exit == Exit::TryAgain && Instant::now() < deadline => {}
+                    result => return result,
+                }
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        })
+    }
+
+    async fn attempt(&self, method: Method, path: &str, content_type: &str, body: Bytes) -> Result<Bytes, Failure> {
+        let timeout = if self.is_remote() {
+            REMOTE_TIMEOUT
+        } else {
+            REQUEST_TIMEOUT
+        };
+        let response = tokio::time::timeout(timeout, self.exchange(method, path, content_type, body)).await;
+        response.unwrap_or_else(|_| {
+            let text = "the node did not answer in time: check `everpost status`, and run the command again";
+            Err(Failure::new(Exit::TryAgain, text))
         })
     }
 
@@ -260,9 +302,16 @@ pub fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, Failure> {
         .map_err(|error| Failure::new(Exit::Failed, format!("invalid response from the node: {error}")))
 }
 
+fn decoded<'a, R: DeserializeOwned + 'a>(response: Pending<'a, Bytes>) -> Pending<'a, R> {
+    Box::pin(async move { decode(&response.await?) })
+}
+
 /// Octets of an answer: a list of many thousand accounts.
 const ANSWER_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// How long an answer may take.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same over a network, which may have to carry the largest message.
 const REMOTE_TIMEOUT: Duration = Duration::from_secs(300);
+/// For how long a request is repeated. It outlasts one timeout of the client, and any election.
+const RETRY_TIME: Duration = Duration::from_secs(90);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);

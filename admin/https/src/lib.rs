@@ -20,7 +20,7 @@ use axum::body::to_bytes;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use core_types::Clock;
+use core_types::{BoxFuture, Clock};
 use directory::{Directory, Networks};
 use listener::{Connection, ServerTls};
 use tower::ServiceExt;
@@ -49,21 +49,23 @@ pub struct Server {
 
 impl Server {
     /// Serves one connection.
-    pub async fn serve(self: Arc<Self>, mut connection: Connection) {
-        let (peer, head) = (connection.peer.ip().to_canonical(), framing::RawHead::default());
-        connection.stream = head.watch(connection.stream);
-        let handler = move |request: Request| async move {
-            let response = if head.has_two_lengths(request.method()) {
-                let text = "the request has more than one Content-Length or Transfer-Encoding field";
-                let refusal = refuse(StatusCode::BAD_REQUEST, text);
-                ([(header::CONNECTION, "close")], refusal).into_response()
-            } else {
-                Box::pin(self.respond(peer, request)).await
+    pub fn serve(self: Arc<Self>, mut connection: Connection) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (peer, head) = (connection.peer.ip().to_canonical(), framing::RawHead::default());
+            connection.stream = head.watch(connection.stream);
+            let handler = move |request: Request| async move {
+                let response = if head.has_two_lengths(request.method()) {
+                    let text = "the request has more than one Content-Length or Transfer-Encoding field";
+                    let refusal = refuse(StatusCode::BAD_REQUEST, text);
+                    ([(header::CONNECTION, "close")], refusal).into_response()
+                } else {
+                    Box::pin(self.respond(peer, request)).await
+                };
+                head.clear();
+                response
             };
-            head.clear();
-            response
-        };
-        web::serve(connection, Router::new().fallback(handler)).await;
+            web::serve(connection, Router::new().fallback(handler)).await;
+        })
     }
 
     async fn respond(&self, peer: IpAddr, request: Request) -> Response {

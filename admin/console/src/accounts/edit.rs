@@ -4,11 +4,11 @@ use admin_api::access::{AccessChange, Restrictions, SendAsChange};
 use admin_api::objects::ObjectKind;
 use admin_api::{Forwarding, NewPassword, NewQuota, endpoints};
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Page, Reply, Tone, row};
 
 use crate::lists::missing_from;
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(super) fn routes() -> Router {
     Router::new()
@@ -16,7 +16,7 @@ pub(super) fn routes() -> Router {
         .route("/accounts/quota", post(set_quota))
         .route("/accounts/password", post(set_password))
         .route("/accounts/forwarding", post(set_forwarding))
-        .route("/accounts/access", get(access).post(set_access))
+        .route("/accounts/access", get_post(access, set_access))
         .route("/accounts/send-as", post(set_send_as))
         .route("/accounts/resume", post(resume))
         .route("/accounts/test", post(send_test))

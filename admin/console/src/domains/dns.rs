@@ -4,18 +4,18 @@ use admin_api::dkim::DkimState;
 use admin_api::dns::{DnsCheck, DnsFinding, DnsRecord, FindingState, OwnRecord, RecordRemoval};
 use admin_api::endpoints;
 use axum::Router;
-use axum::routing::{get, post};
 use ui::{Button, Card, Cx, Error, Facts, Field, Form, Html, Reply, Table, Tone, row};
 
 use super::{entered_name, page};
 use crate::may;
+use crate::routing::{get, get_post, post};
 
 pub(super) fn routes() -> Router {
     Router::new()
         .route("/domains/show", get(show))
         .route("/domains/zone-file", get(zone_file))
-        .route("/domains/dkim", get(dkim).post(rotate))
-        .route("/domains/delegation", get(delegation).post(show_ds))
+        .route("/domains/dkim", get_post(dkim, rotate))
+        .route("/domains/delegation", get_post(delegation, show_ds))
         .route("/domains/records/add", post(add_record))
         .route("/domains/records/remove", post(remove_record))
 }
