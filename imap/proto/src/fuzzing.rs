@@ -1,6 +1,6 @@
 //! What the fuzz target and the seeded test drive: arbitrary octets in arbitrary pieces, and what must hold then.
 //!
-//! Not here: libFuzzer (`fuzz/`), the corpus and its mutation (`tests/mutated_commands.rs`).
+//! Not here: libFuzzer (`fuzz/`), the corpus and its mutation (`tests/integration/mutated_commands.rs`).
 
 use core_types::limits::{IMAP_LINE_BYTES_MAX, IMAP_LITERALS_BYTES_MAX};
 

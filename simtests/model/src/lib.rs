@@ -2,7 +2,8 @@
 //! that leave it at any point of its history, and their merge.
 //!
 //! It is written to be read, not to be fast: states are copied, nothing is indexed. The state machine of the product is compared
-//! with it (`tests/machine.rs`), and clients of all kinds ([`client`]) judge it in random histories ([`history`]).
+//! with it (`tests/integration/machine.rs`), and clients of all kinds ([`client`]) judge it in random histories
+//! ([`history`]).
 //!
 //! Not here: Raft, journals, disks, bytes of messages.
 

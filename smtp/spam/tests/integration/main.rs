@@ -1,0 +1,4 @@
+//! Integration tests of the spam filter.
+
+mod classifier;
+mod rules;

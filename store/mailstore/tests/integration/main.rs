@@ -1,0 +1,13 @@
+//! Integration tests of the mail store.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing)]
+
+mod expiry;
+mod foreign;
+mod home;
+mod plans;
+mod records;
+mod relocation;
+mod same_site;
+mod spool;
+mod stories;
