@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, missing_docs)]
 
 mod layers;
+mod targets;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -20,7 +21,7 @@ const LONG_FILES: &[&str] = &[];
 
 /// Functions with more than [`FUNCTION_LINES_MAX`] lines.
 const LONG_FUNCTIONS: &[&str] = &[
-    "node/tests/support/site.rs boot",
+    "node/tests/integration/site.rs boot",
     // One arm for each op.
     "raft/state/src/apply.rs apply_mailbox_op",
     "raft/state/src/apply/tests/model.rs try_apply",
@@ -550,15 +551,19 @@ struct Dependency {
     dev: bool,
 }
 
-/// Every crate of the workspace with what it imports.
-fn packages() -> Vec<(String, Vec<Dependency>)> {
+/// The output of `cargo metadata` for the crates of the workspace.
+fn metadata() -> serde_json::Value {
     let output = Command::new(std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned()))
         .args(["metadata", "--no-deps", "--offline", "--format-version", "1"])
         .current_dir(root())
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
+    serde_json::from_slice(&output.stdout).unwrap()
+}
+
+/// Every crate of the workspace with what it imports.
+fn packages() -> Vec<(String, Vec<Dependency>)> {
     let text = |value: &serde_json::Value| value.as_str().unwrap_or_default().to_owned();
     let of = |package: &serde_json::Value| {
         let dependencies = package["dependencies"].as_array().unwrap().iter();
@@ -570,7 +575,7 @@ fn packages() -> Vec<(String, Vec<Dependency>)> {
             .collect();
         (text(&package["name"]), dependencies)
     };
-    metadata["packages"].as_array().unwrap().iter().map(of).collect()
+    metadata()["packages"].as_array().unwrap().iter().map(of).collect()
 }
 
 fn root() -> PathBuf {
