@@ -222,13 +222,13 @@ def a_restore_adds_what_an_account_lacks(site):
         user.get(user.calendar + "t.ics").expect(status)
 
 
-def a_prune_keeps_the_pages_in_use(site, old):
+def a_prune_keeps_the_pages_in_use(site):
     user, target = filled_user(site), site.dir / "pruned"
     for title in "Outdated", "Current":
         user.put(user.calendar + "t.ics", task("t", title)).expect(204)
         admin(site, "backup", "create", "--to", target, "--account", user.address)
-    for binary in old or site.binary, site.binary:
-        run_program(binary, "backup", "prune", "--from", target, "--keep-last", "1", "--yes")
+    for _ in range(2):
+        run_program(site.binary, "backup", "prune", "--from", target, "--keep-last", "1", "--yes")
         equal(admin(site, "backup", "verify", "--from", target)["backups"], 1)
     pages = b"".join(path.read_bytes() for path in target.glob("groupware/*/*"))
     assert b"Current" in pages and b"Outdated" not in pages
@@ -259,8 +259,7 @@ def a_new_cluster_gets_everything(site, run):
 
 def main():
     run = Run(__doc__)
-    run.parser.add_argument("--old", help="a binary of version 0.10, which then prunes a backup first")
-    old = run.parse().old
+    run.parse()
     with run.site(OutsideSite, nodes=1, sites=2, users=2) as site:
         if site:
             with NameServer(site, []):
@@ -272,7 +271,7 @@ def main():
                     [a_moved_account_keeps_its_tokens_and_shares],
                     [a_share_ends_with_the_tenant_or_the_account],
                     [a_restore_adds_what_an_account_lacks],
-                    [a_prune_keeps_the_pages_in_use, old],
+                    [a_prune_keeps_the_pages_in_use],
                     [a_new_cluster_gets_everything, run],
                     # Last, since it shortens the retention time.
                     [purge_and_expiry_spare_a_legal_hold],

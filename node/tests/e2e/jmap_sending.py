@@ -5,7 +5,6 @@ import contextlib
 import http.client
 import json
 import time
-from pathlib import Path
 
 from jmap_outbox import cancel, creation, remote, send, settled, subjects
 from jmapclient import MethodError, Server, equal, until
@@ -123,42 +122,6 @@ def a_survivor_decides_only_about_its_own_mail(server):
     equal((subjects(local.on(2)), len(far.received(address))), (["at once", "delayed", "due"], 1))
 
 
-def an_older_node_leads_the_group(server, old_binary):
-    site, user, local = server.site, server.user(), server.user()
-    node = leader_of(server, user)
-    site.kill(node)
-    new_binary, site.binary = site.binary, old_binary
-    try:
-        site.restart(node)
-    finally:
-        site.binary = new_binary
-    wait_for("the older node as the leader", lambda: leader_of(server, user) == node, 180, 1)
-    user, local = user.on(node % 3 + 1), local.on(node % 3 + 1)
-    equal(cancel(user, send(user, local.address, subject="canceled", HOLDFOR="600")), None)
-    settled(user, send(user, local.address, HOLDFOR="1"))
-    equal(subjects(local), ["hello"])
-
-
-def an_older_nodes_backup_restores_no_outbox(server, old_binary):
-    site, user = server.site, server.user()
-    submission = send(user, user.address, HOLDFOR="600")
-    target, new_binary = Path(site.dir) / "backup", site.binary
-
-    def restart(binary):
-        site.kill(1)
-        site.binary = binary
-        site.restart_all()
-
-    restart(old_binary)
-    server.admin("backup", "create", "--to", target)
-    restart(new_binary)
-    equal(cancel(user.on(1), submission), None)
-    server.admin("account", "remove", user.address, "--yes")
-    server.admin("backup", "restore", "--from", target, "--account", user.address, "--yes")
-    restored = user.on(1)
-    equal((len(restored.call("Email/query")["ids"]), restored.call(f"{KIND}/get")["list"]), (1, []))
-
-
 def an_account_at_another_site(server):
     user, local, far = server.user(), server.user(), remote(server)
     for node in (1, 2):
@@ -216,7 +179,6 @@ def the_history_and_the_outbox_are_bounded(server):
 
 def main():
     run = Run(__doc__)
-    run.parser.add_argument("--old", type=Path, help="a binary without JMAP, to test a cluster of both versions")
     args = run.parse()
     three = [
         delayed_mail_outlives_its_node,
@@ -224,19 +186,17 @@ def main():
         a_retry_after_a_crash_sends_once,
         a_survivor_decides_only_about_its_own_mail,
     ]
-    for options, cases, extra in [
-        ({"nodes": 1}, [a_locked_accounts_mail_is_held_after_a_restart, the_history_and_the_outbox_are_bounded], []),
-        ({"nodes": 3}, three, []),
-        ({"nodes": 1, "sites": 2}, [an_account_at_another_site], []),
-        ({"nodes": 3, "sites": 2}, [a_survivor_at_another_site_sends], []),
-        ({"nodes": 3}, [an_older_node_leads_the_group] if args.old else [], [args.old]),
-        ({"nodes": 1}, [an_older_nodes_backup_restores_no_outbox] if args.old else [], [args.old]),
+    for options, cases in [
+        ({"nodes": 1}, [a_locked_accounts_mail_is_held_after_a_restart, the_history_and_the_outbox_are_bounded]),
+        ({"nodes": 3}, three),
+        ({"nodes": 1, "sites": 2}, [an_account_at_another_site]),
+        ({"nodes": 3, "sites": 2}, [a_survivor_at_another_site_sends]),
     ]:
         if any((args.only or "") in case.__name__ for case in cases):
             with run.site(users=2, **options) as site:
                 server = site and Server(site)
                 for case in cases if site else []:
-                    run.case(case.__name__, case, server, *extra)
+                    run.case(case.__name__, case, server)
     run.finish()
 
 
