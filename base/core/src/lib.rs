@@ -7,8 +7,12 @@
 //! in production, and the tests and the simulation hold theirs.
 
 pub mod address;
+mod cache;
+pub mod calendar;
 pub mod codec;
 pub mod disk;
+pub mod feature_level;
+pub mod hex;
 pub mod ids;
 pub mod interfaces;
 pub mod kv;
@@ -18,6 +22,7 @@ pub mod mutants;
 pub mod testing;
 
 pub use address::{Address, Domain, LocalPart};
+pub use cache::LruCache;
 pub use disk::{Disk, DiskError, DiskErrorKind, File, OpenMode, WatchedDisk};
 pub use ids::{
     AccountId, BlobId, EmailId, GroupId, Incarnation, MailboxGuid, MessageGuid, NodeId, OpId, QueueId, SiteId, Slot,

@@ -1,0 +1,54 @@
+//! The feature level that each feature needs.
+//!
+//! A cluster reaches a level only when all of its nodes support it. The numbers are replicated state and never change.
+
+/// Records, and every feature that keeps its state in them.
+pub const RECORDS: u32 = 2;
+/// Queue entries with a delivery plan.
+pub const DELIVERY_PLANS: u32 = 2;
+/// A stored outcome has only the variant of a refusal, without its text.
+pub const REFUSAL_CODES: u32 = 2;
+
+/// Every node enforces an account's access rules. An older node would let a disabled account log in.
+pub const ACCESS_RULES: u32 = 3;
+/// Every node has the RPC service for logins.
+pub const LOGIN_SERVICE: u32 = 3;
+/// Routes that pin a smart host's certificate.
+pub const PINNED_CERTIFICATES: u32 = 3;
+/// The op that drops a mailbox's unused keywords.
+pub const DROP_KEYWORDS: u32 = 3;
+/// Mailbox names that contain `%` or `*`.
+pub const WILDCARDS_IN_NAMES: u32 = 3;
+/// A removed node may rejoin at any time.
+pub const REJOIN_ANY_TIME: u32 = 3;
+/// An island records the initial flags of a message that the trunk may also add.
+pub const ISLAND_INITIAL_FLAGS: u32 = 3;
+
+/// The op behind IMAP's MULTIAPPEND and REPLACE.
+pub const BATCH_APPEND: u32 = 4;
+
+/// The op that loads mail for an import or a restore.
+pub const BULK_LOAD: u32 = 5;
+/// The retention op.
+pub const RETENTION: u32 = 5;
+/// Every node verifies imported password hashes.
+pub const IMPORTED_HASHES: u32 = 5;
+/// Every node can be restarted on request.
+pub const REMOTE_RESTART: u32 = 5;
+/// The cold tier. Older nodes cannot read stubs and do not answer claims.
+pub const COLD_TIER: u32 = 5;
+
+/// Strict storage policies. Older nodes would accept mail with fewer copies.
+pub const STRICT_COPIES: u32 = 6;
+/// Mailbox groups can be added to a site, and a node need not hold all of them.
+pub const LARGE_SITES: u32 = 6;
+/// Border nodes relay for their sites.
+pub const BORDER_NODES: u32 = 6;
+/// Every node pushes the changes of its login state to the others.
+pub const LOGIN_PUSH: u32 = 6;
+/// Every node understands node heartbeats, so idle groups can become quiescent.
+pub const NODE_HEARTBEATS: u32 = 6;
+/// The op that merges an island in steps.
+pub const MERGE_STEPS: u32 = 6;
+/// Every node answers the survivor mode requests `Waiting` and `BarrierAge`.
+pub const SURVIVOR_TAKEOVER: u32 = 6;
