@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use admin_api::transfer::MailboxNumbers;
 use bytes::Bytes;
+use core_types::calendar;
 use core_types::limits::MESSAGE_BYTES_MAX;
 use ctl::transfer::{BATCH_BYTES, BATCH_MESSAGES};
 use imap_proto::date::{Date, DateTime};
@@ -157,16 +158,12 @@ pub(crate) fn fields(header: &[u8]) -> Vec<(String, Vec<u8>)> {
     fields
 }
 
-pub(crate) const MONTHS: [&str; 12] = [
-    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-];
-
 /// The seconds since 1970 of a date as `ctime` or RFC 5322 write it. Without a numeric zone it is in UTC.
 pub(crate) fn parse_date(text: &str) -> Option<i64> {
     let (mut day, mut month, mut year, mut time, mut zone) = (None, None, None, None, 0);
     for word in text.split([' ', '\t', '\r', '\n', ',']) {
         let number = word.parse::<i16>().ok();
-        if let Some((found, _)) = (1..).zip(MONTHS).find(|(_, name)| name.eq_ignore_ascii_case(word)) {
+        if let Some(found) = calendar::month_number(word.as_bytes()) {
             month = Some(found);
         } else if let Some(found) = parse_time_of_day(word) {
             time = time.or(Some(found));

@@ -2,6 +2,8 @@
 //!
 //! Proleptic Gregorian calendar, years 1 to 9999. Not here: a clock, time zones by name.
 
+use core_types::calendar::{self, UtcTime};
+
 /// A day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Date {
@@ -22,26 +24,22 @@ impl Date {
     /// The day, if there is one: year 1 to 9999, month 1 to 12.
     #[must_use]
     pub fn new(year: u16, month: u8, day: u8) -> Option<Self> {
-        let valid = (1..=9999).contains(&year) && day >= 1 && day <= days_in_month(year, month)?;
-        valid.then_some(Self { year, month, day })
+        calendar::days_since_epoch(year.into(), month.into(), day.into())?;
+        (1..=9999).contains(&year).then_some(Self { year, month, day })
     }
 
     /// The UTC day of a moment.
     #[must_use]
     pub fn of_unix_seconds(seconds: i64) -> Self {
-        Self::of_days(seconds.div_euclid(SECONDS_PER_DAY))
+        Self::of(UtcTime::from_unix_seconds(seconds))
     }
 
-    /// Days since 1970-01-01. (The algorithm of Howard Hinnant, `days_from_civil`.)
+    /// Days since 1970-01-01.
     #[must_use]
     pub fn days_since_epoch(self) -> i64 {
-        let (month, day) = (i64::from(self.month), i64::from(self.day));
-        let year = i64::from(self.year) - i64::from(month <= 2);
-        let era = year.div_euclid(400);
-        let year_of_era = year.rem_euclid(400);
-        let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-        let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-        era * 146_097 + day_of_era - 719_468
+        // Counted from the first of the month, because a clamped year may lack its 29 February.
+        let first = calendar::days_since_epoch(self.year.into(), self.month.into(), 1);
+        first.unwrap_or_default() + i64::from(self.day) - 1
     }
 
     /// Year, month and day.
@@ -50,27 +48,10 @@ impl Date {
         (self.year, self.month, self.day)
     }
 
-    fn of_days(days: i64) -> Self {
-        let shifted = days + 719_468;
-        let era = shifted.div_euclid(146_097);
-        let day_of_era = shifted.rem_euclid(146_097);
-        let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-        let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-        let shifted_month = (5 * day_of_year + 2) / 153;
-        let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-        let month = if shifted_month < 10 {
-            shifted_month + 3
-        } else {
-            shifted_month - 9
-        };
-        let year = year_of_era + era * 400 + i64::from(month <= 2);
-        // Cut to the years that the wire form can write.
+    /// Clamps the year to the range of the wire format.
+    fn of(UtcTime { year, month, day, .. }: UtcTime) -> Self {
         let year = u16::try_from(year.clamp(1, 9999)).unwrap_or(9999);
-        Self {
-            year,
-            month: u8::try_from(month).unwrap_or(1),
-            day: u8::try_from(day).unwrap_or(1),
-        }
+        Self { year, month, day }
     }
 }
 
@@ -95,41 +76,15 @@ impl DateTime {
     }
 }
 
-/// A month by its English name of three letters, in any case: 1 to 12.
-pub(crate) fn month_of(name: &[u8]) -> Option<u8> {
-    let at = MONTHS
-        .iter()
-        .position(|month| month.as_bytes().eq_ignore_ascii_case(name))?;
-    u8::try_from(at + 1).ok()
-}
-
 /// `date-time` of RFC 3501 in UTC, without the quotes: `17-Jul-1996 02:44:25 +0000`, day padded by a space.
 #[must_use]
 pub fn format_internal_date(unix_seconds: i64) -> String {
-    let date = Date::of_unix_seconds(unix_seconds);
-    let second = unix_seconds.rem_euclid(SECONDS_PER_DAY);
-    let month = MONTHS.get(usize::from(date.month) - 1).copied().unwrap_or("Jan");
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    format!(
-        "{:>2}-{month}-{:04} {hour:02}:{minute:02}:{second:02} +0000",
-        date.day, date.year
-    )
+    let time = UtcTime::from_unix_seconds(unix_seconds);
+    let Date { year, day, .. } = Date::of(time);
+    format!("{day:>2}-{}-{year:04} {} +0000", time.month_name(), time.time_of_day())
 }
 
 const SECONDS_PER_DAY: i64 = 24 * 3600;
-const MONTHS: [&str; 12] = [
-    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-];
-
-fn days_in_month(year: u16, month: u8) -> Option<u8> {
-    let leap = year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400));
-    match month {
-        1 | 3 | 5 | 7 | 8 | 10 | 12 => Some(31),
-        4 | 6 | 9 | 11 => Some(30),
-        2 => Some(if leap { 29 } else { 28 }),
-        _ => None,
-    }
-}
 
 #[cfg(test)]
 mod tests {
@@ -141,7 +96,7 @@ mod tests {
         assert_eq!(Date::new(2000, 3, 1).unwrap().days_since_epoch(), 11_017);
         for days in -719_162..2_932_896 {
             if days % 97 == 0 {
-                assert_eq!(Date::of_days(days).days_since_epoch(), days);
+                assert_eq!(Date::of_unix_seconds(days * SECONDS_PER_DAY).days_since_epoch(), days);
             }
         }
     }

@@ -3,6 +3,7 @@
 //! What is no time since 1970 in the calendar is `None`, never a guess: SENT* searches then use the internal date.
 
 use core_types::UnixMillis;
+use core_types::calendar::{self, UtcTime};
 
 use crate::lexer::{trim, without_comments};
 
@@ -49,7 +50,8 @@ fn parse(value: &[u8]) -> Option<(i64, i64)> {
         [day, month, year, time, zone, ..] => (day, month, year, time, Some(zone)),
         _ => return None,
     };
-    let days = days_since_1970(year_number(year)?, month_number(month)?, number(day, 2)?)?;
+    let year = year_number(year).filter(|year| *year >= 1970)?;
+    let days = calendar::days_since_epoch(year, month_number(month)?, number(day, 2)?)?;
     let seconds = days.checked_mul(86_400)?.checked_add(time_of_day(time)?)?;
     Some((seconds, zone_seconds(zone)?))
 }
@@ -57,43 +59,11 @@ fn parse(value: &[u8]) -> Option<(i64, i64)> {
 /// Writes a date as RFC 5322 3.3 has it, in UTC: `Sun, 9 Sep 2001 01:46:40 +0000`.
 #[must_use]
 pub fn format_date(time: UnixMillis) -> String {
-    const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    const MONTHS: [&str; 12] = [
-        "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-    ];
     // The grammar knows years of four digits only.
-    let seconds = (time.0 / 1000).min(253_402_300_799);
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
-    let (year, month, day) = civil_from_days(days);
-    let name = |names: &[&'static str], index: u64| {
-        let index = usize::try_from(index).unwrap_or(0);
-        names.get(index).copied().unwrap_or_default()
-    };
-    format!(
-        "{}, {day} {} {year:04} {:02}:{:02}:{:02} +0000",
-        name(&WEEKDAYS, days % 7),
-        name(&MONTHS, month - 1),
-        second / 3600,
-        second / 60 % 60,
-        second % 60,
-    )
-}
-
-/// Year, month and day of a number of days since 1970-01-01, after Howard Hinnant's `civil_from_days`.
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 {
-        month_from_march + 3
-    } else {
-        month_from_march - 9
-    };
-    let year = year_of_era + era * 400 + u64::from(month <= 2);
-    (year, month, day)
+    let time = UtcTime::from_unix_seconds((time.0 / 1000).cast_signed().min(calendar::LAST_SECOND));
+    let UtcTime { weekday, day, year, .. } = time;
+    let (month, clock) = (time.month_name(), time.time_of_day());
+    format!("{weekday}, {day} {month} {year:04} {clock} +0000")
 }
 
 fn is_weekday(word: &str) -> bool {
@@ -103,12 +73,7 @@ fn is_weekday(word: &str) -> bool {
 }
 
 fn month_number(word: &str) -> Option<i64> {
-    let names = [
-        "jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec",
-    ];
-    let lower = word.trim_end_matches('.').to_ascii_lowercase();
-    let found = names.iter().position(|name| lower.starts_with(name))?;
-    i64::try_from(found).ok()?.checked_add(1)
+    calendar::month_number(word.as_bytes().get(..3)?).map(i64::from)
 }
 
 /// Digits only, so that no sign is read.
@@ -167,27 +132,6 @@ fn zone_seconds(word: Option<&str>) -> Option<i64> {
     // The widest zones in use are +14:00 and -12:00; a day is more than enough, and minutes have sixty values.
     let valid = hours < 24 && minutes < 60;
     valid.then(|| sign * (hours * 3600 + minutes * 60))
-}
-
-/// Days from 1970-01-01 in the Gregorian calendar, after Howard Hinnant's `days_from_civil`.
-fn days_since_1970(year: i64, month: i64, day: i64) -> Option<i64> {
-    let leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    let length = match month {
-        2 if leap => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    };
-    if !(1970..=9999).contains(&year) || day < 1 || day > length {
-        return None;
-    }
-    let shifted = if month <= 2 { year - 1 } else { year };
-    let era = shifted / 400;
-    let year_of_era = shifted % 400;
-    let month_from_march = (month + 9) % 12;
-    let day_of_year = (153 * month_from_march + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    Some(era * 146_097 + day_of_era - 719_468)
 }
 
 #[cfg(test)]

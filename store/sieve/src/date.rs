@@ -1,6 +1,7 @@
 //! The date parts of RFC 5260.
 
 use core_types::UnixMillis;
+use core_types::calendar::{self, UtcTime};
 
 use crate::error::shown;
 
@@ -28,33 +29,34 @@ pub(crate) fn in_field(value: &[u8]) -> Option<(UnixMillis, i64)> {
 
 /// RFC 5260 4.2.
 pub(crate) fn part(time: UnixMillis, zone: i64, name: &str) -> Option<String> {
-    const MONTHS: &str = "JanFebMarAprMayJunJulAugSepOctNovDec";
-    /// The Modified Julian Day of 1970-01-01, a Thursday.
+    /// The Modified Julian Day of 1970-01-01.
     const EPOCH: u64 = 40_587;
     let local = time.0.checked_add_signed(zone * 60_000)?;
     let days = local / 86_400_000;
-    let formatted = mime::format_date(UnixMillis(local));
-    let [weekday, day, month_name, year, clock, _] = *formatted.split(' ').collect::<Vec<_>>() else {
-        return None;
-    };
-    let month = MONTHS.find(month_name)? / 3 + 1;
-    let date = format!("{year}-{month:02}-{day:0>2}");
+    let seconds = (local / 1000).cast_signed();
+    let time = UtcTime::from_unix_seconds(seconds.min(calendar::LAST_SECOND));
+    let UtcTime { year, month, day, .. } = time;
+    let (weekday, month_name, clock) = (time.weekday, time.month_name(), time.time_of_day());
+    let date = format!("{year}-{month:02}-{day:02}");
     let (sign, hours, minutes) = (if zone < 0 { '-' } else { '+' }, zone.abs() / 60, zone.abs() % 60);
     Some(match name.to_ascii_lowercase().as_str() {
-        "year" => year.to_owned(),
+        "year" => year.to_string(),
         "month" => format!("{month:02}"),
-        "day" => format!("{day:0>2}"),
+        "day" => format!("{day:02}"),
         "date" => date,
         "julian" => (days + EPOCH).to_string(),
-        "hour" => clock.get(..2)?.to_owned(),
-        "minute" => clock.get(3..5)?.to_owned(),
-        "second" => clock.get(6..)?.to_owned(),
-        "time" => clock.to_owned(),
+        "hour" => format!("{:02}", time.hour),
+        "minute" => format!("{:02}", time.minute),
+        "second" => format!("{:02}", time.second),
+        "time" => clock.to_string(),
         "iso8601" if zone == 0 => format!("{date}T{clock}Z"),
         "iso8601" => format!("{date}T{clock}{sign}{hours:02}:{minutes:02}"),
-        "std11" => format!("{weekday} {day:0>2} {month_name} {year} {clock} {sign}{hours:02}{minutes:02}"),
+        "std11" => format!("{weekday}, {day:02} {month_name} {year} {clock} {sign}{hours:02}{minutes:02}"),
         "zone" => format!("{sign}{hours:02}{minutes:02}"),
-        "weekday" => ((days + 4) % 7).to_string(),
+        "weekday" => UtcTime::from_unix_seconds(seconds)
+            .weekday
+            .num_days_from_sunday()
+            .to_string(),
         _ => return None,
     })
 }

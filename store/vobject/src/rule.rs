@@ -9,9 +9,10 @@ use std::ops::ControlFlow;
 use calcard::icalendar::{ICalendarFrequency as Frequency, ICalendarRecurrenceRule, ICalendarValue};
 use calcard::{Entry, Parser};
 use chrono::{Datelike, NaiveDate, Timelike, Weekday};
+use core_types::calendar::LAST_SECOND;
 
 use crate::budget::Budget;
-use crate::time::{DAY, LAST_SECOND, from_seconds, to_seconds};
+use crate::time::{DAY, from_seconds, to_seconds};
 use crate::{Error, Time, TimeRange};
 
 /// A rule with the defaults that its DTSTART gives. An empty set allows every value.

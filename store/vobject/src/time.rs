@@ -5,6 +5,7 @@ use std::fmt;
 use calcard::common::{IanaParse, PartialDateTime};
 use calcard::icalendar::ICalendarDuration;
 use chrono::{DateTime, Datelike, NaiveDate, NaiveDateTime, Timelike};
+use core_types::calendar::{FIRST_SECOND, LAST_SECOND};
 
 /// A DATE or a DATE-TIME.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -211,7 +212,3 @@ pub(crate) fn from_seconds(seconds: i64) -> NaiveDateTime {
 
 pub(crate) const DAY: i64 = 86_400;
 pub(crate) const YEAR: i64 = 366 * DAY;
-/// The start of the year 0.
-const FIRST_SECOND: i64 = -62_167_219_200;
-/// The end of the year 9999.
-pub(crate) const LAST_SECOND: i64 = 253_402_300_799;

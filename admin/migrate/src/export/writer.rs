@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
 use admin_api::transfer::{MailboxInfo, MessageInfo};
+use core_types::calendar::UtcTime;
 use ctl::cli::MboxDialect;
-use imap_proto::date::Date;
 
 use crate::mbox::{OWN_FILE, PRIVATE_FIELDS, needs_quote};
 use crate::names::encode_stored;
 use crate::report::AccountReport;
-use crate::source::{MONTHS, fields, lines, split_header};
+use crate::source::{fields, lines, split_header};
 use crate::{maildir, mbox};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -272,12 +272,10 @@ fn push_line(text: &mut Vec<u8>, line: &[u8], dialect: MboxDialect) {
 
 /// The line that precedes a message in an mbox file, with the date in UTC (RFC 4155).
 fn separator(seconds: u64) -> String {
-    let (year, month, day) = Date::of_unix_seconds(i64::try_from(seconds).unwrap_or_default()).parts();
-    let weekdays = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-    let weekday = weekdays.get((seconds / 86_400 % 7) as usize).unwrap_or(&"Thu");
-    let month = MONTHS.get(usize::from(month) - 1).unwrap_or(&"Jan");
-    let (hour, minute, second) = (seconds / 3600 % 24, seconds / 60 % 60, seconds % 60);
-    format!("From MAILER-DAEMON {weekday} {month} {day:>2} {hour:02}:{minute:02}:{second:02} {year}")
+    let time = UtcTime::from_unix_seconds(i64::try_from(seconds).unwrap_or_default());
+    let (weekday, month, day) = (time.weekday, time.month_name(), time.day);
+    let (clock, year) = (time.time_of_day(), time.year.min(9999));
+    format!("From MAILER-DAEMON {weekday} {month} {day:>2} {clock} {year}")
 }
 
 const FILE_NAME_BYTES_MAX: usize = 255;

@@ -1,5 +1,7 @@
 //! Points in time, as milliseconds since 1970.
 
+use core_types::calendar::{self, UtcTime};
+
 use super::{parse_duration, trim};
 
 const DAY_SECONDS: i64 = 86_400;
@@ -29,23 +31,18 @@ pub fn parse_time(text: &str, now: u64) -> Result<u64, String> {
 #[must_use]
 pub fn format_time(millis: u64) -> String {
     let seconds = i64::try_from(millis / 1000).unwrap_or_default();
-    let (days, time) = (seconds / DAY_SECONDS, seconds % DAY_SECONDS);
-    let year = (1970 + days / 366..).find(|year| days_before(year + 1, 1) > days);
-    let year = year.unwrap_or_default();
-    let month = (1..=12).rfind(|month| days_before(year, *month) <= days).unwrap_or(1);
-    let day = days - days_before(year, month) + 1;
-    let (hour, minute, second) = (time / 3600, time / 60 % 60, time % 60);
-    format!("{year}-{month:02}-{day:02} {hour:02}:{minute:02}:{second:02} UTC")
+    let time @ UtcTime { year, month, day, .. } = UtcTime::from_unix_seconds(seconds);
+    format!("{year}-{month:02}-{day:02} {} UTC", time.time_of_day())
 }
 
 /// The seconds since 1970 of a date in lower case, with an optional time and offset.
 fn timestamp(text: &str) -> Option<i64> {
     let text = text.trim_end_matches("utc").trim_end_matches('z').trim_end();
     let (date, time) = text.split_once(['t', ' ']).unwrap_or((text, "0:0"));
-    let &[year @ 1000..=9999, month @ 1..=12, day @ 1..=31] = numbers(date, &['-', '/'])?.as_slice() else {
+    let &[year @ 1000..=9999, month, day] = numbers(date, &['-', '/'])?.as_slice() else {
         return None;
     };
-    let days = days_before(year, month) + day - 1;
+    let days = calendar::days_since_epoch(year, month, day)?;
     let (time, zone) = time.split_at(time.find(['+', '-']).unwrap_or(time.len()));
     let (whole, fraction) = time.trim().split_once('.').unwrap_or_else(|| (time.trim(), ""));
     let time = match *numbers(whole, &[':'])?.as_slice() {
@@ -53,7 +50,7 @@ fn timestamp(text: &str) -> Option<i64> {
         [hour @ 0..24, minute @ 0..60, second @ 0..=60] => hour * 3600 + minute * 60 + second,
         _ => return None,
     };
-    let is_valid = days < days_before(year, month + 1) && fraction.bytes().all(|byte| byte.is_ascii_digit());
+    let is_valid = fraction.bytes().all(|byte| byte.is_ascii_digit());
     is_valid.then_some(days * DAY_SECONDS + time - offset(zone)?)
 }
 
@@ -75,15 +72,6 @@ fn offset(zone: &str) -> Option<i64> {
 fn numbers(text: &str, separators: &[char]) -> Option<Vec<i64>> {
     let number = |digits: &str| digits.parse::<u16>().ok().map(i64::from);
     text.split(separators).map(number).collect()
-}
-
-/// The days from 1970 to the first of a month. Month 13 is January of the next year.
-fn days_before(year: i64, month: i64) -> i64 {
-    let leap_days = |year: i64| year / 4 - year / 100 + year / 400;
-    let february = 28 + leap_days(year) - leap_days(year - 1);
-    let lengths = [31, february, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
-    let in_year: i64 = (1..month).zip(lengths).map(|(_, length)| length).sum();
-    (year - 1970) * 365 + leap_days(year - 1) - leap_days(1969) + in_year
 }
 
 #[cfg(test)]

@@ -2,13 +2,14 @@
 
 use std::borrow::Cow;
 
+use core_types::calendar::month_number;
 use core_types::limits::{IMAP_LIST_PATTERN_BYTES_MAX, IMAP_LIST_PATTERNS_MAX};
 use core_types::mailbox::MailboxNameError;
 use core_types::{Flags, Keyword, MailboxName};
 
 use super::{Parsed, Parser, bad, no};
 use crate::command::{CommandBody, List, ListReturn, ListSelection, SpecialUse, StatusItem};
-use crate::date::{Date, DateTime, month_of};
+use crate::date::{Date, DateTime};
 use crate::encode::Code;
 use crate::list_pattern::ListPattern;
 use crate::mailbox_name::{NameEncoding, decode_name, encode_utf7};
@@ -263,7 +264,7 @@ impl<'a> Parser<'a> {
             _ => return bad("Invalid date"),
         };
         self.expect(b'-', "Invalid date")?;
-        let month = month_of(self.take_while(|byte| byte.is_ascii_alphabetic()));
+        let month = month_number(self.take_while(|byte| byte.is_ascii_alphabetic()));
         self.expect(b'-', "Invalid date")?;
         let year = self.digits(4)?;
         let date = month.and_then(|month| Date::new(year, month, day));

@@ -4,6 +4,7 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use core_types::UnixMillis;
+use core_types::calendar::{self, UtcTime};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 /// A time in whole seconds, and the offset with which it is written.
@@ -46,8 +47,8 @@ impl Date {
             "-" => -minutes()?,
             _ => return None,
         };
-        let days = days_before(year, month) + day - 1;
-        (zone.is_empty() && days < days_before(year, month + 1)).then_some(Self {
+        let days = calendar::days_since_epoch(year, month, day)?;
+        zone.is_empty().then_some(Self {
             seconds: days * DAY + time - offset * 60,
             offset_minutes: i16::try_from(offset).ok()?,
         })
@@ -64,20 +65,9 @@ impl fmt::Display for Date {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offset = i64::from(self.offset_minutes);
         let local = self.seconds.saturating_add(offset * 60);
-        let local = local.clamp(days_before(0, 1) * DAY, days_before(10_000, 1) * DAY - 1);
-        let (days, time) = (local.div_euclid(DAY), local.rem_euclid(DAY));
-        // 400 years have 146,097 days, so the estimate is at most three years too high.
-        let mut year = 1971 + days * 400 / 146_097;
-        while days_before(year, 1) > days {
-            year -= 1;
-        }
-        let month = (1..=12).rfind(|month| days_before(year, *month) <= days).unwrap_or(1);
-        let day = days - days_before(year, month) + 1;
-        let (hour, minute, second) = (time / 3600, time / 60 % 60, time % 60);
-        write!(
-            formatter,
-            "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
-        )?;
+        let local = local.clamp(calendar::FIRST_SECOND, calendar::LAST_SECOND);
+        let time @ UtcTime { year, month, day, .. } = UtcTime::from_unix_seconds(local);
+        write!(formatter, "{year:04}-{month:02}-{day:02}T{}", time.time_of_day())?;
         match offset {
             0 => formatter.write_str("Z"),
             1.. => write!(formatter, "+{:02}:{:02}", offset / 60, offset % 60),
@@ -106,18 +96,6 @@ fn field(text: &mut &str, width: usize, range: RangeInclusive<i64>, separator: &
     *text = rest;
     let is_valid = digits.bytes().all(|byte| byte.is_ascii_digit()) && found.eq_ignore_ascii_case(separator);
     digits.parse().ok().filter(|number| is_valid && range.contains(number))
-}
-
-/// The days from 1970 to the start of a month. Month 13 is the next January.
-fn days_before(year: i64, month: i64) -> i64 {
-    // A year that starts in March has its leap day last.
-    let (year, month) = if month > 2 {
-        (year, month - 3)
-    } else {
-        (year - 1, month + 9)
-    };
-    let leap_days = year.div_euclid(4) - year.div_euclid(100) + year.div_euclid(400);
-    year * 365 + leap_days + (153 * month + 2) / 5 - 719_468
 }
 
 const DAY: i64 = 86_400;
