@@ -7,13 +7,13 @@
 
 mod stubs;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::BlobId;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_MARKS_MAX};
+use core_types::{BlobId, LruCache};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -51,7 +51,7 @@ pub(crate) struct Cold {
     /// One permit for each KiB of the blobs that are held in memory.
     memory: Semaphore,
     /// The latest downloads, since clients and peers read a message in pieces.
-    cache: Mutex<VecDeque<Stored>>,
+    cache: Mutex<LruCache<BlobId, Stored>>,
     /// Blobs whose object was missing or corrupt at the last read.
     lost: Mutex<BTreeSet<BlobId>>,
 }
@@ -61,7 +61,7 @@ impl Cold {
         Self {
             tier: OnceLock::new(),
             memory: Semaphore::new(usize::try_from(MEMORY_BYTES / 1024).unwrap_or(1)),
-            cache: Mutex::default(),
+            cache: Mutex::new(LruCache::new(CACHED_BLOBS)),
             lost: Mutex::default(),
         }
     }
@@ -80,7 +80,7 @@ impl Cold {
     }
 
     fn forget(&self, id: BlobId) {
-        self.cache.lock().retain(|stored| stored.id != id);
+        self.cache.lock().remove(&id);
         self.lost.lock().remove(&id);
     }
 }
@@ -246,7 +246,7 @@ impl BlobStore {
             // It may have come back from the tier since the caller looked.
             return self.on_files(move |files| files.open_stored(id)).await;
         };
-        let cached = || self.cold().cache.lock().iter().find(|stored| stored.id == id).cloned();
+        let cached = || self.cold().cache.lock().get(&id).cloned();
         if let Some(stored) = cached() {
             return Ok(stored);
         }
@@ -254,8 +254,7 @@ impl BlobStore {
         let stored = self.download_only_copy(id, &stub).await?;
         let stored = self.on_files(move |files| spill(files, stored)).await?;
         let mut cache = self.cold().cache.lock();
-        cache.push_front(stored.clone());
-        cache.truncate(CACHED_BLOBS);
+        cache.insert(id, stored.clone(), 1);
         Ok(stored)
     }
 

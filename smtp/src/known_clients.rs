@@ -1,37 +1,39 @@
 //! Clients that have recently delivered mail on port 25. They get their greeting without the delay that detects early
 //! talkers, as with the temporary allowlist of Postfix's postscreen.
 //!
-//! The list is local to a node and lost at a restart. Memory: about 60 octets for each of [`CLIENTS_MAX`] addresses.
+//! The list is local to a node and lost at a restart. Memory: about 100 bytes for each of [`CLIENTS_MAX`] addresses.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use core_types::LruCache;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// When each address last had a message accepted. Clones share the list.
-#[derive(Clone, Default)]
-pub struct KnownClients(Arc<Mutex<BTreeMap<IpAddr, Instant>>>);
+#[derive(Clone)]
+pub struct KnownClients(Arc<Mutex<LruCache<IpAddr, Instant>>>);
+
+impl Default for KnownClients {
+    fn default() -> Self {
+        Self(Arc::new(Mutex::new(LruCache::new(CLIENTS_MAX))))
+    }
+}
 
 impl KnownClients {
     pub(crate) fn contains(&self, client: IpAddr) -> bool {
         let clients = self.0.lock();
-        clients.get(&client).is_some_and(|at| at.elapsed() < KNOWN_FOR)
+        clients.peek(&client).is_some_and(|at| at.elapsed() < KNOWN_FOR)
     }
 
     pub(crate) fn insert(&self, client: IpAddr) {
         let mut clients = self.0.lock();
-        if clients.len() >= CLIENTS_MAX && !clients.contains_key(&client) {
-            // Being forgotten costs a client one delay.
-            clients.clear();
-        }
-        clients.insert(client, Instant::now());
+        clients.insert(client, Instant::now(), 1);
     }
 }
 
-/// Addresses that are remembered. One more starts the list anew.
+/// Addresses that are remembered. Eviction costs a client one delay.
 const CLIENTS_MAX: usize = 4096;
 /// How long an address is remembered after its last message. Dynamic addresses change hands.
 const KNOWN_FOR: Duration = Duration::from_secs(3600);
@@ -53,6 +55,7 @@ mod tests {
         assert!(known.contains(address(0)));
         known.insert(address(CLIENTS_MAX));
         assert!(!known.contains(address(0)) && known.contains(address(CLIENTS_MAX)));
+        assert!(known.contains(address(1)));
         tokio::time::sleep(KNOWN_FOR).await;
         assert!(!known.contains(address(CLIENTS_MAX)));
     }

@@ -1,6 +1,5 @@
 //! Requests to a provider, and the cache of its discovery document and keys.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use admin_types::oidc::OidcProvider;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use core_types::Clock;
+use core_types::{Clock, LruCache};
 use outbound::{ClientTls, https};
 use parking_lot::Mutex;
 use serde::Deserialize;
@@ -26,7 +25,7 @@ use crate::{Error, excerpt, invalid, require};
 pub(crate) struct Clients {
     https: https::Client,
     clock: Arc<dyn Clock>,
-    by_name: Mutex<BTreeMap<String, Arc<Client>>>,
+    by_name: Mutex<LruCache<String, Arc<Client>>>,
 }
 
 /// The client of one provider.
@@ -62,7 +61,7 @@ impl Clients {
         Self {
             https,
             clock,
-            by_name: Mutex::default(),
+            by_name: Mutex::new(LruCache::new(2 * PROVIDERS_MAX)),
         }
     }
 
@@ -72,11 +71,8 @@ impl Clients {
         if let Some(client) = by_name.get(&provider.name).filter(|client| client.provider == provider) {
             return Ok(Arc::clone(client));
         }
-        if by_name.len() > 2 * PROVIDERS_MAX {
-            by_name.clear();
-        }
         let client = Arc::new(self.uncached(provider)?);
-        by_name.insert(client.provider.name.clone(), Arc::clone(&client));
+        by_name.insert(client.provider.name.clone(), Arc::clone(&client), 1);
         Ok(client)
     }
 

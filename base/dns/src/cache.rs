@@ -3,9 +3,9 @@
 //! hickory's own cache counts entries and not bytes. Strangers choose the names that are looked up, and with answers of
 //! 64 KiB they could fill gigabytes.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use core_types::LruCache;
 use hickory_proto::rr::{Name, RData, RecordType};
 use hickory_proto::serialize::binary::BinEncodable;
 use parking_lot::Mutex;
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::{Answer, DnsError};
 
-/// Answers that are kept. A full cache is emptied.
+/// Answers that are kept.
 const ENTRIES_MAX: usize = 8192;
 /// Memory for the records of one answer, estimated. A larger answer is not kept.
 const ANSWER_BYTES_MAX: usize = 4096;
@@ -30,13 +30,18 @@ struct Entry {
 }
 
 /// See the module.
-#[derive(Default)]
-pub(crate) struct Cache(Mutex<BTreeMap<Question, Entry>>);
+pub(crate) struct Cache(Mutex<LruCache<Question, Entry>>);
+
+impl Default for Cache {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(ENTRIES_MAX)))
+    }
+}
 
 impl Cache {
     pub(crate) fn get(&self, name: &Name, kind: RecordType) -> Option<Result<Answer, DnsError>> {
         let question = question(name, kind);
-        let entries = self.0.lock();
+        let mut entries = self.0.lock();
         let entry = entries.get(&question)?;
         let ttl = entry.expires.saturating_duration_since(Instant::now());
         let answer = entry.records.clone().map(|records| Answer { records, ttl });
@@ -62,10 +67,7 @@ impl Cache {
             records: records.map(<[RData]>::to_vec),
         };
         let mut entries = self.0.lock();
-        if entries.len() >= ENTRIES_MAX {
-            entries.clear();
-        }
-        entries.insert(question(name, kind), entry);
+        entries.insert(question(name, kind), entry, 1);
     }
 }
 
@@ -94,6 +96,6 @@ mod tests {
         assert_eq!(cache.get(&name("small"), kind), None);
         assert_eq!(cache.get(&name("gone"), kind), Some(Err(DnsError::NoSuchName)));
         (0..ENTRIES_MAX).for_each(|number| cache.insert(&name(&format!("n{number}")), kind, None, ttl));
-        assert!(cache.0.lock().len() <= ENTRIES_MAX);
+        assert!(cache.0.lock().iter().len() <= ENTRIES_MAX);
     }
 }

@@ -9,10 +9,10 @@ mod anchors;
 mod unsigned;
 mod wildcard;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use core_types::LruCache;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use hickory_proto::dnssec::{Proof, TrustAnchors};
@@ -96,7 +96,7 @@ pub(crate) struct Validator {
 }
 
 /// Results with their expiry.
-type Cache = BTreeMap<(Name, RecordType), (Instant, Result<Validated, String>)>;
+type Cache = LruCache<(Name, RecordType), (Instant, Result<Validated, String>)>;
 
 #[derive(Default)]
 struct Probed {
@@ -126,7 +126,7 @@ impl Validator {
             handle: handle.validation_cache_size(CHECKS_MAX),
             is_required: dnssec.is_required,
             probed: tokio::sync::Mutex::default(),
-            cache: Mutex::default(),
+            cache: Mutex::new(LruCache::new(CACHE_ENTRIES_MAX)),
         }
     }
 
@@ -206,11 +206,8 @@ impl Validator {
         let result = result.unwrap_or_else(|_| Err(format!("no answer within {LOOKUP_TIMEOUT:?}")));
         let ttl = if result.is_ok() { ttl } else { FAILURE_CACHE_TIME };
         let mut cache = self.cache();
-        if cache.len() >= CACHE_ENTRIES_MAX {
-            cache.clear();
-        }
         if !ttl.is_zero() {
-            cache.insert(key, (Instant::now() + ttl, result.clone()));
+            cache.insert(key, (Instant::now() + ttl, result.clone()), 1);
         }
         result
     }

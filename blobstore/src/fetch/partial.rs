@@ -2,19 +2,23 @@
 //!
 //! They are temporary files, and do not outlive the process.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 
-use core_types::BlobId;
 use core_types::limits::{BLOB_PART_KEPT, BLOB_PARTS_MAX};
+use core_types::{BlobId, LruCache};
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use crate::receiving::Receiving;
 
-/// The oldest first, each with the task that drops it when nobody comes for it.
-#[derive(Default)]
-pub(super) struct PartialBlobs(Mutex<VecDeque<(Receiving, JoinSet<()>)>>);
+/// The downloads, each with the task that drops it when nobody comes for it.
+pub(super) struct PartialBlobs(Mutex<LruCache<BlobId, (Receiving, JoinSet<()>)>>);
+
+impl Default for PartialBlobs {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(BLOB_PARTS_MAX)))
+    }
+}
 
 impl PartialBlobs {
     pub(super) fn keep(self: &Arc<Self>, part: Receiving) {
@@ -24,16 +28,11 @@ impl PartialBlobs {
             drop(parts.upgrade().and_then(|parts| parts.take(id)));
         });
         let mut parts = self.0.lock();
-        parts.retain(|(other, _)| other.id() != id);
-        if parts.len() >= BLOB_PARTS_MAX {
-            parts.pop_front();
-        }
-        parts.push_back((part, expiry));
+        parts.insert(id, (part, expiry), 1);
     }
 
     pub(super) fn take(&self, id: BlobId) -> Option<Receiving> {
         let mut parts = self.0.lock();
-        let place = parts.iter().position(|(part, _)| part.id() == id)?;
-        parts.remove(place).map(|(part, _)| part)
+        parts.remove(&id).map(|(part, _)| part)
     }
 }

@@ -10,14 +10,13 @@ mod dane;
 mod discovery;
 mod sts;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{Clock, Domain, UnixMillis};
+use core_types::{Clock, Domain, LruCache, UnixMillis};
 use parking_lot::{Mutex, MutexGuard};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use serde::{Deserialize, Serialize};
@@ -176,7 +175,7 @@ pub struct Policies {
     pub(crate) https_port: u16,
     clock: Arc<dyn Clock>,
     /// Fetched here. They hold while the host cannot store them.
-    recent: Mutex<BTreeMap<Domain, CachedPolicy>>,
+    recent: Mutex<LruCache<Domain, CachedPolicy>>,
 }
 
 /// The policy for one mail server of one domain. Connections are reused only for an equal one.
@@ -204,7 +203,7 @@ impl Policies {
             tls,
             https_port,
             clock,
-            recent: Mutex::default(),
+            recent: Mutex::new(LruCache::new(POLICIES_IN_MEMORY_MAX)),
         }
     }
 
@@ -274,13 +273,11 @@ impl Policies {
             expires: now.saturating_add(sts.max_age * 1000),
         };
         let mut recent = self.recent();
-        if recent.len() >= POLICIES_IN_MEMORY_MAX {
-            recent.pop_first();
-        }
         // Concurrent deliveries, and a tiny `max_age`, must not cause a write for each message.
-        let is_stored = recent.insert(domain.clone(), fresh.clone()).is_some_and(|old| {
+        let is_stored = recent.peek(domain).is_some_and(|old| {
             old.id == fresh.id && old.text == fresh.text && old.fetched / HOUR_MILLIS == now / HOUR_MILLIS
         });
+        recent.insert(domain.clone(), fresh.clone(), 1);
         if !is_stored {
             self.host.store(domain, fresh);
         }
@@ -297,7 +294,7 @@ impl Policies {
         }
     }
 
-    fn recent(&self) -> MutexGuard<'_, BTreeMap<Domain, CachedPolicy>> {
+    fn recent(&self) -> MutexGuard<'_, LruCache<Domain, CachedPolicy>> {
         self.recent.lock()
     }
 }

@@ -3,12 +3,11 @@
 //! Known and unknown names cost the same: one hash each, and the same words. What a client sends is data: a name is
 //! parsed as an address and looked up, never expanded.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
 use core_types::limits::PASSWORD_BYTES_MAX;
-use core_types::{AccountId, Address, GroupId};
+use core_types::{AccountId, Address, GroupId, LruCache};
 use parking_lot::Mutex;
 use sasl::{Bearer, Proof, Verifier};
 use state::ReadError;
@@ -389,19 +388,14 @@ pub(crate) fn account_of(row: &DirectoryAccountRow) -> Account {
 /// and nothing in memory reveals a password.
 pub(crate) struct LoginCache {
     key: [u8; 32],
-    entries: Mutex<Entries>,
-}
-
-#[derive(Default)]
-struct Entries {
-    by_hash: BTreeMap<[u8; 32], tokio::time::Instant>,
+    entries: Mutex<LruCache<[u8; 32], tokio::time::Instant>>,
 }
 
 impl LoginCache {
     pub(crate) fn new(key: [u8; 32]) -> Self {
         Self {
             key,
-            entries: Mutex::default(),
+            entries: Mutex::new(LruCache::new(CACHE_ENTRIES_MAX)),
         }
     }
 
@@ -415,10 +409,10 @@ impl LoginCache {
         } else {
             CACHE_TIME
         };
-        match entries.by_hash.get(&hash) {
+        match entries.get(&hash) {
             Some(since) if since.elapsed() < time => true,
             Some(_) => {
-                entries.by_hash.remove(&hash);
+                entries.remove(&hash);
                 false
             }
             None => false,
@@ -428,14 +422,7 @@ impl LoginCache {
     fn remember(&self, row: &DirectoryAccountRow, password: &[u8]) {
         let Some(hash) = self.hash(row, password) else { return };
         let mut entries = self.entries.lock();
-        if entries.by_hash.len() >= CACHE_ENTRIES_MAX {
-            entries.by_hash.retain(|_, since| since.elapsed() < CACHE_TIME);
-            // Leaves room, so that the next logins do not scan again.
-            while entries.by_hash.len() > CACHE_ENTRIES_MAX / 16 * 15 {
-                entries.by_hash.pop_first();
-            }
-        }
-        entries.by_hash.insert(hash, tokio::time::Instant::now());
+        entries.insert(hash, tokio::time::Instant::now(), 1);
     }
 
     fn hash(&self, row: &DirectoryAccountRow, password: &[u8]) -> Option<[u8; 32]> {
@@ -455,5 +442,5 @@ impl LoginCache {
 const CACHE_TIME: Duration = Duration::from_secs(3600);
 /// The same for an external password, whose change this node does not see.
 const EXTERNAL_CACHE_TIME: Duration = Duration::from_secs(60);
-/// Logins that are remembered. Cost: some 64 octets each.
+/// Logins that are remembered. Cost: about 120 bytes each.
 const CACHE_ENTRIES_MAX: usize = 65_536;

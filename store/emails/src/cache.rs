@@ -2,10 +2,9 @@
 //!
 //! Every snapshot reads the mailbox rows and the rights anew, so nothing is ever invalidated.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use core_types::{AccountId, BlockingPool};
+use core_types::{AccountId, BlockingPool, LruCache};
 use futures_util::future::try_join_all;
 use mailstore::{AccountMail, StoreError};
 use parking_lot::Mutex;
@@ -20,7 +19,7 @@ use crate::{Snapshot, Threads};
 pub struct Emails {
     pool: Arc<dyn BlockingPool>,
     messages_max: usize,
-    cache: Arc<Mutex<Cache>>,
+    cache: Arc<Mutex<LruCache<Key, Entry>>>,
 }
 
 /// The latest indexes of an account. Whoever holds a lock updates that index for all who wait.
@@ -34,17 +33,8 @@ pub(crate) struct Latest {
 type Key = (AccountId, AccountId);
 
 #[derive(Default)]
-struct Cache {
-    entries: BTreeMap<Key, Entry>,
-    by_use: BTreeMap<u64, Key>,
-    use_count: u64,
-    weight: usize,
-}
-
-#[derive(Default)]
 struct Entry {
     latest: Arc<Latest>,
-    used: u64,
     weight: usize,
 }
 
@@ -61,7 +51,7 @@ impl Emails {
         Self {
             pool,
             messages_max,
-            cache: Arc::default(),
+            cache: Arc::new(Mutex::new(LruCache::new(messages_max))),
         }
     }
 
@@ -97,7 +87,7 @@ impl Emails {
     /// The number of cached accounts.
     #[must_use]
     pub fn account_count(&self) -> usize {
-        self.cache.lock().entries.len()
+        self.cache.lock().iter().len()
     }
 
     /// Runs a computation on `count` messages without holding up other tasks.
@@ -112,31 +102,18 @@ impl Emails {
 
     /// Marks an account as used, and evicts the least recently used ones.
     fn entry(&self, key: Key, weight: usize) -> Arc<Latest> {
-        // Freed after the lock is released.
-        let mut evicted = Vec::new();
-        let cache = &mut *self.cache.lock();
-        let entry = cache.entries.entry(key).or_default();
-        let (latest, has_grown) = (Arc::clone(&entry.latest), weight > entry.weight);
-        cache.use_count += 1;
-        cache.by_use.remove(&entry.used);
-        cache.weight = cache.weight - entry.weight + weight;
-        (entry.used, entry.weight) = (cache.use_count, weight);
-        if has_grown && cache.weight > self.messages_max {
-            let largest = cache
-                .entries
-                .values()
-                .map(|entry| entry.weight)
-                .max()
-                .unwrap_or_default();
-            while cache.weight > self.messages_max + largest
-                && let Some((_, oldest)) = cache.by_use.pop_first()
-                && let Some(entry) = cache.entries.remove(&oldest)
-            {
-                cache.weight -= entry.weight;
-                evicted.push(entry);
-            }
+        let mut cache = self.cache.lock();
+        let mut entry = cache.remove(&key).unwrap_or_default();
+        if weight > entry.weight && cache.weight() + weight > self.messages_max {
+            let largest = cache.iter().map(|(_, other)| other.weight).fold(weight, usize::max);
+            cache.set_weight_max(self.messages_max + largest);
         }
-        cache.by_use.insert(cache.use_count, key);
+        entry.weight = weight;
+        let latest = Arc::clone(&entry.latest);
+        let evicted = cache.insert(key, entry, weight);
+        // Freeing a large index takes time, so the lock is released first.
+        drop(cache);
+        drop(evicted);
         latest
     }
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use admin_types::settings::{GLOBAL_ADDRESS_BOOK, GLOBAL_ADDRESS_BOOK_EXCLUDE, ON};
-use core_types::{AccountId, Address, Domain};
+use core_types::{AccountId, Address, Domain, LruCache};
 use directory::{Access, Account, Directory};
 use identity::tenants;
 use state::Effect;
@@ -81,9 +81,14 @@ impl Groupware {
     }
 }
 
-/// The books of this node, the most recently used one last.
-#[derive(Default)]
-pub(crate) struct Cache(Mutex<Vec<Book>>);
+/// The books of this node, each under one of its domains.
+pub(crate) struct Cache(Mutex<LruCache<Domain, Book>>);
+
+impl Default for Cache {
+    fn default() -> Self {
+        Self(Mutex::new(LruCache::new(CACHED_CONTACTS_MAX)))
+    }
+}
 
 /// The cards of a user's book by name, if there is one. It is the same `Arc` while they do not change.
 pub(crate) async fn cards(groupware: &Groupware, user: &Account) -> Result<Option<Arc<Vec<Object>>>, Error> {
@@ -184,12 +189,13 @@ impl Book {
 /// The book of a domain. It is outside the cache while it is read, so a failed or cancelled read leaves nothing stale.
 async fn current<'a>(
     groupware: &Groupware,
-    books: &'a mut Vec<Book>,
+    books: &'a mut LruCache<Domain, Book>,
     domain: &Domain,
 ) -> Result<Option<&'a mut Book>, Error> {
     let directory = groupware.store().directory();
-    let cached = books.iter().rposition(|book| book.domains.contains(domain));
-    let mut book = cached.map(|index| books.remove(index)).unwrap_or_default();
+    let cached = books.iter().find(|(_, book)| book.domains.contains(domain));
+    let key = cached.map(|(key, _)| key.clone());
+    let mut book = key.and_then(|key| books.remove(&key)).unwrap_or_default();
     if book.invalidate(directory) {
         book.domains = listed_domains(directory, domain).await?;
         if !book.domains.contains(domain) {
@@ -197,12 +203,9 @@ async fn current<'a>(
         }
         book.read(groupware).await?;
     }
-    let mut count = book.contacts.len() + books.iter().map(|it| it.contacts.len()).sum::<usize>();
-    while !books.is_empty() && (count > CACHED_CONTACTS_MAX || books.len() >= CACHED_BOOKS_MAX) {
-        count -= books.remove(0).contacts.len();
-    }
-    books.push(book);
-    Ok(books.last_mut())
+    let weight = book.contacts.len().max(CACHED_CONTACTS_MAX / CACHED_BOOKS_MAX);
+    books.insert(domain.clone(), book, weight);
+    Ok(books.get_mut(domain))
 }
 
 /// Domains without a tenant may be different customers, and so may a tenant and those below it.

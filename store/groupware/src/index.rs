@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::AccountId;
 use core_types::limits::GROUPWARE_OBJECTS_MAX;
+use core_types::{AccountId, LruCache};
 use mailstore::{AccountMail, StoreError};
 use parking_lot::Mutex;
 use state::records::{ChangedRecord, Version};
@@ -263,53 +263,28 @@ impl Index {
 pub(crate) type SharedIndex = Arc<tokio::sync::Mutex<Index>>;
 
 /// The indexes of the accounts that were used last.
-pub(crate) struct Cache {
-    budget_bytes: usize,
-    slots: Mutex<Slots>,
-}
-
-#[derive(Default)]
-struct Slots {
-    by_account: BTreeMap<AccountId, Slot>,
-    by_use: BTreeMap<u64, AccountId>,
-    uses: u64,
-    weight: usize,
-}
-
-#[derive(Default)]
-struct Slot {
-    index: SharedIndex,
-    last_use: u64,
-    weight: usize,
-}
+pub(crate) struct Cache(Mutex<LruCache<AccountId, SharedIndex>>);
 
 impl Cache {
     pub(crate) fn new(budget_bytes: usize) -> Self {
-        let slots = Mutex::default();
-        Self { budget_bytes, slots }
+        Self(Mutex::new(LruCache::new(budget_bytes)))
     }
 
     pub(crate) fn open(&self, account: AccountId) -> SharedIndex {
-        let slots = &mut *self.slots.lock();
-        let slot = slots.by_account.entry(account).or_default();
-        slots.by_use.remove(&slot.last_use);
-        slots.uses += 1;
-        slot.last_use = slots.uses;
-        slots.by_use.insert(slot.last_use, account);
-        Arc::clone(&slot.index)
+        let mut indexes = self.0.lock();
+        if let Some(index) = indexes.get(&account) {
+            return Arc::clone(index);
+        }
+        let index = SharedIndex::default();
+        indexes.insert(account, Arc::clone(&index), EMPTY_BYTES);
+        index
     }
 
     /// Notes an index's weight, and evicts the least recently used. The last one stays even if it exceeds the budget.
     pub(crate) fn charge(&self, account: AccountId, weight: usize) {
-        let slots = &mut *self.slots.lock();
-        if let Some(slot) = slots.by_account.get_mut(&account) {
-            slots.weight = slots.weight + weight - std::mem::replace(&mut slot.weight, weight);
-        }
-        while slots.weight > self.budget_bytes
-            && slots.by_use.len() > 1
-            && let Some((_, oldest)) = slots.by_use.pop_first()
-        {
-            slots.weight -= slots.by_account.remove(&oldest).map_or(0, |slot| slot.weight);
+        let mut indexes = self.0.lock();
+        if let Some(index) = indexes.remove(&account) {
+            indexes.insert(account, index, weight);
         }
     }
 }

@@ -6,7 +6,6 @@
 //! Mail for another site is not waited for: it goes into the queue here, which hands it over ([`MailStore::is_remote`]).
 
 mod bodies;
-mod cache;
 mod change_feed;
 mod direct;
 mod location;

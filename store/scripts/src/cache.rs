@@ -1,12 +1,11 @@
 //! Compiled scripts, by the hash of their source. An entry is therefore never out of date.
 
-use std::collections::{BTreeMap, VecDeque};
-
+use core_types::LruCache;
 use sieve::{Error, Script};
 use state::records::Value;
 
 /// The estimated memory of all entries.
-const BYTES_MAX: u64 = 32 * 1024 * 1024;
+const BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The memory of a compiled script for each octet of a dense source.
 const BYTES_PER_OCTET: u64 = 24;
 const BYTES_PER_ENTRY: u64 = 256;
@@ -14,12 +13,12 @@ const BYTES_PER_ENTRY: u64 = 256;
 pub(crate) type Compiled = Result<Script, Error>;
 type Key = [u8; 32];
 
-/// Evicts the oldest entry first.
-#[derive(Default)]
-pub(crate) struct Cache {
-    scripts: BTreeMap<Key, Compiled>,
-    order: VecDeque<(Key, u64)>,
-    bytes: u64,
+pub(crate) struct Cache(LruCache<Key, Compiled>);
+
+impl Default for Cache {
+    fn default() -> Self {
+        Self(LruCache::new(BYTES_MAX))
+    }
 }
 
 impl Cache {
@@ -30,23 +29,13 @@ impl Cache {
         }
     }
 
-    pub(crate) fn get(&self, key: &Key) -> Option<Compiled> {
-        self.scripts.get(key).cloned()
+    pub(crate) fn get(&mut self, key: &Key) -> Option<Compiled> {
+        self.0.get(key).cloned()
     }
 
     pub(crate) fn insert(&mut self, key: Key, source_size: u64, script: Compiled) {
-        if self.scripts.insert(key, script).is_some() {
-            return;
-        }
         let bytes = BYTES_PER_ENTRY + source_size * BYTES_PER_OCTET;
-        self.order.push_back((key, bytes));
-        self.bytes += bytes;
-        while self.bytes > BYTES_MAX
-            && let Some((oldest, bytes)) = self.order.pop_front()
-        {
-            self.scripts.remove(&oldest);
-            self.bytes -= bytes;
-        }
+        self.0.insert(key, script, usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 }
 

@@ -3,7 +3,6 @@
 //! Not here: the rules for passwords and tokens, the throttle and the cache of verified passwords. They are those of
 //! IMAP, in `directory`.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +10,8 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use core_types::AccountId;
 use core_types::limits::{DOMAIN_BYTES_MAX, LOCAL_PART_BYTES_MAX};
+use core_types::{AccountId, LruCache};
 use directory::{Account, Directory, Login, LoginError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -23,7 +22,7 @@ pub struct Authenticator {
     protocol: &'static str,
     directory: Directory,
     /// When each client's login was last logged. Every request is a login, and a line for each would flood the log.
-    logged: Arc<Mutex<BTreeMap<(AccountId, IpAddr), Instant>>>,
+    logged: Arc<Mutex<LruCache<(AccountId, IpAddr), Instant>>>,
 }
 
 impl Authenticator {
@@ -33,7 +32,7 @@ impl Authenticator {
         Self {
             protocol,
             directory,
-            logged: Arc::default(),
+            logged: Arc::new(Mutex::new(LruCache::new(RECENT_LOGINS_MAX))),
         }
     }
 
@@ -79,10 +78,7 @@ impl Authenticator {
         {
             return;
         }
-        if logged.len() >= RECENT_LOGINS_MAX {
-            logged.clear();
-        }
-        logged.insert((account.id, peer), Instant::now());
+        logged.insert((account.id, peer), Instant::now(), 1);
         drop(logged);
         let user = account.address.to_string();
         tracing::info!(protocol = self.protocol, client = %peer, outcome = "ok", user, "login");

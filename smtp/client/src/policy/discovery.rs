@@ -1,12 +1,11 @@
 //! The lookups behind policies, in DNS and over HTTPS.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::Domain;
+use core_types::{Domain, LruCache};
 use dns::RecordType;
 use hyper::StatusCode;
 use hyper::header::CONTENT_TYPE;
@@ -69,8 +68,8 @@ impl Direct {
             https: client.https(policies, FETCH_TIMEOUT, POLICY_BYTES_MAX),
             https_port: policies.https_port,
             smtp_port: client.settings.port,
-            ids: Shared(Mutex::default()),
-            policies: Shared(Mutex::default()),
+            ids: Shared(Mutex::new(LruCache::new(RESULTS_MAX))),
+            policies: Shared(Mutex::new(LruCache::new(RESULTS_MAX))),
         }
     }
 
@@ -134,7 +133,7 @@ impl Discovery for Direct {
 }
 
 /// Results by key, each with its expiry. Concurrent callers share one lookup.
-struct Shared<T>(Mutex<BTreeMap<String, Entry<T>>>);
+struct Shared<T>(Mutex<LruCache<String, Entry<T>>>);
 
 type Entry<T> = (Instant, Arc<OnceCell<T>>);
 
@@ -148,11 +147,8 @@ impl<T: Clone> Shared<T> {
         if let Some((_, cell)) = cells.get(&key).filter(|(expiry, _)| now < *expiry) {
             return Arc::clone(cell);
         }
-        if cells.len() >= RESULTS_MAX {
-            cells.clear();
-        }
         let cell = Arc::new(OnceCell::new());
-        cells.insert(key, (now + lifetime, Arc::clone(&cell)));
+        cells.insert(key, (now + lifetime, Arc::clone(&cell)), 1);
         cell
     }
 }

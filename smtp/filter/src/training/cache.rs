@@ -2,11 +2,10 @@
 //!
 //! Models are loaded in the background. A delivery waits briefly for that, and then takes the old model or none.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::AccountId;
+use core_types::{AccountId, LruCache};
 use directory::Account;
 use futures_util::{StreamExt, stream};
 use mailstore::MailStore;
@@ -25,9 +24,7 @@ pub(super) struct Cache {
 }
 
 struct State {
-    entries: BTreeMap<AccountId, Entry>,
-    bytes: usize,
-    bytes_max: usize,
+    entries: LruCache<AccountId, Entry>,
     /// After a wait has timed out nobody waits for a while, or a message would wait once for each recipient.
     waits_from: Instant,
 }
@@ -37,7 +34,6 @@ struct Entry {
     /// What the directory announced when the last load began.
     announced: Option<Version>,
     reload_at: Instant,
-    used_at: Instant,
     /// Closes when that load ends.
     loading: Option<watch::Receiver<()>>,
 }
@@ -52,9 +48,7 @@ impl Cache {
     pub(super) fn new(bytes_max: usize) -> Self {
         let (loads, receiver) = mpsc::channel(LOADS_WAITING_MAX);
         let state = State {
-            entries: BTreeMap::new(),
-            bytes: 0,
-            bytes_max,
+            entries: LruCache::new(bytes_max),
             waits_from: Instant::now(),
         };
         Self {
@@ -72,9 +66,7 @@ impl Cache {
             self.state.lock().waits_from = Instant::now() + RETRY_DELAY;
         }
         let mut state = self.state.lock();
-        let entry = state.entries.get_mut(&account.id)?;
-        entry.used_at = Instant::now();
-        entry.model.clone()
+        state.entries.get(&account.id)?.model.clone()
     }
 
     /// Starts a load if one is due. Returns the load to wait for.
@@ -83,7 +75,7 @@ impl Cache {
         let Some(version) = announced else {
             // The model was reset. One that this node could not announce yet stays.
             if state.entries.get(&account.id)?.announced.is_some() {
-                state.remove(account.id);
+                state.entries.remove(&account.id);
             }
             return None;
         };
@@ -96,7 +88,7 @@ impl Cache {
                 _done: done,
             };
             let _ = self.loads.try_send(load);
-            let model = state.remove(account.id).and_then(|entry| entry.model);
+            let model = state.entries.remove(&account.id).and_then(|entry| entry.model);
             let entry = Entry {
                 reload_at: now + RETRY_DELAY,
                 loading: Some(loading),
@@ -104,7 +96,7 @@ impl Cache {
             };
             state.insert(account.id, entry);
         }
-        let loading = state.entries.get(&account.id)?.loading.as_ref();
+        let loading = state.entries.peek(&account.id)?.loading.as_ref();
         loading.filter(|_| now >= state.waits_from).cloned()
     }
 
@@ -113,7 +105,7 @@ impl Cache {
     }
 
     pub(super) fn forget(&self, id: AccountId) {
-        self.state.lock().remove(id);
+        self.state.lock().entries.remove(&id);
     }
 
     /// Loads the models that deliveries ask for. Never returns.
@@ -141,22 +133,9 @@ impl Cache {
 }
 
 impl State {
-    /// Evicts other entries if necessary, the least recently used first.
     fn insert(&mut self, id: AccountId, entry: Entry) {
-        self.remove(id);
-        self.bytes += entry.bytes();
-        while self.bytes > self.bytes_max
-            && let Some((&oldest, _)) = self.entries.iter().min_by_key(|(_, entry)| entry.used_at)
-        {
-            self.remove(oldest);
-        }
-        self.entries.insert(id, entry);
-    }
-
-    fn remove(&mut self, id: AccountId) -> Option<Entry> {
-        let entry = self.entries.remove(&id)?;
-        self.bytes -= entry.bytes();
-        Some(entry)
+        let bytes = entry.bytes();
+        self.entries.insert(id, entry, bytes);
     }
 }
 
@@ -166,7 +145,6 @@ impl Entry {
             model,
             announced,
             reload_at: Instant::now() + RELOAD_INTERVAL,
-            used_at: Instant::now(),
             loading: None,
         }
     }

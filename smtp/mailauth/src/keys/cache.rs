@@ -3,10 +3,9 @@
 //! The directory is still read for each message, and an entry counts only for the stored keys that it was made from. So
 //! the cache is never stale, and all nodes of a process can share it.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use core_types::Domain;
+use core_types::{Domain, LruCache};
 use parking_lot::Mutex;
 
 use super::SigningKeys;
@@ -15,7 +14,8 @@ use super::pair::Pair;
 /// Domains whose keys are kept. Cost: about 6 KiB each.
 const DOMAINS_MAX: usize = 1024;
 
-static PARSED: Mutex<BTreeMap<Domain, (Pair, SigningKeys)>> = Mutex::new(BTreeMap::new());
+static PARSED: LazyLock<Mutex<LruCache<Domain, (Pair, SigningKeys)>>> =
+    LazyLock::new(|| Mutex::new(LruCache::new(DOMAINS_MAX)));
 
 /// The keys of a domain's active pair; `None` if they are corrupt.
 pub(super) fn signing_keys(domain: &Domain, pair: Pair) -> Option<SigningKeys> {
@@ -24,9 +24,6 @@ pub(super) fn signing_keys(domain: &Domain, pair: Pair) -> Option<SigningKeys> {
         return Some(Arc::clone(keys));
     }
     let keys = SigningKeys::from(pair.signing_keys()?);
-    if parsed.len() >= DOMAINS_MAX {
-        parsed.pop_first();
-    }
-    parsed.insert(domain.clone(), (pair, Arc::clone(&keys)));
+    parsed.insert(domain.clone(), (pair, Arc::clone(&keys)), 1);
     Some(keys)
 }

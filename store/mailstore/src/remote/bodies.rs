@@ -7,13 +7,12 @@
 use std::sync::Arc;
 
 use blobstore::BlobReader;
-use core_types::BlobId;
 use core_types::limits::{BLOB_FETCH_FAR_TIMEOUT, BLOB_FRAME_BYTES};
+use core_types::{BlobId, LruCache};
 use parking_lot::{Mutex, MutexGuard};
 use state::rows::MessageRow;
 use tokio::sync::{OnceCell, Semaphore};
 
-use super::cache::Cache;
 use crate::{AccountMail, MessageBytes, StoreError};
 
 /// Octets of a message that is kept. Reason: a reader holds one frame, and so all of it.
@@ -30,39 +29,40 @@ type Body = Arc<OnceCell<BlobReader>>;
 
 /// See the module.
 pub(crate) struct Bodies {
-    kept: Mutex<Cache<Body>>,
+    kept: Mutex<LruCache<BlobId, Body>>,
     ahead: Arc<Semaphore>,
 }
 
 impl Bodies {
     pub(crate) fn up_to(bytes_max: usize) -> Self {
         Self {
-            kept: Mutex::new(Cache::up_to(bytes_max)),
+            kept: Mutex::new(LruCache::new(bytes_max)),
             ahead: Arc::new(Semaphore::new(AHEAD_KIB_MAX)),
         }
     }
 }
 
 impl Bodies {
-    fn kept(&self) -> MutexGuard<'_, Cache<Body>> {
+    fn kept(&self) -> MutexGuard<'_, LruCache<BlobId, Body>> {
         self.kept.lock()
     }
 
     /// The place of a message, a new one where there is none.
     fn of(&self, blob: BlobId, bytes: usize) -> Body {
         let mut kept = self.kept();
-        if let Some(body) = kept.get(blob) {
+        // A message that has been read must not outlast those that were prefetched after it.
+        if let Some(body) = kept.peek(&blob) {
             return Arc::clone(body);
         }
         let body = Body::default();
-        kept.keep(blob, Arc::clone(&body), bytes.saturating_add(BESIDE_BYTES));
+        kept.insert(blob, Arc::clone(&body), bytes.saturating_add(BESIDE_BYTES));
         body
     }
 
     /// Whether a message is here, or somebody brings it.
     fn is_coming(&self, blob: BlobId) -> bool {
         let kept = self.kept();
-        let body = kept.get(blob);
+        let body = kept.peek(&blob);
         body.is_some_and(|body| body.initialized() || Arc::strong_count(body) > 1)
     }
 }

@@ -1,12 +1,11 @@
 //! Structures of messages elsewhere, kept for a while: who lists a mailbox asks for one after the other, and each question takes a way to another site
 //! and back.
 
-use core_types::{BlobId, MessageGuid, Uid};
+use core_types::{BlobId, LruCache, MessageGuid, Uid};
 use parking_lot::Mutex;
 use serde_bytes::ByteBuf;
 use state::rows::MessageRow;
 
-use super::cache::Cache;
 use super::wire::Query;
 use crate::{AccountMail, StoreError};
 
@@ -16,23 +15,23 @@ const TOGETHER_MAX: usize = 200;
 const TOGETHER_BYTES_MAX: usize = 128 * 1024;
 
 /// See the module.
-pub(crate) struct Structures(Mutex<Cache<Vec<u8>>>);
+pub(crate) struct Structures(Mutex<LruCache<BlobId, Vec<u8>>>);
 
 impl Structures {
     pub(crate) fn up_to(bytes_max: usize) -> Self {
-        Self(Mutex::new(Cache::up_to(bytes_max)))
+        Self(Mutex::new(LruCache::new(bytes_max)))
     }
 
     fn get(&self, blob: BlobId) -> Option<Vec<u8>> {
-        let kept = self.0.lock();
-        kept.get(blob).cloned()
+        let mut kept = self.0.lock();
+        kept.get(&blob).cloned()
     }
 
     fn keep(&self, new: Vec<(BlobId, ByteBuf)>) {
         let mut kept = self.0.lock();
         for (blob, structure) in new {
             let length = structure.len();
-            kept.keep(blob, structure.into_vec(), length);
+            kept.insert(blob, structure.into_vec(), length);
         }
     }
 }
