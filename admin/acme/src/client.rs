@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use core_types::hex;
 use directory::Directory;
 use dns::{DnsError, RData, RecordType};
 use http_body_util::BodyExt;
@@ -21,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::lease::Challenge;
 use crate::plan::is_within;
-use crate::records::{self, hex};
+use crate::records;
 use crate::{Authority, DAY, Order, OrderError};
 
 /// The [`Authority`] that the settings name.
@@ -164,7 +165,7 @@ impl Client {
             Err(DnsError::Unavailable(why)) => return Err(failed(format!("cannot look up {name}: {why}"))),
         };
         let hash = &order.key.sha256;
-        let is_new_key = |record: &RData| matches!(record, RData::TLSA(tlsa) if hex(&tlsa.cert_data) == *hash);
+        let is_new_key = |record: &RData| matches!(record, RData::TLSA(tlsa) if hex::encode(&tlsa.cert_data) == *hash);
         if records.is_empty() {
             Ok(())
         } else if !records.iter().any(is_new_key) {

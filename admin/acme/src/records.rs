@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use core_types::hex;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use directory::{Directory, RecordError, RecordType, Typed};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PublicKeyData};
@@ -135,14 +136,10 @@ impl Key {
         let pair = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         Ok(Self {
             pem: pair.serialize_pem(),
-            sha256: hex(digest(&SHA256, &pair.subject_public_key_info()).as_ref()),
+            sha256: hex::encode(digest(&SHA256, &pair.subject_public_key_info()).as_ref()),
             created: now,
         })
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// All certificates, by name.

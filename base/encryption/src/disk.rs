@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
 
-use core_types::{Disk, DiskError, Entropy, File, OpenMode};
+use core_types::{Disk, DiskError, Entropy, File, OpenMode, hex};
 use parking_lot::{Mutex, RwLock};
 
 use crate::file::EncryptedFile;
 use crate::header::Header;
-use crate::key::{KeyId, hex};
+use crate::key::KeyId;
 use crate::{Error, Key};
 
 /// Returns the disk through which a data directory is used: `disk` itself without a key. Writes nothing.
@@ -19,7 +19,7 @@ use crate::{Error, Key};
 /// [`Error::KeyMissing`], [`Error::WrongKey`] or [`Error::NotEncrypted`].
 pub fn open_disk(disk: Arc<dyn Disk>, key: Option<&Key>, entropy: Arc<dyn Entropy>) -> Result<Arc<dyn Disk>, Error> {
     match (probe(&*disk), key) {
-        (Found::Encrypted(id), None) => return Err(Error::KeyMissing(hex(&id))),
+        (Found::Encrypted(id), None) => return Err(Error::KeyMissing(hex::encode(&id))),
         (Found::Encrypted(id), Some(key)) => key.check(id)?,
         (Found::Plain, Some(_)) => return Err(Error::NotEncrypted),
         (Found::Plain | Found::Nothing, _) => {}
@@ -40,7 +40,7 @@ pub fn open_disk(disk: Arc<dyn Disk>, key: Option<&Key>, entropy: Arc<dyn Entrop
 pub fn check_key(key: Option<&Key>, stored: &[u8]) -> Result<(), Error> {
     match (Header::decode(stored), key) {
         (Some(header), Some(key)) => key.check(header.key_id),
-        (Some(header), None) => Err(Error::KeyMissing(hex(&header.key_id))),
+        (Some(header), None) => Err(Error::KeyMissing(hex::encode(&header.key_id))),
         (None, Some(_)) => Err(Error::NotEncrypted),
         (None, None) => Ok(()),
     }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::Read as _;
 use std::path::Path;
 
-use core_types::Entropy;
+use core_types::{Entropy, hex};
 
 use crate::Error;
 
@@ -70,13 +70,13 @@ impl Key {
     /// The content of a key file.
     #[must_use]
     pub fn to_text(&self) -> String {
-        format!("{}\n", hex(&self.secret))
+        format!("{}\n", hex::encode(&self.secret))
     }
 
     /// The key's id: 16 hexadecimal digits. It is not secret.
     #[must_use]
     pub fn id(&self) -> String {
-        hex(&self.id)
+        hex::encode(&self.id)
     }
 
     /// Fails unless this is the key with that id.
@@ -84,7 +84,7 @@ impl Key {
         if id == self.id {
             return Ok(());
         }
-        let (needed, given) = (hex(&id), self.id());
+        let (needed, given) = (hex::encode(&id), self.id());
         Err(Error::WrongKey { needed, given })
     }
 
@@ -103,10 +103,6 @@ impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Key({})", self.id())
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// The first `N` bytes of a hash.

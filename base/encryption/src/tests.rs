@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use core_types::{Disk, DiskErrorKind, Entropy, File, OpenMode};
+use core_types::{Disk, DiskErrorKind, Entropy, File, OpenMode, hex};
 use platform::{Effect, FaultRule, FaultyDisk, SeededEntropy};
 
-use crate::key::hex;
 use crate::xts::{Direction, Xts};
 use crate::{Error, Key, decrypt, is_sealed, open_disk};
 
@@ -63,8 +62,8 @@ fn a_sector_is_standard_xts() {
     let plain: Vec<u8> = (0..512).map(|at| at as u8).collect();
     let mut sector = plain.clone();
     cipher.apply(Direction::Encrypt, 255 * 512, &mut sector);
-    assert_eq!(hex(&sector[..16]), "e074b7eb2eb69e2a7ee22beb5ee6fdf7");
-    assert_eq!(hex(&sector[496..]), "7d9f542e99418d86fc2a10411a253385");
+    assert_eq!(hex::encode(&sector[..16]), "e074b7eb2eb69e2a7ee22beb5ee6fdf7");
+    assert_eq!(hex::encode(&sector[496..]), "7d9f542e99418d86fc2a10411a253385");
     cipher.apply(Direction::Decrypt, 255 * 512 + 48, &mut sector[48..]);
     assert_eq!(sector[48..], plain[48..]);
 }

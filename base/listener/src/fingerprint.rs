@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use core_types::hex;
 use ring::digest::{SHA256, digest};
 
 /// The SHA-256 hash of a certificate. It is displayed as `openssl x509 -fingerprint -sha256` prints it.
@@ -30,12 +31,7 @@ impl FromStr for Fingerprint {
         let is_padding = |c: char| c.is_whitespace() || matches!(c, ':' | '=' | '-' | '\u{200e}' | '\u{feff}');
         let text = text.replace(is_padding, "").to_ascii_lowercase();
         let text = text.trim_start_matches("sha256").trim_start_matches("fingerprint");
-        let digits = text.chars().map(|c| u8::try_from(c.to_digit(16)?).ok());
-        let digits = digits.collect::<Option<Vec<u8>>>().ok_or(EXPECTED)?;
-        let (pairs, []) = digits.as_chunks::<2>() else {
-            return Err(EXPECTED);
-        };
-        let bytes: Vec<u8> = pairs.iter().map(|[high, low]| (high << 4) | low).collect();
+        let bytes = hex::decode(text).ok_or(EXPECTED)?;
         bytes.try_into().map(Self).map_err(|_| EXPECTED)
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::{Debug, Write as _};
 
-use core_types::codec;
 use core_types::{AccountId, GroupId, KvRead, Uid};
+use core_types::{codec, hex};
 use oracle::dump::{AccountCounts, Dump, MailboxCounts, MessageCounts};
 use serde::de::DeserializeOwned;
 use state::ReadError;
@@ -56,27 +56,20 @@ fn rows(view: &dyn KvRead) -> Result<Vec<Row>, ReadError> {
 
 /// A row with its fields, where they have names; its bytes in any case.
 fn put(dump: &mut Dump, group: GroupId, key: &[u8], value: &[u8]) {
-    let path = format!("group {group} row {}", hex(key));
+    let path = format!("group {group} row {}", hex::encode(key));
     let fields = match key.first() {
         Some(0x10) => text::<AccountRow>(value),
         Some(0x11) => text::<MailboxRow>(value),
         Some(0x14) => text::<MessageRow>(value),
         _ => None,
     };
-    dump.put(&path, "row", fields.unwrap_or_else(|| hex(value)));
+    dump.put(&path, "row", fields.unwrap_or_else(|| hex::encode(value)));
 }
 
 /// `None` for what is no such row, or not all of it.
 fn text<T: DeserializeOwned + Debug>(value: &[u8]) -> Option<String> {
     let row: T = codec::decode(1, value, u64::MAX).ok()?;
     Some(format!("{row:?}"))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// The counters of all users, from the first node that has them.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use core_types::{GroupId, KvEngine, NodeId};
+use core_types::{GroupId, KvEngine, NodeId, hex};
 use oracle::Violation;
 use oracle::raft::{Replica, Replicas};
 use oracle::time::Time;
@@ -246,7 +246,7 @@ pub fn differences_of(group: GroupId, replicas: &[Rows]) -> Vec<String> {
             let differ = keys
                 .into_iter()
                 .filter(|key| first.rows.get(*key) != other.rows.get(*key));
-            let keys: Vec<String> = differ.map(|key| hex(key)).collect();
+            let keys: Vec<String> = differ.map(|key| hex::encode(key)).collect();
             found.push(format!(
                 "{group}: {} and {} differ at entry {:?} in {} rows: {}",
                 first.node,
@@ -274,10 +274,6 @@ fn digest_of(rows: &BTreeMap<Vec<u8>, Vec<u8>>) -> digest::Digest {
     }
     let _ = index.write(&batch);
     digest::recomputed(&index).unwrap_or_default()
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

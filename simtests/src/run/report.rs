@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use core_types::hex;
 use oracle::coverage::Coverage;
 
 use crate::host::Host;
@@ -109,12 +110,15 @@ pub(super) fn index_differences(hosts: &[Host], groups: u32) -> Vec<String> {
         for key in keys {
             let values: Vec<Option<&Vec<u8>>> = all.iter().map(|rows| rows.get(key)).collect();
             if values.windows(2).any(|pair| pair[0] != pair[1]) {
-                let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
                 let text: Vec<String> = values
                     .iter()
-                    .map(|value| value.map_or("-".to_owned(), |value| hex(value)))
+                    .map(|value| value.map_or("-".to_owned(), |value| hex::encode(value)))
                     .collect();
-                lines.push(format!("index of group {group}: {} {}", hex(key), text.join(" | ")));
+                lines.push(format!(
+                    "index of group {group}: {} {}",
+                    hex::encode(key),
+                    text.join(" | ")
+                ));
             }
         }
     }

@@ -6,6 +6,7 @@ use argon2::password_hash::phc::PasswordHash;
 use argon2::{Argon2, Params, PasswordVerifier};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use core_types::hex;
 use ring::digest;
 use sha_crypt::ShaCrypt;
 
@@ -62,7 +63,7 @@ impl ForeignHash {
         // Dovecot tells the encoding of an unsalted hash by its length.
         let is_hex = encoding == "HEX" || (!name.starts_with("SS") && value.len() == 2 * algorithm.output_len());
         let bytes = match is_hex {
-            true => from_hex(value),
+            true => hex::decode(value),
             false => STANDARD_NO_PAD.decode(value.trim_end_matches('=')).ok(),
         };
         let lengths = algorithm.output_len()..=algorithm.output_len() + SALT_BYTES_MAX;
@@ -127,11 +128,6 @@ fn crypt_scheme(value: &str) -> Result<Scheme, HashError> {
         _ => return Err(HashError::Unsupported),
     };
     is_affordable.then_some(scheme).ok_or(HashError::TooExpensive)
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let byte = |at| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (0..text.len()).step_by(2).map(byte).collect()
 }
 
 const SALT_BYTES_MAX: usize = 256;
