@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use core_types::limits::{MESSAGE_BYTES_MAX, MESSAGE_MEMORY_BYTES_MAX, SMTP_DATA_RATE_MIN, SMTP_DATA_RATE_WINDOW};
-use core_types::{Flags, MailboxGuid, MailboxName, MessageGuid, UnixMillis};
+use core_types::{Flags, MailboxGuid, MailboxName, MessageGuid, UnixMillis, feature_level};
 use imap_proto::append::{Append, AppendPart};
 use imap_proto::date::DateTime;
 use imap_proto::{Code, Refusal, SequenceSet, Status, Tag};
@@ -25,13 +25,12 @@ use crate::store::TOO_MANY_KEYWORDS;
 
 /// The extensions of this module and of [`crate::urlauth`] that a cluster at this feature level has.
 pub(crate) fn capabilities(level: u32) -> impl Iterator<Item = &'static str> {
-    let (batches, records) = (state::command::Append::LEVEL, state::records::LEVEL);
     let all = [
         ("CATENATE", 0),
         ("URL-PARTIAL", 0),
-        ("URLAUTH", records),
-        ("MULTIAPPEND", batches),
-        ("REPLACE", batches),
+        ("URLAUTH", feature_level::RECORDS),
+        ("MULTIAPPEND", feature_level::BATCH_APPEND),
+        ("REPLACE", feature_level::BATCH_APPEND),
     ];
     all.into_iter()
         .filter(move |(_, needed)| level >= *needed)

@@ -94,7 +94,7 @@ impl Deflate {
     fn run(&mut self, mut octets: &[u8], flush: FlushCompress) -> Result<Vec<u8>, End> {
         let output = self
             .output
-            .get_or_insert_with(|| Compress::new(Compression::new(LEVEL), false));
+            .get_or_insert_with(|| Compress::new(Compression::new(DEFLATE_LEVEL), false));
         let mut compressed = Vec::new();
         loop {
             compressed.reserve(octets.len().max(1024));
@@ -117,4 +117,4 @@ fn count(octets: u64) -> usize {
 /// How the empty block of a flush ends (RFC 1951 3.2.4). Where it occurs by chance, the input is only split.
 const FLUSH_END: &[u8] = b"\0\0\xff\xff";
 /// The fastest level that builds Huffman tables for the data, without which base64 does not shrink.
-const LEVEL: u32 = 2;
+const DEFLATE_LEVEL: u32 = 2;

@@ -257,7 +257,11 @@ impl MailboxName {
     /// The feature level that a node needs to decode this name. Below level 3 it refuses `%` and `*`.
     #[must_use]
     pub fn feature_level(&self) -> u32 {
-        if self.0.contains(['%', '*']) { 3 } else { 1 }
+        if self.0.contains(['%', '*']) {
+            crate::feature_level::WILDCARDS_IN_NAMES
+        } else {
+            1
+        }
     }
 
     /// The name one level up; `None` at the top.

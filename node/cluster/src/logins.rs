@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use admin_error::AdminError;
 use admin_types::access as api;
-use core_types::{Disk, DiskErrorKind, NodeId, OpenMode, codec};
+use core_types::{Disk, DiskErrorKind, NodeId, OpenMode, codec, feature_level};
 pub use directory::ClientNetwork;
 use directory::{Ban, Directory, KnownLogin, LoginCursor};
 use futures_util::future::{join, join_all};
@@ -168,7 +168,7 @@ async fn keep_fetching(cluster: &Cluster, worker: &Worker) -> Infallible {
     loop {
         worker.tick(INTERVAL).await;
         let level = cluster.store.groups().level().await.unwrap_or(0);
-        if level < LEVEL {
+        if level < feature_level::LOGIN_SERVICE {
             continue;
         }
         let (mut peers, mut remote) = (Vec::new(), BTreeMap::new());
@@ -184,7 +184,7 @@ async fn keep_fetching(cluster: &Cluster, worker: &Worker) -> Infallible {
         let members = &cluster.members;
         let asks_other_sites =
             members.is_border(cluster.identity.node()) || !peers.iter().any(|node| members.is_border(*node));
-        if level >= PUSH_LEVEL {
+        if level >= feature_level::LOGIN_PUSH {
             let mut pushes = Vec::new();
             for node in &peers {
                 pushes.push(push(cluster, *node, pushed.get(node).copied().unwrap_or_default()));
@@ -281,10 +281,6 @@ const FILE: &str = "logins";
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Of the messages and the file.
 const VERSION: u8 = 1;
-/// The feature level from which every node has the service.
-const LEVEL: u32 = 3;
-/// The feature level from which every node pushes its changes.
-const PUSH_LEVEL: u32 = 6;
 /// Entries or bans in one response.
 const PAGE_ENTRIES: usize = 4096;
 /// How often the nodes of this site are asked, and the table is looked at for saving.

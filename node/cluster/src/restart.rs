@@ -11,7 +11,7 @@ use std::time::Duration;
 use admin_error::{AdminError, Kind};
 use admin_types::restart as api;
 use async_trait::async_trait;
-use core_types::NodeId;
+use core_types::{NodeId, feature_level};
 use futures_util::future::join_all;
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
@@ -114,7 +114,7 @@ pub async fn process(
     restart: Option<String>,
 ) -> Result<api::Process, AdminError> {
     let level = cluster.store.groups().level().await.map_err(StoreError::from)?;
-    if level < LEVEL {
+    if level < feature_level::REMOTE_RESTART {
         return Err(AdminError::new(Kind::NotAllowed, NEEDS_LEVEL));
     }
     let row = cluster.store.directory().query(|reader| reader.node(node)).await?;
@@ -179,8 +179,6 @@ transport::impl_service!(Restarter, RestartProtocol);
 
 const SERVICE: ServiceId = ServiceId(42);
 const VERSION: u8 = 1;
-/// The feature level at which every member has this service.
-const LEVEL: u32 = 5;
 const NEEDS_LEVEL: &str = "nodes before version 0.7 cannot be restarted on request: install the new version and run \
      `systemctl restart everpost` on one node at a time, waiting until `everpost check` passes; then run \
      `everpost cluster upgrade`";

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use admin::{AdminError, Kind};
 use admin_api::dns::{DnsFinding, FindingState};
-use core_types::{Domain, GroupId};
+use core_types::{Domain, GroupId, feature_level};
 use directory::{RecordError, is_reserved_name};
 use state::Refusal;
 use state::records::Scope;
@@ -18,7 +18,7 @@ use crate::addresses::{NodeAddresses, View};
 use crate::authority::{Catalog, Key};
 use crate::check::Checker;
 use crate::plan::{Plan, plan};
-use crate::stored::{LEVEL, ParentServers, Published, Snapshot, ZoneSettings};
+use crate::stored::{ParentServers, Published, Snapshot, ZoneSettings};
 use crate::{Shared, Zones, peers, probe, update};
 
 /// Between two passes.
@@ -129,7 +129,7 @@ pub(crate) async fn store(zones: Arc<Zones>) {
             .groups()
             .level()
             .await
-            .is_ok_and(|level| level >= LEVEL);
+            .is_ok_and(|level| level >= feature_level::RECORDS);
         if has_records
             && (is_following || snapshot.has_public_domain())
             && let Err(error) = write(&zones, &snapshot).await

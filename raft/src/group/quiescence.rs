@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{GroupId, NodeId};
+use core_types::{GroupId, NodeId, feature_level};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, VoteResponse};
 use openraft::{Instant as _, ServerState};
@@ -18,9 +18,6 @@ use super::{Group, Inner};
 use crate::config::Timers;
 use crate::frame::{self, Attempt, IdleGroup};
 use crate::types::{self, TypeConfig, Vote};
-
-/// The feature level from which all members understand node heartbeats.
-const LEVEL: u32 = 6;
 
 /// A replica's quiescence state.
 pub(crate) struct Quiescence(Mutex<State>);
@@ -317,7 +314,7 @@ impl Inner {
             let rows = &self.replica.rows;
             rows.read(&mut |view| level = state::group::Reader::new(view).feature_level())
                 .await;
-            level.ok().filter(|level| *level >= LEVEL)?;
+            level.ok().filter(|level| *level >= feature_level::NODE_HEARTBEATS)?;
             let term = self.raft.with_raft_state(|state| {
                 let is_joint = state.membership_state.effective().get_joint_config().len() > 1;
                 (!is_joint).then(|| state.vote_ref().leader_id.term)

@@ -14,9 +14,10 @@ use std::time::Duration;
 use core_types::limits::{ISLAND_BYTES_MAX, ISLAND_MEMORY_BYTES_MAX};
 use core_types::{
     AccountId, BlockingPool, Disk, DiskError, DiskErrorKind, KvError, KvRead, MailboxGuid, NodeId, QueueId, UnixMillis,
+    feature_level,
 };
 use parking_lot::{Mutex, MutexGuard};
-use state::island::{self, IslandId, MergeStep, Part, QueuePart};
+use state::island::{self, IslandId, Part, QueuePart};
 use state::{
     Applied, ApplyError, Command, Effect, MailboxOp, MergeCounts, Op, Outcome, ReadError, apply_on_island,
     apply_on_island_too,
@@ -503,7 +504,7 @@ impl Island {
         let has_steps = || {
             state::group::Reader::new(view)
                 .feature_level()
-                .is_ok_and(|level| level >= MergeStep::LEVEL)
+                .is_ok_and(|level| level >= feature_level::MERGE_STEPS)
         };
         changes.bytes() > self.bytes_max
             || changes.memory_bytes() > ISLAND_MEMORY_BYTES_MAX

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use core_types::{AccountId, GroupId, KvRead};
+use core_types::{AccountId, GroupId, KvRead, feature_level};
 use state::island::{self, Cursor, MergeStep, Plan, Sides};
 use state::{MailboxOp, MergeCounts, ReadError};
 
@@ -125,7 +125,7 @@ impl<'a> Pass<'a> {
         self.compare(&changes, None, |sides| {
             let merged = island::merged(sides.trunk, &id, account)?;
             let cursor = Cursor::load(sides.trunk, id, account)?;
-            let has_steps = state::group::Reader::new(sides.trunk).feature_level()? >= MergeStep::LEVEL;
+            let has_steps = state::group::Reader::new(sides.trunk).feature_level()? >= feature_level::MERGE_STEPS;
             Ok(Pending {
                 account,
                 merged,

@@ -12,11 +12,10 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId, Incarnation, NodeId};
+use core_types::{AccountId, GroupId, Incarnation, NodeId, feature_level};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::{Mutex, MutexGuard};
-use state::island::MergeStep;
 use state::{GroupOp, Op, Outcome};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use transport::CallError;
@@ -211,7 +210,7 @@ impl GroupRouter {
 
     async fn has_steps(&self, group: GroupId) -> bool {
         let level = self.inner.groups.group_level(group).await;
-        level.is_ok_and(|level| level >= MergeStep::LEVEL)
+        level.is_ok_and(|level| level >= feature_level::MERGE_STEPS)
     }
 
     /// Whether the survivor still serves an account, and this node has all that it has acknowledged.

@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use core_types::{AccountId, Disk, DiskError, DiskErrorKind, GroupId, Incarnation, MailboxGuid, OpenMode, Uid, codec};
+use core_types::{
+    AccountId, Disk, DiskError, DiskErrorKind, GroupId, Incarnation, MailboxGuid, OpenMode, Uid, codec, feature_level,
+};
 use serde::{Deserialize, Serialize};
 use state::MailboxOp;
 use state::island::MergeStep;
@@ -93,7 +95,7 @@ impl GroupRouter {
         let is_known = reads
             .get(&(group, account))
             .is_some_and(|read| read.incarnation == incarnation);
-        if is_known || trunk.group_level(group).await.map_err(text)? < MergeStep::LEVEL {
+        if is_known || trunk.group_level(group).await.map_err(text)? < feature_level::MERGE_STEPS {
             return Ok(());
         }
         let rows = trunk

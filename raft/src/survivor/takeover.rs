@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use core_types::GroupId;
+use core_types::{GroupId, feature_level};
 use futures_util::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
@@ -20,8 +20,6 @@ use super::wire::{Request, Response};
 use crate::group::Group;
 use consensus::Consensus;
 
-/// The feature level from which all nodes answer [`Request::Waiting`] and [`Request::BarrierAge`].
-const LEVEL: u32 = 6;
 /// The least delay. Half of it is well above the age of a healthy node's last heartbeat.
 const DELAY_MIN: Duration = Duration::from_secs(3);
 /// A request that takes this long counts as waiting.
@@ -151,6 +149,6 @@ impl GroupRouter {
 
     async fn has_takeover(&self, group: GroupId) -> bool {
         let level = self.inner.groups.group_level(group).await;
-        level.is_ok_and(|level| level >= LEVEL)
+        level.is_ok_and(|level| level >= feature_level::SURVIVOR_TAKEOVER)
     }
 }

@@ -1,8 +1,7 @@
 //! Merges that take many ops, and what clients can do meanwhile.
 
 use core_types::limits::ISLAND_HAND_IN_AFTER;
-use core_types::{AccountId, Flags, MailboxGuid, MailboxName, Uid};
-use state::island::MergeStep;
+use core_types::{AccountId, Flags, MailboxGuid, MailboxName, Uid, feature_level};
 use state::mailbox::Reader;
 use state::{GroupOp, MailboxOp};
 use tokio::time::{Instant, sleep};
@@ -24,7 +23,7 @@ impl Site {
         self.done(
             1,
             Op::Group(GroupOp::FeatureLevel {
-                level: MergeStep::LEVEL,
+                level: feature_level::MERGE_STEPS,
             }),
         )
         .await;

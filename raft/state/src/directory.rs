@@ -15,7 +15,7 @@ mod settings;
 mod sites;
 mod uplinks;
 
-pub use nodes::{LARGE_SITE_LEVEL, front_only_key};
+pub use nodes::front_only_key;
 pub use reader::Reader;
 pub use resolve::{ListRecipients, Recipients, Resolution, is_reserved};
 pub use settings::{POSTMASTER_SETTING, SUBMISSION_LIMIT_SETTING, submission_limit_of};

@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 use crate::command::{AppendedMessage, Receipts};
 use crate::rows::SpecialUse;
 
-/// The feature level of the op.
-pub const LEVEL: u32 = 5;
-
 /// One step of loading a mailbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {

@@ -20,9 +20,6 @@ pub use history::History;
 pub use reader::Reader;
 pub(crate) use reader::{head, page, scan_changes};
 
-/// The feature level that records need.
-pub const LEVEL: u32 = 2;
-
 /// Names one write. Compare versions for equality only. The default is the state before the first write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Version {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use consensus::ProposeError;
 use core_types::limits::{BLOB_GRACE, ENTRY_BYTES_MAX};
-use core_types::{EmailId, Flags, GroupId, MailboxGuid, MessageGuid, UnixMillis};
+use core_types::{EmailId, Flags, GroupId, MailboxGuid, MessageGuid, UnixMillis, feature_level};
 use state::command::{Append, AppendedMessage, NewMessage, Receipts};
 use state::outcome::Placed;
 use state::{Command, MailboxOp, Op, Outcome, Refusal};
@@ -192,7 +192,7 @@ impl AccountMail {
             .store()
             .inner
             .groups
-            .check_level(self.group(), Append::LEVEL)
+            .check_level(self.group(), feature_level::BATCH_APPEND)
             .await?;
         refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
     }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use core_types::{Keyword, MailboxGuid, Uid};
+use core_types::{Keyword, MailboxGuid, Uid, feature_level};
 use state::rows::MailboxRow;
 use state::{MailboxOp, Refusal};
 
@@ -31,7 +31,7 @@ impl AccountMail {
     pub(crate) async fn drop_unused_keywords(&self, mailbox: MailboxGuid) -> Result<(), StoreError> {
         if !self
             .store()
-            .has_level(self.group(), MailboxOp::DROP_KEYWORDS_LEVEL)
+            .has_level(self.group(), feature_level::DROP_KEYWORDS)
             .await?
         {
             return Ok(());

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use core_types::limits::{ENTRY_BYTES_MAX, RECORD_INLINE_BYTES_MAX, RECORDS_PER_PAGE_MAX};
 use core_types::{
-    BlobId, EmailId, Flags, GroupId, MailboxGuid, MailboxName, MessageGuid, Uid, UidValidity, UnixMillis,
+    BlobId, EmailId, Flags, GroupId, MailboxGuid, MailboxName, MessageGuid, Uid, UidValidity, UnixMillis, feature_level,
 };
 use futures_util::future::try_join_all;
 use state::command::{AppendedMessage, NewMessage, Receipts};
-use state::load::{LEVEL, Load, LoadedMessage, Numbers, Step};
+use state::load::{Load, LoadedMessage, Numbers, Step};
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Value};
 use state::rows::{MailboxRow, SpecialUse};
 use state::{MailboxOp, Outcome, Refusal};
@@ -130,7 +130,7 @@ impl AccountMail {
         if groups.alone(self.group()).is_some() {
             return Err(Refusal::NeedsMajority.into());
         }
-        let refusal = groups.check_level(self.group(), LEVEL).await?;
+        let refusal = groups.check_level(self.group(), feature_level::BULK_LOAD).await?;
         refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
     }
 

@@ -12,18 +12,18 @@ mod queued;
 mod redirect;
 mod reply;
 mod stored;
-mod tracking;
+pub(crate) mod tracking;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{AccountId, Address, Flags, GroupId, MailboxName, MessageGuid};
+use core_types::{AccountId, Address, Flags, GroupId, MailboxName, MessageGuid, feature_level};
 use directory::Account;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
-use state::rows::{QueueEntry, SpecialUse};
+use state::rows::SpecialUse;
 
 use crate::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError};
 pub use decision::Decision;
@@ -310,7 +310,7 @@ impl MailStore {
         let gate = self
             .inner
             .groups
-            .check_level(GroupId::DIRECTORY, QueueEntry::PLAN_LEVEL);
+            .check_level(GroupId::DIRECTORY, feature_level::DELIVERY_PLANS);
         match gate.await? {
             None => Ok(()),
             Some(refusal) => Err(StoreError::Unavailable(format!(

@@ -4,13 +4,13 @@
 //! and a write is refused with [`state::Refusal::NeedsLevel`].
 
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
-use core_types::{BlobId, GroupId};
+use core_types::{BlobId, GroupId, feature_level};
 use directory::{RecordType, Typed};
 use serde::de::DeserializeOwned;
 use state::command::Receipts;
 use state::records::{
-    Expected, LEVEL, MergePolicy, Reader, Record, RecordBatch, RecordChange, RecordChanges, RecordKey, RecordPage,
-    Value, Version,
+    Expected, MergePolicy, Reader, Record, RecordBatch, RecordChange, RecordChanges, RecordKey, RecordPage, Value,
+    Version,
 };
 use state::{MailboxOp, MemoryEngine, Outcome, ReadError};
 
@@ -170,7 +170,7 @@ impl AccountMail {
         blob: &Ingested,
     ) -> Result<Outcome, StoreError> {
         let store = self.store();
-        if let Some(refusal) = store.inner.groups.check_level(group, LEVEL).await? {
+        if let Some(refusal) = store.inner.groups.check_level(group, feature_level::RECORDS).await? {
             return Err(refusal.into());
         }
         if blob.is_strict {
@@ -206,7 +206,7 @@ impl AccountMail {
                 .store()
                 .inner
                 .groups
-                .check_level(self.group(), LEVEL)
+                .check_level(self.group(), feature_level::RECORDS)
                 .await?
                 .is_none()
             {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use core_types::{NodeId, SiteId, UnixMillis};
+use core_types::{NodeId, SiteId, UnixMillis, feature_level};
 use parking_lot::{RwLock, RwLockReadGuard};
 use state::rows::{JoinTokenRow, NodeRow};
 use transport::{PeerLocation, Peers, RemoteUplink, SealKey};
@@ -17,8 +17,6 @@ use crate::sites::seal_keys::Keyring;
 
 /// How many nodes of a site are border nodes by their ids. Nodes with uplinks are border nodes too.
 const BORDER_NODES: usize = 3;
-/// The feature level from which border nodes relay for their sites.
-const BORDER_LEVEL: u32 = 6;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -280,7 +278,7 @@ impl Peers for Members {
     fn border_nodes(&self, node: NodeId) -> Option<Arc<[NodeId]>> {
         let snapshot = self.read();
         let borders = snapshot.places.borders.get(snapshot.places.sites.get(&node)?)?;
-        (snapshot.level >= BORDER_LEVEL).then(|| Arc::clone(borders))
+        (snapshot.level >= feature_level::BORDER_NODES).then(|| Arc::clone(borders))
     }
 
     fn location(&self, node: NodeId) -> Option<PeerLocation> {

@@ -4,7 +4,7 @@
 //! on any island. The UIDs below are reserved, in every lane, and each is given at most once.
 
 use core_types::limits::MESSAGES_PER_OP_MAX;
-use core_types::{AccountId, MailboxGuid, ModSeq, Uid, UidValidity};
+use core_types::{AccountId, MailboxGuid, ModSeq, Uid, UidValidity, feature_level};
 
 use crate::apply::messages::{self, Entering};
 use crate::apply::recovery::{MOD_SEQS, UID_VALIDITIES, UIDS};
@@ -12,7 +12,7 @@ use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{blobs, deliver, keywords, mailboxes};
 use crate::command::Receipts;
 use crate::keys::Space;
-use crate::load::{LEVEL, Load, LoadRow, LoadedMessage, Numbers, Step};
+use crate::load::{Load, LoadRow, LoadedMessage, Numbers, Step};
 use crate::outcome::{Outcome, Placed, Refusal};
 use crate::rows::{MailboxRow, SpecialUse};
 use crate::{keys, lanes, store};
@@ -41,7 +41,7 @@ pub(crate) fn apply(tx: &mut Tx<'_>, load: &Load) -> Result<Outcome, Halt> {
 /// Some servers use one value for all mailboxes. A client that knew the other mailbox under the new name would take
 /// these UIDs for those (RFC 9051 2.3.1.1). An island changes nothing, since a merge does not carry the value over.
 pub(crate) fn after_rename(tx: &mut Tx<'_>, account: AccountId, mailbox: MailboxGuid) -> Result<(), Halt> {
-    if tx.level < LEVEL || tx.slot != lanes::TRUNK {
+    if tx.level < feature_level::BULK_LOAD || tx.slot != lanes::TRUNK {
         return Ok(());
     }
     let present = tx.mailbox(account, mailbox)?.uid_validity;

@@ -4,7 +4,7 @@
 //! Not here: the blob's references, the memory of GUIDs that went, what is retained.
 
 use core_types::limits::{DELIVERY_MEMORY, MESSAGES_PER_OP_MAX};
-use core_types::{AccountId, BlobId, EmailId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis};
+use core_types::{AccountId, BlobId, EmailId, Flags, MailboxGuid, MessageGuid, Uid, UnixMillis, feature_level};
 
 use crate::apply::tx::{Halt, Tx, refuse};
 use crate::apply::{keywords, millis};
@@ -216,7 +216,10 @@ pub(crate) fn update_flags(
 /// On an island, for a new message that the trunk may add by the same op: notes its first flags. The merge would take
 /// them for a change by the trunk, and restore those that a client has cleared on the island.
 pub(crate) fn note_first_flags(tx: &mut Tx<'_>, account: AccountId, message: &MessageRow) -> Result<(), Halt> {
-    if let Some(op) = tx.shared.filter(|_| tx.level >= 3 && !message.flags.is_empty()) {
+    if let Some(op) = tx
+        .shared
+        .filter(|_| tx.level >= feature_level::ISLAND_INITIAL_FLAGS && !message.flags.is_empty())
+    {
         let (touched, set) = (message.flags.clone(), message.flags.clone());
         tx.put(
             keys::island_flags(account, message.guid),

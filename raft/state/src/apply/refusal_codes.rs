@@ -3,12 +3,14 @@
 //! An op's outcome is stored, so that a retry gets the same answer, and the digest covers it. From feature level 2 only
 //! the refusal's variant is stored. Two versions may then word a refusal differently without diverging.
 
+use core_types::feature_level;
+
 use crate::outcome::{Outcome, Refusal};
 
 /// The outcome as a group at `level` stores it.
 pub(super) fn stored_form(outcome: &Outcome, level: u32) -> Outcome {
     let mut stored = outcome.clone();
-    if level >= 2 {
+    if level >= feature_level::REFUSAL_CODES {
         let texts = refusals(&mut stored).into_iter().flatten().filter_map(text);
         texts.for_each(String::clear);
     }

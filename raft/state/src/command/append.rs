@@ -31,8 +31,3 @@ pub struct AppendedMessage {
     /// The message.
     pub message: NewMessage,
 }
-
-impl Append {
-    /// The feature level of the op.
-    pub const LEVEL: u32 = 4;
-}

@@ -4,10 +4,10 @@
 
 use std::slice;
 
-use core_types::{Flags, MailboxName};
+use core_types::{Flags, MailboxName, feature_level};
 
-use super::{Append, DirectoryOp, GroupOp, MailboxOp, Op, Receipts, SiteOp};
-use crate::records::{self, MergePolicy};
+use super::{DirectoryOp, GroupOp, MailboxOp, Op, Receipts, SiteOp};
+use crate::records::MergePolicy;
 use crate::relocation::Step;
 use crate::rows::QueueEntry;
 
@@ -120,16 +120,13 @@ impl DirectoryOp {
             | Self::Site(SiteOp::SetMirror { .. } | SiteOp::RemoveMirror { .. } | SiteOp::SwitchOver { .. })
             | Self::Site(SiteOp::SetDomainHome { .. } | SiteOp::Close { .. } | SiteOp::Dissolve { .. })
             | Self::SetInlets { .. } => 1,
-            Self::ChangeRecords(_) => records::LEVEL,
-            Self::Site(SiteOp::AddGroups { .. }) => 6,
+            Self::ChangeRecords(_) => feature_level::RECORDS,
+            Self::Site(SiteOp::AddGroups { .. }) => feature_level::LARGE_SITES,
         }
     }
 }
 
 impl MailboxOp {
-    /// The feature level of [`Self::DropKeywords`].
-    pub const DROP_KEYWORDS_LEVEL: u32 = 3;
-
     fn properties(&self) -> Properties<'_> {
         let quorum = PLAIN;
         let island = Properties {
@@ -156,7 +153,7 @@ impl MailboxOp {
             },
             Self::MergeStep(_) => Properties {
                 may_take_long: true,
-                ..quorum.at_level(crate::island::MergeStep::LEVEL)
+                ..quorum.at_level(feature_level::MERGE_STEPS)
             },
             Self::Copy { .. } | Self::Move { .. } | Self::Show { .. } | Self::ShareQueue | Self::TakeOver { .. } => {
                 island
@@ -169,10 +166,10 @@ impl MailboxOp {
                 allowed_on_full_disk: true,
                 ..island.at_level(name.feature_level())
             },
-            Self::DropKeywords { .. } => island.at_level(Self::DROP_KEYWORDS_LEVEL),
+            Self::DropKeywords { .. } => island.at_level(feature_level::DROP_KEYWORDS),
             Self::Retention(op) => Properties {
                 allowed_on_full_disk: op.frees_space(),
-                ..quorum.at_level(crate::retention::Retention::LEVEL)
+                ..quorum.at_level(feature_level::RETENTION)
             },
             // Mail that leaves the queue frees space, too.
             Self::Expunge { .. }
@@ -200,11 +197,11 @@ impl MailboxOp {
                     crate::load::Step::Add { receipts, .. } => receipts.as_slice(),
                     crate::load::Step::Begin { .. } | crate::load::Step::Finish(_) => &[],
                 },
-                ..quorum.at_level(crate::load::LEVEL)
+                ..quorum.at_level(feature_level::BULK_LOAD)
             },
             Self::Append(append) => Properties {
                 receipts: &append.receipts,
-                ..island.at_level(Append::LEVEL)
+                ..island.at_level(feature_level::BATCH_APPEND)
             },
             Self::Enqueue(entry) => Properties {
                 receipts: slice::from_ref(&entry.receipts),
@@ -217,7 +214,7 @@ impl MailboxOp {
                 ..island
             },
             Self::ChangeRecords(batch) => Properties {
-                level: records::LEVEL,
+                level: feature_level::RECORDS,
                 allowed_on_island: batch
                     .changes
                     .iter()

@@ -1,6 +1,6 @@
 //! Applying what is asked of the directory group.
 
-use core_types::{Address, Domain, GroupId, Incarnation, NodeId, SiteId, UnixMillis};
+use core_types::{Address, Domain, GroupId, Incarnation, NodeId, SiteId, UnixMillis, feature_level};
 
 use crate::apply::recovery;
 use crate::apply::tx::{Halt, Tx, refuse};
@@ -270,7 +270,7 @@ fn check_place(tx: &Tx<'_>, site: SiteId, name: &str) -> Result<(), Halt> {
     if !tx.exists(&keys::site(site))? {
         return refuse(no_such("site", &site.0));
     }
-    let (limit, most) = match tx.level >= nodes::LARGE_SITE_LEVEL {
+    let (limit, most) = match tx.level >= feature_level::LARGE_SITES {
         true => ("SITE_NODES_MAX", core_types::limits::SITE_NODES_MAX),
         // Every node of the site holds a replica of its groups.
         false => ("SLOTS_MAX", core_types::limits::SLOTS_MAX.into()),

@@ -6,10 +6,9 @@
 //! Not here: which nodes follow (the node's placement); when a site takes over.
 
 use core_types::limits::{BLOB_COPIES, SLOTS_MAX};
-use core_types::{GroupId, NodeId, SiteId};
+use core_types::{GroupId, NodeId, SiteId, feature_level};
 
 use crate::apply::tx::{Halt, Tx, refuse};
-use crate::directory::LARGE_SITE_LEVEL;
 use crate::directory::apply::{no_such, reader};
 use crate::keys;
 use crate::outcome::{Outcome, Refusal};
@@ -48,9 +47,10 @@ pub(crate) fn set(
     Ok(Outcome::Done)
 }
 
-/// Below [`LARGE_SITE_LEVEL`] every node of both sites holds a replica, and each replica a slot: whether they are enough with `more` nodes.
+/// Below [`feature_level::LARGE_SITES`] every node of both sites holds a replica, and each replica a slot:
+/// whether they are enough with `more` nodes.
 pub(crate) fn check_room(tx: &Tx<'_>, mirror: &MirrorRow, more: usize) -> Result<(), Halt> {
-    if tx.level >= LARGE_SITE_LEVEL {
+    if tx.level >= feature_level::LARGE_SITES {
         return Ok(());
     }
     let nodes = reader(tx).nodes()?;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use core_types::limits::{DELIVERY_MEMORY, OP_TIME_STEP_MAX};
-use core_types::{GroupId, NodeId, SiteId};
+use core_types::{GroupId, NodeId, SiteId, feature_level};
 
 use crate::apply::millis;
 use crate::apply::tx::{Halt, Tx, refuse};
@@ -20,13 +20,9 @@ use crate::outcome::{Outcome, Refusal};
 use crate::records::RecordKey;
 use crate::rows::{GroupRow, NodeDuty, NodeRow, RemovedNodeRow};
 
-/// For how long a removed node may rejoin below [`RETURN_ANY_TIME_LEVEL`]. Reason: older versions free its slots after
-/// [`DELIVERY_MEMORY`], by a clock that may be ahead.
+/// For how long a removed node may rejoin below [`feature_level::REJOIN_ANY_TIME`].
+/// Reason: older versions free its slots after [`DELIVERY_MEMORY`], by a clock that may be ahead.
 const RETURN_WITHIN: Duration = DELIVERY_MEMORY.saturating_sub(OP_TIME_STEP_MAX);
-/// The feature level from which a removed node may rejoin at any time.
-const RETURN_ANY_TIME_LEVEL: u32 = 3;
-/// The feature level from which a node need not hold every mailbox group of its site.
-pub const LARGE_SITE_LEVEL: u32 = 6;
 
 /// The cluster record whose existence marks a node as front-only. It is named by the node's public key, so that it can
 /// be written before the node joins.
@@ -174,7 +170,7 @@ pub(crate) fn returning(tx: &Tx<'_>, site: SiteId, key: &[u8; 32]) -> Result<Opt
     let now = tx.time.max(tx.claimed_time);
     let may_return = |row: &RemovedNodeRow| {
         let until = row.removed.saturating_add(millis(RETURN_WITHIN));
-        let is_in_time = tx.level >= RETURN_ANY_TIME_LEVEL || now <= until;
+        let is_in_time = tx.level >= feature_level::REJOIN_ANY_TIME || now <= until;
         row.key == *key && row.site == site && row.may_hand_in_islands && is_in_time
     };
     Ok(reader(tx).removed_nodes()?.into_iter().find(may_return))
@@ -221,7 +217,7 @@ pub(crate) fn change_placement(
     learners: &[NodeId],
 ) -> Result<Outcome, Halt> {
     let row = placed(tx, group)?;
-    let matches_all = tx.level >= LARGE_SITE_LEVEL && row.voters.iter().chain(&row.learners).eq(expected);
+    let matches_all = tx.level >= feature_level::LARGE_SITES && row.voters.iter().chain(&row.learners).eq(expected);
     if row.voters != expected && !matches_all {
         return refuse(Refusal::InUse(format!("group {group} was placed otherwise meanwhile")));
     }

@@ -1,7 +1,7 @@
 //! Reading the directory.
 
 use core_types::limits::SUBMISSION_RECIPIENTS;
-use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId, SiteId, UnixMillis};
+use core_types::{AccountId, Address, Domain, GroupId, KvRead, NodeId, SiteId, UnixMillis, feature_level};
 
 use crate::directory::records;
 use crate::directory::resolve::{self, Resolution};
@@ -35,7 +35,7 @@ impl<'a> Reader<'a> {
 
     /// Whether the feature level allows large sites and front-only nodes.
     pub fn has_large_sites(&self) -> Result<bool, ReadError> {
-        Ok(crate::group::Reader::new(self.view).feature_level()? >= super::LARGE_SITE_LEVEL)
+        Ok(crate::group::Reader::new(self.view).feature_level()? >= feature_level::LARGE_SITES)
     }
 
     /// Whether a node lacks the role `store`.

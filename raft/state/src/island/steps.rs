@@ -52,11 +52,6 @@ pub enum MergeStep {
     },
 }
 
-impl MergeStep {
-    /// The feature level of the op.
-    pub const LEVEL: u32 = 6;
-}
-
 /// Names a staged part. It is refused unless `merged` and `after` are current, because two nodes may submit one island.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StagedPart {

@@ -1,7 +1,7 @@
 //! A message on its way: one entry for each destination of it.
 
 use core_types::limits::{QUEUE_EXPIRY, QUEUE_HOME_EXPIRY};
-use core_types::{AccountId, Address, BlobId, Domain, MessageGuid, NodeId, QueueId, UnixMillis};
+use core_types::{AccountId, Address, BlobId, Domain, MessageGuid, NodeId, QueueId, UnixMillis, feature_level};
 use serde::{Deserialize, Serialize};
 
 use crate::command::Receipts;
@@ -60,14 +60,11 @@ pub struct QueueEntry {
 }
 
 impl QueueEntry {
-    /// The feature level of an entry with a delivery plan.
-    pub const PLAN_LEVEL: u32 = 2;
-
     /// The feature level that every node needs to read this entry.
     #[must_use]
     pub fn level(&self) -> u32 {
         match self.destination {
-            Destination::Local | Destination::Remote(_) if self.plan().is_some() => Self::PLAN_LEVEL,
+            Destination::Local | Destination::Remote(_) if self.plan().is_some() => feature_level::DELIVERY_PLANS,
             Destination::Local | Destination::Remote(_) => 1,
         }
     }

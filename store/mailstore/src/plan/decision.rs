@@ -1,9 +1,8 @@
 //! The spam filter's decision for one account. It is the planner's input, and the plan where no planner is installed.
 
-use core_types::AccountId;
+use core_types::{AccountId, feature_level};
 use directory::Account;
 use serde::{Deserialize, Serialize};
-use state::rows::QueueEntry;
 
 use super::{DeliveryPlan, Filing};
 use crate::{EnvelopeFrom, MailStore};
@@ -41,7 +40,7 @@ impl MailStore {
     /// Whether the feature level, as this node knows it, allows plans in the queue. It does not wait for a quorum.
     pub async fn can_queue_plans(&self) -> bool {
         let level = self.inner.groups.level().await;
-        level.is_ok_and(|level| level >= QueueEntry::PLAN_LEVEL)
+        level.is_ok_and(|level| level >= feature_level::DELIVERY_PLANS)
     }
 
     /// Whether the account is at another site, so that all of its mail passes through the queue.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use consensus::{Membership, ProposeError, Unavailable};
-use core_types::{GroupId, UnixMillis};
+use core_types::{GroupId, UnixMillis, feature_level};
 use state::{Command, Outcome};
 use tokio::time::Instant;
 
@@ -15,15 +15,17 @@ use super::wire::{GroupState, Operation, Proposed};
 use crate::deliver::needs_new_receipts;
 use crate::{MailStore, StoreError};
 
-/// The feature level from which a node may lack groups of its own site.
-const LEVEL: u32 = 6;
 /// How long a group is tried while none of its nodes is known to be reachable.
 const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl MailStore {
-    /// Whether the cluster has [`LEVEL`], as far as this node knows without waiting.
+    /// Whether the cluster has [`feature_level::LARGE_SITES`], as far as this node knows without waiting.
     pub(crate) async fn has_partial_replication(&self) -> bool {
-        self.inner.groups.level().await.is_ok_and(|level| level >= LEVEL)
+        self.inner
+            .groups
+            .level()
+            .await
+            .is_ok_and(|level| level >= feature_level::LARGE_SITES)
     }
 
     /// Whether the queue and the spool reach this group through another node. A mirror forwards ops itself.

@@ -1,5 +1,7 @@
 //! `Append`: all or nothing, once, also across a merge.
 
+use core_types::feature_level;
+
 use super::shared::merged;
 use super::*;
 use crate::command::{Append, AppendedMessage};
@@ -33,7 +35,7 @@ fn inbox(group: &Group) -> Vec<u8> {
 }
 
 fn with_quota(messages: &[u8], quota: u64) -> Group {
-    let mut group = Group::with_ann().at_level(Append::LEVEL);
+    let mut group = Group::with_ann().at_level(feature_level::BATCH_APPEND);
     for number in messages {
         group.deliver(*number);
     }

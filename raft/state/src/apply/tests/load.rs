@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use core_types::{Slot, UidValidity};
+use core_types::{Slot, UidValidity, feature_level};
 use proptest::prelude::*;
 
 use super::histories::{ALL, adopt_superiors, compare_blobs, draft};
 use super::model::Model;
 use super::shared::merged;
 use super::*;
-use crate::load::{LEVEL, Load, LoadedMessage, Numbers, Step};
+use crate::load::{Load, LoadedMessage, Numbers, Step};
 use crate::rows::{MailboxRow, MessageRow, SpecialUse};
 
 const SOURCE: Numbers = Numbers {
@@ -52,7 +52,7 @@ fn add(mailbox: MailboxGuid, messages: &[(u8, u32)]) -> MailboxOp {
 }
 
 fn begun() -> Group {
-    let mut group = recovery::group().at_level(LEVEL);
+    let mut group = recovery::group().at_level(feature_level::BULK_LOAD);
     group.done(begin(INBOX, SOURCE));
     group
 }
@@ -128,7 +128,7 @@ fn no_uid_is_given_twice() {
 
 #[test]
 fn a_rename_keeps_a_loaded_uid_validity_unless_another_mailbox_had_it() {
-    let mut group = Group::with_ann().at_level(LEVEL);
+    let mut group = Group::with_ann().at_level(feature_level::BULK_LOAD);
     let rename = |number: u8, to: &str| MailboxOp::RenameMailbox {
         account: ANN,
         mailbox: mailbox(number),
@@ -149,7 +149,7 @@ fn a_rename_keeps_a_loaded_uid_validity_unless_another_mailbox_had_it() {
 
 #[test]
 fn numbers_that_cannot_be_kept_are_refused() {
-    let mut group = Group::with_ann().at_level(LEVEL);
+    let mut group = Group::with_ann().at_level(feature_level::BULK_LOAD);
     let own = row(&group, INBOX).uid_validity;
     group.deliver(1);
     assert!(cannot_keep(&group.ask(begin(INBOX, SOURCE))));
@@ -174,7 +174,7 @@ fn numbers_that_cannot_be_kept_are_refused() {
 
 #[test]
 fn an_unused_mailbox_gives_up_its_special_use() {
-    let mut group = Group::with_ann().at_level(LEVEL);
+    let mut group = Group::with_ann().at_level(feature_level::BULK_LOAD);
     let (numbers, special_use) = (SOURCE, Some(SpecialUse::Sent));
     group.ask(MailboxOp::CreateMailbox {
         account: ANN,
@@ -192,7 +192,7 @@ fn an_unused_mailbox_gives_up_its_special_use() {
 
 #[test]
 fn an_island_cannot_load_and_its_mail_never_takes_a_reserved_uid() {
-    let mut fork = recovery::group().at_level(LEVEL);
+    let mut fork = recovery::group().at_level(feature_level::BULK_LOAD);
     let command = fork.command(Op::Mailbox(begin(INBOX, SOURCE)));
     let refused = apply_on_island(&fork.engine, Slot(3), &command).unwrap().outcome;
     assert_eq!(refused, Outcome::Refused(Refusal::NeedsMajority));
@@ -217,7 +217,7 @@ fn a_load_goes_on_after_a_recovery_and_after_an_account_move() {
     let mut old = begun();
     old.ask(add(INBOX, &[(1, 1)]));
     let mut recovered = recovery::recovered(&old, 3, None);
-    let mut moved = Group::new(MachineKind::Mailbox).at_level(LEVEL);
+    let mut moved = Group::new(MachineKind::Mailbox).at_level(feature_level::BULK_LOAD);
     relocation::move_ann(&mut old, &mut moved);
     for group in [&mut recovered, &mut moved] {
         group.done(begin(INBOX, SOURCE));
@@ -304,7 +304,7 @@ proptest! {
 
     #[test]
     fn random_histories_with_loads_show_what_the_model_shows(drafts in prop::collection::vec(draft(), 100..200)) {
-        let mut group = Group::with_ann().at_level(LEVEL);
+        let mut group = Group::with_ann().at_level(feature_level::BULK_LOAD);
         let mut model = Model { time: START.0, ..Model::default() };
         model.apply(&MailboxOp::CreateAccount { account: ANN, inbox: INBOX, mailboxes: vec![], quota_bytes: None });
         let (mut reserved, mut seen) = (Reserved::new(), BTreeMap::new());

@@ -1,5 +1,7 @@
 //! Restoring and dropping deleted mail, and pruning under a policy.
 
+use core_types::feature_level;
+
 use super::*;
 use crate::retention::{self, Location, Policy, Retention};
 
@@ -9,7 +11,7 @@ const IN_FOLDER: Location = Location::Mailbox(MailboxGuid([2; 16]), Uid(1));
 
 /// Message 1 is expunged, 2 and 3 are in a deleted mailbox, and 4 is in INBOX.
 fn with_deleted_mail() -> Group {
-    let mut group = Group::with_ann().at_level(Retention::LEVEL);
+    let mut group = Group::with_ann().at_level(feature_level::RETENTION);
     group.deliver(1);
     group.create("Work", 2);
     group.ask(delivery(2, mailbox(2)));
