@@ -81,14 +81,14 @@ pub(crate) enum Request {
         /// How long their answers are waited for, in milliseconds.
         patience: u64,
     },
-    /// As `Propose`, but success is answered with [`Response::Committed`]. Releases up to 0.3 cannot decode it.
+    /// As `Propose`, but success is answered with [`Response::Committed`]. Version 0.1 cannot decode it.
     ProposeAndCommit {
         command: EncodedCommand,
         /// How long the asker waits, in milliseconds.
         patience: u64,
     },
     /// As `ReadIndex`, from a voter that confirms the leader in the request itself. Success is answered with
-    /// [`Response::CommitIndex`], or as `ReadIndex` is. Releases up to 0.3 cannot decode it.
+    /// [`Response::CommitIndex`], or as `ReadIndex` is. Version 0.1 cannot decode it.
     ConfirmedReadIndex {
         /// The sender's vote at a moment after the read began.
         vote: Vote,

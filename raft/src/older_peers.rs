@@ -1,4 +1,4 @@
-//! The replicas of a group that run a release up to 0.3, as far as their requests and refusals show.
+//! The replicas of a group that run version 0.1, as far as their requests and refusals show.
 //!
 //! This only selects between requests that are all correct, so a wrong guess costs time and nothing else.
 

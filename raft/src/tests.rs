@@ -79,7 +79,7 @@ pub(super) struct Net {
     crossed: Mutex<Vec<crate::frame::Request>>,
     /// While this is set, it collects all Raft requests.
     recorded: Mutex<Option<Vec<crate::frame::Frame>>>,
-    /// Nodes that decode only the requests of release 0.3, while requests are recorded.
+    /// Nodes that decode only the requests of version 0.1, while requests are recorded.
     older: Mutex<BTreeSet<NodeId>>,
 }
 

@@ -218,7 +218,7 @@ impl Backup<'_> {
         account: &mut Account,
     ) -> Result<bool, Failure> {
         let mut is_exact = true;
-        // A backup by version 0.10 has no pages of calendars and address books.
+        // An earlier backup may have no pages of calendars and address books.
         let lacks_groupware = contents.has_groupware && account.groupware.is_empty();
         if account.records.is_empty() || lacks_groupware || account.records_stamp != contents.records_stamp {
             let records = read_account_records(self.client, address).await?;

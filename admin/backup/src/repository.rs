@@ -37,7 +37,7 @@ pub struct Repository {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Catalog,
-    /// Pages of events and contacts. In the catalog's folder, a prune by version 0.10 would delete them.
+    /// Pages of events and contacts. Their own folder protects them from a prune that does not know them.
     Groupware,
     Message,
 }

@@ -323,7 +323,7 @@ pub const TRASH_EXPIRE_AFTER: Definition = Definition {
     value: ValueType::Seconds { min: 10 },
     default: Unset::Initial(30 * 24 * 3600),
     secret: false,
-    help: "The time after which a message in Trash or Junk is expunged. It is off in a cluster from before 0.6.",
+    help: "The time after which a message in Trash or Junk is expunged. It is off in a cluster created by 0.1.",
     guide: "guides/trash-and-junk.md",
 };
 

@@ -114,7 +114,7 @@ async fn ask_all(cluster: &Cluster, request: &Request) -> Result<api::Bans, Admi
             }
             Ok(Response::Changes(..) | Response::Merged) => "unexpected response".to_owned(),
             Err(RequestError::Starting(_) | RequestError::Unknown(_)) => {
-                "it is starting, or runs a version before 0.3".to_owned()
+                "it is starting, or runs version 0.1".to_owned()
             }
             Err(error) => error.to_string(),
         };

@@ -179,7 +179,7 @@ transport::impl_service!(Restarter, RestartProtocol);
 
 const SERVICE: ServiceId = ServiceId(42);
 const VERSION: u8 = 1;
-const NEEDS_LEVEL: &str = "nodes before version 0.7 cannot be restarted on request: install the new version and run \
+const NEEDS_LEVEL: &str = "nodes of version 0.1 cannot be restarted on request: install the new version and run \
      `systemctl restart everpost` on one node at a time, waiting until `everpost check` passes; then run \
      `everpost cluster upgrade`";
 /// Longer than a preflight may take, and shorter than the command line waits.

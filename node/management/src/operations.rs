@@ -140,7 +140,7 @@ impl Operations {
         let answer = OperationsProtocol::call(transport, node, Class::Store, &request, timeout).await;
         answer.map_err(|error| match error {
             RequestError::Call(CallError::Refused(reason)) => refused(reason),
-            RequestError::Starting(_) => refused(format!("node {node} is starting, or runs a version before 0.8")),
+            RequestError::Starting(_) => refused(format!("node {node} is starting, or runs version 0.1")),
             _ => silent(),
         })
     }

@@ -58,9 +58,7 @@ impl Installed for Program {
             .find_map(|line| line.strip_prefix("everpost ")?.split(' ').next());
         match (output.status.code(), version) {
             (Some(0), Some(version)) => Ok(version.to_owned()),
-            (Some(2), _) => Err(format!(
-                "{path} is older than version 0.7 and cannot read this node's data"
-            )),
+            (Some(2), _) => Err(format!("{path} is too old and cannot read this node's data")),
             _ => {
                 let words: Vec<&str> = stderr.split_whitespace().take(200).collect();
                 Err(format!(

@@ -141,7 +141,7 @@ impl Nodes<'_> {
 fn reason(error: &RequestError) -> String {
     match error {
         RequestError::Starting(_) | RequestError::Unknown(_) => {
-            "it is starting, or its version is too old to keep a trace (before 0.3)".to_owned()
+            "it is starting, or its version is too old to keep a trace".to_owned()
         }
         error => format!("it does not answer ({error})"),
     }

@@ -6,7 +6,7 @@
 //!   follower sends its own vote along. If it and the leader are a quorum, the leader needs no round of heartbeats. No
 //!   clock is involved.
 //!
-//! A leader of a release up to 0.3 refuses these requests, and is sent the plain ones.
+//! A leader of version 0.1 refuses these requests, and is sent the plain ones.
 
 use core_types::NodeId;
 use openraft::raft::AppendEntriesRequest;

@@ -11,8 +11,8 @@
 //!
 //! The ports are those that stand here when none is given. In user and password `%40` is `@`, and so on (RFC 3986 2.1).
 //!
-//! `?sha256=FINGERPRINT` at the end pins the smart host's certificate and makes TLS mandatory. Versions before 0.3 find
-//! such a route malformed, and defer its mail.
+//! `?sha256=FINGERPRINT` at the end pins the smart host's certificate and makes TLS mandatory. Version 0.1 finds
+//! such a route malformed, and defers its mail.
 
 use std::net::Ipv6Addr;
 

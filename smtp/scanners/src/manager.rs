@@ -163,7 +163,7 @@ impl Manager {
             Ok(Response::Passed(detail)) => (TestResult::Ok, detail),
             Ok(Response::Failed(detail)) => (TestResult::Failed, detail),
             Err(RequestError::Starting(_) | RequestError::Unknown(_)) => {
-                let detail = "the node is starting, or its version (before 0.5) does not use scanners";
+                let detail = "the node is starting, or its version does not use scanners";
                 (TestResult::Untested, detail.to_owned())
             }
             Err(error) => (TestResult::Untested, format!("the node does not answer ({error})")),

@@ -47,7 +47,7 @@ pub const JOIN_VERSION: u8 = 2;
 pub const RETURN_VERSION: u8 = 3;
 /// Of the answer to either.
 pub const JOINED_VERSION: u8 = 4;
-/// Version byte of a request by a new front-only node. Versions before 0.10 refuse it.
+/// Version byte of a request by a new front-only node. Version 0.1 refuses it.
 pub const FRONT_JOIN_VERSION: u8 = 5;
 /// Octets of a response, which lists every node of the cluster with its uplinks.
 pub const JOIN_RESPONSE_BYTES: u64 = 4 * 1024 * 1024;

@@ -146,7 +146,7 @@ fn a_change_of_engine_starts_empty_and_keeps_the_old_index() {
     put(&sled, SAVES, b"sled").unwrap();
     sled.close().unwrap();
     drop(sled);
-    // Version 0.4 creates its index beside redb's file, which is stale from then on.
+    // Version 0.1 creates its index beside redb's file, which is stale from then on.
     fs::copy(replaced(1).join(REDB_FILE), directory.join(REDB_FILE)).unwrap();
     assert_eq!(all(&open(&directory)), Rows::new());
     assert!(replaced(2).join("db").exists());

@@ -1,4 +1,4 @@
-//! The parts of a delivery plan that version 0.5 does not know, and the refusal of a message in the SMTP session.
+//! The optional parts of a delivery plan, and the refusal of a message in the SMTP session.
 
 use core_types::{Address, UnixMillis};
 use serde::{Deserialize, Serialize};
@@ -56,7 +56,7 @@ impl PlanExtras {
 }
 
 impl Verdict {
-    /// The form in which the verdict of the end of DATA enters a queue. A node of version 0.5 may lead that queue, and
+    /// The form in which the verdict of the end of DATA enters a queue. An older node may lead that queue, and
     /// would leave a plan with extras waiting. Such a plan is therefore evaluated again by whoever leads.
     pub(crate) fn for_any_node(&self) -> Self {
         match self {
