@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-use core_types::{Incarnation, KvEngine, Slot};
-use fixtures::{Fixtures, from_hex, to_hex};
+use core_types::{Incarnation, KvEngine, Slot, hex};
+use fixtures::Fixtures;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -79,7 +79,7 @@ fn both_versions_of_the_queue_row_keep_their_bytes() {
         |bytes| store::decode(&[], bytes),
     );
     for (_, fixture) in FIXTURES.lines("rows/1b-queue-v1") {
-        let bytes = from_hex(fixture.split_once(' ').unwrap().0);
+        let bytes = hex::decode(fixture.split_once(' ').unwrap().0).unwrap();
         assert_eq!(QueueEntry::from_row(&[], &bytes).unwrap().to_row().unwrap(), bytes);
     }
 }
@@ -173,11 +173,15 @@ fn replay(path: &Path, kind: MachineKind, spaces: &mut BTreeSet<u8>) {
         let bytes = if is_draft {
             store::encode(&serde_json::from_str::<Command>(rest).unwrap()).unwrap()
         } else {
-            from_hex(rest.split_once(' ').unwrap().0)
+            hex::decode(rest.split_once(' ').unwrap().0).unwrap()
         };
         let outcome = apply_line(&engine, kind, mode, &bytes);
         let digest = digest::stored(&engine).unwrap().map(u64::to_le_bytes);
-        let found = format!("{mode} {} {} {outcome}", to_hex(&bytes), to_hex(digest.as_flattened()));
+        let found = format!(
+            "{mode} {} {} {outcome}",
+            hex::encode(&bytes),
+            hex::encode(digest.as_flattened())
+        );
         if !is_draft {
             assert_eq!(found, line, "{}:{number} replays differently", path.display());
         }

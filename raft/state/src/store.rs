@@ -4,7 +4,7 @@
 
 use core_types::codec::{self, CodecError};
 use core_types::limits::ENTRY_BYTES_MAX;
-use core_types::{KvError, KvRead};
+use core_types::{KvError, KvRead, hex};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -106,11 +106,5 @@ pub(crate) fn text(key: &[u8], at: usize) -> Result<&str, ReadError> {
 }
 
 pub(crate) fn corrupt(key: &[u8], what: &str) -> ReadError {
-    use std::fmt::Write;
-    let mut text = String::with_capacity(key.len() * 2 + what.len() + 6);
-    for byte in key {
-        // Writing to a string does not fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    ReadError::Corrupt(format!("row {text}: {what}"))
+    ReadError::Corrupt(format!("row {}: {what}", hex::encode(key)))
 }

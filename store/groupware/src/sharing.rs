@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin_types::values::clean_address;
-use core_types::{AccountId, Address, Domain};
-use data_encoding::HEXLOWER_PERMISSIVE;
+use core_types::{AccountId, Address, Domain, hex};
 use directory::{Access, Account};
 use futures_util::future::join_all;
 use identity::tenants;
@@ -181,7 +180,7 @@ impl Collection {
     pub async fn set_feed(&self, enabled: bool) -> Result<Option<String>> {
         allow_if(self.rights == Rights::Owner && self.is_writable() && self.kind == Kind::Calendar)?;
         let random: [u8; 16] = self.home.0.mail.store().entropy().bytes();
-        self.edit_sharing(&|sharing| sharing.feed = enabled.then(|| HEXLOWER_PERMISSIVE.encode(&random)))
+        self.edit_sharing(&|sharing| sharing.feed = enabled.then(|| hex::encode(&random)))
             .await?;
         self.feed_token().await
     }

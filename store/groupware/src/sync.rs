@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use data_encoding::HEXLOWER_PERMISSIVE;
+use core_types::hex;
 use state::records::Version;
 
 use crate::home::allow_if;
@@ -91,7 +91,7 @@ impl Collection {
     }
 
     pub(crate) fn token(&self, version: Version, after: Option<&str>) -> String {
-        let after = after.map(|name| format!(".{}", HEXLOWER_PERMISSIVE.encode(name.as_bytes())));
+        let after = after.map(|name| format!(".{}", hex::encode(name.as_bytes())));
         format!("{}{version}{}", self.token_prefix(), after.unwrap_or_default())
     }
 
@@ -100,7 +100,7 @@ impl Collection {
         match rest.split_once('.') {
             Some((version, after)) => Some((
                 version.parse().ok()?,
-                Some(String::from_utf8(HEXLOWER_PERMISSIVE.decode(after.as_bytes()).ok()?).ok()?),
+                Some(String::from_utf8(hex::decode(after)?).ok()?),
             )),
             None => Some((rest.parse().ok()?, None)),
         }

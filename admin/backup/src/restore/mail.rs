@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use admin_api::system_state::to_hex;
 use admin_api::transfer::{LoadMessage, Loaded, MessageInfo};
+use core_types::hex;
 use ctl::output::visible;
 use ctl::transfer::BATCH_MESSAGES;
 use ctl::{Exit, Failure};
@@ -151,7 +151,7 @@ fn to_load(message: &MessageInfo, keeps_identity: bool) -> Result<LoadMessage, F
         let mut guid = [0; 16];
         let filled = SystemRandom::new().fill(&mut guid);
         filled.map_err(|_| Failure::new(Exit::Failed, "the system has no random numbers"))?;
-        load.guid = to_hex(&guid);
+        load.guid = hex::encode(&guid);
         // The next EXPUNGE would remove it again.
         load.flags.retain(|flag| flag != "\\Deleted");
     }

@@ -1,6 +1,6 @@
 //! The calls of a disk as a trace sees them.
 
-use core_types::DiskErrorKind;
+use core_types::{DiskErrorKind, hex};
 
 use super::faults::Effect;
 
@@ -110,7 +110,7 @@ impl CallEvent<'_> {
     /// The call as one line, the same for the same call, to be hashed or shown.
     #[must_use]
     pub fn line(&self) -> String {
-        let digest: String = self.digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::encode(&self.digest[..8]);
         let mut line = format!(
             "{} {} {} {}+{} {digest}",
             self.class.name(),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use core_types::Domain;
+use core_types::{Domain, hex};
 use dns::{RData, RecordType, Validated};
 use outbound::tls::public_key;
 use ring::digest::{SHA256, SHA512, digest};
@@ -148,7 +148,7 @@ impl Tlsa {
 impl fmt::Display for Tlsa {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} {} {} ", self.usage, self.selector, self.matching)?;
-        self.data.iter().try_for_each(|byte| write!(formatter, "{byte:02X}"))
+        formatter.write_str(&hex::encode(&self.data).to_ascii_uppercase())
     }
 }
 
