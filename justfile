@@ -8,9 +8,9 @@ verify:
 ci:
     .ci/run
 
-# The tests outside the gate, all or some: `just full mutants seeds`.
-full *parts:
-    .ci/full {{parts}}
+# The tests outside the gate, oldest result first: `just full status`, `just full --jobs 3 mutants web`.
+full *arguments:
+    .ci/full {{arguments}}
 
 # Apply the fixes of rustfmt and clippy.
 fix:
@@ -24,7 +24,7 @@ t crate *options:
 
 # One end-to-end program, on the incremental debug build: `just e2e kill_nine --rounds 20`.
 e2e name *options:
-    cargo build --workspace --locked --features everpost/failpoints --bin everpost --bin everpost-bench
+    cargo build --workspace --locked --features everpost/failpoints,simtests/simulation --bins --examples
     python3 node/tests/e2e/{{name}}.py --binary target/debug/everpost {{options}}
 
 # What a release must pass: both scripts at larger sizes and a seed campaign. About fifteen hours on two cores.
@@ -34,7 +34,7 @@ release-check seeds="3000":
     export MANY_MESSAGES=50000 CAMPAIGN_SEEDS={{seeds}}
     failed=""
     TIMEOUT_FACTOR=3 .ci/run || failed+=" run"
-    TIMEOUT_FACTOR=12 .ci/full default campaign cuts || failed+=" full"
+    TIMEOUT_FACTOR=12 .ci/full --results target/ci/release-check-{{seeds}}.tsv default campaign cuts || failed+=" full"
     echo "failed:${failed:- nothing}"
     [ -z "$failed" ]
 

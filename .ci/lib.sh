@@ -1,21 +1,23 @@
 # shellcheck shell=bash
-# Shared by .ci/run and .ci/full: timed steps, parallel lanes, the summary, and the builds that both need.
+# The timed steps, parallel lanes and summary of .ci/run, and the packages and builds that it shares with .ci/full.
 #
 # A step is a program or a shell function. It runs in a process of its own, so a function sees only exported variables.
 # TIMEOUT_FACTOR multiplies every timeout, for slow machines and for larger test sizes.
 
 set -uo pipefail
-export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_TARGET_DIR=$PWD/target CI=1 PYTHONDONTWRITEBYTECODE=1
+export CARGO_TERM_COLOR=never CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0} CARGO_TARGET_DIR=$PWD/target
+export CI=1 PYTHONDONTWRITEBYTECODE=1
 export OUT=target/ci/${0##*/}
 # Programs run from copies, because a later build may relink the originals.
-export DEBUG=$OUT/debug/everpost OPTIMISED=$OUT/optimised/everpost SIM=$OUT/optimised/sim
+export DEBUG=$OUT/debug/everpost SIM=$OUT/debug/sim
+export BUILDS=target/ci/builds TEST_FEATURES=everpost/failpoints,simtests/simulation
 TIMEOUT_FACTOR=${TIMEOUT_FACTOR:-1}
 lanes=()
 
 # Empties the output directory. Called once, before the first step.
 begin() {
     rm -rf "$OUT"
-    mkdir -p "$OUT/debug" "$OUT/optimised"
+    mkdir -p "$OUT"
     : >"$OUT/results"
     # shellcheck disable=SC2046
     export -f $(compgen -A function)
@@ -138,18 +140,6 @@ missing_packages() {
     compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null || echo libfaketime
 }
 
-# The missing packages that only .ci/full needs.
-missing_full_packages() {
-    not_installed fail2ban:fail2ban-regex opendkim:opendkim python3-dkim:dkimsign haproxy:haproxy pebble:pebble \
-        unbound:unbound bind9-dnsutils:dig bind9-utils:named-checkzone ldnsutils:ldns-signzone \
-        clamav-daemon:clamd clamav-milter:clamav-milter rspamd:rspamd spamd:spamd amavisd-new:amavisd \
-        offlineimap3:offlineimap neomutt:neomutt socat:socat npm:npm python3-pip:pip3 \
-        sieve-connect:sieve-connect gsasl:gsasl msmtp:msmtp php-cli:php chromium:chromium chromium-driver:chromedriver
-    [ -d /usr/share/roundcube/plugins/managesieve ] || echo roundcube-core roundcube-plugins roundcube-sqlite3
-    [ -e /usr/lib/dovecot/imap ] || echo dovecot-imapd
-    /usr/bin/python3 -c 'import nacl' 2>/dev/null || echo python3-nacl
-}
-
 # packages PACKAGE...: a step that installs these Debian packages, if any.
 packages() {
     [ $# -gt 0 ] || return 0
@@ -164,27 +154,57 @@ packages() {
 
 # The README's test command. With failpoints, a node kills itself at the points that an end-to-end program names.
 cargo_test() {
-    cargo test --workspace --locked --features everpost/failpoints --quiet "$@"
+    cargo test --workspace --locked --features "$TEST_FEATURES" --quiet "$@"
 }
 
-# Programs with heavy loads look for the load generator beside the binary.
+# tree_commit [EARLIER]: prints HEAD, with `-dirty` if the work tree differs from it. Given its own earlier output, it
+# prints that commit, with `-dirty` unless the work tree matched it both then and now.
+tree_commit() {
+    local now changes
+    now=$(git rev-parse --short=12 HEAD) &&
+        changes=$(git --no-optional-locks status --porcelain -- ':!.ci/results.tsv*') || return
+    now+=${changes:+-dirty}
+    if [ "${1:-$now}" = "$now" ]; then echo "$now"; else echo "${1%-dirty}-dirty"; fi
+}
+
+# build NAME: runs `compile_NAME DIRECTORY`, which puts binaries there, and keeps them with their commit in
+# $BUILDS/NAME. A build that fails or is interrupted leaves the previous one in place.
+build() {
+    local commit new=$OUT/$1.new
+    rm -rf "$new" && mkdir -p "$new" "$BUILDS" && commit=$(tree_commit) &&
+        "compile_$1" "$new" && tree_commit "$commit" >"$new/commit" &&
+        (flock 9 && rm -rf "${BUILDS:?}/$1" && mv "$new" "$BUILDS/$1") 9<"$BUILDS"
+}
+
+# use_build NAME: links the files of the last such build into $OUT/NAME, where no later build replaces them.
+use_build() {
+    if [ ! -e "$BUILDS/$1/commit" ]; then
+        echo "there is no $1 build in $BUILDS; run without --no-build"
+        return 1
+    fi
+    rm -rf "${OUT:?}/$1" && flock "$BUILDS" cp -al "$BUILDS/$1" "$OUT/$1"
+}
+
+# The same packages and features as in cargo_test, so that the two share every library.
+compile_debug() {
+    local tests
+    tests=$(cargo build --workspace --locked --features "$TEST_FEATURES" --quiet --bins --example interpret \
+        --test simulation --message-format json-render-diagnostics |
+        sed -n 's|.*"executable":"\([^"]*/simulation-[0-9a-f]*\)".*|\1|p') &&
+        cp "$tests" "$1/simulation" &&
+        cp target/debug/{everpost,everpost-bench,sim,examples/interpret} "$1"
+}
+
+# Everything that the gate runs: the Rust tests, $DEBUG, $SIM and the simulation's tests.
 build_debug() {
-    cargo_test --no-run &&
-        cp target/debug/everpost "$DEBUG" &&
-        cp target/debug/everpost-bench "$OUT/optimised/"
+    cargo_test --no-run && build debug && use_build debug
 }
 
-build_simulation() {
-    cargo sim-test --locked --quiet --no-run &&
-        cp target/debug/sim "$SIM" &&
-        cp target/debug/everpost-optimised "$OPTIMISED"
-}
-
-# simulation_tests FILTER...: the tests of `cargo sim-test` that the filter selects. Selecting none is a failure.
+# simulation_tests FILTER...: the simulation's tests that the filter selects. Selecting none is a failure.
 simulation_tests() {
-    cargo sim-test --locked --quiet -- --list "$@" | grep ': test$' >/dev/null || {
+    "$OUT/debug/simulation" --list "$@" | grep ': test$' >/dev/null || {
         echo "no simulation test matches: $*"
         return 1
     }
-    cargo sim-test --locked --quiet -- "$@"
+    "$OUT/debug/simulation" "$@"
 }

@@ -1,0 +1,270 @@
+"""The steps of .ci/full by part, one row each: name, timeout in minutes, options and prerequisites.
+
+Sizes: KILL_ROUNDS (4), KILL_POINTS (7), KILL_ALONE (1), DAMAGE_CASES (9), MANY_MESSAGES (1000), GROW_NODES (7),
+SIM_SEEDS (60 fresh seeds of a family), SIM_MINUTES (2; no fresh seed of a family starts later), CAMPAIGN_SEEDS (3000).
+"""
+
+import os
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from runner import Load, Step
+
+# The commits of 0.1 and 0.11, with their builds. The release build also serves `bench/compare.py --before`.
+RELEASES = {"8f7f76c": "debug", "33f21abf": "release"}
+
+ROOT = Path(__file__).resolve().parents[1]
+SCENARIOS = sorted(path.stem for path in ROOT.glob("simtests/scenarios/*.txt"))
+MUTANTS = re.findall(r'Self::\w+ => "([\w-]+)"', (ROOT / "base/core/src/mutants.rs").read_text())
+# The simulation's tests that the gate or another step covers.
+COVERED = ["determinism::", "mutants::", *(f"scenarios::{name}" for name in SCENARIOS)]
+
+MANY_MESSAGES = int(os.environ.get("MANY_MESSAGES", 1000))
+SIM_SEEDS = int(os.environ.get("SIM_SEEDS", 60))
+SIM_MINUTES = float(os.environ.get("SIM_MINUTES", 2))
+CAMPAIGN_SEEDS = int(os.environ.get("CAMPAIGN_SEEDS", 3000))
+# For the families in which a seed takes a minute or more.
+SLOW_SEEDS = CAMPAIGN_SEEDS // 30 + 1
+
+ALONE = Load.ALONE
+SEED = "--seed $((16#${COMMIT:0:7}))"
+SCHEMATHESIS = '"$PWD/target/schemathesis/bin/st"'
+SIEVE = "python3 store/sieve/tests/differential.py --binary $OUT/debug/interpret"
+RUSTDOC = "RUSTDOCFLAGS='-Dwarnings --cfg tokio_unstable' cargo doc --no-deps --workspace --locked --quiet"
+DENY = "PATH=$PATH:$PWD/target/deny/bin cargo-deny --locked --log-level error check bans licenses sources"
+PACKAGES = "python3 node/tests/e2e/packages.py --binary $DEBUG"
+COMPARE = "python3 bench/compare.py --binary $OUT/release/everpost --scale 0.01 --rounds 1"
+
+
+def e2e(
+    program: str,
+    minutes: int,
+    options: str = "",
+    *,
+    variant: str = "",
+    needs: Sequence[str] = (),
+    load: Load = Load.WAITS,
+    build: str = "debug",
+    python: str = "python3",
+) -> Step:
+    name = f"e2e-{program}-{variant}" if variant else f"e2e-{program}"
+    command = f"{python} node/tests/e2e/{program}.py --binary $OUT/{build}/everpost {options}"
+    return Step(name, minutes, command, build, ("peers", *needs), load, isolated=True)
+
+
+def measure(program: str, minutes: int, variant: str = "", needs: Sequence[str] = ()) -> Step:
+    return e2e(program, minutes, variant=variant, needs=["generator", *needs], load=ALONE, build="release")
+
+
+def upgrade(program: str, minutes: int, commit: str, sites: bool = False) -> Step:
+    options = f"--released target/released/everpost-{commit}" + (" --sites" if sites else "")
+    variant = f"sites-{commit}" if sites else commit
+    return e2e(program, minutes, options, variant=variant, needs=[f"released {commit} {RELEASES[commit]}"], load=ALONE)
+
+
+def simulation(name: str, minutes: int, command: str) -> Step:
+    return Step(name, minutes, command, "debug", load=Load.ONE_CORE)
+
+
+def fresh(name: str, options: str, seeds: int = SIM_SEEDS, minutes: float = SIM_MINUTES) -> Step:
+    command = f"$SIM --fresh $COMMIT --jobs 2 --seeds {seeds} --until {minutes} {options}"
+    return Step(f"fresh-{name}", minutes + 10, command, "debug")
+
+
+def campaign(name: str, options: str, seeds: int = CAMPAIGN_SEEDS) -> Step:
+    command = f"$OUT/campaign/sim --fresh $COMMIT --jobs 2 --seeds {seeds} {options}"
+    return Step(f"campaign-{name}", CAMPAIGN_SEEDS // 4 + 20, command, "campaign")
+
+
+DEFAULT = {
+    "e2e": [
+        e2e("sites", 15, load=ALONE),
+        e2e("postfix", 15),
+        e2e("sink", 15, load=ALONE),
+        e2e("kill_all", 15, load=ALONE),
+        e2e("lost", 15),
+        e2e("returned", 15),
+        e2e("last_copy", 15),
+        e2e("cut", 15, needs=["namespace"], load=ALONE),
+        e2e("floating", 15, needs=["namespace"], load=ALONE),
+        e2e("exits", 15, needs=["namespace"]),
+        e2e("lockout", 15, needs=["namespace"], load=ALONE),
+        e2e("trace", 15),
+        e2e("smuggling", 15),
+        e2e("certificates", 15),
+        e2e("authentication", 15, load=ALONE),
+        e2e("outbound_tls", 15),
+        e2e("web", 15),
+        e2e("pebble", 15),
+        e2e("dns_failover", 15, needs=["namespace"], load=ALONE),
+        e2e("dns_update", 15, needs=["namespace"]),
+        e2e("sender_checks", 15),
+        e2e("held_mail", 15),
+        e2e("scanners", 15, needs=["namespace", "scanners"], load=ALONE),
+        e2e("spam", 15),
+        e2e("spam_training", 15),
+        e2e("attachments", 15, load=ALONE),
+        e2e("dovecot_imap", 15),
+        e2e("resync", 15),
+        e2e("append_extensions", 15),
+        e2e("imap_notify", 15),
+        e2e("shared_mailboxes", 15),
+        e2e("full_text", 15),
+        e2e("sieve_delivery", 15),
+        e2e("managesieve", 15, needs=["roundcube"]),
+        e2e("scram", 15),
+        e2e("roundcube", 15, needs=["browser", "roundcube"]),
+        e2e("imap_clients", 15, python="python_with_clients", needs=["clients"]),
+        e2e("kill_nine", 15, f"--rounds ${{KILL_ROUNDS:-4}} {SEED}", load=ALONE),
+        e2e("kill_points", 15, f"--rounds ${{KILL_POINTS:-7}} {SEED}", load=ALONE),
+        e2e("kill_alone", 15, f"--spool ${{KILL_ALONE:-1}} --islands ${{KILL_ALONE:-1}} {SEED}", load=ALONE),
+        e2e("damage_matrix", 15, f"--cases ${{DAMAGE_CASES:-9}} {SEED}"),
+        e2e("damage_alone", 15, "--only 'bit flipped'"),
+        e2e("three_sites", 15, load=ALONE),
+        e2e("uplinks", 15, needs=["namespace"], load=ALONE),
+        e2e("mirrors", 15, needs=["namespace"], load=ALONE),
+        e2e("limits", 15, load=ALONE),
+        e2e("floods", 15, load=ALONE),
+        e2e("many_domains", 15, f"--messages {MANY_MESSAGES} --domains {MANY_MESSAGES // 10}", load=ALONE),
+        e2e("grow", 15, "--nodes ${GROW_NODES:-7}", load=ALONE),
+        e2e("large_folder", 15, "--messages 20000", load=ALONE),
+        e2e("bench_smoke", 15, load=ALONE),
+    ],
+    "data": [
+        e2e("account_import", 15),
+        e2e("transfer_api", 15),
+        e2e("backup", 15, load=ALONE),
+        e2e("backup_restore", 15, needs=["s3"]),
+        e2e("undelete", 15),
+        e2e("cold_tier", 15, needs=["s3"]),
+        e2e("encryption_at_rest", 15),
+        e2e("setup_three", 15),
+        e2e("rolling_restart", 15, load=ALONE),
+        e2e("migration", 30, "--messages 20000", load=ALONE),
+    ],
+    "web": [
+        e2e("remote_admin", 20),
+        e2e("tenants", 20),
+        e2e("audit", 20),
+        e2e("web_login", 20, needs=["browser"]),
+        e2e("app_passwords", 20),
+        e2e("single_sign_on", 20, needs=["clients"]),
+        e2e("ldap_sync", 20, load=ALONE),
+        e2e("self_service", 20),
+        e2e("console_addresses", 20),
+        e2e("console_input", 20),
+        e2e("console_mail", 20),
+        e2e("console_operations", 20),
+        e2e("console_cluster", 20),
+        e2e("console_browser", 20, needs=["browser"]),
+        e2e("accessibility", 20, needs=["browser"]),
+        e2e("openapi_fuzz", 20, f"--schemathesis {SCHEMATHESIS}", needs=["namespace", "schemathesis"], load=ALONE),
+    ],
+    "jmap": [
+        e2e("jmap_libraries", 10, python="python_with_clients", needs=["browser"]),
+        e2e("jmap_nodes", 20),
+        e2e("jmap_cluster", 20),
+        e2e("jmap_sending", 20),
+        e2e("jmap_push", 20),
+        e2e("webmail", 20, needs=["browser"]),
+        e2e("webmail_reading", 20, needs=["browser"]),
+        e2e("webmail_compose", 20, needs=["browser"]),
+        e2e("webmail_hostile", 20, needs=["browser"]),
+        e2e("webmail_safety", 20, needs=["browser"]),
+        e2e("webmail_failover", 20, needs=["browser"]),
+    ],
+    "groupware": [
+        e2e("dav", 10, "--front", variant="front"),
+        e2e("dav_bad_input", 20),
+        e2e("dav_discovery", 20),
+        e2e("global_address_book", 20),
+        e2e("groupware_operations", 20),
+        e2e("groupware_survivor", 20),
+        e2e("invitation_failover", 20),
+        e2e("webmail_calendar", 20, needs=["browser"]),
+        e2e("webmail_contacts", 20, needs=["browser"]),
+        e2e("webmail_invitations", 20, needs=["browser"]),
+        e2e("webmail_suite", 20, needs=["browser"]),
+        e2e("applications", 20, python="python_with_clients", needs=["browser"]),
+        e2e("dav_clients", 20, python="target/caldav/bin/python", needs=["caldav"]),
+    ],
+    "scale": [
+        e2e("small_sites", 20),
+        e2e("takeover", 20, needs=["namespace"], load=ALONE),
+        e2e("front_nodes", 20),
+        e2e("large_site", 20, load=ALONE),
+        e2e("large_site_admin", 20, load=ALONE),
+        e2e("unknown_groups", 20),
+        e2e("idle_sites", 20, needs=["namespace"], load=ALONE),
+        e2e("tcp_fallback", 20, needs=["namespace"], load=ALONE),
+        e2e("jmap", 15, "--front", variant="front"),
+    ],
+    "scenarios": [
+        *(simulation(f"scenario-{name}", 20, f"simulation_tests --exact scenarios::{name}") for name in SCENARIOS),
+        simulation("simulation-checker", 20, f"simulation_tests --test-threads 1 --skip {' --skip '.join(COVERED)}"),
+    ],
+    "mutants": [simulation(f"mutant-{name}", 45, f"$SIM --mutant {name}") for name in MUTANTS],
+    "seeds": [simulation(f"seeds-{n}", 20, f"$SIM --fixed <(split -n r/{n}/6 simtests/seeds.txt)") for n in "123456"],
+    "fresh": [
+        fresh("faults", "--seconds 30"),
+        fresh("survivors", "--survivors --seconds 45"),
+        fresh("large-site", "--nodes=7 --seconds 30"),
+        fresh("sites", "--sites --seconds 30", seeds=12, minutes=1),
+    ],
+    "sieve": [Step("sieve-differential", 10, SIEVE, "debug", ("sieve",))],
+    "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
+    "upgrade": [
+        *(e2e("released_data", 5, f"--fixtures node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5)),
+        *(upgrade("upgrade", 15, commit) for commit in RELEASES),
+        *(upgrade("upgrade", 20, commit, sites=True) for commit in RELEASES),
+        # Only 0.1 creates clusters without the spam filter.
+        upgrade("spam_upgrade", 5, "8f7f76c"),
+    ],
+    "docs": [Step("rustdoc", 20, RUSTDOC, needs=("compiler",))],
+    "shipped": [
+        Step("release-size", 1, "release_size", "release", show_log=True),
+        e2e("spam_cost", 30, load=ALONE, build="release"),
+    ],
+}
+
+ONLY_IF_NAMED = {
+    "campaign": [
+        campaign("faults", ""),
+        campaign("outbound", "--outbound"),
+        campaign("survivors", "--survivors"),
+        campaign("followers", "--followers"),
+        campaign("sites", "--sites"),
+        campaign("two-nodes", "--nodes=2"),
+        campaign("mirrors", "--mirrors", SLOW_SEEDS),
+        campaign("wide", "--wide=4", SLOW_SEEDS),
+        campaign("large-site", "--nodes=12", SLOW_SEEDS),
+    ],
+    "cuts": [e2e("uplinks", 90, "--every-order", variant="every-order", needs=["namespace"], load=ALONE)],
+    # These download packages, so they keep the machine's network.
+    "packages": [
+        Step("debian-package", 30, f"{PACKAGES} --part deb", "debug", ("debootstrap",)),
+        Step("cargo-install", 60, f"{PACKAGES} --part cargo", needs=("compiler", "build debug")),
+    ],
+    "measure": [
+        Step("bench-compare", 15, COMPARE, "release", ("generator", "peers"), isolated=True),
+        measure("rates", 30),
+        measure("authentication_cost", 30),
+        measure("console_cost", 30),
+        measure("idle_cost", 30, needs=["namespace"]),
+        measure("small_memory", 30, needs=["namespace"]),
+        measure("many_accounts", 30, needs=["namespace"]),
+        measure("scale_cost", 30, needs=["namespace"]),
+        measure("user_cost", 30, needs=["namespace"]),
+        measure("webmail_cost", 60, needs=["browser", "roundcube"]),
+        measure("large_island", 60),
+        measure("large_folder", 60, variant="full-size"),
+    ],
+}
+
+STEPS = [
+    replace(step, parts=(part, "all", "default") if part in DEFAULT else (part, "all"))
+    for part, steps in (DEFAULT | ONLY_IF_NAMED).items()
+    for step in steps
+]

@@ -1,0 +1,179 @@
+# shellcheck shell=bash
+# The shell functions behind .ci/steps.py. `need_NAME` builds or installs the prerequisite NAME, once per run.
+# shellcheck disable=SC2046
+
+RELEASE_BYTES_MAX=80000000
+export WEED=${WEED:-$PWD/target/s3/bin/weed}
+
+need_compiler() {
+    [ -n "${NO_BUILD:-}" ] || return 0
+    echo "this needs the compiler; run without --no-build"
+    return 1
+}
+
+need_build() {
+    [ -n "${NO_BUILD:-}" ] || build "$1" || return
+    use_build "$1"
+}
+
+compile_release() {
+    local artifacts linked
+    artifacts=$(cargo build --release --locked --quiet --message-format json-render-diagnostics) &&
+        cp target/release/everpost "$1" &&
+        linked=$(cargo tree --locked -e normal,no-proc-macro --prefix none --format '{lib}' | awk 'NF {print $1}') &&
+        grep -o '[^"]*\.rlib' <<<"$artifacts" | crate_sizes | grep -wF "$linked" >"$1/crate-sizes"
+}
+
+# Reads paths of rlibs, and prints the bytes of code and data in each with the crate's name.
+crate_sizes() {
+    local rlib name
+    while read -r rlib; do
+        name=${rlib##*/lib}
+        size --totals "$rlib" 2>/dev/null | awk -v name="${name%%[-.]*}" 'END {print $1 + $2, name}'
+    done
+    return 0
+}
+
+release_size() {
+    local bytes
+    bytes=$(stat -c %s "$OUT/release/everpost") || return
+    echo "the ten largest crates, before the linker drops unused code:"
+    sort -rn "$OUT/release/crate-sizes" | awk 'NR <= 10 {printf "%6.1f MB  %s\n", $1 / 1e6, $2}'
+    echo "the release binary has $bytes bytes; the limit is $RELEASE_BYTES_MAX"
+    [ "$bytes" -le "$RELEASE_BYTES_MAX" ]
+}
+
+compile_generator() {
+    cargo build --release --workspace --locked --quiet --bin everpost-bench && cp target/release/everpost-bench "$1"
+}
+
+# Programs look for the load generator beside the binary.
+need_generator() {
+    need_build generator && ln -f "$OUT/generator/everpost-bench" "$OUT/release/"
+}
+
+compile_campaign() {
+    cargo build --profile campaign --locked --quiet -p simtests --features simulation --bin sim &&
+        cp target/campaign/sim "$1"
+}
+
+# need_released COMMIT debug|release: builds target/released/everpost-COMMIT from git history, unless it exists.
+need_released() {
+    local binary=target/released/everpost-$1 source target=$PWD/target/released/target options=()
+    [ ! -x "$binary" ] || return 0
+    need_compiler || return
+    if ! git cat-file -e "$1^{commit}"; then
+        echo "commit $1 is not in this clone; fetch it with \"git fetch --unshallow\""
+        return 1
+    fi
+    # Outside the clone, because cargo merges the configuration of every parent directory.
+    source=$(mktemp -d) && git archive "$1" | tar -xm -C "$source" || return
+    [ ! -e "$source/.ci/cargo.toml" ] || options+=(--config .ci/cargo.toml)
+    [ "$2" = debug ] || options+=(--release)
+    (cd "$source" && CARGO_TARGET_DIR=$target cargo build "${options[@]}" --locked --quiet --bin everpost) &&
+        mv "$target/$2/everpost" "$binary" && rm -r "$source"
+}
+
+# debian PACKAGE...: installs these packages, if any.
+debian() {
+    [ $# -gt 0 ] || return 0
+    if [ "$(id -u)" -eq 0 ]; then .ci/install-packages "$@"; else sudo -n .ci/install-packages "$@"; fi
+}
+
+# install_once DIRECTORY COMMAND...: runs the command, unless the same command has already filled the directory.
+install_once() {
+    [ "$(cat "$1/installed-by" 2>/dev/null)" != "${*:2}" ] || return 0
+    rm -rf "$1" && "${@:2}" && echo "${*:2}" >"$1/installed-by"
+}
+
+# venv DIRECTORY REQUIREMENT...
+venv() {
+    debian $(python3 -c 'import ensurepip' 2>/dev/null || echo python3-venv) &&
+        python3 -m venv "$1" && "$1/bin/pip" install --quiet "${@:2}"
+}
+
+# conda_forge DIRECTORY PACKAGE
+conda_forge() {
+    install_once "$1" micromamba create --quiet --yes --prefix "./$1" --override-channels --channel conda-forge "$2"
+}
+
+# The mail, DNS, LDAP and HTTP programs that the end-to-end programs talk to.
+need_peers() {
+    debian $(
+        missing_packages
+        not_installed fail2ban:fail2ban-regex opendkim:opendkim python3-dkim:dkimsign haproxy:haproxy pebble:pebble \
+            unbound:unbound bind9-dnsutils:dig bind9-utils:named-checkzone ldnsutils:ldns-signzone socat:socat \
+            offlineimap3:offlineimap neomutt:neomutt sieve-connect:sieve-connect gsasl:gsasl msmtp:msmtp \
+            slapd:/usr/sbin/slapd ldap-utils:ldapmodify oathtool:oathtool poppler-utils:pdftotext nodejs:node \
+            vdirsyncer:vdirsyncer apache2-bin:/usr/sbin/apache2 dovecot-imapd:/usr/lib/dovecot/imap \
+            dovecot-lmtpd:/usr/lib/dovecot/lmtp dovecot-pop3d:/usr/lib/dovecot/pop3
+        /usr/bin/python3 -c 'import nacl' 2>/dev/null || echo python3-nacl
+    )
+}
+
+need_scanners() {
+    debian $(not_installed clamav-daemon:clamd clamav-milter:clamav-milter rspamd:rspamd spamd:spamd \
+        amavisd-new:amavisd)
+}
+
+need_roundcube() {
+    debian $(
+        not_installed php-cli:php
+        [ -d /usr/share/roundcube/plugins/managesieve ] || echo roundcube-core roundcube-plugins roundcube-sqlite3
+    )
+}
+
+need_sieve() {
+    debian $(not_installed dovecot-sieve:sieve-test)
+}
+
+need_debootstrap() {
+    debian $(not_installed debootstrap:debootstrap dpkg-dev:dpkg-shlibdeps systemd:systemd-analyze iproute2:ip)
+}
+
+need_namespace() {
+    unshare --net --pid --fork --mount-proc true && return
+    echo "cannot create network and PID namespaces; run as root"
+    return 1
+}
+
+need_browser() {
+    need_namespace && debian $(not_installed chromium:chromium chromium-driver:chromedriver) && need_clients
+}
+
+# The mail clients, the OpenID provider and the accessibility checker that Debian does not package.
+need_clients() {
+    debian $(not_installed npm:npm python3-pip:pip3) &&
+        install_once target/clients/python pip3 install --quiet --target target/clients/python imapclient==4.1.0 \
+            jmapc==0.4.0 authlib==1.10.0 social-auth-core==7.4.0 &&
+        install_once target/clients/node_modules npm install --silent --ignore-scripts --prefix target/clients \
+            imapflow@2.10.2 jmap-jam@0.13.1 oidc-provider@8.8.1 axe-core@4.14.1
+}
+
+python_with_clients() {
+    PYTHONPATH=target/clients/python NODE_PATH=$PWD/target/clients/node_modules python3 "$@"
+}
+
+need_schemathesis() {
+    install_once target/schemathesis venv target/schemathesis schemathesis==4.32.5
+}
+
+need_caldav() {
+    install_once target/caldav venv target/caldav caldav==3.7.0 caldav-server-tester==1.7.0 vobject==0.9.12
+}
+
+# SeaweedFS, an S3 server that Debian does not package.
+need_s3() {
+    [ -x "$WEED" ] || conda_forge target/s3 seaweedfs
+}
+
+need_deny() {
+    if command -v cargo-deny >/dev/null; then
+        return
+    elif command -v micromamba >/dev/null; then
+        conda_forge target/deny cargo-deny
+    else
+        echo 'cargo-deny is missing; install it with "cargo install cargo-deny --locked", or install micromamba'
+        return 1
+    fi
+}

@@ -1,0 +1,221 @@
+"""Tests of .ci/full: its table of steps, and its runner on fake steps in a temporary repository."""
+
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from pathlib import Path
+
+CI = Path(__file__).resolve().parents[1]
+sys.path.insert(0, str(CI))
+
+from results import load  # noqa: E402
+from runner import UNSHARE  # noqa: E402
+from steps import MUTANTS, ROOT, SCENARIOS, STEPS  # noqa: E402
+
+SOURCES = {path.stem: path.read_text() for path in ROOT.glob("node/tests/e2e/*.py")}
+FAKE_FUNCTIONS = """
+note() { echo "$1" >>target/notes; }
+await() { until [ -e "target/$1" ]; do sleep 0.02; done; }
+compile_fake() { note build; cp source "$1/binary"; }
+need_tool() { note tool; }
+need_missing() { false; }
+"""
+
+
+def programs_in(text):
+    return set(re.findall(r"node/tests/e2e/(\w+)\.py", text) + re.findall(r"\be2e \S+ \d+ (\w+)", text))
+
+
+def with_imports(modules):
+    imports = {name for it in modules for name in re.findall(r"^(?:from|import) (\w+)", SOURCES[it], re.M)}
+    more = imports & SOURCES.keys() - modules
+    return with_imports(modules | more) if more else modules
+
+
+class Table(unittest.TestCase):
+    def test_every_end_to_end_program_is_in_the_gate_or_a_step(self):
+        gate = re.sub(r"(?m)^ *#.*", "", (CI / "run").read_text())
+        # The programs named *_write create fixtures.
+        programs = {name for name, text in SOURCES.items() if "__main__" in text and not name.endswith("_write")}
+        self.assertEqual(programs, programs_in(" ".join([gate, *(step.command for step in STEPS)])))
+
+    def test_names_are_unique_and_prerequisites_exist(self):
+        names = [step.name for step in STEPS] + list({part for step in STEPS for part in step.parts})
+        self.assertCountEqual(names, set(names))
+        functions = re.findall(r"(?m)^(\w+)\(\)", (CI / "lib.sh").read_text() + (CI / "steps.sh").read_text())
+        used = {f"need_{need.split()[0]}" for step in STEPS for need in step.needs}
+        used |= {f"compile_{step.build}" for step in STEPS if step.build}
+        self.assertEqual(used - set(functions), set())
+
+    def test_programs_that_need_a_namespace_declare_it(self):
+        for step in STEPS:
+            modules = with_imports(programs_in(step.command))
+            # Without a namespace, a program that uses `machines` skips every case and exits with 0.
+            for module, need in ("webdriver", "browser"), ("machines", "namespace"):
+                if module in modules:
+                    self.assertTrue(step.isolated and need in step.needs, f"{step.name} needs {need}")
+
+    def test_scenarios_and_mutants_are_found(self):
+        self.assertIn("paused_leader", SCENARIOS)
+        self.assertEqual(len(MUTANTS), (ROOT / "simtests/tests/simulation/mutants.rs").read_text().count("#[test]"))
+
+
+class Runs(unittest.TestCase):
+    def setUp(self):
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.env = {key: value for key, value in os.environ.items() if key in ("PATH", "LD_LIBRARY_PATH")}
+        self.time = 1_700_000_000
+        shutil.copytree(CI, self.root / ".ci", ignore=shutil.ignore_patterns("results.tsv*", "__pycache__"))
+        (self.root / "target").mkdir()
+        self.env["TMPDIR"] = str(self.root / "target")
+        self.write(".ci/steps.sh", (CI / "steps.sh").read_text() + FAKE_FUNCTIONS)
+        self.write(".gitignore", "/target\n")
+        self.write("source", "old")
+        self.write("target/notes")
+        self.git("init", "--quiet")
+
+    def write(self, name, text=""):
+        (self.root / name).write_text(text)
+
+    def git(self, *arguments):
+        command = ["git", "-c", "user.name=test", "-c", "user.email=test@example.test", *arguments]
+        env = self.env | {"GIT_COMMITTER_DATE": f"{self.time} +0000"}
+        return subprocess.check_output(command, cwd=self.root, env=env, text=True).strip()
+
+    def commit(self):
+        self.time += 60
+        self.git("add", ".")
+        self.git("commit", "--quiet", "--allow-empty", "--message", "change")
+        return self.git("rev-parse", "--short=12", "HEAD")
+
+    def declare(self, *rows):
+        steps = ", ".join(f"Step({row}, parts=('default',))" for row in rows)
+        self.write(".ci/steps.py", f"from runner import Load, Step\nSTEPS = [{steps}]\n")
+        return self.commit()
+
+    def start(self, *arguments):
+        command = [sys.executable, self.root / ".ci/full", *arguments]
+        process = subprocess.Popen(command, env=self.env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+        self.enterContext(process)
+        self.addCleanup(process.kill)
+        return process
+
+    def full(self, *arguments, status=0):
+        process = self.start(*arguments)
+        output = process.communicate(timeout=60)[0]
+        self.assertEqual(process.returncode, status, output)
+        return output
+
+    def notes(self, until=""):
+        """Returns and clears the words that the steps noted, once `until` is among them."""
+        deadline = time.monotonic() + 30
+        while until not in (text := (self.root / "target/notes").read_text()):
+            self.assertLess(time.monotonic(), deadline, text)
+            time.sleep(0.02)
+        self.write("target/notes")
+        return " ".join(text.split())
+
+    def results(self):
+        return {name: result[:2] for name, result in load(self.root / ".ci/results.tsv").items()}
+
+    def test_the_oldest_run_first_and_current_ones_only_by_name(self):
+        self.declare("'a', 1, 'note a'", "'b', 1, 'note b'", "'c', 1, 'note c'")
+        for name in "ba":
+            self.full(name)
+            self.commit()
+        self.assertRegex(self.full("status", status=1), "never run: c\n1 passed .* 2 commits behind")
+        self.full()
+        self.assertEqual(self.notes(), "b a c b a")
+        self.full("default", "b")
+        self.assertEqual(self.notes(), "b")
+        self.full("status")
+        self.full("typo", status=2)
+
+    def test_failures_are_recorded_and_blocked_steps_are_not(self):
+        rows = "'a', 1, 'false | cat'", "'b', 0.003, 'sleep 60'", "'c', 1, 'note c', needs=('missing',)"
+        commit = self.declare(*rows, "'d', 1, 'true'")
+        self.assertIn("1 passed, 2 failed, 1 blocked", self.full(status=1))
+        self.assertEqual(self.results(), {"a": ("FAILED", commit), "b": ("TIMEOUT", commit), "d": ("ok", commit)})
+        self.assertEqual([row[0] for row in self.full("list", "--pending").splitlines()], ["c", "a", "b"])
+        self.assertIn("FAILED a", self.full("status", "a", "d", status=1))
+
+    def test_an_interrupted_step_has_no_result_even_if_it_exits_with_0(self):
+        commit = self.declare("'a', 1, 'note a'", """'b', 1, 'trap "note ended; exit 0" INT; note b; await go'""")
+        for number, expected in (signal.SIGINT, "a b"), (signal.SIGTERM, "b"), (signal.SIGKILL, "b"):
+            process = self.start()
+            self.assertEqual(self.notes(until="b"), expected)
+            process.send_signal(number)
+            self.assertNotEqual(process.wait(30), 0)
+            self.notes(until="ended")
+            self.assertEqual(self.results(), {"a": ("ok", commit)})
+
+    def test_edits_commits_and_builds_do_not_reach_a_run(self):
+        commit = self.declare(
+            "'a', 1, 'note waits; await go', 'fake'", "'b', 1, 'note $(cat source $OUT/fake/binary)', 'fake'"
+        )
+        process = self.start()
+        self.notes(until="waits")
+        self.assertIn("already running", self.full(status=1))
+        self.write("source", "new")
+        gate = ["bash", "-c", "source .ci/lib.sh; source .ci/steps.sh; build fake", "run"]
+        subprocess.run(gate, cwd=self.root, env=self.env, check=True)
+        for name in "full", "lib.sh", "steps.sh", "steps.py", "runner.py":
+            self.write(f".ci/{name}", "(")
+        self.commit()
+        self.write("target/go")
+        self.assertEqual(process.wait(30), 0)
+        self.assertEqual(self.notes(), "build oldold")
+        self.assertEqual(self.results(), {"a": ("ok", commit), "b": ("ok", commit)})
+
+    def test_reused_binaries_keep_their_commit(self):
+        commit = self.declare("'a', 1, 'note $(cat $OUT/fake/binary)', 'fake'", "'b', 1, 'true', needs=('tool',)")
+        self.assertIn("there is no fake build", self.full("--no-build", "a", status=1))
+        self.write("source", "edited")
+        self.full("prepare", "a")
+        self.write("source", "new")
+        self.commit()
+        self.full("--no-build", "a")
+        self.assertEqual(self.notes(), "build edited")
+        self.assertEqual(self.results(), {"a": ("ok", f"{commit}-dirty")})
+
+    def test_an_edit_during_a_check_of_the_work_tree_marks_the_commit(self):
+        commit = self.declare("'a', 1, 'echo new >source'")
+        self.full()
+        self.assertEqual(self.results(), {"a": ("ok", f"{commit}-dirty")})
+
+    def test_nothing_starts_after_the_budget(self):
+        self.declare("'a', 1, 'sleep 1.2'", "'b', 1, 'note b', 'fake'")
+        self.full("--minutes", "0.02")
+        self.assertEqual(self.notes(), "")
+        self.assertNotIn("b", self.results())
+
+    def test_waiting_steps_overlap_and_others_run_alone(self):
+        self.declare(
+            "'a', 1, 'await b; sleep 0.2; note a', load=Load.WAITS",
+            "'b', 1, 'note b; touch target/b', load=Load.WAITS",
+            "'c', 1, 'note c; sleep 0.2; note c'",
+            "'d', 1, 'note d'",
+        )
+        self.full("--jobs", "4")
+        self.assertEqual(self.notes(), "b a c c d")
+
+    def test_an_isolated_step_has_only_loopback_and_leaves_no_process(self):
+        if subprocess.run([*UNSHARE, "ip", "link"], capture_output=True).returncode != 0:
+            self.skipTest("needs root and iproute2")
+        self.declare(
+            """'a', 1, 'note "$(ip -brief link show up | cut -c 1-8)"; exec 9>target/lock; flock 9; '"""
+            "'setsid -f sleep 60', isolated=True",
+            "'b', 1, 'flock --nonblock target/lock true'",
+        )
+        self.full()
+        self.assertEqual(self.notes(), "lo")
+
+
+if __name__ == "__main__":
+    unittest.main()
