@@ -11,6 +11,8 @@
 //!
 //! Not here: what a fenced node does with its replicas (`raft`, and [`crate::repair`]).
 
+mod remote_reports;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +21,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::{Disk, NodeId, SiteId};
 use parking_lot::{Mutex, MutexGuard};
-use raft::log::LogPosition;
+use raft::log::{GroupKey, LogPosition};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use transport::{CallError, Class, Handler, Peers as _, Protocol, Refused, Rpc, Service, ServiceId};
 
+use self::remote_reports::{RemotePeer, RemoteReports, SharedState};
 use crate::Cluster;
 use crate::files::{self, REMEMBERED};
 
@@ -257,12 +260,13 @@ pub(crate) async fn first_round(cluster: &Arc<Cluster>) {
 pub(crate) async fn run(cluster: Arc<Cluster>) {
     let worker = cluster.workers.register("fence");
     let mut told_all_at = Instant::now();
+    let mut reports = RemoteReports::default();
     loop {
         let run = worker.start();
         let missing = ask_all(&cluster).await;
         if told_all_at.elapsed() + SOON >= TELL_EVERY {
             told_all_at = Instant::now();
-            tell_all(&cluster).await;
+            report_position(&cluster, &mut reports).await;
             let (fence, disk) = (Arc::clone(&cluster.fence), Arc::clone(&cluster.disk));
             cluster.log.pool().execute(Box::new(move || fence.write(disk.as_ref())));
         }
@@ -292,12 +296,14 @@ async fn ask_all(cluster: &Arc<Cluster>) -> usize {
     heard.into_iter().filter(|heard| !heard).count()
 }
 
-/// Tells the nodes that lack the current position. Of those that connect on demand, it tells the connected ones, with
-/// which Raft may be talking, and the first border node of each site.
-async fn tell_all(cluster: &Arc<Cluster>) {
-    let (members, position) = (&cluster.members, cluster.log.position());
+/// Reports to the site's nodes that lack the current position, and to those of other sites that `reports` picks. Of the
+/// nodes that connect on demand, only the connected ones and the first border node of each site are considered.
+async fn report_position(cluster: &Arc<Cluster>, reports: &mut RemoteReports) {
+    // In this order: only a position that is read after the log has settled covers the shared state.
+    let (shared, is_durable, position) = (shared_state(cluster), cluster.log.is_settled(), cluster.log.position());
+    reports.observe(shared, is_durable, position);
+    let members = &cluster.members;
     let mut nodes = others(cluster);
-    nodes.retain(|node| cluster.fence.remembered().told.get(node) != Some(&position));
     let peers = cluster.transport.peers_status().into_iter();
     let distant: BTreeSet<NodeId> = peers
         .filter(|peer| peer.is_on_demand && !peer.connected)
@@ -305,8 +311,41 @@ async fn tell_all(cluster: &Arc<Cluster>) {
         .collect();
     let is_first = |node: &NodeId| members.border_nodes(*node).is_some_and(|all| all.first() == Some(node));
     nodes.retain(|node| !distant.contains(node) || is_first(node));
-    let told = nodes.into_iter().map(|node| exchange(cluster, node));
-    futures_util::future::join_all(told).await;
+    let reported = |node: NodeId| cluster.fence.remembered().told.get(&node).copied();
+    let remote: Vec<RemotePeer> = nodes
+        .extract_if(.., |node| members.is_remote(*node))
+        .map(|node| RemotePeer {
+            node,
+            is_reachable: cluster.transport.is_reachable(node),
+            reported: reported(node),
+        })
+        .collect();
+    nodes.retain(|node| reported(*node) != Some(position));
+    nodes.extend(reports.recipients(&remote, position));
+    futures_util::future::join_all(nodes.into_iter().map(|node| exchange(cluster, node))).await;
+}
+
+fn shared_state(cluster: &Cluster) -> SharedState {
+    let mut shared = SharedState::new();
+    if !others(cluster).into_iter().any(|node| cluster.members.is_remote(node)) {
+        return shared;
+    }
+    for group in cluster.groups.list() {
+        let members = group.membership();
+        let key = GroupKey {
+            group: group.group(),
+            incarnation: group.incarnation(),
+        };
+        if members
+            .voters
+            .iter()
+            .chain(&members.learners)
+            .any(|node| cluster.members.is_remote(*node))
+        {
+            shared.extend(cluster.log.state(key).map(|state| (key, state.vote, state.last)));
+        }
+    }
+    shared
 }
 
 async fn exchange(cluster: &Cluster, node: NodeId) -> bool {
