@@ -1,0 +1,39 @@
+//! Passes the linker options that shrink the release binary, each only where the toolchain supports it.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::{env, fs};
+
+/// Identical code folding needs lld, gold or mold. Packed relocations need glibc 2.36.
+const LINKER_OPTIONS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
+
+fn main() {
+    println!("cargo::rerun-if-changed=build.rs");
+    // A cross-compiled probe cannot be run.
+    if env::var("PROFILE").as_deref() != Ok("release") || env::var("HOST") != env::var("TARGET") {
+        return;
+    }
+    for option in LINKER_OPTIONS {
+        if probe(option) == Some(true) {
+            println!("cargo::rustc-link-arg-bins={option}");
+        }
+    }
+}
+
+/// Whether an empty program links with the option, and then runs.
+fn probe(option: &str) -> Option<bool> {
+    let program = PathBuf::from(env::var_os("OUT_DIR")?).join("probe");
+    let source = program.with_extension("rs");
+    fs::write(&source, "fn main() {}").ok()?;
+    let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    let linked = Command::new(env::var_os("RUSTC")?)
+        .args(flags.split_terminator('\x1f'))
+        .args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")))
+        .arg(format!("-Clink-arg={option}"))
+        .arg(&source)
+        .arg("-o")
+        .arg(&program)
+        .output()
+        .ok()?;
+    Some(linked.status.success() && Command::new(&program).output().ok()?.status.success())
+}
