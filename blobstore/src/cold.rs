@@ -13,7 +13,7 @@ use std::sync::{Arc, OnceLock};
 use async_trait::async_trait;
 use bytes::Bytes;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_MARKS_MAX};
-use core_types::{BlobId, LruCache};
+use core_types::{BlobId, BoxFuture, LruCache};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -111,18 +111,20 @@ impl BlobStore {
     ///
     /// # Errors
     /// Disk errors.
-    pub async fn stub(&self, id: BlobId) -> Result<Option<Stub>, BlobError> {
-        if !self.cold().is_attached() {
-            return Ok(None);
-        }
-        match self.on_files(move |files| files.read_stub(id)).await {
-            Err(BlobError::Corrupt(_)) => {
-                self.on_files(move |files| files.remove_corrupt_stub(id)).await?;
-                self.health().corrupt(id);
-                Ok(None)
+    pub fn stub(&self, id: BlobId) -> BoxFuture<'_, Result<Option<Stub>, BlobError>> {
+        Box::pin(async move {
+            if !self.cold().is_attached() {
+                return Ok(None);
             }
-            result => result,
-        }
+            match self.on_files(move |files| files.read_stub(id)).await {
+                Err(BlobError::Corrupt(_)) => {
+                    self.on_files(move |files| files.remove_corrupt_stub(id)).await?;
+                    self.health().corrupt(id);
+                    Ok(None)
+                }
+                result => result,
+            }
+        })
     }
 
     /// Gives blobs durable stubs beside their files, in place of any that they have. Returns the stubs. A blob whose file
@@ -151,24 +153,26 @@ impl BlobStore {
     ///
     /// # Errors
     /// The file stays.
-    pub async fn evict(&self, id: BlobId, stub: &Stub, is_uploaded: bool) -> Result<(), BlobError> {
-        let _memory = self.cold().reserve(stub.size).await?;
-        if !is_uploaded || self.download(id, stub).await?.is_none() {
-            let stored = self.stored(id).await?;
-            let file = self.on_files(move |_| stubs::compressed_file(&stored)).await?;
-            self.cold().tier()?.put(stub, file).await?;
-            if self.download(id, stub).await?.is_none() {
-                let Stub { target, name, .. } = stub;
-                return Err(BlobError::Tier(format!(
-                    "{name} in {target} does not read back as written"
-                )));
+    pub fn evict<'a>(&'a self, id: BlobId, stub: &'a Stub, is_uploaded: bool) -> BoxFuture<'a, Result<(), BlobError>> {
+        Box::pin(async move {
+            let _memory = self.cold().reserve(stub.size).await?;
+            if !is_uploaded || self.download(id, stub).await?.is_none() {
+                let stored = self.stored(id).await?;
+                let file = self.on_files(move |_| stubs::compressed_file(&stored)).await?;
+                self.cold().tier()?.put(stub, file).await?;
+                if self.download(id, stub).await?.is_none() {
+                    let Stub { target, name, .. } = stub;
+                    return Err(BlobError::Tier(format!(
+                        "{name} in {target} does not read back as written"
+                    )));
+                }
             }
-        }
-        let stub = stub.clone();
-        let bytes = self.on_files(move |files| files.remove_if_stubbed(id, &stub)).await?;
-        self.health().removed(0, bytes);
-        self.cold().forget(id);
-        Ok(())
+            let stub = stub.clone();
+            let bytes = self.on_files(move |files| files.remove_if_stubbed(id, &stub)).await?;
+            self.health().removed(0, bytes);
+            self.cold().forget(id);
+            Ok(())
+        })
     }
 
     /// Gives a blob one local file, plain or compressed, and releases its stub.

@@ -9,9 +9,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::BlobId;
 use core_types::limits::BLOB_MARKS_MAX;
-use futures_util::future::BoxFuture;
+use core_types::{BlobId, BoxFuture};
 
 use crate::BlobStore;
 use crate::error::BlobError;
@@ -156,40 +155,42 @@ impl Scrub {
     ///
     /// # Errors
     /// A directory cannot be listed. The next step goes on behind it.
-    pub async fn step(&mut self) -> Result<Option<u16>, BlobError> {
-        let Some(ids) = self.walk.next().await.inspect_err(|_| self.is_whole = false)? else {
-            return Ok(None);
-        };
-        let (store, report) = (&self.walk.store, &mut self.report);
-        for id in ids {
-            let bytes = match store.verify(id).await {
-                Ok(bytes) => bytes,
-                // Collected meanwhile, or cold. The tier's worker verifies the objects.
-                Err(BlobError::NotFound(_)) => {
-                    self.cold += u64::from(matches!(store.stub(id).await, Ok(Some(_))));
-                    continue;
-                }
-                Err(BlobError::Corrupt(_)) => {
-                    report.corrupt += 1;
-                    continue;
-                }
-                Err(error) => {
-                    tracing::warn!(blob = %id, %error, "a blob could not be read");
-                    report.failed += 1;
-                    if matches!(error, BlobError::Disk(_)) && self.unread.len() < BLOB_MARKS_MAX {
-                        self.unread.insert(id);
-                    }
-                    continue;
-                }
+    pub fn step(&mut self) -> BoxFuture<'_, Result<Option<u16>, BlobError>> {
+        Box::pin(async move {
+            let Some(ids) = self.walk.next().await.inspect_err(|_| self.is_whole = false)? else {
+                return Ok(None);
             };
-            store.health().scrubbed();
-            report.checked += 1;
-            report.bytes += bytes;
-            if let Some(millis) = bytes.saturating_mul(1000).checked_div(self.bytes_per_second) {
-                tokio::time::sleep(Duration::from_millis(millis)).await;
+            let (store, report) = (&self.walk.store, &mut self.report);
+            for id in ids {
+                let bytes = match store.verify(id).await {
+                    Ok(bytes) => bytes,
+                    // Collected meanwhile, or cold. The tier's worker verifies the objects.
+                    Err(BlobError::NotFound(_)) => {
+                        self.cold += u64::from(matches!(store.stub(id).await, Ok(Some(_))));
+                        continue;
+                    }
+                    Err(BlobError::Corrupt(_)) => {
+                        report.corrupt += 1;
+                        continue;
+                    }
+                    Err(error) => {
+                        tracing::warn!(blob = %id, %error, "a blob could not be read");
+                        report.failed += 1;
+                        if matches!(error, BlobError::Disk(_)) && self.unread.len() < BLOB_MARKS_MAX {
+                            self.unread.insert(id);
+                        }
+                        continue;
+                    }
+                };
+                store.health().scrubbed();
+                report.checked += 1;
+                report.bytes += bytes;
+                if let Some(millis) = bytes.saturating_mul(1000).checked_div(self.bytes_per_second) {
+                    tokio::time::sleep(Duration::from_millis(millis)).await;
+                }
             }
-        }
-        Ok(Some(self.walk.current.saturating_add(1)))
+            Ok(Some(self.walk.current.saturating_add(1)))
+        })
     }
 
     /// Ends the pass after its last step.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use core_types::limits::{BLOB_FETCH_FAR_ATTEMPTS, BLOB_FETCH_FAR_TIMEOUT, BLOB_FETCH_TIMEOUT, BLOB_STRIPED_MAX};
-use core_types::{BlobId, NodeId};
+use core_types::{BlobId, BoxFuture, NodeId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use transport::{CallError, Class, Protocol, RequestError, Rpc};
@@ -84,21 +84,23 @@ pub(crate) async fn ask(
     ask_by(rpc, 0, to, class, request, timeout).await
 }
 
-async fn ask_by(
-    rpc: &Arc<dyn Rpc>,
+fn ask_by<'a>(
+    rpc: &'a Arc<dyn Rpc>,
     lane: usize,
     to: NodeId,
     class: Class,
-    request: &Request,
+    request: &'a Request,
     timeout: Duration,
-) -> Result<Response, BlobError> {
-    let bytes = BlobProtocol::encode_request(request)?;
-    let answer = rpc
-        .call_by(lane, to, class, BlobProtocol::SERVICE, bytes, timeout)
-        .await;
-    BlobProtocol::decode_result(answer).map_err(|error| match error {
-        RequestError::Decode(error) => error.into(),
-        error => BlobError::Peer(CallError::from(error).to_string()),
+) -> BoxFuture<'a, Result<Response, BlobError>> {
+    Box::pin(async move {
+        let bytes = BlobProtocol::encode_request(request)?;
+        let answer = rpc
+            .call_by(lane, to, class, BlobProtocol::SERVICE, bytes, timeout)
+            .await;
+        BlobProtocol::decode_result(answer).map_err(|error| match error {
+            RequestError::Decode(error) => error.into(),
+            error => BlobError::Peer(CallError::from(error).to_string()),
+        })
     })
 }
 
@@ -166,8 +168,8 @@ impl Fetcher {
     ///
     /// # Errors
     /// [`BlobError::Unavailable`] when no node that can be reached has it.
-    pub async fn open_remote(&self, id: BlobId, nodes: &[NodeId]) -> Result<BlobReader, BlobError> {
-        Ok(BlobReader::remote(self.remote(id, nodes, Class::Blob).await?))
+    pub fn open_remote<'a>(&'a self, id: BlobId, nodes: &'a [NodeId]) -> BoxFuture<'a, Result<BlobReader, BlobError>> {
+        Box::pin(async move { Ok(BlobReader::remote(self.remote(id, nodes, Class::Blob).await?)) })
     }
 
     /// Makes sure that a blob is whole and durable here, and gets it from the first of these nodes that has it. A blob that
@@ -175,50 +177,52 @@ impl Fetcher {
     ///
     /// # Errors
     /// [`BlobError::Unavailable`]; errors of the store.
-    pub async fn fetch(&self, id: BlobId, nodes: &[NodeId]) -> Result<(), BlobError> {
-        match self.store.verify(id).await {
-            Ok(_) => return Ok(()),
-            Err(BlobError::NotFound(_)) if self.store.is_in_journal(id) => return Ok(()),
-            Err(BlobError::NotFound(_) | BlobError::Corrupt(_) | BlobError::Disk(_)) => {}
-            Err(error) => return Err(error),
-        }
-        let is_far = nodes.iter().any(|node| self.rpc.is_remote(*node));
-        if !self.is_urgent && Box::pin(self.store.adopt(id)).await? {
-            return Ok(());
-        }
-        let class = if is_far && self.is_urgent {
-            Class::Blob
-        } else {
-            Class::Bulk
-        };
-        let remote = self.remote(id, nodes, class).await?;
-        let (files, outline) = (Arc::clone(self.store.files()), remote.outline.clone());
-        let mut receiving = match self.parts.take(id) {
-            Some(begun) => begun,
-            None => run(self.store.pool(), move || Receiving::new(&files, id, outline)).await??,
-        };
-        let lacking = receiving.count()..remote.outline.hashes.len();
-        let lanes = remote
-            .nodes
-            .first()
-            .map_or(1, |node| self.rpc.lanes(*node))
-            .min(lacking.len());
-        let striped = (lanes > 1).then(|| self.striped.try_acquire().ok()).flatten();
-        let mut stripes = Stripes::new(&remote, if striped.is_some() { lanes } else { 1 });
-        for index in lacking {
-            let Some(encoded) = stripes.frame(index).await else {
-                if is_far && index > 0 {
-                    self.parts.keep(receiving);
-                }
-                return Err(BlobError::Unavailable(id));
+    pub fn fetch<'a>(&'a self, id: BlobId, nodes: &'a [NodeId]) -> BoxFuture<'a, Result<(), BlobError>> {
+        Box::pin(async move {
+            match self.store.verify(id).await {
+                Ok(_) => return Ok(()),
+                Err(BlobError::NotFound(_)) if self.store.is_in_journal(id) => return Ok(()),
+                Err(BlobError::NotFound(_) | BlobError::Corrupt(_) | BlobError::Disk(_)) => {}
+                Err(error) => return Err(error),
+            }
+            let is_far = nodes.iter().any(|node| self.rpc.is_remote(*node));
+            if !self.is_urgent && Box::pin(self.store.adopt(id)).await? {
+                return Ok(());
+            }
+            let class = if is_far && self.is_urgent {
+                Class::Blob
+            } else {
+                Class::Bulk
             };
-            receiving = run(self.store.pool(), move || {
-                receiving.add(index, &encoded).map(|()| receiving)
-            })
-            .await??;
-        }
-        let sealed = run(self.store.pool(), move || receiving.finish()).await??;
-        self.store.put(&sealed).await
+            let remote = self.remote(id, nodes, class).await?;
+            let (files, outline) = (Arc::clone(self.store.files()), remote.outline.clone());
+            let mut receiving = match self.parts.take(id) {
+                Some(begun) => begun,
+                None => run(self.store.pool(), move || Receiving::new(&files, id, outline)).await??,
+            };
+            let lacking = receiving.count()..remote.outline.hashes.len();
+            let lanes = remote
+                .nodes
+                .first()
+                .map_or(1, |node| self.rpc.lanes(*node))
+                .min(lacking.len());
+            let striped = (lanes > 1).then(|| self.striped.try_acquire().ok()).flatten();
+            let mut stripes = Stripes::new(&remote, if striped.is_some() { lanes } else { 1 });
+            for index in lacking {
+                let Some(encoded) = stripes.frame(index).await else {
+                    if is_far && index > 0 {
+                        self.parts.keep(receiving);
+                    }
+                    return Err(BlobError::Unavailable(id));
+                };
+                receiving = run(self.store.pool(), move || {
+                    receiving.add(index, &encoded).map(|()| receiving)
+                })
+                .await??;
+            }
+            let sealed = run(self.store.pool(), move || receiving.finish()).await??;
+            self.store.put(&sealed).await
+        })
     }
 
     async fn remote(&self, id: BlobId, nodes: &[NodeId], class: Class) -> Result<RemoteBlob, BlobError> {

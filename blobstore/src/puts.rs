@@ -8,9 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::NodeId;
+use core_types::{BoxFuture, NodeId};
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::Shared;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::limits::{BLOB_FETCH_TIMEOUT, BLOB_FETCHES_MAX, BLOB_PAGE_MAX};
-use core_types::{BlobId, GroupId, NodeId};
+use core_types::{BlobId, BoxFuture, GroupId, NodeId};
 use futures_util::StreamExt;
 use tokio::time::Instant;
 use transport::{Class, Rpc};
@@ -196,34 +196,36 @@ impl Repair {
     ///
     /// # Errors
     /// What `references` gives, and errors of this node's disk. What peers do is no error.
-    pub async fn repair_missing(&mut self, references: &dyn References) -> Result<(), BlobError> {
-        let this = self.rpc.node();
-        let goes_far = self.crosses_sites();
-        for page in self.copies.lacking(this).chunks(BLOB_PAGE_MAX) {
-            let page = self.still_referenced(references, page).await?;
-            let has = self.store.has_all(page.clone()).await?;
-            let (here, lacking): (Vec<_>, Vec<_>) = page.into_iter().zip(has).partition(|(_, has)| *has);
-            for (id, _) in here {
-                self.has_locally(id);
-            }
-            self.fetch(lacking.into_iter().map(|(id, _)| id).collect(), goes_far)
-                .await?;
-        }
-        for voter in self.copies.voters().clone() {
-            if voter == this || !self.rpc.is_reachable(voter) {
-                continue;
-            }
-            for page in self.copies.lacking(voter).chunks(BLOB_PAGE_MAX) {
+    pub fn repair_missing<'a>(&'a mut self, references: &'a dyn References) -> BoxFuture<'a, Result<(), BlobError>> {
+        Box::pin(async move {
+            let this = self.rpc.node();
+            let goes_far = self.crosses_sites();
+            for page in self.copies.lacking(this).chunks(BLOB_PAGE_MAX) {
                 let page = self.still_referenced(references, page).await?;
-                let Some(has) = self.ask_has(voter, &page).await else {
-                    break;
-                };
-                for (id, _) in page.iter().zip(has).filter(|(_, has)| *has) {
-                    self.copies.has(voter, *id);
+                let has = self.store.has_all(page.clone()).await?;
+                let (here, lacking): (Vec<_>, Vec<_>) = page.into_iter().zip(has).partition(|(_, has)| *has);
+                for (id, _) in here {
+                    self.has_locally(id);
+                }
+                self.fetch(lacking.into_iter().map(|(id, _)| id).collect(), goes_far)
+                    .await?;
+            }
+            for voter in self.copies.voters().clone() {
+                if voter == this || !self.rpc.is_reachable(voter) {
+                    continue;
+                }
+                for page in self.copies.lacking(voter).chunks(BLOB_PAGE_MAX) {
+                    let page = self.still_referenced(references, page).await?;
+                    let Some(has) = self.ask_has(voter, &page).await else {
+                        break;
+                    };
+                    for (id, _) in page.iter().zip(has).filter(|(_, has)| *has) {
+                        self.copies.has(voter, *id);
+                    }
                 }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Compares one page of names: with those of whom nothing is known, else with all in the background. Between two pages
@@ -231,43 +233,45 @@ impl Repair {
     ///
     /// # Errors
     /// As [`Repair::repair_missing`].
-    pub async fn compare(&mut self, references: &dyn References) -> Result<Compared, BlobError> {
-        self.copies.settle();
-        if self.soon.is_none() {
-            let due = self.reachable(self.copies.due());
-            if !due.is_empty() {
-                due.iter().for_each(|node| self.copies.begin(*node));
-                self.soon = Some(Walk::new(due));
+    pub fn compare<'a>(&'a mut self, references: &'a dyn References) -> BoxFuture<'a, Result<Compared, BlobError>> {
+        Box::pin(async move {
+            self.copies.settle();
+            if self.soon.is_none() {
+                let due = self.reachable(self.copies.due());
+                if !due.is_empty() {
+                    due.iter().for_each(|node| self.copies.begin(*node));
+                    self.soon = Some(Walk::new(due));
+                }
             }
-        }
-        if let Some(mut walk) = self.soon.take() {
-            let before = walk.with.clone();
-            let ended = self.compare_page(references, &mut walk).await;
-            if ended.is_err() {
-                walk.with.clear();
+            if let Some(mut walk) = self.soon.take() {
+                let before = walk.with.clone();
+                let ended = self.compare_page(references, &mut walk).await;
+                if ended.is_err() {
+                    walk.with.clear();
+                }
+                for silent in before.difference(&walk.with) {
+                    self.copies.cut_short(*silent);
+                }
+                if ended? {
+                    walk.with.iter().for_each(|node| self.copies.complete(*node));
+                    self.copies.counted(walk.count);
+                } else if !walk.with.is_empty() {
+                    self.soon = Some(walk);
+                    return Ok(Compared::Soon);
+                }
+                return Ok(Compared::Page);
             }
-            for silent in before.difference(&walk.with) {
-                self.copies.cut_short(*silent);
-            }
-            if ended? {
-                walk.with.iter().for_each(|node| self.copies.complete(*node));
+            let mut walk = match self.background.take() {
+                Some(walk) => walk,
+                None => Walk::new(self.reachable(self.copies.all())),
+            };
+            if self.compare_page(references, &mut walk).await? {
                 self.copies.counted(walk.count);
-            } else if !walk.with.is_empty() {
-                self.soon = Some(walk);
-                return Ok(Compared::Soon);
+                return Ok(Compared::End);
             }
-            return Ok(Compared::Page);
-        }
-        let mut walk = match self.background.take() {
-            Some(walk) => walk,
-            None => Walk::new(self.reachable(self.copies.all())),
-        };
-        if self.compare_page(references, &mut walk).await? {
-            self.copies.counted(walk.count);
-            return Ok(Compared::End);
-        }
-        self.background = Some(walk);
-        Ok(Compared::Page)
+            self.background = Some(walk);
+            Ok(Compared::Page)
+        })
     }
 
     /// [`Repair::compare`], with fewer background passes while no copy is missing. The more blobs the node has, the

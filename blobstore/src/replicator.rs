@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use core_types::limits::{BLOB_COPIES, BLOB_FETCH_FAR_TIMEOUT, BLOB_LOCAL_TIMEOUT, BLOB_PUT_TIMEOUT};
 use core_types::mutants::{self, Mutant};
-use core_types::{Entropy, GroupId, Incarnation, NodeId};
+use core_types::{BoxFuture, Entropy, GroupId, Incarnation, NodeId};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use state::command::Receipts;
@@ -58,65 +58,67 @@ impl Replicator {
     ///
     /// # Errors
     /// [`BlobError::SyncFailed`] of this node's own disk. Too few copies are no error: the receipts say how many.
-    pub async fn store(
-        &self,
-        sealed: &Sealed,
+    pub fn store<'a>(
+        &'a self,
+        sealed: &'a Sealed,
         group: GroupId,
         incarnation: Incarnation,
         membership_index: u64,
-        voters: &[NodeId],
-    ) -> Result<Receipts, BlobError> {
-        let silent = self.silent.among(voters);
-        // Some other put tries these already.
-        let mut left_out: Vec<NodeId> = Vec::new();
-        let mut under_way: BTreeSet<NodeId> = voters.iter().copied().collect();
-        let mut results = FuturesUnordered::new();
-        for voter in voters {
-            if silent.contains(voter) && !self.silent.begin_to_try(*voter) {
-                left_out.push(*voter);
-                under_way.remove(voter);
-            } else {
-                results.push(self.put_aside(*voter, sealed));
-            }
-        }
-        let (mut nodes, mut skipped) = (BTreeSet::new(), silent.clone());
-        let least = Receipts::copies_least(voters.len());
-        loop {
-            let is_settled = under_way.is_subset(&silent);
-            if nodes.len() >= BLOB_COPIES || (is_settled && nodes.len() >= least) {
-                break;
-            }
-            if is_settled {
-                // Without them it is refused: they have to be waited for, as if they had never been silent.
-                for voter in left_out.drain(..) {
-                    under_way.insert(voter);
-                    results.push(self.put_aside(voter, sealed));
+        voters: &'a [NodeId],
+    ) -> BoxFuture<'a, Result<Receipts, BlobError>> {
+        Box::pin(async move {
+            let silent = self.silent.among(voters);
+            // Some other put tries these already.
+            let mut left_out: Vec<NodeId> = Vec::new();
+            let mut under_way: BTreeSet<NodeId> = voters.iter().copied().collect();
+            let mut results = FuturesUnordered::new();
+            for voter in voters {
+                if silent.contains(voter) && !self.silent.begin_to_try(*voter) {
+                    left_out.push(*voter);
+                    under_way.remove(voter);
+                } else {
+                    results.push(self.put_aside(*voter, sealed));
                 }
             }
-            if under_way.is_empty() {
-                break;
-            }
-            let Some((voter, result)) = results.next().await else {
-                break;
-            };
-            under_way.remove(&voter);
-            match result {
-                Ok(()) => {
-                    nodes.insert(voter);
-                    skipped.remove(&voter);
+            let (mut nodes, mut skipped) = (BTreeSet::new(), silent.clone());
+            let least = Receipts::copies_least(voters.len());
+            loop {
+                let is_settled = under_way.is_subset(&silent);
+                if nodes.len() >= BLOB_COPIES || (is_settled && nodes.len() >= least) {
+                    break;
                 }
-                Err(error @ BlobError::SyncFailed(_)) => return Err(error),
-                Err(error) => {
-                    tracing::warn!(blob = %sealed.id(), %group, %voter, %error, "blob replication skips a voter");
-                    skipped.insert(voter);
+                if is_settled {
+                    // Without them it is refused: they have to be waited for, as if they had never been silent.
+                    for voter in left_out.drain(..) {
+                        under_way.insert(voter);
+                        results.push(self.put_aside(voter, sealed));
+                    }
+                }
+                if under_way.is_empty() {
+                    break;
+                }
+                let Some((voter, result)) = results.next().await else {
+                    break;
+                };
+                under_way.remove(&voter);
+                match result {
+                    Ok(()) => {
+                        nodes.insert(voter);
+                        skipped.remove(&voter);
+                    }
+                    Err(error @ BlobError::SyncFailed(_)) => return Err(error),
+                    Err(error) => {
+                        tracing::warn!(blob = %sealed.id(), %group, %voter, %error, "blob replication skips a voter");
+                        skipped.insert(voter);
+                    }
                 }
             }
-        }
-        Ok(Receipts {
-            incarnation,
-            membership_index,
-            nodes: nodes.into_iter().collect(),
-            skipped: skipped.into_iter().collect(),
+            Ok(Receipts {
+                incarnation,
+                membership_index,
+                nodes: nodes.into_iter().collect(),
+                skipped: skipped.into_iter().collect(),
+            })
         })
     }
 

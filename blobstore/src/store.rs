@@ -13,7 +13,7 @@ use core_types::limits::{
     BLOB_BATCH_BYTES_MAX, BLOB_GRACE, BLOB_INLINE_BYTES_MAX, BLOB_JOURNAL_SEGMENT_BYTES, BLOB_JOURNAL_SEGMENTS,
     BLOB_RESERVE_BYTES, MESSAGE_MEMORY_BYTES_MAX,
 };
-use core_types::{BlobId, BlockingPool, Disk, Entropy};
+use core_types::{BlobId, BlockingPool, BoxFuture, Disk, Entropy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
@@ -97,51 +97,53 @@ impl BlobStore {
     ///
     /// # Errors
     /// Errors of the disk. Damage in the journal is no error: it is counted in [`BlobStore::status`].
-    pub async fn open(
+    pub fn open(
         mut config: BlobConfig,
         disk: Arc<dyn Disk>,
         pool: Arc<dyn BlockingPool>,
         entropy: Arc<dyn Entropy>,
-    ) -> Result<Self, BlobError> {
-        // A record that fits no segment could never be written.
-        let segment_bytes = usize::try_from(config.journal_segment_bytes).unwrap_or(usize::MAX);
-        config.inline_bytes_max = config
-            .inline_bytes_max
-            .min(segment_bytes.saturating_sub(RECORD_OVERHEAD_BYTES));
-        let (job_pool, job_config) = (Arc::clone(&pool), config.clone());
-        let opened = run(&pool, move || {
-            let files = Arc::new(Files::open(disk, job_pool, job_config.compress)?);
-            let (journal, replay) = Journal::open(Arc::clone(&files), entropy, job_config)?;
-            Ok::<_, BlobError>((files, Arc::new(journal), replay))
-        });
-        let (files, journal, replay) = opened.await??;
-        let health = Arc::new(Health::default());
-        if replay.blobs > 0 {
-            tracing::info!(blobs = replay.blobs, "recovering blob files from the journal");
-        }
-        let damage = replay.holes + replay.damaged.len() as u64;
-        if damage > 0 {
-            tracing::error!(damage, "acknowledged records of the blob journal cannot be read");
-            health.journal_damaged(damage);
-        }
-        for id in replay.damaged {
-            health.corrupt(id);
-        }
-        let (appends, receiver) = mpsc::channel(APPENDS_WAITING_MAX);
-        tokio::spawn(Arc::clone(&journal).commit_all(receiver));
-        let filing =
-            tokio::spawn(flush_all(Arc::clone(&files), Arc::clone(&journal), Arc::clone(&health))).abort_handle();
-        let pins = Pins::new(config.grace);
-        Ok(Self(Arc::new(Inner {
-            files,
-            journal,
-            appends,
-            pins,
-            health,
-            config,
-            filing,
-            free_space: Mutex::default(),
-        })))
+    ) -> BoxFuture<'static, Result<Self, BlobError>> {
+        Box::pin(async move {
+            // A record that fits no segment could never be written.
+            let segment_bytes = usize::try_from(config.journal_segment_bytes).unwrap_or(usize::MAX);
+            config.inline_bytes_max = config
+                .inline_bytes_max
+                .min(segment_bytes.saturating_sub(RECORD_OVERHEAD_BYTES));
+            let (job_pool, job_config) = (Arc::clone(&pool), config.clone());
+            let opened = run(&pool, move || {
+                let files = Arc::new(Files::open(disk, job_pool, job_config.compress)?);
+                let (journal, replay) = Journal::open(Arc::clone(&files), entropy, job_config)?;
+                Ok::<_, BlobError>((files, Arc::new(journal), replay))
+            });
+            let (files, journal, replay) = opened.await??;
+            let health = Arc::new(Health::default());
+            if replay.blobs > 0 {
+                tracing::info!(blobs = replay.blobs, "recovering blob files from the journal");
+            }
+            let damage = replay.holes + replay.damaged.len() as u64;
+            if damage > 0 {
+                tracing::error!(damage, "acknowledged records of the blob journal cannot be read");
+                health.journal_damaged(damage);
+            }
+            for id in replay.damaged {
+                health.corrupt(id);
+            }
+            let (appends, receiver) = mpsc::channel(APPENDS_WAITING_MAX);
+            tokio::spawn(Arc::clone(&journal).commit_all(receiver));
+            let filing =
+                tokio::spawn(flush_all(Arc::clone(&files), Arc::clone(&journal), Arc::clone(&health))).abort_handle();
+            let pins = Pins::new(config.grace);
+            Ok(Self(Arc::new(Inner {
+                files,
+                journal,
+                appends,
+                pins,
+                health,
+                config,
+                filing,
+                free_space: Mutex::default(),
+            })))
+        })
     }
 
     /// Who is told of blobs that turn out to be wrong, to have them fetched again. It must not block.
@@ -160,17 +162,21 @@ impl BlobStore {
     /// # Errors
     /// [`BlobError::Full`], which may pass; [`BlobError::SyncFailed`], after which the node has to stop; [`BlobError::Corrupt`] where a
     /// message is large, and the one file that held it has been spoilt since it came.
-    pub async fn put(&self, sealed: &Sealed) -> Result<(), BlobError> {
-        let id = sealed.id();
-        self.0.journal.check()?;
-        self.0.pins.pin(id).await;
-        match sealed.encoded() {
-            Encoded::Memory(file) if file.len() <= self.0.config.inline_bytes_max => self.put_small(id, file).await?,
-            _ if self.is_whole(id).await? => {}
-            _ => self.put_large(sealed).await?,
-        }
-        self.0.pins.pin(id).await;
-        Ok(())
+    pub fn put<'a>(&'a self, sealed: &'a Sealed) -> BoxFuture<'a, Result<(), BlobError>> {
+        Box::pin(async move {
+            let id = sealed.id();
+            self.0.journal.check()?;
+            self.0.pins.pin(id).await;
+            match sealed.encoded() {
+                Encoded::Memory(file) if file.len() <= self.0.config.inline_bytes_max => {
+                    self.put_small(id, file).await?
+                }
+                _ if self.is_whole(id).await? => {}
+                _ => self.put_large(sealed).await?,
+            }
+            self.0.pins.pin(id).await;
+            Ok(())
+        })
     }
 
     async fn put_small(&self, id: BlobId, file: &Bytes) -> Result<(), BlobError> {
@@ -351,28 +357,30 @@ impl BlobStore {
     }
 
     /// The encoded blob, from the journal, its file or the cold tier.
-    pub(crate) async fn stored(&self, id: BlobId) -> Result<Stored, BlobError> {
-        if let Some(place) = self.0.journal.place(id) {
-            // When the segment was used again meanwhile, the file is there.
-            if let Some(file) = run(self.pool(), move || place.read()).await?? {
-                return Stored::from_memory(id, file).map_err(|_| BlobError::Corrupt(id));
+    pub(crate) fn stored(&self, id: BlobId) -> BoxFuture<'_, Result<Stored, BlobError>> {
+        Box::pin(async move {
+            if let Some(place) = self.0.journal.place(id) {
+                // When the segment was used again meanwhile, the file is there.
+                if let Some(file) = run(self.pool(), move || place.read()).await?? {
+                    return Stored::from_memory(id, file).map_err(|_| BlobError::Corrupt(id));
+                }
             }
-        }
-        let files = Arc::clone(&self.0.files);
-        let stored = run(self.pool(), move || files.open_stored(id)).await?;
-        if matches!(stored, Err(BlobError::Corrupt(_))) {
-            self.quarantine_if_corrupt(id).await?;
-        }
-        match stored {
-            // Boxed, so that the download is not part of every session's future.
-            Err(BlobError::NotFound(_)) if self.0.files.cold.is_attached() => Box::pin(self.stored_cold(id)).await,
-            stored => stored,
-        }
+            let files = Arc::clone(&self.0.files);
+            let stored = run(self.pool(), move || files.open_stored(id)).await?;
+            if matches!(stored, Err(BlobError::Corrupt(_))) {
+                self.quarantine_if_corrupt(id).await?;
+            }
+            match stored {
+                // Boxed, so that the download is not part of every session's future.
+                Err(BlobError::NotFound(_)) if self.0.files.cold.is_attached() => Box::pin(self.stored_cold(id)).await,
+                stored => stored,
+            }
+        })
     }
 
     /// Quarantines a blob's file, if it is wrong indeed, and has it fetched again.
-    pub(crate) async fn quarantine_if_corrupt(&self, id: BlobId) -> Result<(), BlobError> {
-        self.quarantine(id, false).await.map(drop)
+    pub(crate) fn quarantine_if_corrupt(&self, id: BlobId) -> BoxFuture<'_, Result<(), BlobError>> {
+        Box::pin(async move { self.quarantine(id, false).await.map(drop) })
     }
 
     /// The same where the disk did not read it in two looks and does not now; whether it was quarantined.

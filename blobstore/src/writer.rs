@@ -9,8 +9,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use core_types::BlobId;
 use core_types::limits::{BLOB_BYTES_MAX, BLOB_FRAME_BYTES};
+use core_types::{BlobId, BoxFuture};
 
 use crate::error::BlobError;
 use crate::files::{Files, Source, Stored, TempFile};
@@ -95,31 +95,33 @@ impl BlobWriter {
     ///
     /// # Errors
     /// [`BlobError::TooLarge`] above [`BLOB_BYTES_MAX`], [`BlobError::Full`]; the writer is of no use after an error.
-    pub async fn write(&mut self, mut bytes: &[u8]) -> Result<(), BlobError> {
-        if self.broken {
-            return Err(BlobError::Closed);
-        }
-        if self.raw_len.saturating_add(bytes.len() as u64) > BLOB_BYTES_MAX {
-            self.broken = true;
-            return Err(BlobError::TooLarge(BLOB_BYTES_MAX));
-        }
-        self.raw_len += bytes.len() as u64;
-        while !bytes.is_empty() {
-            if self.piece_room() == 0 {
-                self.spill().await?;
+    pub fn write<'a>(&'a mut self, mut bytes: &'a [u8]) -> BoxFuture<'a, Result<(), BlobError>> {
+        Box::pin(async move {
+            if self.broken {
+                return Err(BlobError::Closed);
             }
-            let room = self.piece_room().min(bytes.len());
-            let (head, rest) = bytes.split_at(room);
-            if self.buffer.capacity() - self.buffer.len() < head.len() {
-                let more = (self.buffer.len() + head.len())
-                    .next_power_of_two()
-                    .min(self.memory_max);
-                self.buffer.reserve_exact(more.saturating_sub(self.buffer.len()));
+            if self.raw_len.saturating_add(bytes.len() as u64) > BLOB_BYTES_MAX {
+                self.broken = true;
+                return Err(BlobError::TooLarge(BLOB_BYTES_MAX));
             }
-            self.buffer.extend_from_slice(head);
-            bytes = rest;
-        }
-        Ok(())
+            self.raw_len += bytes.len() as u64;
+            while !bytes.is_empty() {
+                if self.piece_room() == 0 {
+                    self.spill().await?;
+                }
+                let room = self.piece_room().min(bytes.len());
+                let (head, rest) = bytes.split_at(room);
+                if self.buffer.capacity() - self.buffer.len() < head.len() {
+                    let more = (self.buffer.len() + head.len())
+                        .next_power_of_two()
+                        .min(self.memory_max);
+                    self.buffer.reserve_exact(more.saturating_sub(self.buffer.len()));
+                }
+                self.buffer.extend_from_slice(head);
+                bytes = rest;
+            }
+            Ok(())
+        })
     }
 
     /// Ends the message.

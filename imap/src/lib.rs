@@ -48,6 +48,7 @@ mod view;
 
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use mailstore::MailStore;
 
 /// What the sessions of a node have in common. Clones share everything.
@@ -80,8 +81,10 @@ impl Context {
 pub const BUSY: &[u8] = b"* BYE [UNAVAILABLE] Too many connections, try again later\r\n";
 
 /// Serves one connection until it ends.
-pub async fn serve(connection: listener::Connection, context: Context) {
-    let peer = connection.peer;
-    let end = session::Session::new(connection, context).run().await;
-    tracing::debug!(%peer, %end, "IMAP session over");
+pub fn serve(connection: listener::Connection, context: Context) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let peer = connection.peer;
+        let end = session::Session::new(connection, context).run().await;
+        tracing::debug!(%peer, %end, "IMAP session over");
+    })
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{Clock, Disk, Entropy, NodeId, OpenMode, SiteId, codec};
+use core_types::{BoxFuture, Clock, Disk, Entropy, NodeId, OpenMode, SiteId, codec};
 use ctl::{Exit, Failure};
 use platform::{RealDisk, SystemClock, SystemEntropy};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -278,88 +278,90 @@ fn failed(error: impl std::fmt::Display) -> Failure {
 /// # Errors
 /// [`Exit::Configuration`] when it cannot start for a reason that the administrator can mend; [`Exit::NotAllowed`] when it
 /// was removed from its cluster; [`Exit::Failed`] when it had to stop.
-pub async fn run(config: Config, path: &Path) -> Result<(), Failure> {
-    let program = crate::start::restart::Program::find(path);
-    tokio::spawn(crate::notify::feed_watchdog());
-    raise_open_files();
-    let signal =
-        |kind| tokio::signal::unix::signal(kind).map_err(|error| Failure::new(Exit::Failed, error.to_string()));
-    // Who says so while the node starts does not end it.
-    let mut hangup = signal(tokio::signal::unix::SignalKind::hangup())?;
-    let mut terminate = signal(tokio::signal::unix::SignalKind::terminate())?;
-    let mut interrupt = signal(tokio::signal::unix::SignalKind::interrupt())?;
-    let stop = async {
-        tokio::select! {
-            biased;
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
-    };
-    notify("STATUS=Starting; this may wait for the other nodes");
-    let start = Node::start(config);
-    tokio::pin!(stop, start);
-    let started = tokio::select! {
-        biased;
-        () = &mut stop => {
-            notify(STOPPING);
-            // An abandoned start is as safe as a crash, but costs a verification of the index.
-            match tokio::time::timeout(START_GRACE, start).await {
-                Ok(Ok(node)) => node.stop().await,
-                Ok(Err(error)) => tracing::warn!(%error, "stopped during a start that failed"),
-                Err(_) => tracing::info!("stopped before the start had finished"),
+pub fn run(config: Config, path: &Path) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(async move {
+        let program = crate::start::restart::Program::find(path);
+        tokio::spawn(crate::notify::feed_watchdog());
+        raise_open_files();
+        let signal =
+            |kind| tokio::signal::unix::signal(kind).map_err(|error| Failure::new(Exit::Failed, error.to_string()));
+        // Who says so while the node starts does not end it.
+        let mut hangup = signal(tokio::signal::unix::SignalKind::hangup())?;
+        let mut terminate = signal(tokio::signal::unix::SignalKind::terminate())?;
+        let mut interrupt = signal(tokio::signal::unix::SignalKind::interrupt())?;
+        let stop = async {
+            tokio::select! {
+                biased;
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
             }
-            return Ok(());
-        }
-        started = &mut start => started,
-    };
-    let node = started.map_err(|error| {
-        let exit = match &error {
-            StartError::Storage(..) | StartError::File(_) => Exit::Failed,
-            // Whoever starts nodes may be asleep.
-            StartError::IndexStuck(reason) => return re_exec(reason),
-            StartError::Removed(_) => Exit::NotAllowed,
-            _ => Exit::Configuration,
         };
-        Failure::new(exit, error.to_string())
-    })?;
-    notify("READY=1\nSTATUS=Serving");
-    let restarter = node.offer_restart(Arc::clone(&program));
-    let mut removed = None;
-    let failure = loop {
-        tokio::select! {
+        notify("STATUS=Starting; this may wait for the other nodes");
+        let start = Node::start(config);
+        tokio::pin!(stop, start);
+        let started = tokio::select! {
             biased;
-            () = &mut stop => break None,
-            reason = node.failed() => break Some(reason),
-            reason = node.removed() => {
-                removed = Some(reason);
-                break None;
-            }
-            () = restarter.requested() => {
-                tracing::info!("restarting on request");
-                notify("RELOADING=1\nSTATUS=Restarting");
-                // No service manager limits this stop. An abandoned one is as safe as a crash.
-                if tokio::time::timeout(RESTART_GRACE, node.stop()).await.is_err() {
-                    tracing::warn!("the node did not stop in time; restarting anyway");
+            () = &mut stop => {
+                notify(STOPPING);
+                // An abandoned start is as safe as a crash, but costs a verification of the index.
+                match tokio::time::timeout(START_GRACE, start).await {
+                    Ok(Ok(node)) => node.stop().await,
+                    Ok(Err(error)) => tracing::warn!(%error, "stopped during a start that failed"),
+                    Err(_) => tracing::info!("stopped before the start had finished"),
                 }
-                // A signal to stop that came meanwhile wins.
-                return futures_util::FutureExt::now_or_never(stop).ok_or_else(|| program.exec());
+                return Ok(());
             }
-            // Whoever renewed the certificate says so in this way.
-            _ = hangup.recv() => node.certificate.reload(),
+            started = &mut start => started,
+        };
+        let node = started.map_err(|error| {
+            let exit = match &error {
+                StartError::Storage(..) | StartError::File(_) => Exit::Failed,
+                // Whoever starts nodes may be asleep.
+                StartError::IndexStuck(reason) => return re_exec(reason),
+                StartError::Removed(_) => Exit::NotAllowed,
+                _ => Exit::Configuration,
+            };
+            Failure::new(exit, error.to_string())
+        })?;
+        notify("READY=1\nSTATUS=Serving");
+        let restarter = node.offer_restart(Arc::clone(&program));
+        let mut removed = None;
+        let failure = loop {
+            tokio::select! {
+                biased;
+                () = &mut stop => break None,
+                reason = node.failed() => break Some(reason),
+                reason = node.removed() => {
+                    removed = Some(reason);
+                    break None;
+                }
+                () = restarter.requested() => {
+                    tracing::info!("restarting on request");
+                    notify("RELOADING=1\nSTATUS=Restarting");
+                    // No service manager limits this stop. An abandoned one is as safe as a crash.
+                    if tokio::time::timeout(RESTART_GRACE, node.stop()).await.is_err() {
+                        tracing::warn!("the node did not stop in time; restarting anyway");
+                    }
+                    // A signal to stop that came meanwhile wins.
+                    return futures_util::FutureExt::now_or_never(stop).ok_or_else(|| program.exec());
+                }
+                // Whoever renewed the certificate says so in this way.
+                _ = hangup.recv() => node.certificate.reload(),
+            }
+        };
+        if let Some(reason) = failure {
+            // What was written since the last good sync is in an unknown state: nothing more may be acknowledged, and
+            // nothing is flushed. The process ends here.
+            tracing::error!(reason, "disk failure; the node stops immediately");
+            return Err(Failure::new(Exit::Failed, format!("the disk failed: {reason}")));
         }
-    };
-    if let Some(reason) = failure {
-        // What was written since the last good sync is in an unknown state: nothing more may be acknowledged, and
-        // nothing is flushed. The process ends here.
-        tracing::error!(reason, "disk failure; the node stops immediately");
-        return Err(Failure::new(Exit::Failed, format!("the disk failed: {reason}")));
-    }
-    notify(STOPPING);
-    node.stop().await;
-    match removed {
-        Some(reason) => Err(Failure::new(Exit::NotAllowed, reason)),
-        None => Ok(()),
-    }
+        notify(STOPPING);
+        node.stop().await;
+        match removed {
+            Some(reason) => Err(Failure::new(Exit::NotAllowed, reason)),
+            None => Ok(()),
+        }
+    })
 }
 
 /// Lets the process have as many files open as it may: mostly that is 1024 at first, of which each connection takes one.

@@ -4,8 +4,8 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use core_types::limits::{CONNECTIONS_MAX, CONNECTIONS_PER_ADDRESS_MAX};
-use futures_util::future::BoxFuture;
 use listener::{Connection, Limiter, Listening, ProxyListener, ServerTls, serve_listener};
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};

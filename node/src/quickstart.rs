@@ -13,7 +13,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use admin_api::{self as api, endpoints};
-use core_types::Entropy;
+use core_types::{BoxFuture, Entropy};
 use ctl::cli::{Quickstart, QuickstartCommand};
 use ctl::client::Client;
 use ctl::{Exit, Failure, output};
@@ -27,12 +27,14 @@ use crate::{commands, first_login};
 ///
 /// # Errors
 /// [`Failure`].
-pub async fn run(dir: &Path, options: Quickstart, json: bool) -> Result<(), Failure> {
-    match options.command {
-        Some(QuickstartCommand::Stop) => stop(dir).await,
-        Some(QuickstartCommand::Start { node }) => start_one(dir, node).await,
-        None => begin(dir, options, json).await,
-    }
+pub fn run(dir: &Path, options: Quickstart, json: bool) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(async move {
+        match options.command {
+            Some(QuickstartCommand::Stop) => stop(dir).await,
+            Some(QuickstartCommand::Start { node }) => start_one(dir, node).await,
+            None => begin(dir, options, json).await,
+        }
+    })
 }
 
 async fn begin(dir: &Path, options: Quickstart, json: bool) -> Result<(), Failure> {

@@ -26,7 +26,7 @@ use std::sync::{Arc, OnceLock};
 use cluster::environment::Environment;
 use cluster::{Cluster, ShutdownGuard, StartError, leads, maintenance};
 use config::{Config, Role};
-use core_types::{BlockingPool, GroupId};
+use core_types::{BlockingPool, BoxFuture, GroupId};
 use egress::Egress;
 use mailstore::MailStore;
 use management::Backend;
@@ -64,58 +64,60 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
-    pub async fn start(config: Config) -> Result<Self, StartError> {
-        tracing::info!(data_dir = %config.data_dir.display(), "starting");
-        let environment = system::open(&config).await?;
-        let mut node = Self::open(config, environment, search::open).await?;
-        let (cluster, backend) = (Arc::clone(&node.cluster), Arc::clone(&node.backend));
-        let api = admin::Api::new(cluster.store.clone(), Arc::<Backend>::clone(&backend));
-        let api: Arc<dyn admin_api::local::Service> = Arc::new(api);
-        auditing::start(&backend, &mut node.tasks);
-        let _ = backend.oidc.set(oidc::Oidc::new(
-            cluster.store.directory().clone(),
-            acme::https_client(&cluster)?,
-            Arc::clone(&cluster.clock),
-            Arc::clone(&cluster.entropy),
-        ));
-        storage::start(&backend, &mut node.tasks)?;
-        ldap::start(&backend, &api, &mut node.tasks);
-        node.login = pages::user_login(&backend, &api);
-        let mut early = JoinSet::new();
-        {
-            let running = node.run();
-            tokio::pin!(running);
-            loop {
-                tokio::select! {
-                    biased;
-                    reason = maintenance::watch_syncs(&cluster) => return Err(StartError::Storage("disk", reason)),
-                    started = &mut running => break started?,
-                    // A directory that must be repaired first keeps the node from serving: `status` reports it meanwhile.
-                    () = cluster.repairs.has(GroupId::DIRECTORY), if early.is_empty() => {
-                        admin_listeners::bind_socket(&backend, &api, &mut early).await?;
+    pub fn start(config: Config) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            tracing::info!(data_dir = %config.data_dir.display(), "starting");
+            let environment = system::open(&config).await?;
+            let mut node = Self::open(config, environment, search::open).await?;
+            let (cluster, backend) = (Arc::clone(&node.cluster), Arc::clone(&node.backend));
+            let api = admin::Api::new(cluster.store.clone(), Arc::<Backend>::clone(&backend));
+            let api: Arc<dyn admin_api::local::Service> = Arc::new(api);
+            auditing::start(&backend, &mut node.tasks);
+            let _ = backend.oidc.set(oidc::Oidc::new(
+                cluster.store.directory().clone(),
+                acme::https_client(&cluster)?,
+                Arc::clone(&cluster.clock),
+                Arc::clone(&cluster.entropy),
+            ));
+            storage::start(&backend, &mut node.tasks)?;
+            ldap::start(&backend, &api, &mut node.tasks);
+            node.login = pages::user_login(&backend, &api);
+            let mut early = JoinSet::new();
+            {
+                let running = node.run();
+                tokio::pin!(running);
+                loop {
+                    tokio::select! {
+                        biased;
+                        reason = maintenance::watch_syncs(&cluster) => return Err(StartError::Storage("disk", reason)),
+                        started = &mut running => break started?,
+                        // A directory that must be repaired first keeps the node from serving: `status` reports it meanwhile.
+                        () = cluster.repairs.has(GroupId::DIRECTORY), if early.is_empty() => {
+                            admin_listeners::bind_socket(&backend, &api, &mut early).await?;
+                        }
                     }
                 }
             }
-        }
-        let measure = resources::measure(&cluster);
-        let statistics = management::Operations::open(Arc::clone(&backend), Arc::clone(&api), measure).await;
-        node.listeners.spawn(statistics);
-        admin_listeners::bind_metrics(&backend, &mut node.listeners).await?;
-        pages::start_console(&mut node, &api).await?;
-        if early.is_empty() {
-            admin_listeners::bind_socket(&backend, &api, &mut node.listeners).await?;
-        } else {
-            node.listeners
-                .spawn(async move { while early.join_next().await.is_some() {} });
-        }
-        hold::bind_list_socket(&backend, &mut node.listeners).await?;
-        backups::start(&cluster, &mut node.tasks);
-        if let Some(address) = cluster.config.listen.floating {
-            node.tasks
-                .spawn(floating::run(Arc::clone(&cluster), address, Arc::clone(&node.floating)));
-        }
-        tracing::info!(node = %node.cluster.identity.node(), "serving");
-        Ok(node)
+            let measure = resources::measure(&cluster);
+            let statistics = management::Operations::open(Arc::clone(&backend), Arc::clone(&api), measure).await;
+            node.listeners.spawn(statistics);
+            admin_listeners::bind_metrics(&backend, &mut node.listeners).await?;
+            pages::start_console(&mut node, &api).await?;
+            if early.is_empty() {
+                admin_listeners::bind_socket(&backend, &api, &mut node.listeners).await?;
+            } else {
+                node.listeners
+                    .spawn(async move { while early.join_next().await.is_some() {} });
+            }
+            hold::bind_list_socket(&backend, &mut node.listeners).await?;
+            backups::start(&cluster, &mut node.tasks);
+            if let Some(address) = cluster.config.listen.floating {
+                node.tasks
+                    .spawn(floating::run(Arc::clone(&cluster), address, Arc::clone(&node.floating)));
+            }
+            tracing::info!(node = %node.cluster.identity.node(), "serving");
+            Ok(node)
+        })
     }
 
     /// Starts a node on any machine, and returns when it takes connections of mail programs and other nodes. There is no
@@ -123,32 +125,36 @@ impl Node {
     ///
     /// # Errors
     /// [`StartError`]; nothing runs then.
-    pub async fn start_on(config: Config, environment: Environment) -> Result<Self, StartError> {
-        let mut node = Self::open(config, environment, |_, _| ::search::Search::in_process()).await?;
-        let cluster = Arc::clone(&node.cluster);
-        // A start may wait for the other nodes for as long as it takes; a node whose disk failed waits for nothing.
-        tokio::select! {
-            biased;
-            reason = maintenance::watch_syncs(&cluster) => return Err(StartError::Storage("disk", reason)),
-            started = node.run() => started?,
-        }
-        Ok(node)
+    pub fn start_on(config: Config, environment: Environment) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let mut node = Self::open(config, environment, |_, _| ::search::Search::in_process()).await?;
+            let cluster = Arc::clone(&node.cluster);
+            // A start may wait for the other nodes for as long as it takes; a node whose disk failed waits for nothing.
+            tokio::select! {
+                biased;
+                reason = maintenance::watch_syncs(&cluster) => return Err(StartError::Storage("disk", reason)),
+                started = node.run() => started?,
+            }
+            Ok(node)
+        })
     }
 
     /// Answers the admin API on an address of the machine's network. Whoever can connect is the administrator.
     ///
     /// # Errors
     /// [`StartError::Bind`].
-    pub async fn serve_admin(&mut self, address: SocketAddr) -> Result<(), StartError> {
-        let bound = self.cluster.network.listen(address).await;
-        let listener = bound.map_err(|error| StartError::Bind {
-            service: "admin",
-            address,
-            error,
-        })?;
-        let listener = admin_listeners::AdminListener { listener, address };
-        admin_listeners::serve_admin(&self.backend, listener, &mut self.listeners);
-        Ok(())
+    pub fn serve_admin(&mut self, address: SocketAddr) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(async move {
+            let bound = self.cluster.network.listen(address).await;
+            let listener = bound.map_err(|error| StartError::Bind {
+                service: "admin",
+                address,
+                error,
+            })?;
+            let listener = admin_listeners::AdminListener { listener, address };
+            admin_listeners::serve_admin(&self.backend, listener, &mut self.listeners);
+            Ok(())
+        })
     }
 
     /// The mail store of this node.

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::mutants::{self, Mutant};
-use core_types::{GroupId, Incarnation, NodeId};
+use core_types::{BoxFuture, GroupId, Incarnation, NodeId};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::{EmptyNode, Raft};
@@ -146,14 +146,16 @@ impl Group {
     ///
     /// # Errors
     /// `Closed`; `Refused` when this node is not among the voters.
-    pub async fn initialize(&self, voters: &BTreeSet<NodeId>) -> Result<(), GroupError> {
-        let members: std::collections::BTreeMap<u64, EmptyNode> =
-            voters.iter().map(|node| (node.0, EmptyNode::new())).collect();
-        match self.inner.raft.initialize(members).await {
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(RaftError::APIError(error)) => Err(GroupError::Refused(error.to_string())),
-            Err(RaftError::Fatal(error)) => Err(self.inner.closed_by(&error.to_string())),
-        }
+    pub fn initialize<'a>(&'a self, voters: &'a BTreeSet<NodeId>) -> BoxFuture<'a, Result<(), GroupError>> {
+        Box::pin(async move {
+            let members: std::collections::BTreeMap<u64, EmptyNode> =
+                voters.iter().map(|node| (node.0, EmptyNode::new())).collect();
+            match self.inner.raft.initialize(members).await {
+                Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+                Err(RaftError::APIError(error)) => Err(GroupError::Refused(error.to_string())),
+                Err(RaftError::Fatal(error)) => Err(self.inner.closed_by(&error.to_string())),
+            }
+        })
     }
 
     /// Has a command committed and applied by the leader, wherever it is. A change of leader is ridden out, by the same op
@@ -161,46 +163,54 @@ impl Group {
     ///
     /// # Errors
     /// [`GroupError`]; the command was not carried out, except with `Unknown`, where it may have been.
-    pub async fn propose(&self, command: &Command, time_limit: Duration) -> Result<Proposed, GroupError> {
-        let data = EncodedCommand::encode(command).map_err(|_| GroupError::TooLarge)?;
-        let pick = |answer| {
-            if let Response::Proposed(attempt) = answer {
-                Some(attempt)
-            } else {
-                None
-            }
-        };
-        Ok(self
-            .inner
-            .call_leader(LeaderRequest::Propose(data), Instant::now() + time_limit, pick)
-            .await?)
+    pub fn propose<'a>(
+        &'a self,
+        command: &'a Command,
+        time_limit: Duration,
+    ) -> BoxFuture<'a, Result<Proposed, GroupError>> {
+        Box::pin(async move {
+            let data = EncodedCommand::encode(command).map_err(|_| GroupError::TooLarge)?;
+            let pick = |answer| {
+                if let Response::Proposed(attempt) = answer {
+                    Some(attempt)
+                } else {
+                    None
+                }
+            };
+            Ok(self
+                .inner
+                .call_leader(LeaderRequest::Propose(data), Instant::now() + time_limit, pick)
+                .await?)
+        })
     }
 
     /// Returns when this replica shows every change that was acknowledged anywhere before the call (ReadIndex).
     ///
     /// # Errors
     /// [`BarrierError`].
-    pub async fn read_barrier(&self, time_limit: Duration) -> Result<(), BarrierError> {
-        if mutants::is_planted(Mutant::SkipReadIndex) {
-            return Ok(());
-        }
-        let deadline = Instant::now() + time_limit;
-        let pick = |answer| {
-            if let Response::ReadIndex(attempt) = answer {
-                Some(attempt)
-            } else {
-                None
+    pub fn read_barrier(&self, time_limit: Duration) -> BoxFuture<'_, Result<(), BarrierError>> {
+        Box::pin(async move {
+            if mutants::is_planted(Mutant::SkipReadIndex) {
+                return Ok(());
             }
-        };
-        let next = self
-            .inner
-            .call_leader(LeaderRequest::ReadIndex, deadline, pick)
-            .await
-            .map_err(|failure| match failure {
-                Failure::Closed(reason) => BarrierError::Closed(reason),
-                Failure::NoLeader | Failure::Unknown | Failure::Refused(_) => BarrierError::NoLeader,
-            })?;
-        self.inner.wait_applied(next, deadline).await
+            let deadline = Instant::now() + time_limit;
+            let pick = |answer| {
+                if let Response::ReadIndex(attempt) = answer {
+                    Some(attempt)
+                } else {
+                    None
+                }
+            };
+            let next = self
+                .inner
+                .call_leader(LeaderRequest::ReadIndex, deadline, pick)
+                .await
+                .map_err(|failure| match failure {
+                    Failure::Closed(reason) => BarrierError::Closed(reason),
+                    Failure::NoLeader | Failure::Unknown | Failure::Refused(_) => BarrierError::NoLeader,
+                })?;
+            self.inner.wait_applied(next, deadline).await
+        })
     }
 
     /// Returns when this replica has applied the entry of an index: what [`Proposed::index`] says is then shown here.
@@ -227,17 +237,19 @@ impl Group {
     /// # Errors
     /// `Closed`, also while a replica that begins anew has not come as far as the one before it was; `read` was not called
     /// then.
-    pub async fn read(&self, read: &mut ReadFn<'_>) -> Result<(), GroupError> {
-        let replica = &self.inner.replica;
-        if let Some(reason) = replica.closed() {
-            return Err(GroupError::Closed(reason));
-        }
-        // It would show what was long ago, or nothing, where the one before it has shown more.
-        if !replica.has_what_was_before() {
-            return Err(GroupError::Closed("it is being rebuilt".to_owned()));
-        }
-        replica.rows.read(read).await;
-        Ok(())
+    pub fn read<'a>(&'a self, read: &'a mut ReadFn<'_>) -> BoxFuture<'a, Result<(), GroupError>> {
+        Box::pin(async move {
+            let replica = &self.inner.replica;
+            if let Some(reason) = replica.closed() {
+                return Err(GroupError::Closed(reason));
+            }
+            // It would show what was long ago, or nothing, where the one before it has shown more.
+            if !replica.has_what_was_before() {
+                return Err(GroupError::Closed("it is being rebuilt".to_owned()));
+            }
+            replica.rows.read(read).await;
+            Ok(())
+        })
     }
 
     /// The changes that this replica applies from now on. A receiver that lags must look at everything anew, as after
@@ -290,11 +302,13 @@ impl Group {
     ///
     /// # Errors
     /// `Closed`; `Refused` when the state cannot be read.
-    pub async fn digests(&self) -> Result<Vec<(u64, Digest)>, GroupError> {
-        // Refused where any read is.
-        self.read(&mut |_| ()).await?;
-        let digests = self.inner.digests().await.map_err(GroupError::Refused)?;
-        Ok(digests.into_iter().map(|at| (at.index, at.digest)).collect())
+    pub fn digests(&self) -> BoxFuture<'_, Result<Vec<(u64, Digest)>, GroupError>> {
+        Box::pin(async move {
+            // Refused where any read is.
+            self.read(&mut |_| ()).await?;
+            let digests = self.inner.digests().await.map_err(GroupError::Refused)?;
+            Ok(digests.into_iter().map(|at| (at.index, at.digest)).collect())
+        })
     }
 
     /// Has the leader hand over to another voter.

@@ -15,9 +15,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::{
-    BlockingPool, Disk, DiskError, DiskErrorKind, GroupId, Incarnation, KvEngine, KvError, NodeId, WatchedDisk,
+    BlockingPool, BoxFuture, Disk, DiskError, DiskErrorKind, GroupId, Incarnation, KvEngine, KvError, NodeId,
+    WatchedDisk,
 };
-use futures_util::future::BoxFuture;
 use openraft::storage::RaftLogStorage;
 use openraft::{Raft, SnapshotPolicy};
 use parking_lot::{Mutex, MutexGuard};
@@ -248,13 +248,15 @@ impl Groups {
     }
 
     /// Stops a group's replica here, without a trace in its data. The other groups go on.
-    pub async fn close_group(&self, group: GroupId) {
-        // Not while it is being opened again.
-        let _opening = self.inner.opening.lock().await;
-        if let Some(closed) = self.inner.close_group(group).await {
-            // Sessions look again, and turn to another node.
-            closed.inner.replica.publish_replaced();
-        }
+    pub fn close_group(&self, group: GroupId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Not while it is being opened again.
+            let _opening = self.inner.opening.lock().await;
+            if let Some(closed) = self.inner.close_group(group).await {
+                // Sessions look again, and turn to another node.
+                closed.inner.replica.publish_replaced();
+            }
+        })
     }
 
     /// Stops a group's replica here and removes everything of it: log, rows, snapshots. For a replica that has left its group,
@@ -262,21 +264,23 @@ impl Groups {
     ///
     /// # Errors
     /// [`OpenError`]; asking again goes on where it ended.
-    pub async fn remove_group(&self, group: GroupId, incarnation: Incarnation) -> Result<(), OpenError> {
-        self.close_group(group).await;
-        let log = &self.inner.dependencies.log;
-        log.write(GroupKey { group, incarnation }, vec![Record::Removed])
-            .await
-            .map_err(|error| OpenError::Log {
-                group,
-                detail: error.to_string(),
-            })?;
-        let (disk, pool) = (
-            Arc::clone(&self.inner.dependencies.disk),
-            Arc::clone(&self.inner.dependencies.pool),
-        );
-        self.inner.clear(group, incarnation).await?;
-        Ok(blocking::run(&*pool, move || snapshot::forget_behind(&*disk, group, incarnation)).await?)
+    pub fn remove_group(&self, group: GroupId, incarnation: Incarnation) -> BoxFuture<'_, Result<(), OpenError>> {
+        Box::pin(async move {
+            self.close_group(group).await;
+            let log = &self.inner.dependencies.log;
+            log.write(GroupKey { group, incarnation }, vec![Record::Removed])
+                .await
+                .map_err(|error| OpenError::Log {
+                    group,
+                    detail: error.to_string(),
+                })?;
+            let (disk, pool) = (
+                Arc::clone(&self.inner.dependencies.disk),
+                Arc::clone(&self.inner.dependencies.pool),
+            );
+            self.inner.clear(group, incarnation).await?;
+            Ok(blocking::run(&*pool, move || snapshot::forget_behind(&*disk, group, incarnation)).await?)
+        })
     }
 
     /// How many segments the log has, if they are far too many, and the groups for whose closed replicas here they are kept. It is
@@ -307,8 +311,8 @@ impl Groups {
     /// # Errors
     /// [`DiskError`]. `Full` closes nothing: it may be repeated. After any other the index must not be used further; all groups
     /// are closed, and [`Groups::failed`] returns.
-    pub async fn checkpoint(&self) -> Result<(), DiskError> {
-        self.inner.checkpoint().await
+    pub fn checkpoint(&self) -> BoxFuture<'_, Result<(), DiskError>> {
+        Box::pin(async move { self.inner.checkpoint().await })
     }
 
     /// Stops all groups, then makes the index durable.

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use core_types::{GroupId, Incarnation, NodeId};
+use core_types::{BoxFuture, GroupId, Incarnation, NodeId};
 use parking_lot::{Mutex, MutexGuard};
 use state::MachineKind;
 
@@ -77,32 +77,34 @@ impl Groups {
     ///
     /// # Errors
     /// [`OpenError`]; asking again goes on where it ended.
-    pub async fn forget(&self, key: GroupKey) -> Result<(), OpenError> {
-        let _opening = self.inner.opening.lock().await;
-        let GroupKey { group, incarnation } = key;
-        if self.group(group).is_none_or(|open| open.incarnation() <= incarnation) {
-            return Err(OpenError::IsOpen(group));
-        }
-        // The log goes last: as long as it is there, this is done again. Without its rows the replica cannot be opened
-        // for another merge, so a note says that it needs none.
-        let disk = Arc::clone(&self.inner.dependencies.disk);
-        let note = move || snapshot::note_merged(&*disk, group, incarnation);
-        blocking::run(&*self.inner.dependencies.pool, note).await?;
-        self.inner.clear(group, incarnation).await?;
-        let disk = Arc::clone(&self.inner.dependencies.disk);
-        let forgotten = blocking::run(&*self.inner.dependencies.pool, move || {
-            snapshot::forget_behind(&*disk, group, incarnation)?;
-            crate::survivor::remove_journals(&*disk, group, incarnation)
-        });
-        forgotten.await?;
-        let removed = self.inner.dependencies.log.write(key, vec![Record::Removed]).await;
-        removed.map_err(|error| OpenError::Log {
-            group,
-            detail: error.to_string(),
-        })?;
-        let disk = Arc::clone(&self.inner.dependencies.disk);
-        let forget = move || snapshot::forget_merged(&*disk, group, incarnation);
-        Ok(blocking::run(&*self.inner.dependencies.pool, forget).await?)
+    pub fn forget(&self, key: GroupKey) -> BoxFuture<'_, Result<(), OpenError>> {
+        Box::pin(async move {
+            let _opening = self.inner.opening.lock().await;
+            let GroupKey { group, incarnation } = key;
+            if self.group(group).is_none_or(|open| open.incarnation() <= incarnation) {
+                return Err(OpenError::IsOpen(group));
+            }
+            // The log goes last: as long as it is there, this is done again. Without its rows the replica cannot be opened
+            // for another merge, so a note says that it needs none.
+            let disk = Arc::clone(&self.inner.dependencies.disk);
+            let note = move || snapshot::note_merged(&*disk, group, incarnation);
+            blocking::run(&*self.inner.dependencies.pool, note).await?;
+            self.inner.clear(group, incarnation).await?;
+            let disk = Arc::clone(&self.inner.dependencies.disk);
+            let forgotten = blocking::run(&*self.inner.dependencies.pool, move || {
+                snapshot::forget_behind(&*disk, group, incarnation)?;
+                crate::survivor::remove_journals(&*disk, group, incarnation)
+            });
+            forgotten.await?;
+            let removed = self.inner.dependencies.log.write(key, vec![Record::Removed]).await;
+            removed.map_err(|error| OpenError::Log {
+                group,
+                detail: error.to_string(),
+            })?;
+            let disk = Arc::clone(&self.inner.dependencies.disk);
+            let forget = move || snapshot::forget_merged(&*disk, group, incarnation);
+            Ok(blocking::run(&*self.inner.dependencies.pool, forget).await?)
+        })
     }
 
     /// Whether [`Groups::forget`] has begun for this replica.

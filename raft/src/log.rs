@@ -53,7 +53,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use core_types::{BlockingPool, Disk, DiskError, DiskErrorKind, Entropy, File, GroupId, Incarnation, NodeId, limits};
+use core_types::{
+    BlockingPool, BoxFuture, Disk, DiskError, DiskErrorKind, Entropy, File, GroupId, Incarnation, NodeId, limits,
+};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -436,21 +438,23 @@ impl SharedLog {
     ///
     /// # Errors
     /// Why it was refused, or how the log failed.
-    pub async fn write(&self, key: GroupKey, records: Vec<Record>) -> Result<(), LogError> {
-        let (tell, told) = oneshot::channel();
-        self.submit(
-            key,
-            records,
-            Box::new(move |result| {
-                // Nobody waits any more if this fails; the records are in order all the same.
-                let _gone = tell.send(result);
-            }),
-        );
-        match told.await {
-            Ok(result) => result,
-            // Only a job that was dropped before it ran completes nothing: the runtime ends.
-            Err(_) => Err(self.failure().unwrap_or(LogError::NoGroup(key))),
-        }
+    pub fn write(&self, key: GroupKey, records: Vec<Record>) -> BoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let (tell, told) = oneshot::channel();
+            self.submit(
+                key,
+                records,
+                Box::new(move |result| {
+                    // Nobody waits any more if this fails; the records are in order all the same.
+                    let _gone = tell.send(result);
+                }),
+            );
+            match told.await {
+                Ok(result) => result,
+                // Only a job that was dropped before it ran completes nothing: the runtime ends.
+                Err(_) => Err(self.failure().unwrap_or(LogError::NoGroup(key))),
+            }
+        })
     }
 
     /// Notes how far a group is committed. Written with whatever is written next, without a sync of its own; may be lost.
@@ -561,48 +565,50 @@ impl SharedLog {
     ///
     /// # Errors
     /// How the log failed.
-    pub async fn fence(&self, boot: u64) -> Result<(), LogError> {
-        let inner = Arc::clone(&self.inner);
-        let (tell, told) = oneshot::channel();
-        self.inner.pool.execute(Box::new(move || {
-            let _gone = tell.send(identity::forget(&*inner.disk, &inner.config));
-        }));
-        told.await.map_err(|_| self.failure().unwrap_or(LogError::Ended))??;
-        self.inner.is_lost.store(true, Ordering::Release);
-        let (tell, told) = oneshot::channel();
-        let (stored, higher) = {
-            let mut shared = self.inner.lock();
-            if let Some(failed) = &shared.failed {
-                return Err(failed.clone());
-            }
-            let count = boot.max(shared.position.boot).saturating_add(1);
-            let nonce = shared.position.nonce;
-            let done: Done = Box::new(move |result| {
-                let _gone = tell.send(result);
-            });
-            shared.queue.push_back(Item {
-                stored: Stored::Boot { count, nonce },
-                stamp: 0,
-                done: Some(done),
-            });
-            let seq = shared.position.seq;
-            (
-                count,
-                LogPosition {
-                    boot: count,
-                    nonce,
-                    seq,
-                },
-            )
-        };
-        self.inner.start();
-        told.await.map_err(|_| self.failure().unwrap_or(LogError::Ended))??;
-        tracing::warn!(
-            start = stored,
-            "the log's start counter was raised above the value that other nodes have seen"
-        );
-        self.inner.lock().found = higher;
-        Ok(())
+    pub fn fence(&self, boot: u64) -> BoxFuture<'_, Result<(), LogError>> {
+        Box::pin(async move {
+            let inner = Arc::clone(&self.inner);
+            let (tell, told) = oneshot::channel();
+            self.inner.pool.execute(Box::new(move || {
+                let _gone = tell.send(identity::forget(&*inner.disk, &inner.config));
+            }));
+            told.await.map_err(|_| self.failure().unwrap_or(LogError::Ended))??;
+            self.inner.is_lost.store(true, Ordering::Release);
+            let (tell, told) = oneshot::channel();
+            let (stored, higher) = {
+                let mut shared = self.inner.lock();
+                if let Some(failed) = &shared.failed {
+                    return Err(failed.clone());
+                }
+                let count = boot.max(shared.position.boot).saturating_add(1);
+                let nonce = shared.position.nonce;
+                let done: Done = Box::new(move |result| {
+                    let _gone = tell.send(result);
+                });
+                shared.queue.push_back(Item {
+                    stored: Stored::Boot { count, nonce },
+                    stamp: 0,
+                    done: Some(done),
+                });
+                let seq = shared.position.seq;
+                (
+                    count,
+                    LogPosition {
+                        boot: count,
+                        nonce,
+                        seq,
+                    },
+                )
+            };
+            self.inner.start();
+            told.await.map_err(|_| self.failure().unwrap_or(LogError::Ended))??;
+            tracing::warn!(
+                start = stored,
+                "the log's start counter was raised above the value that other nodes have seen"
+            );
+            self.inner.lock().found = higher;
+            Ok(())
+        })
     }
 
     /// How far the log is durable.

@@ -17,8 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use core_types::{GroupId, Incarnation, NodeId};
-use futures_util::future::BoxFuture;
+use core_types::{BoxFuture, GroupId, Incarnation, NodeId};
 use parking_lot::MutexGuard;
 use state::MachineKind;
 use transport::{CallError, Class};
@@ -78,22 +77,24 @@ impl Groups {
     ///
     /// # Errors
     /// [`OpenError`]. It is to be asked again then.
-    pub async fn fence(&self, reason: &str, boot: u64) -> Result<(), OpenError> {
-        let _opening = self.inner.opening.lock().await;
-        let log = &self.inner.dependencies.log;
-        for key in log.groups() {
-            let (disk, text) = (Arc::clone(&self.inner.dependencies.disk), reason.to_owned());
-            blocking::run(&*self.inner.dependencies.pool, move || {
-                snapshot::mark(&*disk, key.group, key.incarnation, &text)
-            })
-            .await?;
-            if let Some(open) = self.group(key.group) {
-                open.inner.replica.close_for_repair(reason);
+    pub fn fence<'a>(&'a self, reason: &'a str, boot: u64) -> BoxFuture<'a, Result<(), OpenError>> {
+        Box::pin(async move {
+            let _opening = self.inner.opening.lock().await;
+            let log = &self.inner.dependencies.log;
+            for key in log.groups() {
+                let (disk, text) = (Arc::clone(&self.inner.dependencies.disk), reason.to_owned());
+                blocking::run(&*self.inner.dependencies.pool, move || {
+                    snapshot::mark(&*disk, key.group, key.incarnation, &text)
+                })
+                .await?;
+                if let Some(open) = self.group(key.group) {
+                    open.inner.replica.close_for_repair(reason);
+                }
             }
-        }
-        log.fence(boot).await.map_err(|error| OpenError::Log {
-            group: GroupId::DIRECTORY,
-            detail: error.to_string(),
+            log.fence(boot).await.map_err(|error| OpenError::Log {
+                group: GroupId::DIRECTORY,
+                detail: error.to_string(),
+            })
         })
     }
 

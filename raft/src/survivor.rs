@@ -38,7 +38,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{AccountId, Clock, DiskError, Entropy, GroupId, NodeId, OpId, UnixMillis};
+use core_types::{AccountId, BoxFuture, Clock, DiskError, Entropy, GroupId, NodeId, OpId, UnixMillis};
 use parking_lot::{Mutex, MutexGuard};
 use state::{Command, Effect, MailboxOp, MergeCounts, Op, Outcome};
 use tokio::sync::{broadcast, watch};
@@ -200,42 +200,48 @@ impl GroupRouter {
 
     /// Groups of which something was done here without the others that is not handed in now: its journal cannot be read, or the group is not open.
     /// A pending salvage counts as one.
-    pub async fn unmerged_groups(&self) -> u64 {
-        let pending = u64::from(self.is_salvage_pending().await.unwrap_or(true));
-        let dependencies = &self.inner.groups.inner.dependencies;
-        let disk = Arc::clone(&dependencies.disk);
-        let Ok(groups) = blocking::run(&*dependencies.pool, move || journal::groups(&*disk)).await else {
-            return 1;
-        };
-        let standings = self.inner.locked();
-        let is_seen_to = |group: &GroupId| {
-            let standing = standings.get(group);
-            standing.is_some_and(|now| matches!(&*now.borrow(), Mode::Survivor(_) | Mode::Merging(_)))
-        };
-        groups.iter().filter(|group| !is_seen_to(group)).count() as u64 + pending
+    pub fn unmerged_groups(&self) -> BoxFuture<'_, u64> {
+        Box::pin(async move {
+            let pending = u64::from(self.is_salvage_pending().await.unwrap_or(true));
+            let dependencies = &self.inner.groups.inner.dependencies;
+            let disk = Arc::clone(&dependencies.disk);
+            let Ok(groups) = blocking::run(&*dependencies.pool, move || journal::groups(&*disk)).await else {
+                return 1;
+            };
+            let standings = self.inner.locked();
+            let is_seen_to = |group: &GroupId| {
+                let standing = standings.get(group);
+                standing.is_some_and(|now| matches!(&*now.borrow(), Mode::Survivor(_) | Mode::Merging(_)))
+            };
+            groups.iter().filter(|group| !is_seen_to(group)).count() as u64 + pending
+        })
     }
 
     /// Whether this node may have changes of the group that the trunk lacks, its own or another survivor's. Its replica
     /// must stay in the group until they are merged.
-    pub async fn has_unmerged_changes(&self, group: GroupId) -> bool {
-        !matches!(self.mode(group), Mode::Quorate)
-            || self.inner.groups.ended().iter().any(|key| key.group == group)
-            || self.is_salvage_pending().await.unwrap_or(true)
-            || self
-                .on_disk(move |disk| journal::has_unmerged(disk, group))
-                .await
-                .unwrap_or(true)
+    pub fn has_unmerged_changes(&self, group: GroupId) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            !matches!(self.mode(group), Mode::Quorate)
+                || self.inner.groups.ended().iter().any(|key| key.group == group)
+                || self.is_salvage_pending().await.unwrap_or(true)
+                || self
+                    .on_disk(move |disk| journal::has_unmerged(disk, group))
+                    .await
+                    .unwrap_or(true)
+        })
     }
 
     /// Sets disk space aside for journals, or replaces what they have used. Does nothing while space is low.
     ///
     /// # Errors
     /// Why the reserve file cannot be written.
-    pub async fn reserve_space(&self, bytes: u64) -> Result<(), DiskError> {
-        if self.inner.groups.inner.space.is_low().await {
-            return Ok(());
-        }
-        self.on_disk(move |disk| journal::Reserve::fill(disk, bytes)).await
+    pub fn reserve_space(&self, bytes: u64) -> BoxFuture<'_, Result<(), DiskError>> {
+        Box::pin(async move {
+            if self.inner.groups.inner.space.is_low().await {
+                return Ok(());
+            }
+            self.on_disk(move |disk| journal::Reserve::fill(disk, bytes)).await
+        })
     }
 
     /// How many merge ops this process has proposed. Each may refer to blobs that only this node has.
@@ -275,21 +281,23 @@ impl GroupRouter {
 
     /// How many changes were merged from here only a moment ago: the other nodes may not have heard yet which bytes they are to fetch. What was
     /// merged before this process began counts as merged then.
-    pub async fn just_merged(&self) -> u64 {
-        let lately = {
-            let merges = self.inner.merges.lock();
-            let lately = merges.values().filter(|(at, _)| at.elapsed() < MERGE_SETTLES);
-            let abroad = *self.inner.handed_abroad.lock();
-            let abroad = abroad.filter(|at| at.elapsed() < MERGE_SETTLES).map(|_| 1);
-            lately.map(|(_, merge)| merge.ops.max(1)).chain(abroad).sum()
-        };
-        if lately > 0 || self.inner.begun.elapsed() >= MERGE_SETTLES {
-            return lately;
-        }
-        let dependencies = &self.inner.groups.inner.dependencies;
-        let disk = Arc::clone(&dependencies.disk);
-        let merged = blocking::run(&*dependencies.pool, move || journal::has_merged(&*disk)).await;
-        u64::from(!matches!(merged, Ok(false)))
+    pub fn just_merged(&self) -> BoxFuture<'_, u64> {
+        Box::pin(async move {
+            let lately = {
+                let merges = self.inner.merges.lock();
+                let lately = merges.values().filter(|(at, _)| at.elapsed() < MERGE_SETTLES);
+                let abroad = *self.inner.handed_abroad.lock();
+                let abroad = abroad.filter(|at| at.elapsed() < MERGE_SETTLES).map(|_| 1);
+                lately.map(|(_, merge)| merge.ops.max(1)).chain(abroad).sum()
+            };
+            if lately > 0 || self.inner.begun.elapsed() >= MERGE_SETTLES {
+                return lately;
+            }
+            let dependencies = &self.inner.groups.inner.dependencies;
+            let disk = Arc::clone(&dependencies.disk);
+            let merged = blocking::run(&*dependencies.pool, move || journal::has_merged(&*disk)).await;
+            u64::from(!matches!(merged, Ok(false)))
+        })
     }
 }
 

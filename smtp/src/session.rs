@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use core_types::limits::{
     MESSAGE_BYTES_MAX, SMTP_COMMAND_TIMEOUT, SMTP_DATA_RATE_MIN, SMTP_DATA_RATE_WINDOW, SMTP_EARLY_TALKER_WAIT,
     SMTP_LINGER, SMTP_READ_BYTES_MAX,
@@ -48,15 +49,17 @@ pub struct Context {
 }
 
 /// Serves a connection until it ends.
-pub async fn serve(connection: Connection, context: Context) {
-    let peer = connection.peer;
-    let mut session = Session::new(connection, context);
-    match session.run().await {
-        Ok(()) => {}
-        // The client's doing, and nothing that an administrator could mend.
-        Err(error) => tracing::debug!(%peer, %error, "connection ended"),
-    }
-    session.hang_up().await;
+pub fn serve(connection: Connection, context: Context) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let peer = connection.peer;
+        let mut session = Session::new(connection, context);
+        match session.run().await {
+            Ok(()) => {}
+            // The client's doing, and nothing that an administrator could mend.
+            Err(error) => tracing::debug!(%peer, %error, "connection ended"),
+        }
+        session.hang_up().await;
+    })
 }
 
 /// Why a session ended otherwise than by its own last word.

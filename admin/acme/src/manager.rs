@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{Clock, Entropy, NodeId};
+use core_types::{BoxFuture, Clock, Entropy, NodeId};
 use directory::{Directory, RecordError, RecordType, Typed};
 use listener::{ServerCertificate, ServerTls};
 use state::Refusal;
@@ -93,22 +93,24 @@ impl Manager {
     }
 
     /// Runs until it is dropped.
-    pub async fn run(mut self, worker: Worker) {
-        loop {
-            let run = worker.start();
-            let result = self.step().await;
-            if let Err(LeaseError::Record(RecordError::Refused(refusal @ Refusal::NeedsLevel(_)))) = &result {
-                self.parts.health.set_blocked(refusal);
+    pub fn run(mut self, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let run = worker.start();
+                let result = self.step().await;
+                if let Err(LeaseError::Record(RecordError::Refused(refusal @ Refusal::NeedsLevel(_)))) = &result {
+                    self.parts.health.set_blocked(refusal);
+                }
+                match result {
+                    Ok(true) => continue,
+                    Ok(false) => {}
+                    Err(LeaseError::Record(error)) if is_conflict(&error) => {}
+                    Err(error) => run.fail(&error),
+                }
+                run.finish();
+                worker.tick(POLL_INTERVAL).await;
             }
-            match result {
-                Ok(true) => continue,
-                Ok(false) => {}
-                Err(LeaseError::Record(error)) if is_conflict(&error) => {}
-                Err(error) => run.fail(&error),
-            }
-            run.finish();
-            worker.tick(POLL_INTERVAL).await;
-        }
+        })
     }
 
     /// One pass. Returns whether it made an order.

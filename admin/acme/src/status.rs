@@ -6,7 +6,7 @@ use std::fmt::Display;
 use admin_types::certificates as api;
 use admin_types::values::format_time;
 use admin_types::{Check, HealthCode};
-use core_types::{Domain, UnixMillis};
+use core_types::{BoxFuture, Domain, UnixMillis};
 use directory::{Directory, RecordError};
 use parking_lot::{Mutex, MutexGuard};
 use state::records::Scope;
@@ -78,39 +78,44 @@ fn check(name: &str, certificate: &Certificate, now: u64) -> Option<Check> {
 ///
 /// # Errors
 /// [`RecordError`], if the local replica cannot be read.
-pub async fn list(directory: &Directory, UnixMillis(now): UnixMillis) -> Result<api::Certificates, RecordError> {
-    let plan = Plan::read(directory).await?;
-    let holder = LeaseRecord::load(directory).await?.value.holder;
-    let stored = records::certificates(directory).await?;
-    let wanted: BTreeSet<&String> = plan.iter().flat_map(|plan| &plan.names).collect();
-    let issued = stored.iter().filter(|(_, record)| record.value.is_issued());
-    let names: BTreeSet<&String> = issued.map(|(name, _)| name).chain(wanted.iter().copied()).collect();
-    let missing = Certificate::default();
-    let describe = |name: &String| {
-        let certificate = stored.get(name).map_or(&missing, |record| &record.value);
-        let (is_issued, plan) = (certificate.is_issued(), plan.as_ref().filter(|_| wanted.contains(name)));
-        let holder = holder.as_ref().filter(|holder| holder.name == *name);
-        let state = match plan {
-            None => "unused",
-            Some(_) if holder.is_some() => "ordering",
-            Some(_) if is_issued && certificate.not_after <= now => "expired",
-            Some(_) if certificate.failure.is_some() => "failing",
-            Some(_) if is_issued => "valid",
-            Some(_) => "pending",
+pub fn list(
+    directory: &Directory,
+    UnixMillis(now): UnixMillis,
+) -> BoxFuture<'_, Result<api::Certificates, RecordError>> {
+    Box::pin(async move {
+        let plan = Plan::read(directory).await?;
+        let holder = LeaseRecord::load(directory).await?.value.holder;
+        let stored = records::certificates(directory).await?;
+        let wanted: BTreeSet<&String> = plan.iter().flat_map(|plan| &plan.names).collect();
+        let issued = stored.iter().filter(|(_, record)| record.value.is_issued());
+        let names: BTreeSet<&String> = issued.map(|(name, _)| name).chain(wanted.iter().copied()).collect();
+        let missing = Certificate::default();
+        let describe = |name: &String| {
+            let certificate = stored.get(name).map_or(&missing, |record| &record.value);
+            let (is_issued, plan) = (certificate.is_issued(), plan.as_ref().filter(|_| wanted.contains(name)));
+            let holder = holder.as_ref().filter(|holder| holder.name == *name);
+            let state = match plan {
+                None => "unused",
+                Some(_) if holder.is_some() => "ordering",
+                Some(_) if is_issued && certificate.not_after <= now => "expired",
+                Some(_) if certificate.failure.is_some() => "failing",
+                Some(_) if is_issued => "valid",
+                Some(_) => "pending",
+            };
+            api::Certificate {
+                name: name.clone(),
+                state: state.to_owned(),
+                expires: is_issued.then_some(certificate.not_after),
+                next_order: plan.map(|plan| certificate.next_order(plan, now)),
+                key_sha256: is_issued.then(|| certificate.key.sha256.clone()),
+                ordering_node: holder.map(|holder| holder.node),
+                error: certificate.failure.as_ref().map(|failure| failure.reason.clone()),
+            }
         };
-        api::Certificate {
-            name: name.clone(),
-            state: state.to_owned(),
-            expires: is_issued.then_some(certificate.not_after),
-            next_order: plan.map(|plan| certificate.next_order(plan, now)),
-            key_sha256: is_issued.then(|| certificate.key.sha256.clone()),
-            ordering_node: holder.map(|holder| holder.node),
-            error: certificate.failure.as_ref().map(|failure| failure.reason.clone()),
-        }
-    };
-    Ok(api::Certificates {
-        directory: plan.as_ref().map(|plan| plan.url.clone()),
-        certificates: names.into_iter().map(describe).collect(),
+        Ok(api::Certificates {
+            directory: plan.as_ref().map(|plan| plan.url.clone()),
+            certificates: names.into_iter().map(describe).collect(),
+        })
     })
 }
 
@@ -132,28 +137,30 @@ pub enum RenewError {
 ///
 /// # Errors
 /// [`RenewError`].
-pub async fn request_renewal(
-    directory: &Directory,
-    name: Option<&Domain>,
+pub fn request_renewal<'a>(
+    directory: &'a Directory,
+    name: Option<&'a Domain>,
     new_key: bool,
-) -> Result<Vec<String>, RenewError> {
-    directory.confirm().await.map_err(RecordError::from)?;
-    let mut names = Plan::read(directory).await?.ok_or(RenewError::Off)?.names;
-    if let Some(name) = name {
-        names.retain(|wanted| wanted == name.as_str());
-        if names.is_empty() {
-            return Err(RenewError::NoSuchName(name.clone()));
-        }
-    }
-    for name in &names {
-        while let Err(error) = request(directory, name, new_key).await {
-            if !is_conflict(&error) {
-                return Err(error.into());
+) -> BoxFuture<'a, Result<Vec<String>, RenewError>> {
+    Box::pin(async move {
+        directory.confirm().await.map_err(RecordError::from)?;
+        let mut names = Plan::read(directory).await?.ok_or(RenewError::Off)?.names;
+        if let Some(name) = name {
+            names.retain(|wanted| wanted == name.as_str());
+            if names.is_empty() {
+                return Err(RenewError::NoSuchName(name.clone()));
             }
-            directory.confirm().await.map_err(RecordError::from)?;
         }
-    }
-    Ok(names)
+        for name in &names {
+            while let Err(error) = request(directory, name, new_key).await {
+                if !is_conflict(&error) {
+                    return Err(error.into());
+                }
+                directory.confirm().await.map_err(RecordError::from)?;
+            }
+        }
+        Ok(names)
+    })
 }
 
 async fn request(directory: &Directory, name: &str, new_key: bool) -> Result<(), RecordError> {

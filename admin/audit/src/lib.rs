@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use admin_types::audit::AuditEntry;
-use core_types::{BlockingPool, Clock, Disk, DiskError, Entropy, NodeId};
+use core_types::{BlockingPool, BoxFuture, Clock, Disk, DiskError, Entropy, NodeId};
 use directory::{Directory, LookupError, RecordError};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -127,16 +127,18 @@ impl Log {
     }
 
     /// Records what was only counted so far.
-    pub async fn write_summaries(&self) {
-        let summaries = self.0.bursts.lock().take_summaries();
-        let log = self.clone();
-        // In a task, so that a caller that is cancelled loses none.
-        let written = tokio::spawn(async move {
-            for event in summaries {
-                let _ = log.write(event.stream(), log.stamp(event)).await;
-            }
-        });
-        let _ = written.await;
+    pub fn write_summaries(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let summaries = self.0.bursts.lock().take_summaries();
+            let log = self.clone();
+            // In a task, so that a caller that is cancelled loses none.
+            let written = tokio::spawn(async move {
+                for event in summaries {
+                    let _ = log.write(event.stream(), log.stamp(event)).await;
+                }
+            });
+            let _ = written.await;
+        })
     }
 
     fn stamp(&self, Event { mut entry, .. }: Event) -> AuditEntry {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use admin_types::Source;
 use admin_types::audit::KEEP_ENTRIES;
+use core_types::BoxFuture;
 use core_types::limits::RECORDS_PER_OP_MAX;
 use directory::RecordError;
 use state::Refusal;
@@ -17,54 +18,60 @@ use crate::{Error, Event, Log, RECORD_KIND};
 
 impl Log {
     /// Runs the background work, forever.
-    pub async fn run(self, worker: Worker) {
-        let replicate = async {
-            loop {
-                match self.replicate().await {
-                    Ok(()) => {
-                        worker.start().finish();
-                        sleep(BATCH_TIME).await;
-                        self.0.appended.notified().await;
-                        continue;
+    pub fn run(self, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let replicate = async {
+                loop {
+                    match self.replicate().await {
+                        Ok(()) => {
+                            worker.start().finish();
+                            sleep(BATCH_TIME).await;
+                            self.0.appended.notified().await;
+                            continue;
+                        }
+                        // Health checks report a missing quorum and a low feature level already.
+                        Err(Error::Record(
+                            RecordError::Lookup(_)
+                            | RecordError::Propose(_)
+                            | RecordError::Refused(Refusal::NeedsLevel(_)),
+                        )) => {}
+                        Err(error) => worker.start().fail(&error),
                     }
-                    // Health checks report a missing quorum and a low feature level already.
-                    Err(Error::Record(
-                        RecordError::Lookup(_) | RecordError::Propose(_) | RecordError::Refused(Refusal::NeedsLevel(_)),
-                    )) => {}
-                    Err(error) => worker.start().fail(&error),
+                    sleep(RETRY_TIME).await;
                 }
-                sleep(RETRY_TIME).await;
-            }
-        };
-        let summarize = async {
-            loop {
-                sleep(BURST_PERIOD).await;
-                self.write_summaries().await;
-                self.0.bursts.lock().end_period();
-            }
-        };
-        let prune = async {
-            loop {
-                sleep(PRUNE_INTERVAL).await;
-                if let Err(error) = self.prune().await {
-                    tracing::warn!(%error, "cannot prune the audit log");
+            };
+            let summarize = async {
+                loop {
+                    sleep(BURST_PERIOD).await;
+                    self.write_summaries().await;
+                    self.0.bursts.lock().end_period();
                 }
-            }
-        };
-        tokio::join!(replicate, summarize, prune, self.note_bans());
+            };
+            let prune = async {
+                loop {
+                    sleep(PRUNE_INTERVAL).await;
+                    if let Err(error) = self.prune().await {
+                        tracing::warn!(%error, "cannot prune the audit log");
+                    }
+                }
+            };
+            tokio::join!(replicate, summarize, prune, self.note_bans());
+        })
     }
 
     /// Copies what is new in the journal to the directory, and removes the segments that are closed and copied.
-    pub async fn replicate(&self) -> Result<(), Error> {
-        let mut result = Ok(());
-        for name in self.blocking(|journal| Ok(journal.names()?)).await? {
-            match self.replicate_file(name).await {
-                // An unreadable file does not hold up the others.
-                Err(error @ Error::Disk(_)) => result = Err(error),
-                other => other?,
+    pub fn replicate(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let mut result = Ok(());
+            for name in self.blocking(|journal| Ok(journal.names()?)).await? {
+                match self.replicate_file(name).await {
+                    // An unreadable file does not hold up the others.
+                    Err(error @ Error::Disk(_)) => result = Err(error),
+                    other => other?,
+                }
             }
-        }
-        result
+            result
+        })
     }
 
     /// Removes the oldest segments of each stream that is over its size, and those of the oldest day if it has expired.

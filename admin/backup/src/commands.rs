@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use admin_api::backup::{BackupEvent, TARGET, target_name};
 use admin_api::endpoints;
 use admin_api::values::{clean_address, format_time, trim};
-use core_types::{Address, Domain};
+use core_types::{Address, BoxFuture, Domain};
 use ctl::cli::{Backup, BackupCreate, BackupPrune, BackupSource};
 use ctl::client::{Client, Location, SOCKET};
 use ctl::output::{self, octets};
@@ -20,14 +20,16 @@ use crate::schedule::{Settings, ago, event_of, report};
 use crate::verify;
 
 /// Carries out a command.
-pub async fn run(node: &Location, command: Backup, json: bool) -> Result<(), Failure> {
-    match command {
-        Backup::Create(options) => run_create(node, options, json).await,
-        Backup::List(source) => run_list(&open(node, source).await?.0, json).await,
-        Backup::Verify { source, id } => run_verify(node, source, id, json).await,
-        Backup::Prune(options) => run_prune(node, options, json).await,
-        Backup::Restore(options) => crate::restore::run(node, options, json).await,
-    }
+pub fn run(node: &Location, command: Backup, json: bool) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(async move {
+        match command {
+            Backup::Create(options) => run_create(node, options, json).await,
+            Backup::List(source) => run_list(&open(node, source).await?.0, json).await,
+            Backup::Verify { source, id } => run_verify(node, source, id, json).await,
+            Backup::Prune(options) => run_prune(node, options, json).await,
+            Backup::Restore(options) => crate::restore::run(node, options, json).await,
+        }
+    })
 }
 
 /// The target as the cluster remembers it, and the settings if it comes from them.

@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 use admin_api::backup::target_name;
 use admin_api::jobs::{JobKind, Location, LocationKind, NewJob, StoredBackup};
 use clap::ValueEnum;
+use core_types::BoxFuture;
 use ctl::cli::{
     Backup, BackupCreate, BackupSource, Consent, Export, ExportOptions, Import, ImportOptions, ImportServer, ImportTls,
     MboxDialect, Restore,
 };
 use ctl::client::{self, Client};
 use ctl::{Exit, Failure, output};
-use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -36,31 +36,33 @@ impl Task {
     /// Carries it out, and returns whether it succeeded. Dropping the future cancels it.
     ///
     /// It gets a thread of its own, because the commands block on files.
-    pub async fn run(self, print: Box<dyn Fn(&str) + Send>) -> std::io::Result<bool> {
-        let (runtime, (mut sender, result)) = (Handle::current(), oneshot::channel());
-        let thread = std::thread::Builder::new().name("job".to_owned());
-        thread.stack_size(STACK_BYTES).spawn(move || {
-            let (hidden, name) = (self.hidden(), self.request.target.clone().unwrap_or_default());
-            output::capture(Box::new(move |line| {
-                print(
-                    &hidden
-                        .iter()
-                        .fold(line.to_owned(), |line, text| line.replace(text.as_str(), &name)),
-                );
-            }));
-            let outcome = runtime.block_on(async {
-                tokio::select! {
-                    biased;
-                    () = sender.closed() => Ok(()),
-                    outcome = Box::pin(self.carry_out()) => outcome,
+    pub fn run(self, print: Box<dyn Fn(&str) + Send>) -> BoxFuture<'static, std::io::Result<bool>> {
+        Box::pin(async move {
+            let (runtime, (mut sender, result)) = (Handle::current(), oneshot::channel());
+            let thread = std::thread::Builder::new().name("job".to_owned());
+            thread.stack_size(STACK_BYTES).spawn(move || {
+                let (hidden, name) = (self.hidden(), self.request.target.clone().unwrap_or_default());
+                output::capture(Box::new(move |line| {
+                    print(
+                        &hidden
+                            .iter()
+                            .fold(line.to_owned(), |line, text| line.replace(text.as_str(), &name)),
+                    );
+                }));
+                let outcome = runtime.block_on(async {
+                    tokio::select! {
+                        biased;
+                        () = sender.closed() => Ok(()),
+                        outcome = Box::pin(self.carry_out()) => outcome,
+                    }
+                });
+                if let Err(failure) = &outcome {
+                    output::note(&failure.message);
                 }
-            });
-            if let Err(failure) = &outcome {
-                output::note(&failure.message);
-            }
-            let _ = sender.send(outcome.is_ok());
-        })?;
-        Ok(result.await.unwrap_or(false))
+                let _ = sender.send(outcome.is_ok());
+            })?;
+            Ok(result.await.unwrap_or(false))
+        })
     }
 
     /// The paths and hosts that the target's name replaces in the output.

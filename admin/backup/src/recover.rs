@@ -15,7 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use blobstore::{BlobConfig, BlobError, BlobStore, Manifest, ManifestLine};
-use core_types::{AccountId, BlockingPool, Disk, Entropy, GroupId};
+use core_types::{AccountId, BlockingPool, BoxFuture, Disk, Entropy, GroupId};
 use ctl::{Exit, Failure, output};
 use platform::{LockError, RealDisk, SystemEntropy, TokioPool};
 use state::manifest::{self, Kept, Replay};
@@ -28,54 +28,61 @@ use maildir::{Account, Maildirs};
 /// [`Exit::NoSuchObject`] without a data directory with manifests; [`Exit::Exists`] when the target is there and not empty;
 /// [`Exit::TryAgain`] while a node holds the data directory; [`Exit::Failed`] when something could not be written, and, with
 /// everything else written, when messages could not be read; [`Exit::Configuration`] unless `key` is the directory's.
-pub async fn mail(from_blobs: &Path, to: &Path, key: Option<&encryption::Key>) -> Result<(), Failure> {
-    let lacking = |what: &str| {
-        let text = format!("{}: {what}; specify a node's data directory", from_blobs.display());
-        Failure::new(Exit::NoSuchObject, text)
-    };
-    if !from_blobs.is_dir() {
-        return Err(lacking("no such directory"));
-    }
-    if !from_blobs.join("manifest").is_dir() {
-        return Err(lacking("there is no directory `manifest` in it"));
-    }
-    check_target(to)?;
-    let disk = RealDisk::open(from_blobs).map_err(|error| match error {
-        LockError::InUse(path) => Failure::new(
-            Exit::TryAgain,
-            format!("{} is in use: stop the node first", path.display()),
-        ),
-        error @ (LockError::Io(..) | LockError::NewerFormat(..)) => failed(&error),
-    })?;
-    let disk: Arc<dyn Disk> = encryption::open_disk(Arc::new(disk), key, Arc::new(SystemEntropy)).map_err(|error| {
-        let text = format!("{}: {error}; check --key-file", from_blobs.display());
-        Failure::new(Exit::Configuration, text)
-    })?;
-    let pool: Arc<dyn BlockingPool> = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
-    let entropy: Arc<dyn Entropy> = Arc::new(SystemEntropy);
-    let manifest = Manifest::open(Arc::clone(&disk), Arc::clone(&pool))
-        .await
-        .map_err(|error| failed(&error))?;
-    let archive = tier::Archive::new(key.cloned(), Arc::clone(&entropy), Arc::clone(&pool));
-    let blobs = BlobStore::open(BlobConfig::default(), disk, pool, entropy)
-        .await
-        .map_err(|error| failed(&error))?;
-    blobs.set_tier(Arc::new(archive));
-    let groups = manifest.groups().await.map_err(|error| failed(&error))?;
-    if groups.is_empty() {
-        return Err(lacking("there is no manifest in it"));
-    }
-    let mut recovery = Recovery {
-        blobs,
-        maildirs: Maildirs::create(to).map_err(|error| failed(&error))?,
-        addresses: BTreeMap::new(),
-        count: Count::default(),
-        report: Vec::new(),
-    };
-    for group in groups {
-        recovery.group(&manifest, group).await?;
-    }
-    recovery.finish(to)
+pub fn mail<'a>(
+    from_blobs: &'a Path,
+    to: &'a Path,
+    key: Option<&'a encryption::Key>,
+) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        let lacking = |what: &str| {
+            let text = format!("{}: {what}; specify a node's data directory", from_blobs.display());
+            Failure::new(Exit::NoSuchObject, text)
+        };
+        if !from_blobs.is_dir() {
+            return Err(lacking("no such directory"));
+        }
+        if !from_blobs.join("manifest").is_dir() {
+            return Err(lacking("there is no directory `manifest` in it"));
+        }
+        check_target(to)?;
+        let disk = RealDisk::open(from_blobs).map_err(|error| match error {
+            LockError::InUse(path) => Failure::new(
+                Exit::TryAgain,
+                format!("{} is in use: stop the node first", path.display()),
+            ),
+            error @ (LockError::Io(..) | LockError::NewerFormat(..)) => failed(&error),
+        })?;
+        let disk: Arc<dyn Disk> =
+            encryption::open_disk(Arc::new(disk), key, Arc::new(SystemEntropy)).map_err(|error| {
+                let text = format!("{}: {error}; check --key-file", from_blobs.display());
+                Failure::new(Exit::Configuration, text)
+            })?;
+        let pool: Arc<dyn BlockingPool> = Arc::new(TokioPool::new(tokio::runtime::Handle::current()));
+        let entropy: Arc<dyn Entropy> = Arc::new(SystemEntropy);
+        let manifest = Manifest::open(Arc::clone(&disk), Arc::clone(&pool))
+            .await
+            .map_err(|error| failed(&error))?;
+        let archive = tier::Archive::new(key.cloned(), Arc::clone(&entropy), Arc::clone(&pool));
+        let blobs = BlobStore::open(BlobConfig::default(), disk, pool, entropy)
+            .await
+            .map_err(|error| failed(&error))?;
+        blobs.set_tier(Arc::new(archive));
+        let groups = manifest.groups().await.map_err(|error| failed(&error))?;
+        if groups.is_empty() {
+            return Err(lacking("there is no manifest in it"));
+        }
+        let mut recovery = Recovery {
+            blobs,
+            maildirs: Maildirs::create(to).map_err(|error| failed(&error))?,
+            addresses: BTreeMap::new(),
+            count: Count::default(),
+            report: Vec::new(),
+        };
+        for group in groups {
+            recovery.group(&manifest, group).await?;
+        }
+        recovery.finish(to)
+    })
 }
 
 fn check_target(to: &Path) -> Result<(), Failure> {

@@ -15,6 +15,7 @@ use admin_api::system_state::{AccountRecords, StoredRecord, SystemState};
 use admin_api::transfer::MessageInfo;
 use admin_api::values::format_time;
 use bytes::Bytes;
+use core_types::BoxFuture;
 use core_types::limits::BLOB_BYTES_MAX;
 use ctl::{Exit, Failure};
 use objects::Store;
@@ -52,14 +53,16 @@ struct Header {
 
 impl Repository {
     /// Opens a target that holds backups.
-    pub async fn open(target: &str, key_file: Option<&Path>) -> Result<Self, Failure> {
-        let repository = Self::new(target, key_file)?;
-        if !repository.check_header().await? {
-            let path = repository.store.path(HEADER);
-            let text = format!("there is no backup in {}: {path} is missing", repository.store);
-            return Err(Failure::new(Exit::NoSuchObject, text));
-        }
-        Ok(repository)
+    pub fn open<'a>(target: &'a str, key_file: Option<&'a Path>) -> BoxFuture<'a, Result<Self, Failure>> {
+        Box::pin(async move {
+            let repository = Self::new(target, key_file)?;
+            if !repository.check_header().await? {
+                let path = repository.store.path(HEADER);
+                let text = format!("there is no backup in {}: {path} is missing", repository.store);
+                return Err(Failure::new(Exit::NoSuchObject, text));
+            }
+            Ok(repository)
+        })
     }
 
     /// Opens a target, or starts one that is empty or missing.

@@ -13,6 +13,7 @@ mod plan;
 use std::collections::BTreeSet;
 
 use admin_api::values::format_time;
+use core_types::BoxFuture;
 use ctl::cli::Restore;
 use ctl::client::{Client, Location};
 use ctl::output::{self, count, visible};
@@ -51,42 +52,44 @@ struct Report {
 }
 
 /// Runs the command.
-pub async fn run(node: &Location, options: Restore, json: bool) -> Result<(), Failure> {
-    let repository = Repository::open(&options.from, options.key_file.as_deref()).await?;
-    let client = node.client().await?;
-    let job = Job {
-        repository,
-        transfer: Transfer::new(client.clone()),
-        client,
-    };
-    let (mut plan, mut problems) = (Plan::new(&job, &options).await?, Vec::new());
-    let objects = objects::verify(&job, &mut plan, options.skip_corrupt, &mut problems).await?;
-    let mut report = Report {
-        backup: plan.snapshot.id.clone(),
-        dry_run: options.consent.dry_run,
-        domains: plan.state.domains.len(),
-        accounts: plan.accounts.len(),
-        messages: plan.accounts.iter().map(AccountPlan::messages).sum(),
-        present: plan.accounts.iter().map(|account| account.present).sum(),
-        queued: plan.state.queue.len(),
-        notes: plan.notes.clone(),
-        objects,
-        problems,
-    };
-    show_plan(&plan, &report);
-    if !report.dry_run && !options.consent.yes && !ctl::confirmed("Type restore to continue: ", "restore")? {
-        return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
-    }
-    output::note("Checking the backup's files; nothing is changed until that ends.");
-    let corrupt = mail::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?;
-    if !report.dry_run {
-        let restored = restore(&job, &plan, &corrupt, &mut report).await;
-        restored.map_err(|failure| {
-            let text = format!("{failure}; the restore is unfinished: run the same command again to go on");
-            Failure::new(failure.exit, text)
-        })?;
-    }
-    show_result(&report, json)
+pub fn run(node: &Location, options: Restore, json: bool) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(async move {
+        let repository = Repository::open(&options.from, options.key_file.as_deref()).await?;
+        let client = node.client().await?;
+        let job = Job {
+            repository,
+            transfer: Transfer::new(client.clone()),
+            client,
+        };
+        let (mut plan, mut problems) = (Plan::new(&job, &options).await?, Vec::new());
+        let objects = objects::verify(&job, &mut plan, options.skip_corrupt, &mut problems).await?;
+        let mut report = Report {
+            backup: plan.snapshot.id.clone(),
+            dry_run: options.consent.dry_run,
+            domains: plan.state.domains.len(),
+            accounts: plan.accounts.len(),
+            messages: plan.accounts.iter().map(AccountPlan::messages).sum(),
+            present: plan.accounts.iter().map(|account| account.present).sum(),
+            queued: plan.state.queue.len(),
+            notes: plan.notes.clone(),
+            objects,
+            problems,
+        };
+        show_plan(&plan, &report);
+        if !report.dry_run && !options.consent.yes && !ctl::confirmed("Type restore to continue: ", "restore")? {
+            return Err(Failure::new(Exit::NotAllowed, "nothing was restored"));
+        }
+        output::note("Checking the backup's files; nothing is changed until that ends.");
+        let corrupt = mail::verify(&job, &plan, options.skip_corrupt, &mut report.problems).await?;
+        if !report.dry_run {
+            let restored = restore(&job, &plan, &corrupt, &mut report).await;
+            restored.map_err(|failure| {
+                let text = format!("{failure}; the restore is unfinished: run the same command again to go on");
+                Failure::new(failure.exit, text)
+            })?;
+        }
+        show_result(&report, json)
+    })
 }
 
 async fn restore(job: &Job, plan: &Plan, corrupt: &BTreeSet<String>, report: &mut Report) -> Result<(), Failure> {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use admin_api::backup::{self as api, BackupEvent, BackupReport, target_name};
 use admin_api::settings::Definition;
 use admin_api::{Status, endpoints};
+use core_types::BoxFuture;
 use ctl::client::Client;
 use ctl::{Exit, Failure};
 use tokio::time::Instant;
@@ -101,41 +102,45 @@ impl Schedule {
     }
 
     /// What is due. Nothing is while the node cannot read the directory.
-    pub async fn due(&self) -> Option<Job> {
-        let settings = Settings::read(&self.client).await.ok()?;
-        let target = settings.text(&api::TARGET)?.to_owned();
-        let interval = settings.duration(&api::INTERVAL)?;
-        if let Some((time, old)) = &self.last_run
-            && *old == settings
-            && time.elapsed() < RETRY.min(interval / 2)
-        {
-            return None;
-        }
-        let known = self.client.call(endpoints::BACKUPS).await.ok()?;
-        let known = known.into_iter().find(|known| known.target == target_name(&target));
-        let known = known.unwrap_or_default();
-        if known.failure.is_none() && !settings.is_due(known.last, interval, now()) {
-            return None;
-        }
-        let status = self.client.call(endpoints::STATUS).await.ok()?;
-        let verify_interval = settings.duration(&api::VERIFY_INTERVAL);
-        let verifies = verify_interval.is_some_and(|interval| settings.is_due(known.verified, interval, now()));
-        settings.is_run_by(&status, &target).then_some(Job {
-            settings,
-            target,
-            verifies,
+    pub fn due(&self) -> BoxFuture<'_, Option<Job>> {
+        Box::pin(async move {
+            let settings = Settings::read(&self.client).await.ok()?;
+            let target = settings.text(&api::TARGET)?.to_owned();
+            let interval = settings.duration(&api::INTERVAL)?;
+            if let Some((time, old)) = &self.last_run
+                && *old == settings
+                && time.elapsed() < RETRY.min(interval / 2)
+            {
+                return None;
+            }
+            let known = self.client.call(endpoints::BACKUPS).await.ok()?;
+            let known = known.into_iter().find(|known| known.target == target_name(&target));
+            let known = known.unwrap_or_default();
+            if known.failure.is_none() && !settings.is_due(known.last, interval, now()) {
+                return None;
+            }
+            let status = self.client.call(endpoints::STATUS).await.ok()?;
+            let verify_interval = settings.duration(&api::VERIFY_INTERVAL);
+            let verifies = verify_interval.is_some_and(|interval| settings.is_due(known.verified, interval, now()));
+            settings.is_run_by(&status, &target).then_some(Job {
+                settings,
+                target,
+                verifies,
+            })
         })
     }
 
     /// Makes the backup, verifies the target if that is due, and prunes it. Returns a line for the log.
-    pub async fn run(&mut self, job: Job) -> Result<String, Failure> {
-        let result = self.steps(&job).await;
-        if let Err(failure) = &result {
-            // The caller logs the failure in any case.
-            let _ = report(&self.client, &job.target, BackupEvent::Failed(failure.message.clone())).await;
-        }
-        self.last_run = Some((Instant::now(), job.settings));
-        result
+    pub fn run(&mut self, job: Job) -> BoxFuture<'_, Result<String, Failure>> {
+        Box::pin(async move {
+            let result = self.steps(&job).await;
+            if let Err(failure) = &result {
+                // The caller logs the failure in any case.
+                let _ = report(&self.client, &job.target, BackupEvent::Failed(failure.message.clone())).await;
+            }
+            self.last_run = Some((Instant::now(), job.settings));
+            result
+        })
     }
 
     async fn steps(&self, job: &Job) -> Result<String, Failure> {

@@ -17,8 +17,6 @@ pub mod transfer;
 mod commands;
 mod password;
 
-use futures_util::future::BoxFuture;
-
 pub use cli::{Cli, Local};
 pub use commands::confirmed;
 pub use commands::drills::check_uplink_drain;

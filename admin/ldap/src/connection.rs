@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::ldap::LdapSource;
+use core_types::BoxFuture;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use ldap3::asn1::StructureTag;
 use ldap3::controls::{Control, ControlType, PagedResults};
 use ldap3::{Ldap, LdapConnAsync, LdapConnSettings, LdapError, Scope};

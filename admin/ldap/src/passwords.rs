@@ -8,6 +8,7 @@ use std::time::Duration;
 use admin_api::ldap::LdapLink;
 use admin_api::{Check, HealthCode};
 use async_trait::async_trait;
+use core_types::BoxFuture;
 use directory::{Directory, ExternalPasswords, LookupError, Typed};
 use parking_lot::{Mutex, MutexGuard};
 use state::records::Scope;
@@ -47,23 +48,25 @@ impl ExternalPasswords for Passwords {
 
 impl Passwords {
     /// The failed health checks of all sources, as this node sees them.
-    pub async fn health(&self, directory: &Directory) -> Vec<Check> {
-        let mut checks = Vec::new();
-        for status in sources::list(directory).await.unwrap_or_default() {
-            let message = |why: &str| format!("LDAP source {}: {why}", status.source.name);
-            if let Some(error) = &status.report.error {
-                checks.push(HealthCode::LdapSyncFailed.check(message(error)));
-            }
-            if let Some(why) = &status.report.withheld {
-                checks.push(HealthCode::LdapRemovalsWithheld.check(message(why)));
-            }
-            for url in &status.source.urls {
-                if let Some(outage) = self.outages().get(url) {
-                    checks.push(HealthCode::LdapUnreachable.check(message(&outage.reason)));
+    pub fn health<'a>(&'a self, directory: &'a Directory) -> BoxFuture<'a, Vec<Check>> {
+        Box::pin(async move {
+            let mut checks = Vec::new();
+            for status in sources::list(directory).await.unwrap_or_default() {
+                let message = |why: &str| format!("LDAP source {}: {why}", status.source.name);
+                if let Some(error) = &status.report.error {
+                    checks.push(HealthCode::LdapSyncFailed.check(message(error)));
+                }
+                if let Some(why) = &status.report.withheld {
+                    checks.push(HealthCode::LdapRemovalsWithheld.check(message(why)));
+                }
+                for url in &status.source.urls {
+                    if let Some(outage) = self.outages().get(url) {
+                        checks.push(HealthCode::LdapUnreachable.check(message(&outage.reason)));
+                    }
                 }
             }
-        }
-        checks
+            checks
+        })
     }
 
     async fn check(&self, directory: &Directory, row: &DirectoryAccountRow, password: &[u8]) -> Result<bool, Error> {

@@ -2,7 +2,7 @@
 
 use admin_api::ldap::{LdapReport, LdapServerTest, LdapSource, LdapStatus, LdapSync, NewLdapSource};
 use admin_api::values::{clean_address, trim};
-use core_types::Domain;
+use core_types::{BoxFuture, Domain};
 use directory::{Directory, RecordType};
 use state::records::Scope;
 use url::Url;
@@ -13,82 +13,94 @@ use crate::snapshot::Remote;
 use crate::{Error, connection};
 
 /// The sources and their last syncs.
-pub async fn list(directory: &Directory) -> Result<Vec<LdapStatus>, Error> {
-    let mut statuses = Vec::new();
-    for Source { config: source, .. } in all(directory).await? {
-        let mut progress = directory.load::<Progress>(&Scope::Cluster, &source.name).await?.value;
-        if progress.synced.is_none() && !progress.is_pending() {
-            progress.report.error = Some("syncing is paused, as after a restore: sync it once".to_owned());
+pub fn list(directory: &Directory) -> BoxFuture<'_, Result<Vec<LdapStatus>, Error>> {
+    Box::pin(async move {
+        let mut statuses = Vec::new();
+        for Source { config: source, .. } in all(directory).await? {
+            let mut progress = directory.load::<Progress>(&Scope::Cluster, &source.name).await?.value;
+            if progress.synced.is_none() && !progress.is_pending() {
+                progress.report.error = Some("syncing is paused, as after a restore: sync it once".to_owned());
+            }
+            statuses.push(LdapStatus {
+                source,
+                pending: progress.is_pending(),
+                synced: progress.synced,
+                report: progress.report,
+            });
         }
-        statuses.push(LdapStatus {
-            source,
-            pending: progress.is_pending(),
-            synced: progress.synced,
-            report: progress.report,
-        });
-    }
-    Ok(statuses)
+        Ok(statuses)
+    })
 }
 
 /// Stores a source if it can be searched, and asks for a sync. Returns what that will do.
-pub async fn set(directory: &Directory, request: NewLdapSource) -> Result<LdapReport, Error> {
-    let config = normalized(request.source)?;
-    let name = config.name.clone();
-    directory.confirm().await?;
-    let mut record = directory.load::<Source>(&Scope::Cluster, &name).await?;
-    if record.version().is_some() && !request.replace {
-        return Err(Error::Exists(format!(
-            "LDAP source {name} exists already: use --replace, or another name"
-        )));
-    }
-    check_domains(directory, &config).await?;
-    // The stored password goes only to the servers for which it was given.
-    let has_same_servers = config.urls.iter().all(|url| record.value.config.urls.contains(url));
-    let stored = has_same_servers.then(|| record.value.bind_password.clone());
-    let bind_password = request
-        .bind_password
-        .or(stored)
-        .filter(|_| config.bind_dn.is_some())
-        .unwrap_or_default();
-    if config.bind_dn.is_some() && bind_password.is_empty() {
-        return Err(invalid("give the password of the service account"));
-    }
-    record.value = Source { config, bind_password };
-    let report = Plan::make(directory, &record.value, LdapSync::default())
-        .await?
-        .preview();
-    if !request.dry_run {
-        // Another source may have been added during the search.
-        check_domains(directory, &record.value.config).await?;
-        directory.save(&Scope::Cluster, record).await?;
-        request_sync(directory, &name, LdapSync::default()).await?;
-    }
-    Ok(report)
+pub fn set(directory: &Directory, request: NewLdapSource) -> BoxFuture<'_, Result<LdapReport, Error>> {
+    Box::pin(async move {
+        let config = normalized(request.source)?;
+        let name = config.name.clone();
+        directory.confirm().await?;
+        let mut record = directory.load::<Source>(&Scope::Cluster, &name).await?;
+        if record.version().is_some() && !request.replace {
+            return Err(Error::Exists(format!(
+                "LDAP source {name} exists already: use --replace, or another name"
+            )));
+        }
+        check_domains(directory, &config).await?;
+        // The stored password goes only to the servers for which it was given.
+        let has_same_servers = config.urls.iter().all(|url| record.value.config.urls.contains(url));
+        let stored = has_same_servers.then(|| record.value.bind_password.clone());
+        let bind_password = request
+            .bind_password
+            .or(stored)
+            .filter(|_| config.bind_dn.is_some())
+            .unwrap_or_default();
+        if config.bind_dn.is_some() && bind_password.is_empty() {
+            return Err(invalid("give the password of the service account"));
+        }
+        record.value = Source { config, bind_password };
+        let report = Plan::make(directory, &record.value, LdapSync::default())
+            .await?
+            .preview();
+        if !request.dry_run {
+            // Another source may have been added during the search.
+            check_domains(directory, &record.value.config).await?;
+            directory.save(&Scope::Cluster, record).await?;
+            request_sync(directory, &name, LdapSync::default()).await?;
+        }
+        Ok(report)
+    })
 }
 
 /// Searches each server of a source.
-pub async fn test(directory: &Directory, name: &str) -> Result<Vec<LdapServerTest>, Error> {
-    let source = find(directory, name).await?;
-    let mut tests = Vec::new();
-    for url in &source.config.urls {
-        let (users, error) = match Remote::read_from(&source, url).await {
-            Ok(remote) => (remote.users.len() as u64, None),
-            Err(error) => (0, Some(error.to_string())),
-        };
-        tests.push(LdapServerTest {
-            url: url.clone(),
-            users,
-            error,
-        });
-    }
-    Ok(tests)
+pub fn test<'a>(directory: &'a Directory, name: &'a str) -> BoxFuture<'a, Result<Vec<LdapServerTest>, Error>> {
+    Box::pin(async move {
+        let source = find(directory, name).await?;
+        let mut tests = Vec::new();
+        for url in &source.config.urls {
+            let (users, error) = match Remote::read_from(&source, url).await {
+                Ok(remote) => (remote.users.len() as u64, None),
+                Err(error) => (0, Some(error.to_string())),
+            };
+            tests.push(LdapServerTest {
+                url: url.clone(),
+                users,
+                error,
+            });
+        }
+        Ok(tests)
+    })
 }
 
 /// What a sync would do.
-pub async fn preview(directory: &Directory, name: &str, options: LdapSync) -> Result<LdapReport, Error> {
-    Ok(Plan::make(directory, &find(directory, name).await?, options)
-        .await?
-        .preview())
+pub fn preview<'a>(
+    directory: &'a Directory,
+    name: &'a str,
+    options: LdapSync,
+) -> BoxFuture<'a, Result<LdapReport, Error>> {
+    Box::pin(async move {
+        Ok(Plan::make(directory, &find(directory, name).await?, options)
+            .await?
+            .preview())
+    })
 }
 
 /// Asks the leader for a sync.

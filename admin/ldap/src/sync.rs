@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin_api::ldap::{LdapReport, LdapSync};
 use admin_api::local::Client;
-use core_types::Clock;
+use core_types::{BoxFuture, Clock};
 use directory::Directory;
 use state::records::Scope;
 use tokio::task::{AbortHandle, JoinSet};
@@ -33,23 +33,25 @@ pub struct Synchronizer {
 
 impl Synchronizer {
     /// Runs until it is dropped.
-    pub async fn run(self) {
-        let this = Arc::new(self);
-        let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
-        loop {
-            this.worker.tick(POLL_INTERVAL).await;
-            while tasks.try_join_next().is_some() {}
-            running.retain(|_, task| !task.is_finished());
-            if !(this.leads)() {
-                continue;
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let this = Arc::new(self);
+            let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<String, AbortHandle>::new());
+            loop {
+                this.worker.tick(POLL_INTERVAL).await;
+                while tasks.try_join_next().is_some() {}
+                running.retain(|_, task| !task.is_finished());
+                if !(this.leads)() {
+                    continue;
+                }
+                for source in sources::all(&this.directory).await.unwrap_or_default() {
+                    let name = source.config.name.clone();
+                    running
+                        .entry(name)
+                        .or_insert_with(|| tasks.spawn(Arc::clone(&this).attend(source)));
+                }
             }
-            for source in sources::all(&this.directory).await.unwrap_or_default() {
-                let name = source.config.name.clone();
-                running
-                    .entry(name)
-                    .or_insert_with(|| tasks.spawn(Arc::clone(&this).attend(source)));
-            }
-        }
+        })
     }
 
     async fn attend(self: Arc<Self>, source: Source) {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use admin_types::oidc::OidcProvider;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use core_types::Address;
+use core_types::{Address, BoxFuture};
 use ring::digest::{SHA256, digest};
 use url::form_urlencoded;
 
@@ -70,53 +70,68 @@ impl Oidc {
     }
 
     /// Begins a login. The provider sends the browser back to `redirect_uri`, with `?provider=NAME` appended.
-    pub async fn begin(&self, provider: &str, realm: Realm, redirect_uri: &str) -> Result<Begun, Error> {
-        let client = self.client(provider, realm).await?;
-        let provider = &client.provider;
-        let mut url = https_url(&Box::pin(client.metadata()).await?.authorization_endpoint)?;
-        let cookie = format!(
-            "{}.{}",
-            provider.name,
-            URL_SAFE_NO_PAD.encode(self.entropy.bytes::<32>())
-        );
-        // `preferred_username` and `upn` come with the profile.
-        let scope = if provider.address_claim.is_some() {
-            "openid email profile"
-        } else {
-            "openid email"
-        };
-        url.query_pairs_mut()
-            .append_pair("response_type", "code")
-            .append_pair("client_id", &provider.client_id)
-            .append_pair("redirect_uri", &own_redirect_uri(redirect_uri, &provider.name))
-            .append_pair("scope", scope)
-            .append_pair("state", &realm.derive(&cookie, "state"))
-            .append_pair("nonce", &realm.derive(&cookie, "nonce"))
-            .append_pair("code_challenge", &sha256(&realm.derive(&cookie, "verifier")))
-            .append_pair("code_challenge_method", "S256");
-        Ok(Begun {
-            url: url.into(),
-            cookie,
+    pub fn begin<'a>(
+        &'a self,
+        provider: &'a str,
+        realm: Realm,
+        redirect_uri: &'a str,
+    ) -> BoxFuture<'a, Result<Begun, Error>> {
+        Box::pin(async move {
+            let client = self.client(provider, realm).await?;
+            let provider = &client.provider;
+            let mut url = https_url(&Box::pin(client.metadata()).await?.authorization_endpoint)?;
+            let cookie = format!(
+                "{}.{}",
+                provider.name,
+                URL_SAFE_NO_PAD.encode(self.entropy.bytes::<32>())
+            );
+            // `preferred_username` and `upn` come with the profile.
+            let scope = if provider.address_claim.is_some() {
+                "openid email profile"
+            } else {
+                "openid email"
+            };
+            url.query_pairs_mut()
+                .append_pair("response_type", "code")
+                .append_pair("client_id", &provider.client_id)
+                .append_pair("redirect_uri", &own_redirect_uri(redirect_uri, &provider.name))
+                .append_pair("scope", scope)
+                .append_pair("state", &realm.derive(&cookie, "state"))
+                .append_pair("nonce", &realm.derive(&cookie, "nonce"))
+                .append_pair("code_challenge", &sha256(&realm.derive(&cookie, "verifier")))
+                .append_pair("code_challenge_method", "S256");
+            Ok(Begun {
+                url: url.into(),
+                cookie,
+            })
         })
     }
 
     /// Ends a login with the query that the browser came back with. Returns the verified address.
-    pub async fn finish(&self, realm: Realm, redirect_uri: &str, cookie: &str, query: &str) -> Result<Address, Error> {
-        let query = BTreeMap::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
-        let parameter = |name: &str| query.get(name).map(String::as_str);
-        let is_ours = parameter("state") == Some(realm.derive(cookie, "state").as_str());
-        let parts = cookie.split_once('.').filter(|_| is_ours);
-        let (name, _) =
-            parts.ok_or_else(|| invalid("this login has expired or began in another browser: try again"))?;
-        let client = self.client(name, realm).await?;
-        let is_same = parameter("provider") == Some(name)
-            && parameter("iss").is_none_or(|issuer| is_issuer(&client.provider, issuer));
-        require(is_same, "the response is from another provider")?;
-        let code = parameter("code").ok_or_else(|| {
-            let error = excerpt(parameter("error").unwrap_or_default());
-            Error::Invalid(format!("the provider refused the login: {error}"))
-        })?;
-        Box::pin(client.redeem(code, &own_redirect_uri(redirect_uri, name), realm, cookie)).await
+    pub fn finish<'a>(
+        &'a self,
+        realm: Realm,
+        redirect_uri: &'a str,
+        cookie: &'a str,
+        query: &'a str,
+    ) -> BoxFuture<'a, Result<Address, Error>> {
+        Box::pin(async move {
+            let query = BTreeMap::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
+            let parameter = |name: &str| query.get(name).map(String::as_str);
+            let is_ours = parameter("state") == Some(realm.derive(cookie, "state").as_str());
+            let parts = cookie.split_once('.').filter(|_| is_ours);
+            let (name, _) =
+                parts.ok_or_else(|| invalid("this login has expired or began in another browser: try again"))?;
+            let client = self.client(name, realm).await?;
+            let is_same = parameter("provider") == Some(name)
+                && parameter("iss").is_none_or(|issuer| is_issuer(&client.provider, issuer));
+            require(is_same, "the response is from another provider")?;
+            let code = parameter("code").ok_or_else(|| {
+                let error = excerpt(parameter("error").unwrap_or_default());
+                Error::Invalid(format!("the provider refused the login: {error}"))
+            })?;
+            Box::pin(client.redeem(code, &own_redirect_uri(redirect_uri, name), realm, cookie)).await
+        })
     }
 
     async fn client(&self, name: &str, realm: Realm) -> Result<Arc<Client>, Error> {

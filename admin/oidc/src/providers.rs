@@ -2,7 +2,7 @@
 
 use admin_types::oidc::OidcProvider;
 use admin_types::values::{clean_address, trim};
-use core_types::Domain;
+use core_types::{BoxFuture, Domain};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
@@ -30,38 +30,42 @@ impl Oidc {
     }
 
     /// Creates or replaces a provider. A new issuer or authority has to pass [`Self::test`].
-    pub async fn set(&self, provider: OidcProvider) -> Result<(), Error> {
-        let mut new = normalize(provider)?;
-        self.directory.confirm().await?;
-        let mut record: Typed<Stored> = self.directory.load(&Scope::Cluster, &new.name).await?;
-        let has_room = record.version().is_some() || all(&self.directory).await?.len() < PROVIDERS_MAX;
-        require(
-            has_room,
-            &format!("there are {PROVIDERS_MAX} providers already: remove one"),
-        )?;
-        let old = &record.value.0;
-        if new.client_secret.is_none() && old.client_secret.is_some() {
-            // The stored secret must not be sent to another host.
+    pub fn set(&self, provider: OidcProvider) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let mut new = normalize(provider)?;
+            self.directory.confirm().await?;
+            let mut record: Typed<Stored> = self.directory.load(&Scope::Cluster, &new.name).await?;
+            let has_room = record.version().is_some() || all(&self.directory).await?.len() < PROVIDERS_MAX;
             require(
-                old.issuer == new.issuer,
-                "the issuer has changed: enter the client secret again",
+                has_room,
+                &format!("there are {PROVIDERS_MAX} providers already: remove one"),
             )?;
-            new.client_secret.clone_from(&old.client_secret);
-        }
-        new.client_secret = new.client_secret.filter(|secret| !secret.is_empty());
-        if (&old.issuer, &old.ca_certificates) != (&new.issuer, &new.ca_certificates) {
-            self.clients.uncached(new.clone())?.discover().await?;
-        }
-        let (name, mail) = (new.name.clone(), new.mail);
-        record.value.0 = new;
-        let value = record.encode().map_err(RecordError::from)?;
-        self.write(&name, record.expected(), Some(value), mail).await
+            let old = &record.value.0;
+            if new.client_secret.is_none() && old.client_secret.is_some() {
+                // The stored secret must not be sent to another host.
+                require(
+                    old.issuer == new.issuer,
+                    "the issuer has changed: enter the client secret again",
+                )?;
+                new.client_secret.clone_from(&old.client_secret);
+            }
+            new.client_secret = new.client_secret.filter(|secret| !secret.is_empty());
+            if (&old.issuer, &old.ca_certificates) != (&new.issuer, &new.ca_certificates) {
+                self.clients.uncached(new.clone())?.discover().await?;
+            }
+            let (name, mail) = (new.name.clone(), new.mail);
+            record.value.0 = new;
+            let value = record.encode().map_err(RecordError::from)?;
+            self.write(&name, record.expected(), Some(value), mail).await
+        })
     }
 
     /// Fetches a provider's discovery document and keys.
-    pub async fn test(&self, name: &str) -> Result<(), Error> {
-        let client = self.clients.uncached(self.find(name).await?)?;
-        client.discover().await.map(drop)
+    pub fn test<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let client = self.clients.uncached(self.find(name).await?)?;
+            client.discover().await.map(drop)
+        })
     }
 
     /// Removes a provider.

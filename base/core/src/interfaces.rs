@@ -71,3 +71,6 @@ pub trait BlockingPool: Send + Sync + 'static {
         job();
     }
 }
+
+/// Whether this node leads a group now, as far as it knows. Background work on a group runs at its leader.
+pub type Leads = std::sync::Arc<dyn Fn(crate::GroupId) -> bool + Send + Sync>;

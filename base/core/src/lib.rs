@@ -27,7 +27,7 @@ pub use disk::{Disk, DiskError, DiskErrorKind, File, OpenMode, WatchedDisk};
 pub use ids::{
     AccountId, BlobId, EmailId, GroupId, Incarnation, MailboxGuid, MessageGuid, NodeId, OpId, QueueId, SiteId, Slot,
 };
-pub use interfaces::{BlockingPool, Clock, Entropy, UnixMillis};
+pub use interfaces::{BlockingPool, Clock, Entropy, Leads, UnixMillis};
 pub use kv::{Batch, KvEngine, KvError, KvRead};
 pub use mailbox::{Flags, Keyword, MailboxName, ModSeq, Uid, UidValidity};
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use core_types::BoxFuture;
 use dns::{Dns, DnsError};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -84,9 +85,11 @@ impl Client {
     ///
     /// # Errors
     /// [`Error`].
-    pub async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
-        let sent = timeout(self.timeout, self.exchange(request)).await;
-        sent.map_err(|_| Error::Timeout(self.timeout))?
+    pub fn send(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<Bytes>, Error>> {
+        Box::pin(async move {
+            let sent = timeout(self.timeout, self.exchange(request)).await;
+            sent.map_err(|_| Error::Timeout(self.timeout))?
+        })
     }
 
     /// As [`Self::send`], but the caller reads the body, which may have any size. [`Self::timeout`] is the time to

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use core_types::Clock;
 use core_types::limits::JOIN_BYTES_MAX;
+use core_types::{BoxFuture, Clock};
 use quinn::ConnectionError;
 use rustls::AlertDescription;
 use tokio::time::timeout;
@@ -72,63 +72,65 @@ pub struct Joiner {
 ///
 /// # Errors
 /// [`JoinError`].
-pub async fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> Result<Bytes, JoinError> {
-    if request.len() as u64 > JOIN_BYTES_MAX {
-        return Err(JoinError::TooLarge);
-    }
-    let Joiner {
-        token,
-        socket,
-        clock,
-        resolver,
-        tuning,
-    } = joiner;
-    let local = |error: &dyn std::fmt::Display| JoinError::Local(error.to_string());
-    let key = token.key().map_err(|error| local(&error))?;
-    let tls = tls::join_config(&key, token.cluster(), token.fingerprint(), clock).map_err(|error| local(&error))?;
-    let config = endpoint::client_config(tls, &tuning, IdleLimit::Near);
-    let socket = socket.with_tcp(TcpFallback::default());
-    let fallback = socket.tcp();
-    let endpoint = endpoint::open(socket, None).map_err(|error| local(&error))?;
-    let source = endpoint.local_addr().map_err(|error| local(&error))?;
-    let tcp = fallback.map(|fallback| TcpPort::new(fallback, source, config.clone(), None));
-    let mut silent = Vec::new();
-    let mut failure = JoinError::Unreachable("it has none".to_owned());
-    for name in token.addresses() {
-        let addresses = match resolver.resolve(name).await {
-            Ok(addresses) => addresses,
-            Err(error) => {
-                note_unreachable(&mut failure, name, &error);
-                continue;
-            }
-        };
-        for address in addresses {
-            let asked = ask(&endpoint, config.clone(), address, request.clone(), time_limit).await;
-            match asked {
-                Ok(Ok(answer)) => return finish(&endpoint, Ok(answer)).await,
-                // Another machine of this LAN may have the address, and a node that has just joined not know the token yet.
-                Ok(Err(error @ (JoinError::WrongCluster { .. } | JoinError::TokenRefused))) => failure = error,
-                // Another node of the cluster would say the same, or may do it a second time.
-                Ok(Err(error)) => return finish(&endpoint, Err(error)).await,
+pub fn join(joiner: Joiner, request: Bytes, time_limit: Duration) -> BoxFuture<'static, Result<Bytes, JoinError>> {
+    Box::pin(async move {
+        if request.len() as u64 > JOIN_BYTES_MAX {
+            return Err(JoinError::TooLarge);
+        }
+        let Joiner {
+            token,
+            socket,
+            clock,
+            resolver,
+            tuning,
+        } = joiner;
+        let local = |error: &dyn std::fmt::Display| JoinError::Local(error.to_string());
+        let key = token.key().map_err(|error| local(&error))?;
+        let tls = tls::join_config(&key, token.cluster(), token.fingerprint(), clock).map_err(|error| local(&error))?;
+        let config = endpoint::client_config(tls, &tuning, IdleLimit::Near);
+        let socket = socket.with_tcp(TcpFallback::default());
+        let fallback = socket.tcp();
+        let endpoint = endpoint::open(socket, None).map_err(|error| local(&error))?;
+        let source = endpoint.local_addr().map_err(|error| local(&error))?;
+        let tcp = fallback.map(|fallback| TcpPort::new(fallback, source, config.clone(), None));
+        let mut silent = Vec::new();
+        let mut failure = JoinError::Unreachable("it has none".to_owned());
+        for name in token.addresses() {
+            let addresses = match resolver.resolve(name).await {
+                Ok(addresses) => addresses,
                 Err(error) => {
                     note_unreachable(&mut failure, name, &error);
-                    silent.extend(tcp.as_ref().map(|tcp| (tcp, name, address)));
+                    continue;
+                }
+            };
+            for address in addresses {
+                let asked = ask(&endpoint, config.clone(), address, request.clone(), time_limit).await;
+                match asked {
+                    Ok(Ok(answer)) => return finish(&endpoint, Ok(answer)).await,
+                    // Another machine of this LAN may have the address, and a node that has just joined not know the token yet.
+                    Ok(Err(error @ (JoinError::WrongCluster { .. } | JoinError::TokenRefused))) => failure = error,
+                    // Another node of the cluster would say the same, or may do it a second time.
+                    Ok(Err(error)) => return finish(&endpoint, Err(error)).await,
+                    Err(error) => {
+                        note_unreachable(&mut failure, name, &error);
+                        silent.extend(tcp.as_ref().map(|tcp| (tcp, name, address)));
+                    }
                 }
             }
         }
-    }
-    for (tcp, name, address) in silent {
-        let asked = match tcp.connect(address).await {
-            Ok(tunnel) => ask(&tunnel.endpoint, config.clone(), address, request.clone(), time_limit).await,
-            Err(error) => Err(error),
-        };
-        match asked {
-            Ok(Err(error @ (JoinError::WrongCluster { .. } | JoinError::TokenRefused))) => failure = error,
-            Ok(result) => return finish(&endpoint, result).await,
-            Err(error) => note_unreachable(&mut failure, &format!("{name} by TCP"), &error),
+        for (tcp, name, address) in silent {
+            let asked = match tcp.connect(address).await {
+                Ok(tunnel) => ask(&tunnel.endpoint, config.clone(), address, request.clone(), time_limit).await,
+                Err(error) => Err(error),
+            };
+            match asked {
+                Ok(Err(error @ (JoinError::WrongCluster { .. } | JoinError::TokenRefused))) => failure = error,
+                Ok(result) => return finish(&endpoint, result).await,
+                Err(error) => note_unreachable(&mut failure, &format!("{name} by TCP"), &error),
+            }
         }
-    }
-    finish(&endpoint, Err(failure)).await
+        finish(&endpoint, Err(failure)).await
+    })
 }
 
 async fn finish(endpoint: &quinn::Endpoint, result: Result<Bytes, JoinError>) -> Result<Bytes, JoinError> {

@@ -9,8 +9,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use core_types::BoxFuture;
 use core_types::limits::BLOB_FRAMES_AHEAD_MAX;
-use futures_util::future::{BoxFuture, select_all};
+use futures_util::future::select_all;
 use tokio::time::{Instant, sleep_until};
 
 use super::RemoteBlob;

@@ -10,7 +10,7 @@ mod session;
 
 use std::sync::Arc;
 
-use core_types::BlockingPool;
+use core_types::{BlockingPool, BoxFuture};
 use directory::SessionCount;
 use mailstore::MailStore;
 
@@ -35,6 +35,8 @@ impl Context {
 pub const BUSY: &[u8] = b"BYE (TRYLATER) \"Too many connections, try again later\"\r\n";
 
 /// Serves one connection until it ends.
-pub async fn serve(connection: listener::Connection, context: Context) {
-    session::Session::new(connection, context).run().await;
+pub fn serve(connection: listener::Connection, context: Context) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        session::Session::new(connection, context).run().await;
+    })
 }

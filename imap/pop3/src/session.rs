@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use core_types::BoxFuture;
 use core_types::limits::{DOMAIN_BYTES_MAX, LOCAL_PART_BYTES_MAX, POP3_IDLE_TIMEOUT};
 use directory::{Account, Login, LoginError, Revocation, Revoked};
 use listener::{BoxStream, Connection, Output, OutputError, Permit, ServerTls, Shutdown, TlsError};
@@ -24,12 +25,14 @@ use crate::proto::{Action, Config, Input, Machine, MessageEncoder, Password, Ref
 use crate::refusal;
 
 /// Serves a connection until it ends. Neither answers nor panics tell why it ended; the log does.
-pub async fn serve(connection: Connection, context: Context) {
-    let peer = connection.peer;
-    match Session::new(connection, context).run().await {
-        Ok(()) => tracing::debug!(%peer, "POP3 session ended"),
-        Err(error) => tracing::info!(%peer, %error, "POP3 session failed"),
-    }
+pub fn serve(connection: Connection, context: Context) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let peer = connection.peer;
+        match Session::new(connection, context).run().await {
+            Ok(()) => tracing::debug!(%peer, "POP3 session ended"),
+            Err(error) => tracing::info!(%peer, %error, "POP3 session failed"),
+        }
+    })
 }
 
 struct Session {

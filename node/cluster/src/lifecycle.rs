@@ -5,8 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{GroupId, Incarnation, limits};
-use futures_util::future::BoxFuture;
+use core_types::{BoxFuture, GroupId, Incarnation, limits};
 use raft::{FailedReplica, Group, OpenError};
 use state::MachineKind;
 use tokio::task::JoinSet;

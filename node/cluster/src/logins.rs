@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use admin_error::AdminError;
 use admin_types::access as api;
-use core_types::{Disk, DiskErrorKind, NodeId, OpenMode, codec, feature_level};
+use core_types::{BoxFuture, Disk, DiskErrorKind, NodeId, OpenMode, codec, feature_level};
 pub use directory::ClientNetwork;
 use directory::{Ban, Directory, KnownLogin, LoginCursor};
 use futures_util::future::{join, join_all};
@@ -77,16 +77,16 @@ async fn answer(directory: &Directory, request: &Request) -> Response {
 ///
 /// # Errors
 /// The directory cannot be read.
-pub async fn bans(cluster: &Cluster) -> Result<api::Bans, AdminError> {
-    ask_all(cluster, &Request::Bans).await
+pub fn bans(cluster: &Cluster) -> BoxFuture<'_, Result<api::Bans, AdminError>> {
+    Box::pin(async move { ask_all(cluster, &Request::Bans).await })
 }
 
 /// Ends the ban of one network, or all bans, on every member. Returns those that it ended.
 ///
 /// # Errors
 /// The directory cannot be read.
-pub async fn clear_bans(cluster: &Cluster, network: Option<ClientNetwork>) -> Result<api::Bans, AdminError> {
-    ask_all(cluster, &Request::ClearBans(network)).await
+pub fn clear_bans(cluster: &Cluster, network: Option<ClientNetwork>) -> BoxFuture<'_, Result<api::Bans, AdminError>> {
+    Box::pin(async move { ask_all(cluster, &Request::ClearBans(network)).await })
 }
 
 async fn ask_all(cluster: &Cluster, request: &Request) -> Result<api::Bans, AdminError> {

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::RepairReport;
-use core_types::{AccountId, GroupId};
+use core_types::{AccountId, BoxFuture, GroupId};
 use mailstore::MailStore;
 use parking_lot::{Mutex, MutexGuard};
 use raft::{Group, Groups};
@@ -239,26 +239,28 @@ pub(crate) fn spawn_all(cluster: &Arc<Cluster>, tasks: &mut JoinSet<()>) {
 }
 
 /// Returns, with the reason, when a sync failed.
-pub async fn watch_syncs(cluster: &Arc<Cluster>) -> String {
-    let mut told = cluster.sync_failure.subscribe();
-    let anywhere = async move {
-        let reason = told
-            .wait_for(Option::is_some)
-            .await
-            .ok()
-            .and_then(|reason| reason.clone());
-        match reason {
-            Some(reason) => reason,
-            None => std::future::pending().await,
+pub fn watch_syncs(cluster: &Arc<Cluster>) -> BoxFuture<'_, String> {
+    Box::pin(async move {
+        let mut told = cluster.sync_failure.subscribe();
+        let anywhere = async move {
+            let reason = told
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|reason| reason.clone());
+            match reason {
+                Some(reason) => reason,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            biased;
+            error = cluster.log.failed() => error.to_string(),
+            reason = anywhere => reason,
+            reason = cluster.store.blobs().sync_failed() => reason,
+            reason = cluster.groups.failed() => reason,
         }
-    };
-    tokio::select! {
-        biased;
-        error = cluster.log.failed() => error.to_string(),
-        reason = anywhere => reason,
-        reason = cluster.store.blobs().sync_failed() => reason,
-        reason = cluster.groups.failed() => reason,
-    }
+    })
 }
 
 /// Fetches blobs that turned out to be wrong.

@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use blobstore::{BlobConfig, BlobService, BlobStore, Fetcher, Manifest, Replicator};
 use config::Config;
-use core_types::{BlockingPool, Clock, Disk, DiskError, Entropy, NodeId, WatchedDisk};
+use core_types::{BlockingPool, BoxFuture, Clock, Disk, DiskError, Entropy, NodeId, WatchedDisk};
 use directory::{Directory, OpIds, PasswordCost};
-use futures_util::future::BoxFuture;
 use listener::Stopper;
 use mailstore::{MailStore, RemoteService, Spool, SpoolService};
 use raft::Groups;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use admin_error::{AdminError, Kind};
 use admin_types::restart as api;
 use async_trait::async_trait;
-use core_types::{NodeId, feature_level};
+use core_types::{BoxFuture, NodeId, feature_level};
 use futures_util::future::join_all;
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
@@ -107,42 +107,44 @@ impl Restarter {
 /// # Errors
 /// The cluster's feature level is too low, or the node is unknown, starting or unreachable.
 /// [`Kind::TryAgain`] if it has to wait for another node.
-pub async fn process(
-    cluster: &Cluster,
-    own: Option<&Restarter>,
+pub fn process<'a>(
+    cluster: &'a Cluster,
+    own: Option<&'a Restarter>,
     node: NodeId,
     restart: Option<String>,
-) -> Result<api::Process, AdminError> {
-    let level = cluster.store.groups().level().await.map_err(StoreError::from)?;
-    if level < feature_level::REMOTE_RESTART {
-        return Err(AdminError::new(Kind::NotAllowed, NEEDS_LEVEL));
-    }
-    let row = cluster.store.directory().query(|reader| reader.node(node)).await?;
-    if row.is_none() {
-        return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
-    }
-    let request = restart.map_or(Request::Inspect, |boot| Request::Restart { boot });
-    let response = match own {
-        _ if node != cluster.identity.node() => {
-            RestartProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await
+) -> BoxFuture<'a, Result<api::Process, AdminError>> {
+    Box::pin(async move {
+        let level = cluster.store.groups().level().await.map_err(StoreError::from)?;
+        if level < feature_level::REMOTE_RESTART {
+            return Err(AdminError::new(Kind::NotAllowed, NEEDS_LEVEL));
         }
-        Some(own) => {
-            let answer = own.answer(request, own.ask_others()).await;
-            answer.map_err(|Refused(reason)| RequestError::Call(CallError::Refused(reason)))
+        let row = cluster.store.directory().query(|reader| reader.node(node)).await?;
+        if row.is_none() {
+            return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
         }
-        None => Err(RequestError::Starting(String::new())),
-    };
-    let response = response.map_err(|error| match error {
-        RequestError::Call(CallError::Refused(reason)) => {
-            AdminError::new(Kind::TryAgain, format!("node {node} cannot restart now: {reason}"))
-        }
-        error => AdminError::new(Kind::Unreachable, format!("node {node} does not answer: {error}")),
-    })?;
-    Ok(api::Process {
-        boot: response.boot,
-        version: response.version,
-        installed: response.installed.clone().ok(),
-        problem: response.installed.err(),
+        let request = restart.map_or(Request::Inspect, |boot| Request::Restart { boot });
+        let response = match own {
+            _ if node != cluster.identity.node() => {
+                RestartProtocol::call(cluster.transport.as_ref(), node, Class::Store, &request, TIMEOUT).await
+            }
+            Some(own) => {
+                let answer = own.answer(request, own.ask_others()).await;
+                answer.map_err(|Refused(reason)| RequestError::Call(CallError::Refused(reason)))
+            }
+            None => Err(RequestError::Starting(String::new())),
+        };
+        let response = response.map_err(|error| match error {
+            RequestError::Call(CallError::Refused(reason)) => {
+                AdminError::new(Kind::TryAgain, format!("node {node} cannot restart now: {reason}"))
+            }
+            error => AdminError::new(Kind::Unreachable, format!("node {node} does not answer: {error}")),
+        })?;
+        Ok(api::Process {
+            boot: response.boot,
+            version: response.version,
+            installed: response.installed.clone().ok(),
+            problem: response.installed.err(),
+        })
     })
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use admin_error::{AdminError, Kind};
 use admin_types as api;
-use core_types::{GroupId, NodeId};
+use core_types::{BoxFuture, GroupId, NodeId};
 use state::digest::MailboxDigest;
 use tokio::time::Instant;
 
@@ -29,40 +29,42 @@ async fn known(cluster: &Cluster) -> Result<Known, AdminError> {
 }
 
 /// Every group, as its replicas report it.
-pub async fn groups(cluster: &Cluster) -> Result<Vec<api::Group>, AdminError> {
-    let known = known(cluster).await?;
-    let reports = report::of_all(cluster, &decommission::members(&known), false).await;
-    let numbers = |nodes: &mut dyn Iterator<Item = &NodeId>| nodes.map(|node| node.0).collect::<Vec<_>>();
-    let group = |row: &state::rows::GroupRow| {
-        let leader = leader_of(&reports, row.group);
-        let mut group = api::Group {
-            group: row.group.0,
-            incarnation: row.incarnation.0,
-            wanted: numbers(&mut row.voters.iter()),
-            digests: consistency::digests(&reports, row).to_owned(),
-            accounts: row.account_count,
-            pinned: known.pinned.contains(&row.group),
-            recoveries: known
-                .recovered
-                .iter()
-                .filter(|of| of.group == row.group)
-                .map(recovery)
-                .collect(),
-            ..api::Group::default()
+pub fn groups(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::Group>, AdminError>> {
+    Box::pin(async move {
+        let known = known(cluster).await?;
+        let reports = report::of_all(cluster, &decommission::members(&known), false).await;
+        let numbers = |nodes: &mut dyn Iterator<Item = &NodeId>| nodes.map(|node| node.0).collect::<Vec<_>>();
+        let group = |row: &state::rows::GroupRow| {
+            let leader = leader_of(&reports, row.group);
+            let mut group = api::Group {
+                group: row.group.0,
+                incarnation: row.incarnation.0,
+                wanted: numbers(&mut row.voters.iter()),
+                digests: consistency::digests(&reports, row).to_owned(),
+                accounts: row.account_count,
+                pinned: known.pinned.contains(&row.group),
+                recoveries: known
+                    .recovered
+                    .iter()
+                    .filter(|of| of.group == row.group)
+                    .map(recovery)
+                    .collect(),
+                ..api::Group::default()
+            };
+            if let Some(leader) = leader {
+                group.leader = leader.leader.map(|node| node.0);
+                group.term = leader.term;
+                group.applied = leader.applied;
+                group.voters = numbers(&mut leader.voters.iter());
+                group.learners = numbers(&mut leader.learners.iter());
+                group.lag = leader.lag.iter().map(|(node, lag)| (node.0, *lag)).collect();
+                group.under_replicated = leader.blobs.map_or(0, |blobs| blobs.under_replicated);
+                group.waits.clone_from(&leader.waits);
+            }
+            group
         };
-        if let Some(leader) = leader {
-            group.leader = leader.leader.map(|node| node.0);
-            group.term = leader.term;
-            group.applied = leader.applied;
-            group.voters = numbers(&mut leader.voters.iter());
-            group.learners = numbers(&mut leader.learners.iter());
-            group.lag = leader.lag.iter().map(|(node, lag)| (node.0, *lag)).collect();
-            group.under_replicated = leader.blobs.map_or(0, |blobs| blobs.under_replicated);
-            group.waits.clone_from(&leader.waits);
-        }
-        group
-    };
-    Ok(known.groups.iter().map(group).collect())
+        Ok(known.groups.iter().map(group).collect())
+    })
 }
 
 fn recovery(row: &state::rows::RecoveredGroupRow) -> api::Recovery {
@@ -76,24 +78,26 @@ fn recovery(row: &state::rows::RecoveredGroupRow) -> api::Recovery {
 }
 
 /// The progress of decommissioning a node.
-pub async fn departure(cluster: &Cluster, node: u64) -> Result<api::Departure, AdminError> {
-    let known = known(cluster).await?;
-    let row = known.nodes.iter().find(|row| row.node.0 == node);
-    let Some(row) = row else {
-        if known.removed.contains(&NodeId(node)) {
-            return Ok(decommission::removed(NodeId(node)));
+pub fn departure(cluster: &Cluster, node: u64) -> BoxFuture<'_, Result<api::Departure, AdminError>> {
+    Box::pin(async move {
+        let known = known(cluster).await?;
+        let row = known.nodes.iter().find(|row| row.node.0 == node);
+        let Some(row) = row else {
+            if known.removed.contains(&NodeId(node)) {
+                return Ok(decommission::removed(NodeId(node)));
+            }
+            return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
+        };
+        let reports = report::of_all(cluster, &decommission::members(&known), false).await;
+        let mut departure = decommission::departure(&known, &reports, row);
+        if departure.state == "drained" && departure.reachable {
+            // After the reports, which show that it has nothing left to merge.
+            let groups = decommission::groups_of(&known, row).map(|group| group.group);
+            let groups = groups.filter(|group| *group != GroupId::DIRECTORY).collect();
+            decommission::add_handover(&mut departure, report::handover(cluster, row.node, groups).await);
         }
-        return Err(AdminError::new(Kind::NoSuchObject, format!("there is no node {node}")));
-    };
-    let reports = report::of_all(cluster, &decommission::members(&known), false).await;
-    let mut departure = decommission::departure(&known, &reports, row);
-    if departure.state == "drained" && departure.reachable {
-        // After the reports, which show that it has nothing left to merge.
-        let groups = decommission::groups_of(&known, row).map(|group| group.group);
-        let groups = groups.filter(|group| *group != GroupId::DIRECTORY).collect();
-        decommission::add_handover(&mut departure, report::handover(cluster, row.node, groups).await);
-    }
-    Ok(departure)
+        Ok(departure)
+    })
 }
 
 /// For how long this node has been unable to reach another one. `None` if it reaches it.
@@ -103,51 +107,53 @@ pub fn unreachable_for(cluster: &Cluster, node: NodeId) -> Option<Duration> {
 }
 
 /// Has every node look at its blobs, and asks until all is seen or the time is up.
-pub async fn agreement(cluster: &Cluster) -> Result<api::Agreement, AdminError> {
-    let begun = Instant::now();
-    let known = known(cluster).await?;
-    let members = decommission::members(&known);
-    let mut unmerged = report::unmerged(cluster, &members).await;
-    let mut reports = report::of_all(cluster, &members, true).await;
-    let mut looks = BTreeMap::new();
-    note_looks(&mut looks, &reports);
-    loop {
-        let evidence = Evidence {
-            known: &known,
-            reports: &reports,
-            looks: &looks,
-            unmerged: &unmerged,
-        };
-        let mut agreement = consistency::judge(&evidence);
-        let is_certain = agreement.groups.iter().any(|group| differs(group).is_some());
-        let timeout = if reports.values().all(Result::is_ok) {
-            TIMEOUT
-        } else {
-            TIMEOUT_WITH_NODES_DOWN
-        };
-        if (agreement.agree && agreement.complete) || is_certain || begun.elapsed() >= timeout {
-            for group in &mut agreement.groups {
-                if let Some((one, others)) = differs(group) {
-                    group.mailboxes = different_mailboxes(cluster, GroupId(group.group), one, &others).await;
+pub fn agreement(cluster: &Cluster) -> BoxFuture<'_, Result<api::Agreement, AdminError>> {
+    Box::pin(async move {
+        let begun = Instant::now();
+        let known = known(cluster).await?;
+        let members = decommission::members(&known);
+        let mut unmerged = report::unmerged(cluster, &members).await;
+        let mut reports = report::of_all(cluster, &members, true).await;
+        let mut looks = BTreeMap::new();
+        note_looks(&mut looks, &reports);
+        loop {
+            let evidence = Evidence {
+                known: &known,
+                reports: &reports,
+                looks: &looks,
+                unmerged: &unmerged,
+            };
+            let mut agreement = consistency::judge(&evidence);
+            let is_certain = agreement.groups.iter().any(|group| differs(group).is_some());
+            let timeout = if reports.values().all(Result::is_ok) {
+                TIMEOUT
+            } else {
+                TIMEOUT_WITH_NODES_DOWN
+            };
+            if (agreement.agree && agreement.complete) || is_certain || begun.elapsed() >= timeout {
+                for group in &mut agreement.groups {
+                    if let Some((one, others)) = differs(group) {
+                        group.mailboxes = different_mailboxes(cluster, GroupId(group.group), one, &others).await;
+                    }
                 }
+                return Ok(agreement);
             }
-            return Ok(agreement);
+            tokio::time::sleep(PAUSE).await;
+            let before = std::mem::replace(&mut unmerged, report::unmerged(cluster, &members).await);
+            if before.iter().any(|node| !unmerged.contains(node)) {
+                // The scans so far have not seen the merged mail.
+                looks.clear();
+            }
+            // A node that was starting missed the request for a fresh scan.
+            let afresh = reports
+                .iter()
+                .any(|(node, report)| report.is_ok() && !looks.contains_key(node));
+            reports = report::of_all(cluster, &members, afresh).await;
+            if afresh {
+                note_looks(&mut looks, &reports);
+            }
         }
-        tokio::time::sleep(PAUSE).await;
-        let before = std::mem::replace(&mut unmerged, report::unmerged(cluster, &members).await);
-        if before.iter().any(|node| !unmerged.contains(node)) {
-            // The scans so far have not seen the merged mail.
-            looks.clear();
-        }
-        // A node that was starting missed the request for a fresh scan.
-        let afresh = reports
-            .iter()
-            .any(|(node, report)| report.is_ok() && !looks.contains_key(node));
-        reports = report::of_all(cluster, &members, afresh).await;
-        if afresh {
-            note_looks(&mut looks, &reports);
-        }
-    }
+    })
 }
 
 /// Notes which scan of its blobs each node has to finish, unless that is known.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use admin_error::AdminError;
 use admin_types as api;
-use core_types::{Disk, GroupId};
+use core_types::{BoxFuture, Disk, GroupId};
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
 use state::{FEATURE_LEVEL, GroupOp};
@@ -50,24 +50,26 @@ impl NodeVersion {
 ///
 /// # Errors
 /// [`AdminError`] if the directory cannot be read.
-pub async fn versions(cluster: &Cluster) -> Result<api::Versions, AdminError> {
-    let members = cluster.store.directory().query(|reader| reader.nodes()).await?;
-    let asked = members.into_iter().map(|member| async move {
-        let answer = report::version(cluster, member.node).await;
-        let not_ready = not_ready(&answer);
-        let (version, max_level) = answer.ok().map(|answer| (answer.version, answer.level)).unzip();
-        api::NodeVersion {
-            node: member.node.0,
-            name: member.name,
-            version,
-            max_level,
-            not_ready,
-        }
-    });
-    Ok(api::Versions {
-        nodes: futures_util::future::join_all(asked).await,
-        level: cluster.store.groups().level().await.map_err(StoreError::from)?,
-        target_level: FEATURE_LEVEL,
+pub fn versions(cluster: &Cluster) -> BoxFuture<'_, Result<api::Versions, AdminError>> {
+    Box::pin(async move {
+        let members = cluster.store.directory().query(|reader| reader.nodes()).await?;
+        let asked = members.into_iter().map(|member| async move {
+            let answer = report::version(cluster, member.node).await;
+            let not_ready = not_ready(&answer);
+            let (version, max_level) = answer.ok().map(|answer| (answer.version, answer.level)).unzip();
+            api::NodeVersion {
+                node: member.node.0,
+                name: member.name,
+                version,
+                max_level,
+                not_ready,
+            }
+        });
+        Ok(api::Versions {
+            nodes: futures_util::future::join_all(asked).await,
+            level: cluster.store.groups().level().await.map_err(StoreError::from)?,
+            target_level: FEATURE_LEVEL,
+        })
     })
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use admin_error::AdminError;
 use admin_types as api;
-use core_types::{NodeId, SiteId};
+use core_types::{BoxFuture, NodeId, SiteId};
 use state::rows::NodeUplink;
 use state::{DirectoryOp, Outcome};
 use tokio::time::Instant;
@@ -79,96 +79,100 @@ pub fn inbound_status(inlet: &state::rows::Inlet) -> api::Inbound {
 }
 
 /// The uplinks of all nodes as the directory has them, and how each node says that its ways are.
-pub async fn of_all(cluster: &Cluster) -> Result<Vec<api::NodeUplinks>, AdminError> {
-    let read = cluster
-        .store
-        .directory()
-        .query(|reader| Ok((reader.nodes()?, reader.sites()?, reader.uplinks()?)));
-    let (nodes, sites, uplinks) = read.await?;
-    // Only another site can probe an uplink.
-    let probes = match cluster.members.gateway_nodes().is_empty() {
-        true => Vec::new(),
-        false => cluster.store.directory().query(|reader| reader.inlets()).await?,
-    };
-    let inbound = |node: NodeId, uplink: &str| {
-        let mut probes = probes.iter().find(|row| row.node == node)?.inlets.iter();
-        probes.find(|probe| probe.uplink == uplink).map(inbound_status)
-    };
-    let has_others = nodes
-        .iter()
-        .any(|row| nodes.first().is_some_and(|first| first.site != row.site));
-    let site_of = |node: NodeId| {
-        let row = nodes.iter().find(|row| row.node == node)?;
-        sites
-            .iter()
-            .find(|site| site.site == row.site)
-            .map(|site| site.name.clone())
-    };
-    let asked = nodes.iter().map(|row| report::links(cluster, row.node));
-    let rests = nodes.iter().map(|row| report::rests(cluster, row.node));
-    let (answers, rests, waiting) = tokio::join!(
-        futures_util::future::join_all(asked),
-        futures_util::future::join_all(rests),
-        links::waiting_at_sites(cluster, &nodes, &sites)
-    );
-    let shown = nodes.iter().zip(answers).zip(rests).map(|((row, answer), rests)| {
-        let own = uplinks
-            .iter()
-            .find(|of| of.node == row.node)
-            .map(|of| of.uplinks.as_slice());
-        let links = answer.as_deref().ok();
-        let ways: Option<Vec<PathInfo>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
-        let uplink = |uplink: &NodeUplink| api::Uplink {
-            name: uplink.name.clone(),
-            address: uplink.address.clone(),
-            metered: uplink.is_metered,
-            inbound: inbound(row.node, &uplink.name),
-            state: match &ways {
-                Some(_) if rests.contains(&uplink.name) => "rests",
-                Some(ways) => state_of(uplink, ways, has_others),
-                None => "unknown",
-            }
-            .to_owned(),
+pub fn of_all(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::NodeUplinks>, AdminError>> {
+    Box::pin(async move {
+        let read = cluster
+            .store
+            .directory()
+            .query(|reader| Ok((reader.nodes()?, reader.sites()?, reader.uplinks()?)));
+        let (nodes, sites, uplinks) = read.await?;
+        // Only another site can probe an uplink.
+        let probes = match cluster.members.gateway_nodes().is_empty() {
+            true => Vec::new(),
+            false => cluster.store.directory().query(|reader| reader.inlets()).await?,
         };
-        api::NodeUplinks {
-            node: row.node.0,
-            name: row.name.clone(),
-            site: site_of(row.node).unwrap_or_default(),
-            unanswered: answer.as_ref().err().cloned(),
-            uplinks: own.unwrap_or_default().iter().map(uplink).collect(),
-            waiting: waiting.get(&row.site).cloned(),
-            ways: links
-                .unwrap_or_default()
+        let inbound = |node: NodeId, uplink: &str| {
+            let mut probes = probes.iter().find(|row| row.node == node)?.inlets.iter();
+            probes.find(|probe| probe.uplink == uplink).map(inbound_status)
+        };
+        let has_others = nodes
+            .iter()
+            .any(|row| nodes.first().is_some_and(|first| first.site != row.site));
+        let site_of = |node: NodeId| {
+            let row = nodes.iter().find(|row| row.node == node)?;
+            sites
                 .iter()
-                .map(|link| link.shown(site_of(link.way.node)))
-                .collect(),
-        }
-    });
-    Ok(shown.collect())
+                .find(|site| site.site == row.site)
+                .map(|site| site.name.clone())
+        };
+        let asked = nodes.iter().map(|row| report::links(cluster, row.node));
+        let rests = nodes.iter().map(|row| report::rests(cluster, row.node));
+        let (answers, rests, waiting) = tokio::join!(
+            futures_util::future::join_all(asked),
+            futures_util::future::join_all(rests),
+            links::waiting_at_sites(cluster, &nodes, &sites)
+        );
+        let shown = nodes.iter().zip(answers).zip(rests).map(|((row, answer), rests)| {
+            let own = uplinks
+                .iter()
+                .find(|of| of.node == row.node)
+                .map(|of| of.uplinks.as_slice());
+            let links = answer.as_deref().ok();
+            let ways: Option<Vec<PathInfo>> = links.map(|links| links.iter().map(|link| link.way.clone()).collect());
+            let uplink = |uplink: &NodeUplink| api::Uplink {
+                name: uplink.name.clone(),
+                address: uplink.address.clone(),
+                metered: uplink.is_metered,
+                inbound: inbound(row.node, &uplink.name),
+                state: match &ways {
+                    Some(_) if rests.contains(&uplink.name) => "rests",
+                    Some(ways) => state_of(uplink, ways, has_others),
+                    None => "unknown",
+                }
+                .to_owned(),
+            };
+            api::NodeUplinks {
+                node: row.node.0,
+                name: row.name.clone(),
+                site: site_of(row.node).unwrap_or_default(),
+                unanswered: answer.as_ref().err().cloned(),
+                uplinks: own.unwrap_or_default().iter().map(uplink).collect(),
+                waiting: waiting.get(&row.site).cloned(),
+                ways: links
+                    .unwrap_or_default()
+                    .iter()
+                    .map(|link| link.shown(site_of(link.way.node)))
+                    .collect(),
+            }
+        });
+        Ok(shown.collect())
+    })
 }
 
 /// Asks each node of a site once.
-pub async fn ping(cluster: &Cluster, site: SiteId) -> Result<Vec<api::Pong>, AdminError> {
-    let nodes = cluster.store.directory().query(|reader| reader.nodes()).await?;
-    let asked = nodes.into_iter().filter(|row| row.site == site).map(|row| async move {
-        let answer = report::ping(cluster, row.node).await;
-        let peers = cluster.transport.peers_status();
-        let peer = peers.iter().find(|peer| peer.node == row.node);
-        let used = peer.and_then(|peer| peer.paths.iter().find(|path| path.used.is_some()));
-        api::Pong {
-            node: row.node.0,
-            name: row.name,
-            micros: answer
-                .as_ref()
-                .ok()
-                .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
-            unanswered: answer.err(),
-            uplink: used.map_or_else(String::new, |path| path.uplink.clone()),
-            to: used.map_or_else(String::new, |path| path.to.clone()),
-            through: peer.and_then(|peer| peer.via_relay).map(|relay| relay.0),
-        }
-    });
-    Ok(futures_util::future::join_all(asked).await)
+pub fn ping(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<Vec<api::Pong>, AdminError>> {
+    Box::pin(async move {
+        let nodes = cluster.store.directory().query(|reader| reader.nodes()).await?;
+        let asked = nodes.into_iter().filter(|row| row.site == site).map(|row| async move {
+            let answer = report::ping(cluster, row.node).await;
+            let peers = cluster.transport.peers_status();
+            let peer = peers.iter().find(|peer| peer.node == row.node);
+            let used = peer.and_then(|peer| peer.paths.iter().find(|path| path.used.is_some()));
+            api::Pong {
+                node: row.node.0,
+                name: row.name,
+                micros: answer
+                    .as_ref()
+                    .ok()
+                    .map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
+                unanswered: answer.err(),
+                uplink: used.map_or_else(String::new, |path| path.uplink.clone()),
+                to: used.map_or_else(String::new, |path| path.to.clone()),
+                through: peer.and_then(|peer| peer.via_relay).map(|relay| relay.0),
+            }
+        });
+        Ok(futures_util::future::join_all(asked).await)
+    })
 }
 
 /// Has an uplink of this node rest for a while, or puts it back; whether there is such an uplink.

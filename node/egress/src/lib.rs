@@ -21,7 +21,7 @@ use std::time::Duration;
 use admin_types::{self as api, HealthCode};
 use async_trait::async_trait;
 use core_types::limits::{EXIT_ATTEMPTS_MAX, EXITS_PER_ATTEMPT_MAX};
-use core_types::{Domain, NodeId};
+use core_types::{BoxFuture, Domain, NodeId};
 use directory::LookupError;
 use parking_lot::{Mutex, MutexGuard};
 use relay::policy::Policies;
@@ -375,51 +375,55 @@ async fn publish(egress: &Egress) -> Result<(), String> {
 }
 
 /// Tests the exits of all nodes now: their names, whether mail gets in by them, and whether a mail server of a domain takes their connections.
-pub async fn test(egress: &Egress, domain: &Domain) -> Result<Vec<api::UplinkTested>, LookupError> {
-    let known = &inbound::Known::read(egress).await?;
-    let tests = candidates(egress).await?.into_iter().map(|candidate| async move {
-        let address = public_address(egress, candidate.node, &candidate.exit).await;
-        let client = client(egress, &candidate);
-        let named = names::trouble(egress.plain.dns().as_ref(), &candidate.exit, address);
-        let inlet = known.test(egress, candidate.node, &candidate.exit, address);
-        let (named, knocked, inlet) = tokio::join!(named, client.probe(domain), inlet);
-        let troubles = named.unwrap_or_else(Some).into_iter().chain(knocked.clone().err());
-        api::UplinkTested {
-            node: candidate.node.0,
-            uplink: candidate.exit.uplink,
-            hostname: candidate.exit.hostname,
-            troubles: troubles.collect(),
-            inbound: inlet.as_ref().map(uplinks::inbound_status),
-            reached: knocked.ok(),
-        }
-    });
-    Ok(futures_util::future::join_all(tests).await)
+pub fn test<'a>(egress: &'a Egress, domain: &'a Domain) -> BoxFuture<'a, Result<Vec<api::UplinkTested>, LookupError>> {
+    Box::pin(async move {
+        let known = &inbound::Known::read(egress).await?;
+        let tests = candidates(egress).await?.into_iter().map(|candidate| async move {
+            let address = public_address(egress, candidate.node, &candidate.exit).await;
+            let client = client(egress, &candidate);
+            let named = names::trouble(egress.plain.dns().as_ref(), &candidate.exit, address);
+            let inlet = known.test(egress, candidate.node, &candidate.exit, address);
+            let (named, knocked, inlet) = tokio::join!(named, client.probe(domain), inlet);
+            let troubles = named.unwrap_or_else(Some).into_iter().chain(knocked.clone().err());
+            api::UplinkTested {
+                node: candidate.node.0,
+                uplink: candidate.exit.uplink,
+                hostname: candidate.exit.hostname,
+                troubles: troubles.collect(),
+                inbound: inlet.as_ref().map(uplinks::inbound_status),
+                reached: knocked.ok(),
+            }
+        });
+        Ok(futures_util::future::join_all(tests).await)
+    })
 }
 
 /// What is wrong with the ways to other domains.
-pub async fn checks(egress: &Egress) -> Vec<api::Check> {
-    let all = candidates(egress).await.unwrap_or_default();
-    let mut checks = inbound::Known::read(egress).await.unwrap_or_default().checks();
-    for Candidate {
-        node, exit, is_blocked, ..
-    } in &all
-    {
-        let name = format!("uplink {} of node {node}", exit.uplink);
-        if let Some(trouble) = &exit.trouble {
-            checks.push(HealthCode::PtrMismatch.check(format!("{name} is not used for outbound mail: {trouble}.")));
-        } else if *is_blocked {
-            let message = format!("{name} could not connect to a mail server that another uplink reached.");
-            checks.push(HealthCode::UplinkBlocked.check(message));
+pub fn checks(egress: &Egress) -> BoxFuture<'_, Vec<api::Check>> {
+    Box::pin(async move {
+        let all = candidates(egress).await.unwrap_or_default();
+        let mut checks = inbound::Known::read(egress).await.unwrap_or_default().checks();
+        for Candidate {
+            node, exit, is_blocked, ..
+        } in &all
+        {
+            let name = format!("uplink {} of node {node}", exit.uplink);
+            if let Some(trouble) = &exit.trouble {
+                checks.push(HealthCode::PtrMismatch.check(format!("{name} is not used for outbound mail: {trouble}.")));
+            } else if *is_blocked {
+                let message = format!("{name} could not connect to a mail server that another uplink reached.");
+                checks.push(HealthCode::UplinkBlocked.check(message));
+            }
         }
-    }
-    if !all.is_empty()
-        && !all
-            .iter()
-            .any(|candidate| candidate.is_there && candidate.exit.trouble.is_none())
-    {
-        checks.push(HealthCode::SendNoGoodUplink.check(format!("{NO_EXIT}.")));
-    }
-    checks
+        if !all.is_empty()
+            && !all
+                .iter()
+                .any(|candidate| candidate.is_there && candidate.exit.trouble.is_none())
+        {
+            checks.push(HealthCode::SendNoGoodUplink.check(format!("{NO_EXIT}.")));
+        }
+        checks
+    })
 }
 
 const NO_EXIT: &str = "no uplink that passes its tests is available for outbound mail";

@@ -12,8 +12,8 @@ use admin_api::jobs::{Job, Jobs, Location, StoredBackup};
 use admin_api::local::Service;
 use admin_api::statistics::{History, NodeResources, Resources};
 use async_trait::async_trait;
-use core_types::NodeId;
-use futures_util::future::{BoxFuture, join_all};
+use core_types::{BoxFuture, NodeId};
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -41,28 +41,34 @@ pub type Measure = Box<dyn FnMut() -> Resources + Send>;
 
 impl Operations {
     /// Reads the node's files and registers the service. Returns the worker, which saves them and ends at shutdown.
-    pub async fn open(backend: Arc<Backend>, api: Arc<dyn Service>, measure: Measure) -> BoxFuture<'static, ()> {
-        let (node, file) = (backend.cluster.identity.node(), File::new(&backend, "history"));
-        let (hours, jobs) = (
-            file.load().await,
-            JobList::open(File::new(&backend, "jobs"), node).await,
-        );
-        let operations = Arc::new(Self {
-            node,
-            backend: Arc::downgrade(&backend),
-            api: Arc::downgrade(&api),
-            resources: Mutex::default(),
-            hours: Mutex::new(hours),
-            jobs: Arc::new(jobs),
-        });
-        backend
-            .cluster
-            .transport
-            .register(OperationsProtocol::SERVICE, Arc::<Self>::clone(&operations));
-        backend.operations.get_or_init(|| Arc::clone(&operations));
+    pub fn open(
+        backend: Arc<Backend>,
+        api: Arc<dyn Service>,
+        measure: Measure,
+    ) -> BoxFuture<'static, BoxFuture<'static, ()>> {
         Box::pin(async move {
-            operations.run(&backend, &file, measure).await;
-            drop(api);
+            let (node, file) = (backend.cluster.identity.node(), File::new(&backend, "history"));
+            let (hours, jobs) = (
+                file.load().await,
+                JobList::open(File::new(&backend, "jobs"), node).await,
+            );
+            let operations = Arc::new(Self {
+                node,
+                backend: Arc::downgrade(&backend),
+                api: Arc::downgrade(&api),
+                resources: Mutex::default(),
+                hours: Mutex::new(hours),
+                jobs: Arc::new(jobs),
+            });
+            backend
+                .cluster
+                .transport
+                .register(OperationsProtocol::SERVICE, Arc::<Self>::clone(&operations));
+            backend.operations.get_or_init(|| Arc::clone(&operations));
+            Box::pin(async move {
+                operations.run(&backend, &file, measure).await;
+                drop(api);
+            })
         })
     }
 

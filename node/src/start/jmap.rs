@@ -38,7 +38,7 @@ pub(super) fn start_workers(node: &mut Node, login: Login, filter: &Filter) -> (
     let scheduling = start_scheduling(node, groupware.clone(), outbox.clone());
     let cluster = &node.cluster;
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("uploads"));
-    let leads = move |group| cluster::leads(&groups, group);
+    let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.tasks
         .spawn(jmap::expire_uploads(cluster.store.clone(), leads, worker));
     let context = jmap::Context::new(jmap::Dependencies {
@@ -52,7 +52,7 @@ pub(super) fn start_workers(node: &mut Node, login: Login, filter: &Filter) -> (
         ecdh_key: platform::ecdh_key,
     });
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("push"));
-    let leads = move |group| cluster::leads(&groups, group);
+    let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.tasks.spawn(jmap::send_pushes(context.clone(), leads, worker));
     (context, groupware, scheduling)
 }
@@ -60,7 +60,7 @@ pub(super) fn start_workers(node: &mut Node, login: Login, filter: &Filter) -> (
 fn start_scheduling(node: &mut Node, groupware: Groupware, outbox: Outbox) -> Scheduling {
     let (cluster, scheduling) = (&node.cluster, Scheduling::new(groupware, outbox));
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("scheduling"));
-    let leads = move |group| cluster::leads(&groups, group);
+    let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.tasks.spawn(scheduling.clone().run(leads, worker));
     scheduling
 }
@@ -84,7 +84,7 @@ fn start_outbox(node: &mut Node, filter: &Filter) -> Outbox {
     };
     let outbox = Outbox::new(cluster.store.clone(), Arc::new(submission));
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("outbox"));
-    let leads = move |group| cluster::leads(&groups, group);
+    let leads = Arc::new(move |group| cluster::leads(&groups, group));
     node.tasks.spawn(outbox.clone().run(leads, worker));
     outbox
 }

@@ -11,6 +11,6 @@ use tokio::task::JoinSet;
 pub(super) fn start(cluster: &Cluster, pool: Arc<dyn BlockingPool>, tasks: &mut JoinSet<()>) {
     cluster.store.set_planner(Arc::new(SievePlanner::new(pool)));
     let (groups, worker) = (cluster.groups.clone(), cluster.workers.register("sieve"));
-    let leads = move |group| leads(&groups, group);
+    let leads = Arc::new(move |group| leads(&groups, group));
     tasks.spawn(scripts::sweep_markers(cluster.store.clone(), leads, worker));
 }

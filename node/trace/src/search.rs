@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin_types::trace::{IncompleteNode, Trace, TraceEvent, TracedMessage};
-use core_types::NodeId;
+use core_types::{BoxFuture, NodeId};
 use futures_util::future::join_all;
 use transport::{Class, Protocol, RequestError, Rpc};
 
@@ -36,39 +36,47 @@ pub struct Member {
 }
 
 /// Searches the trace of every member. `own` is that of this node.
-pub async fn search(own: &Store, rpc: &dyn Rpc, members: Vec<Member>, query: Query, limit: Option<usize>) -> Trace {
-    let limit = limit.unwrap_or(MESSAGES_DEFAULT).clamp(1, MESSAGES_MAX);
-    let mut nodes = Nodes {
-        own,
-        rpc,
-        members,
-        problems: BTreeMap::new(),
-    };
-    // A message and its report are found separately, and shown as one.
-    let wanted = 2 * limit + 1;
-    let find = Request::Find {
-        query,
-        limit: u32::try_from(wanted).unwrap_or(u32::MAX),
-    };
-    let mut hits = nodes.ask(find).await;
-    hits.reverse();
-    hits.sort_by_key(|hit| Reverse(hit.time));
-    let mut seen = BTreeSet::new();
-    hits.retain(|hit| hit.field("blob").is_none_or(|blob| seen.insert(blob.to_owned())));
-    hits.truncate(wanted);
-    let may_have_more = hits.len() == wanted;
-    let events = nodes.fetch(&hits).await;
-    let mut messages = assemble(hits, events);
-    let truncated = may_have_more || messages.len() > limit;
-    messages.truncate(limit);
-    let incomplete = nodes.problems.into_iter();
-    Trace {
-        messages,
-        truncated,
-        incomplete: incomplete
-            .map(|(node, reason)| IncompleteNode { node, reason })
-            .collect(),
-    }
+pub fn search<'a>(
+    own: &'a Store,
+    rpc: &'a dyn Rpc,
+    members: Vec<Member>,
+    query: Query,
+    limit: Option<usize>,
+) -> BoxFuture<'a, Trace> {
+    Box::pin(async move {
+        let limit = limit.unwrap_or(MESSAGES_DEFAULT).clamp(1, MESSAGES_MAX);
+        let mut nodes = Nodes {
+            own,
+            rpc,
+            members,
+            problems: BTreeMap::new(),
+        };
+        // A message and its report are found separately, and shown as one.
+        let wanted = 2 * limit + 1;
+        let find = Request::Find {
+            query,
+            limit: u32::try_from(wanted).unwrap_or(u32::MAX),
+        };
+        let mut hits = nodes.ask(find).await;
+        hits.reverse();
+        hits.sort_by_key(|hit| Reverse(hit.time));
+        let mut seen = BTreeSet::new();
+        hits.retain(|hit| hit.field("blob").is_none_or(|blob| seen.insert(blob.to_owned())));
+        hits.truncate(wanted);
+        let may_have_more = hits.len() == wanted;
+        let events = nodes.fetch(&hits).await;
+        let mut messages = assemble(hits, events);
+        let truncated = may_have_more || messages.len() > limit;
+        messages.truncate(limit);
+        let incomplete = nodes.problems.into_iter();
+        Trace {
+            messages,
+            truncated,
+            incomplete: incomplete
+                .map(|(node, reason)| IncompleteNode { node, reason })
+                .collect(),
+        }
+    })
 }
 
 struct Nodes<'a> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::trace::TraceEvent;
-use core_types::{BlockingPool, Clock, Disk, DiskError, NodeId, UnixMillis};
+use core_types::{BlockingPool, BoxFuture, Clock, Disk, DiskError, NodeId, UnixMillis};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -105,30 +105,32 @@ impl Store {
     }
 
     /// Writes the buffered events, and drops those that the disk does not take. Returns the error of the last write.
-    pub async fn flush(&self) -> Option<String> {
-        let mut failure = Arc::clone(&self.writer).lock_owned().await;
-        let buffers = self.recorder.take();
-        if buffers.is_empty() {
-            return failure.clone();
-        }
-        let (recorder, now) = (self.recorder.clone(), (Instant::now(), self.clock.now()));
-        let written = self.blocking(move |disk| {
-            let mut error = None;
-            for (stream, mut buffer) in buffers {
-                for events in buffer.events.chunks_mut(BATCH_EVENTS) {
-                    if let Err(failed) = files::append(disk, stream, &encode(events, now), now.1) {
-                        recorder.metrics().count_dropped(events.len());
-                        error = Some(failed.to_string());
+    pub fn flush(&self) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async move {
+            let mut failure = Arc::clone(&self.writer).lock_owned().await;
+            let buffers = self.recorder.take();
+            if buffers.is_empty() {
+                return failure.clone();
+            }
+            let (recorder, now) = (self.recorder.clone(), (Instant::now(), self.clock.now()));
+            let written = self.blocking(move |disk| {
+                let mut error = None;
+                for (stream, mut buffer) in buffers {
+                    for events in buffer.events.chunks_mut(BATCH_EVENTS) {
+                        if let Err(failed) = files::append(disk, stream, &encode(events, now), now.1) {
+                            recorder.metrics().count_dropped(events.len());
+                            error = Some(failed.to_string());
+                        }
                     }
                 }
-            }
-            if let (Some(error), None) = (&error, &*failure) {
-                tracing::warn!(error, "cannot write the message trace; its events are dropped");
-            }
-            failure.clone_from(&error);
-            Ok(error)
-        });
-        written.await.unwrap_or_else(Some)
+                if let (Some(error), None) = (&error, &*failure) {
+                    tracing::warn!(error, "cannot write the message trace; its events are dropped");
+                }
+                failure.clone_from(&error);
+                Ok(error)
+            });
+            written.await.unwrap_or_else(Some)
+        })
     }
 
     /// [`Self::flush`] for a node that stops, which does not wait long for its disk.

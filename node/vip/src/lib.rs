@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::{Check, HealthCode};
+use core_types::BoxFuture;
 use listener::Shutdown;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -56,13 +57,20 @@ impl Trouble {
 
 /// Holds the address whenever nobody else does, and hands it over to a healthier node. Ends when the node stops.
 /// Needs a multi-threaded runtime.
-pub async fn run(address: Ipv4Addr, health: watch::Receiver<Health>, trouble: Arc<Trouble>, shutdown: Shutdown) {
-    while !shutdown.is_stopped() {
-        if let Err(error) = take_part(address, &health, &trouble, &shutdown).await {
-            trouble.set(address, Some(&error.to_string()));
-            sleep(AGAIN).await;
+pub fn run(
+    address: Ipv4Addr,
+    health: watch::Receiver<Health>,
+    trouble: Arc<Trouble>,
+    shutdown: Shutdown,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        while !shutdown.is_stopped() {
+            if let Err(error) = take_part(address, &health, &trouble, &shutdown).await {
+                trouble.set(address, Some(&error.to_string()));
+                sleep(AGAIN).await;
+            }
         }
-    }
+    })
 }
 
 async fn take_part(

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 use admin_api::{Check, HealthCode};
 use cluster::{Cluster, StartError};
-use core_types::{Domain, NodeId};
+use core_types::{BoxFuture, Domain, NodeId};
 use directory::Directory;
 use dns::{Dns, RecordSource};
 use parking_lot::{Mutex, MutexGuard};
@@ -101,17 +101,19 @@ impl Zones {
     ///
     /// # Errors
     /// [`StartError::Bind`].
-    pub async fn start(self: &Arc<Self>, tasks: &mut JoinSet<()>) -> Result<(), StartError> {
-        if !self.cluster.config.listen.dns.is_empty() {
-            tasks.spawn(server::Sockets::bind(self).await?.follow_interfaces());
-        }
-        peers::register(self);
-        tasks.spawn(probe::run(Arc::clone(self)));
-        tasks.spawn(workers::follow(Arc::clone(self)));
-        tasks.spawn(workers::store(Arc::clone(self)));
-        tasks.spawn(workers::check_daily(Arc::clone(self)));
-        tasks.spawn(update::run(Arc::clone(self)));
-        Ok(())
+    pub fn start<'a>(self: &'a Arc<Self>, tasks: &'a mut JoinSet<()>) -> BoxFuture<'a, Result<(), StartError>> {
+        Box::pin(async move {
+            if !self.cluster.config.listen.dns.is_empty() {
+                tasks.spawn(server::Sockets::bind(self).await?.follow_interfaces());
+            }
+            peers::register(self);
+            tasks.spawn(probe::run(Arc::clone(self)));
+            tasks.spawn(workers::follow(Arc::clone(self)));
+            tasks.spawn(workers::store(Arc::clone(self)));
+            tasks.spawn(workers::check_daily(Arc::clone(self)));
+            tasks.spawn(update::run(Arc::clone(self)));
+            Ok(())
+        })
     }
 
     /// The failed health checks. Makes no query.

@@ -2,9 +2,8 @@
 
 use std::net::IpAddr;
 
-use core_types::Domain;
+use core_types::{BoxFuture, Domain};
 use dns::{Dns, DnsError, RecordType};
-use futures_util::future::BoxFuture;
 
 use crate::record::{text, version_tag};
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{AccountId, GroupId, Incarnation, KvRead, NodeId};
+use core_types::{AccountId, BoxFuture, GroupId, Incarnation, KvRead, NodeId};
 use state::{Command, Effect, Outcome, ReadError, Refusal};
 use tokio::sync::broadcast;
 use tokio::time::Instant;
@@ -152,19 +152,21 @@ impl dyn Consensus {
     ///
     /// # Errors
     /// [`Unavailable`] if the cluster's level cannot be read.
-    pub async fn check_level(&self, group: GroupId, level: u32) -> Result<Option<Refusal>, Unavailable> {
-        // A group is raised only after the directory, so its own level is proof enough.
-        if level <= 1 || self.group_level(group).await.is_ok_and(|own| own >= level) {
-            return Ok(None);
-        }
-        if self.level().await.is_ok_and(|known| known >= level) {
-            return Ok(None);
-        }
-        // The local replica may not have heard of the upgrade yet.
-        let _ = self.read_barrier(GroupId::DIRECTORY, LEVEL_BARRIER_TIMEOUT).await;
-        let known = self.level().await;
-        let known = known.map_err(|error| Unavailable(GroupId::DIRECTORY, error.to_string()))?;
-        Ok((known < level).then_some(Refusal::NeedsLevel(level)))
+    pub fn check_level(&self, group: GroupId, level: u32) -> BoxFuture<'_, Result<Option<Refusal>, Unavailable>> {
+        Box::pin(async move {
+            // A group is raised only after the directory, so its own level is proof enough.
+            if level <= 1 || self.group_level(group).await.is_ok_and(|own| own >= level) {
+                return Ok(None);
+            }
+            if self.level().await.is_ok_and(|known| known >= level) {
+                return Ok(None);
+            }
+            // The local replica may not have heard of the upgrade yet.
+            let _ = self.read_barrier(GroupId::DIRECTORY, LEVEL_BARRIER_TIMEOUT).await;
+            let known = self.level().await;
+            let known = known.map_err(|error| Unavailable(GroupId::DIRECTORY, error.to_string()))?;
+            Ok((known < level).then_some(Refusal::NeedsLevel(level)))
+        })
     }
 
     /// [`Consensus::read`] with a result.

@@ -10,8 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{GroupId, NodeId};
-use futures_util::future::BoxFuture;
+use core_types::{BoxFuture, GroupId, NodeId};
 use parking_lot::MutexGuard;
 
 use super::Groups;
@@ -47,19 +46,21 @@ impl Groups {
     ///
     /// # Errors
     /// [`OpenError`] if the disk cannot be read.
-    pub async fn remains(&self, key: GroupKey) -> Result<Remains, OpenError> {
-        let inner = &self.inner;
-        let _opening = inner.opening.lock().await;
-        let has_entries = inner.dependencies.log.state(key).is_some_and(|log| log.last.is_some());
-        let is_open = self
-            .group(key.group)
-            .is_some_and(|open| open.incarnation() == key.incarnation);
-        Ok(if has_entries || (!is_open && inner.has_state(key).await?) {
-            Remains::Data
-        } else if is_open || inner.fault(key).await?.is_some() {
-            Remains::Empty
-        } else {
-            Remains::Tombstone
+    pub fn remains(&self, key: GroupKey) -> BoxFuture<'_, Result<Remains, OpenError>> {
+        Box::pin(async move {
+            let inner = &self.inner;
+            let _opening = inner.opening.lock().await;
+            let has_entries = inner.dependencies.log.state(key).is_some_and(|log| log.last.is_some());
+            let is_open = self
+                .group(key.group)
+                .is_some_and(|open| open.incarnation() == key.incarnation);
+            Ok(if has_entries || (!is_open && inner.has_state(key).await?) {
+                Remains::Data
+            } else if is_open || inner.fault(key).await?.is_some() {
+                Remains::Empty
+            } else {
+                Remains::Tombstone
+            })
         })
     }
 

@@ -10,8 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::{ISLAND_HAND_IN_AFTER, SURVIVOR_DELAY_MAX};
-use core_types::{Batch, DiskError, DiskErrorKind, GroupId, KvRead, NodeId, Slot};
-use futures_util::future::BoxFuture;
+use core_types::{Batch, BoxFuture, DiskError, DiskErrorKind, GroupId, KvRead, NodeId, Slot};
 use futures_util::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use state::island::IslandId;

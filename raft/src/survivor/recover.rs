@@ -8,8 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{GroupId, Incarnation, NodeId, UnixMillis};
-use futures_util::future::BoxFuture;
+use core_types::{BoxFuture, GroupId, Incarnation, NodeId, UnixMillis};
 use futures_util::future::join_all;
 use state::rows::RecoveryRow;
 use transport::Class;
@@ -73,41 +72,43 @@ impl GroupRouter {
     ///
     /// # Errors
     /// [`RecoverError::Unusable`].
-    pub async fn remains(&self, id: GroupId) -> Result<RecoveryPreview, RecoverError> {
-        let unusable = |reason: String| RecoverError::Unusable(id, reason);
-        let Some(group) = self.inner.groups.group(id) else {
-            return Err(unusable("this node has no open replica of it".to_owned()));
-        };
-        let status = group.status();
-        if let Some(reason) = status.closed {
-            return Err(unusable(format!("the local replica is closed: {reason}")));
-        }
-        let mut time = Ok(None);
-        let read = group
-            .read(&mut |view| time = state::group::Reader::new(view).time())
-            .await;
-        read.map_err(|error| unusable(error.to_string()))?;
-        let applied = status
-            .applied
-            .ok_or_else(|| unusable("the local replica is still empty".to_owned()))?;
-        let voters: Vec<NodeId> = status.membership.voters.into_iter().collect();
-        let mut alone = match self.mode(id) {
-            Mode::Quorate | Mode::Proxied(_) => 0,
-            Mode::Survivor(island) | Mode::Merging(island) => island.ops(),
-        };
-        let copies = self.inner.copies.list(Some(id)).await;
-        for (_, copy) in copies.map_err(|error| unusable(error.to_string()))? {
-            alone += copy.lock().await.records;
-        }
-        Ok(RecoveryPreview {
-            group: id,
-            incarnation: group.incarnation(),
-            answering: answering(&group, &voters).await,
-            voters,
-            applied,
-            uncertain: status.last_log.unwrap_or(0).saturating_sub(applied),
-            alone,
-            last_change: time.map_err(|error| unusable(error.to_string()))?,
+    pub fn remains(&self, id: GroupId) -> BoxFuture<'_, Result<RecoveryPreview, RecoverError>> {
+        Box::pin(async move {
+            let unusable = |reason: String| RecoverError::Unusable(id, reason);
+            let Some(group) = self.inner.groups.group(id) else {
+                return Err(unusable("this node has no open replica of it".to_owned()));
+            };
+            let status = group.status();
+            if let Some(reason) = status.closed {
+                return Err(unusable(format!("the local replica is closed: {reason}")));
+            }
+            let mut time = Ok(None);
+            let read = group
+                .read(&mut |view| time = state::group::Reader::new(view).time())
+                .await;
+            read.map_err(|error| unusable(error.to_string()))?;
+            let applied = status
+                .applied
+                .ok_or_else(|| unusable("the local replica is still empty".to_owned()))?;
+            let voters: Vec<NodeId> = status.membership.voters.into_iter().collect();
+            let mut alone = match self.mode(id) {
+                Mode::Quorate | Mode::Proxied(_) => 0,
+                Mode::Survivor(island) | Mode::Merging(island) => island.ops(),
+            };
+            let copies = self.inner.copies.list(Some(id)).await;
+            for (_, copy) in copies.map_err(|error| unusable(error.to_string()))? {
+                alone += copy.lock().await.records;
+            }
+            Ok(RecoveryPreview {
+                group: id,
+                incarnation: group.incarnation(),
+                answering: answering(&group, &voters).await,
+                voters,
+                applied,
+                uncertain: status.last_log.unwrap_or(0).saturating_sub(applied),
+                alone,
+                last_change: time.map_err(|error| unusable(error.to_string()))?,
+            })
         })
     }
 

@@ -11,8 +11,7 @@
 
 use std::sync::Arc;
 
-use core_types::{AccountId, Address, Batch, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
-use futures_util::future::BoxFuture;
+use core_types::{AccountId, Address, Batch, BoxFuture, GroupId, Incarnation, KvRead, NodeId, OpId, Slot, limits};
 use state::island::{self, IslandAccount, IslandId};
 use state::recovery::Held;
 use state::rows::{QueueEntry, RecoveryRow};

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use core_types::limits::{ISLAND_HAND_IN_AFTER, QUEUE_TAKEOVER};
-use core_types::{GroupId, KvRead, NodeId};
+use core_types::{BoxFuture, GroupId, KvRead, NodeId};
 use futures_util::future::join_all;
 use state::island::{self, IslandId};
 use state::rows::ReplicaRow;
@@ -55,24 +55,26 @@ enum MergeDuty {
 impl GroupRouter {
     /// How many changes there are in copies here of what other nodes did without their majorities. They are not merged yet, as far as this
     /// node knows.
-    pub async fn copied(&self) -> u64 {
-        // What cannot be read is something, too.
-        let Ok(copies) = self.inner.copies.list(None).await else {
-            return 1;
-        };
-        let mut changes = self.inner.copies.unread();
-        for (_, copy) in copies {
-            changes += copy.lock().await.records.max(1);
-        }
-        changes
+    pub fn copied(&self) -> BoxFuture<'_, u64> {
+        Box::pin(async move {
+            // What cannot be read is something, too.
+            let Ok(copies) = self.inner.copies.list(None).await else {
+                return 1;
+            };
+            let mut changes = self.inner.copies.unread();
+            for (_, copy) in copies {
+                changes += copy.lock().await.records.max(1);
+            }
+            changes
+        })
     }
 
     /// Blobs that such copies refer to and that were not told as [`Self::looked_after`] yet, some of each.
     ///
     /// # Errors
     /// The copies cannot be read.
-    pub async fn copied_blobs(&self) -> Result<Vec<CopiedBlobs>, core_types::DiskError> {
-        self.inner.copies.blobs().await
+    pub fn copied_blobs(&self) -> BoxFuture<'_, Result<Vec<CopiedBlobs>, core_types::DiskError>> {
+        Box::pin(async move { self.inner.copies.blobs().await })
     }
 
     /// These blobs are here, or were noted elsewhere.

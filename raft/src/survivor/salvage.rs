@@ -10,8 +10,7 @@
 
 use std::sync::Arc;
 
-use core_types::{Disk, DiskError, DiskErrorKind, GroupId, OpenMode};
-use futures_util::future::BoxFuture;
+use core_types::{BoxFuture, Disk, DiskError, DiskErrorKind, GroupId, OpenMode};
 
 use super::{GroupRouter, journal};
 use crate::config::OpenError;
@@ -36,32 +35,38 @@ impl GroupRouter {
     ///
     /// # Errors
     /// [`DiskError`].
-    pub async fn is_salvage_pending(&self) -> Result<bool, DiskError> {
-        let exists = |disk: &dyn Disk| match disk.open(PENDING, OpenMode::Read) {
-            Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
-            opened => opened.map(|_| true),
-        };
-        self.inner.groups.inner.on_disk(exists).await
+    pub fn is_salvage_pending(&self) -> BoxFuture<'_, Result<bool, DiskError>> {
+        Box::pin(async move {
+            let exists = |disk: &dyn Disk| match disk.open(PENDING, OpenMode::Read) {
+                Err(error) if error.kind == DiskErrorKind::NotFound => Ok(false),
+                opened => opened.map(|_| true),
+            };
+            self.inner.groups.inner.on_disk(exists).await
+        })
     }
 
     /// The groups of which this node has an unmerged journal: its own, or a replica of another node's.
     ///
     /// # Errors
     /// [`DiskError`].
-    pub async fn groups_with_journals(&self) -> Result<std::collections::BTreeSet<GroupId>, DiskError> {
-        let mut groups = self.on_disk(journal::groups).await?;
-        let replicas = self.inner.copies.list(None).await?;
-        groups.extend(replicas.iter().map(|(header, _)| header.group));
-        Ok(groups)
+    pub fn groups_with_journals(&self) -> BoxFuture<'_, Result<std::collections::BTreeSet<GroupId>, DiskError>> {
+        Box::pin(async move {
+            let mut groups = self.on_disk(journal::groups).await?;
+            let replicas = self.inner.copies.list(None).await?;
+            groups.extend(replicas.iter().map(|(header, _)| header.group));
+            Ok(groups)
+        })
     }
 
     /// Records that every such blob is durable in [`SALVAGED`].
     ///
     /// # Errors
     /// [`DiskError`].
-    pub async fn finish_salvage(&self) -> Result<(), DiskError> {
-        let remove = |disk: &dyn Disk| disk.remove(PENDING).and_then(|()| disk.sync_dir(""));
-        self.inner.groups.inner.on_disk(remove).await
+    pub fn finish_salvage(&self) -> BoxFuture<'_, Result<(), DiskError>> {
+        Box::pin(async move {
+            let remove = |disk: &dyn Disk| disk.remove(PENDING).and_then(|()| disk.sync_dir(""));
+            self.inner.groups.inner.on_disk(remove).await
+        })
     }
 
     /// Runs a job with the data directory on the blocking pool.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use core_types::limits::{RELAY_ADDRESSES_MAX, RELAY_CONNECT_TIMEOUT};
-use core_types::{Domain, Entropy};
+use core_types::{BoxFuture, Domain, Entropy};
 use outbound::https;
 use tokio::time::Instant;
 
@@ -151,24 +151,26 @@ impl RelayClient {
     ///
     /// # Errors
     /// What went wrong last.
-    pub async fn probe(&self, domain: &Domain) -> Result<String, String> {
-        let finder = self.finder();
-        let servers = finder.servers(domain, &Route::Mx, false).await;
-        let (mut failure, mut left) = (format!("{domain} has no mail server"), RELAY_ADDRESSES_MAX);
-        for server in servers.map_err(|outcome| outcome.reply)?.iter().take(left) {
-            let addresses = finder.addresses(domain, server).await;
-            let addresses = addresses.map_err(|outcome| failure = outcome.reply).unwrap_or_default();
-            for address in addresses.into_iter().take(left) {
-                let remote = format!("{} [{}]:{}", server.host, address.ip(), address.port());
-                failure = match tokio::time::timeout(RELAY_CONNECT_TIMEOUT, self.outbound.connect(address)).await {
-                    Ok(Ok(_)) => return Ok(remote),
-                    Ok(Err(error)) => format!("{remote}: {error}"),
-                    Err(_) => format!("{remote}: no answer within {RELAY_CONNECT_TIMEOUT:?}"),
-                };
-                left -= 1;
+    pub fn probe<'a>(&'a self, domain: &'a Domain) -> BoxFuture<'a, Result<String, String>> {
+        Box::pin(async move {
+            let finder = self.finder();
+            let servers = finder.servers(domain, &Route::Mx, false).await;
+            let (mut failure, mut left) = (format!("{domain} has no mail server"), RELAY_ADDRESSES_MAX);
+            for server in servers.map_err(|outcome| outcome.reply)?.iter().take(left) {
+                let addresses = finder.addresses(domain, server).await;
+                let addresses = addresses.map_err(|outcome| failure = outcome.reply).unwrap_or_default();
+                for address in addresses.into_iter().take(left) {
+                    let remote = format!("{} [{}]:{}", server.host, address.ip(), address.port());
+                    failure = match tokio::time::timeout(RELAY_CONNECT_TIMEOUT, self.outbound.connect(address)).await {
+                        Ok(Ok(_)) => return Ok(remote),
+                        Ok(Err(error)) => format!("{remote}: {error}"),
+                        Err(_) => format!("{remote}: no answer within {RELAY_CONNECT_TIMEOUT:?}"),
+                    };
+                    left -= 1;
+                }
             }
-        }
-        Err(failure)
+            Err(failure)
+        })
     }
 
     pub(crate) fn finder(&self) -> Finder<'_> {

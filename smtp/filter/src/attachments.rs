@@ -16,6 +16,7 @@ mod zip_directory;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use mailstore::{Ingested, MailStore, StoreError};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -86,8 +87,12 @@ impl Inspector {
     ///
     /// # Errors
     /// [`StoreError`] if the disk fails or is full, or the time limit passes. The sender should try again.
-    pub async fn read(&self, store: &MailStore, message: &Ingested) -> Result<Attachments, StoreError> {
-        inspect::inspect(store, &self.unpacking, message).await
+    pub fn read<'a>(
+        &'a self,
+        store: &'a MailStore,
+        message: &'a Ingested,
+    ) -> BoxFuture<'a, Result<Attachments, StoreError>> {
+        Box::pin(async move { inspect::inspect(store, &self.unpacking, message).await })
     }
 }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use admin_types::Status;
 use admin_types::daily_report::{Counts, Report, ReportDay};
 use async_trait::async_trait;
-use core_types::{BlockingPool, Disk};
+use core_types::{BlockingPool, BoxFuture, Disk};
 use mailstore::MailStore;
 use tokio::sync::Mutex;
 use transport::Rpc;
@@ -70,10 +70,12 @@ impl DailyReport {
     ///
     /// # Errors
     /// [`Error::Unavailable`] if the directory cannot be read.
-    pub async fn show(&self, day: ReportDay) -> Result<Report, Error> {
-        let (mut report, _) = self.write(self.day(day)).await?;
-        report.to = self.recipient().await?.map(|to| to.address.to_string());
-        Ok(report)
+    pub fn show(&self, day: ReportDay) -> BoxFuture<'_, Result<Report, Error>> {
+        Box::pin(async move {
+            let (mut report, _) = self.write(self.day(day)).await?;
+            report.to = self.recipient().await?.map(|to| to.address.to_string());
+            Ok(report)
+        })
     }
 
     /// Days since 1970.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{AccountId, Address, BlockingPool};
+use core_types::{AccountId, Address, BlockingPool, BoxFuture};
 use directory::{Account, LookupError};
 use futures_util::future::join_all;
 use mailauth::Results;
@@ -112,19 +112,26 @@ impl Filter {
     ///
     /// # Errors
     /// The reply to the client.
-    pub async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Rejected> {
-        let checked = bounded(
-            "screening",
-            SCREENING_TIMEOUT,
-            self.stages.check_recipient(client, to, accounts),
-        );
-        let Some(Err(refusal)) = checked.await else {
-            return Ok(());
-        };
-        if refusal.stage == "block_list" && !self.refuses_blocked(to, accounts).await? {
-            return Ok(());
-        }
-        Err(refusal.into())
+    pub fn check_recipient<'a>(
+        &'a self,
+        client: &'a Client,
+        to: &'a Address,
+        accounts: &'a [Account],
+    ) -> BoxFuture<'a, Result<(), Rejected>> {
+        Box::pin(async move {
+            let checked = bounded(
+                "screening",
+                SCREENING_TIMEOUT,
+                self.stages.check_recipient(client, to, accounts),
+            );
+            let Some(Err(refusal)) = checked.await else {
+                return Ok(());
+            };
+            if refusal.stage == "block_list" && !self.refuses_blocked(to, accounts).await? {
+                return Ok(());
+            }
+            Err(refusal.into())
+        })
     }
 
     /// At the end of DATA.
@@ -132,73 +139,79 @@ impl Filter {
     /// # Errors
     /// The reply for all recipients. It is permanent only if each of them refuses the message or the sender's own policy
     /// does, and never over LMTP.
-    pub async fn check_message(&self, transaction: Transaction<'_>, message: Ingested) -> Result<Accepted, Rejected> {
-        let directory = self.store.directory();
-        let mut switches = directory.query(Switches::read).await?;
-        let analysis = match switches.builtin {
-            true => evidence::analyze(&self.store, &self.pool, &message, transaction.source).await?,
-            false => Analysis::default(),
-        };
-        let author = analysis.author.clone().unwrap_or_else(|| message.header_keys().from);
-        let sender = Sender {
-            client: transaction.client,
-            author: Some(author.as_str()).filter(|author| !author.is_empty()),
-            results: transaction.results,
-        };
-        let read_targets = |switches| directory.query(move |reader| targets::read(reader, &transaction, switches));
-        let (mut targets, mut outbound) = read_targets(switches).await?;
-        let mut particulars = self.look_up_lists(transaction.source, sender, &targets).await;
-        let is_allowed = |own: &Particulars| matches!(own.listed, Some(Listed::Allowed(_)));
-        let mut rules = Vec::new();
-        if transaction.source != Source::Outbound && !particulars.iter().all(is_allowed) {
-            rules = self.screen(&transaction, sender, &analysis.link_hosts).await?;
-        }
-        let (message, scanned) = self.scan(&transaction, message).await?;
-        // The administrator added that scanner, so its score acts even where the defaults only tag.
-        if !switches.enforce && scanned.score.as_ref().is_some_and(|(score, _)| *score >= SPAM_SCORE) {
-            switches.enforce = true;
-            let (enforced, sender_policy) = read_targets(switches).await?;
-            for (target, enforced) in targets.iter_mut().zip(enforced) {
-                target.policy = target.policy.with_scores_of(&enforced.policy);
+    pub fn check_message<'a>(
+        &'a self,
+        transaction: Transaction<'a>,
+        message: Ingested,
+    ) -> BoxFuture<'a, Result<Accepted, Rejected>> {
+        Box::pin(async move {
+            let directory = self.store.directory();
+            let mut switches = directory.query(Switches::read).await?;
+            let analysis = match switches.builtin {
+                true => evidence::analyze(&self.store, &self.pool, &message, transaction.source).await?,
+                false => Analysis::default(),
+            };
+            let author = analysis.author.clone().unwrap_or_else(|| message.header_keys().from);
+            let sender = Sender {
+                client: transaction.client,
+                author: Some(author.as_str()).filter(|author| !author.is_empty()),
+                results: transaction.results,
+            };
+            let read_targets = |switches| directory.query(move |reader| targets::read(reader, &transaction, switches));
+            let (mut targets, mut outbound) = read_targets(switches).await?;
+            let mut particulars = self.look_up_lists(transaction.source, sender, &targets).await;
+            let is_allowed = |own: &Particulars| matches!(own.listed, Some(Listed::Allowed(_)));
+            let mut rules = Vec::new();
+            if transaction.source != Source::Outbound && !particulars.iter().all(is_allowed) {
+                rules = self.screen(&transaction, sender, &analysis.link_hosts).await?;
             }
-            outbound = outbound
-                .zip(sender_policy)
-                .map(|(own, enforced)| own.with_scores_of(&enforced));
-        }
-        if switches.builtin {
-            rules.extend(analysis.rules.iter().cloned());
-            rules.extend(transaction.results.map(authentication::rules).unwrap_or_default());
-            self.classify(transaction.source, &analysis, &targets, &mut particulars)
-                .await;
-        }
-        self.check_attachments(&message, &targets, &mut particulars).await?;
-        let findings = Findings {
-            rules: (switches.builtin || !rules.is_empty()).then_some(rules),
-            is_gtube: analysis.is_gtube,
-            scanned,
-        };
-        let cases = targets.iter().zip(&particulars).map(|(target, own)| Case {
-            findings: &findings,
-            target,
-            own,
-            sender: outbound.as_deref(),
-        });
-        let (mut judged, refusal) = judge_all(&cases.collect::<Vec<_>>(), transaction.source);
-        if let (None, Some(reason)) = (&refusal, &findings.scanned.deferred) {
-            let text = format!("The message cannot be scanned now, try again later ({reason})");
-            return Err(Rejected {
-                stage: Some("scanner"),
-                reply: Reply::with_text(451, Enhanced(4, 7, 1), text),
+            let (message, scanned) = self.scan(&transaction, message).await?;
+            // The administrator added that scanner, so its score acts even where the defaults only tag.
+            if !switches.enforce && scanned.score.as_ref().is_some_and(|(score, _)| *score >= SPAM_SCORE) {
+                switches.enforce = true;
+                let (enforced, sender_policy) = read_targets(switches).await?;
+                for (target, enforced) in targets.iter_mut().zip(enforced) {
+                    target.policy = target.policy.with_scores_of(&enforced.policy);
+                }
+                outbound = outbound
+                    .zip(sender_policy)
+                    .map(|(own, enforced)| own.with_scores_of(&enforced));
+            }
+            if switches.builtin {
+                rules.extend(analysis.rules.iter().cloned());
+                rules.extend(transaction.results.map(authentication::rules).unwrap_or_default());
+                self.classify(transaction.source, &analysis, &targets, &mut particulars)
+                    .await;
+            }
+            self.check_attachments(&message, &targets, &mut particulars).await?;
+            let findings = Findings {
+                rules: (switches.builtin || !rules.is_empty()).then_some(rules),
+                is_gtube: analysis.is_gtube,
+                scanned,
+            };
+            let cases = targets.iter().zip(&particulars).map(|(target, own)| Case {
+                findings: &findings,
+                target,
+                own,
+                sender: outbound.as_deref(),
             });
-        }
-        self.remember(&transaction, &message, sender, outbound.as_deref(), &findings, &judged);
-        if let Some(reply) = refusal {
-            log::filtered(&transaction, &message, &findings, &judged);
-            return Err(Rejected { stage: None, reply });
-        }
-        let accepted = self.accept(transaction.source, message, &findings, &mut judged).await?;
-        log::filtered(&transaction, &accepted.message, &findings, &judged);
-        Ok(accepted)
+            let (mut judged, refusal) = judge_all(&cases.collect::<Vec<_>>(), transaction.source);
+            if let (None, Some(reason)) = (&refusal, &findings.scanned.deferred) {
+                let text = format!("The message cannot be scanned now, try again later ({reason})");
+                return Err(Rejected {
+                    stage: Some("scanner"),
+                    reply: Reply::with_text(451, Enhanced(4, 7, 1), text),
+                });
+            }
+            self.remember(&transaction, &message, sender, outbound.as_deref(), &findings, &judged);
+            if let Some(reply) = refusal {
+                log::filtered(&transaction, &message, &findings, &judged);
+                return Err(Rejected { stage: None, reply });
+            }
+            let accepted = self.accept(transaction.source, message, &findings, &mut judged).await?;
+            log::filtered(&transaction, &accepted.message, &findings, &judged);
+            Ok(accepted)
+        })
     }
 
     /// Whether every policy behind a recipient refuses blocked senders. If not, the end of DATA decides.

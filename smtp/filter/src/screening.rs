@@ -20,7 +20,7 @@ use std::sync::Arc;
 use admin_types::Check;
 use admin_types::senders::{Action, DEFAULT_LARGE_SENDERS, DNS_LISTS, GREYLIST, LARGE_SENDERS, URI_LISTS};
 use admin_types::settings::ON;
-use core_types::Address;
+use core_types::{Address, BoxFuture};
 use directory::Account;
 use dns::Dns;
 use mailauth::Results;
@@ -121,30 +121,37 @@ impl Screening {
     ///
     /// # Errors
     /// Every account behind the recipient refuses the sender.
-    pub async fn check_recipient(&self, client: &Client, to: &Address, accounts: &[Account]) -> Result<(), Refusal> {
-        if is_reserved(to) {
-            return Ok(());
-        }
-        let targets = targets(to, accounts, accounts.is_empty());
-        // An allow entry is believed for now. After DATA it is known whether the sender is forged.
-        let Some((settings, standings)) = self.read(&Names::new(client, None, None), &targets).await else {
-            return Ok(());
-        };
-        let mut refusals = Vec::new();
-        for standing in &standings {
-            let result = match &standing.entry {
-                Some(entry) if entry.action == Action::Allow => Ok(()),
-                Some(entry) if entry.is_own => Err(BLOCKED),
-                _ if standing.may_allow_author => Ok(()),
-                Some(_) => Err(BLOCKED),
-                None => self.screen(client, to, &settings, standing, Phase::Rcpt).await,
-            };
-            match result {
-                Ok(()) => return Ok(()),
-                Err(refusal) => refusals.push(refusal),
+    pub fn check_recipient<'a>(
+        &'a self,
+        client: &'a Client,
+        to: &'a Address,
+        accounts: &'a [Account],
+    ) -> BoxFuture<'a, Result<(), Refusal>> {
+        Box::pin(async move {
+            if is_reserved(to) {
+                return Ok(());
             }
-        }
-        mildest(refusals)
+            let targets = targets(to, accounts, accounts.is_empty());
+            // An allow entry is believed for now. After DATA it is known whether the sender is forged.
+            let Some((settings, standings)) = self.read(&Names::new(client, None, None), &targets).await else {
+                return Ok(());
+            };
+            let mut refusals = Vec::new();
+            for standing in &standings {
+                let result = match &standing.entry {
+                    Some(entry) if entry.action == Action::Allow => Ok(()),
+                    Some(entry) if entry.is_own => Err(BLOCKED),
+                    _ if standing.may_allow_author => Ok(()),
+                    Some(_) => Err(BLOCKED),
+                    None => self.screen(client, to, &settings, standing, Phase::Rcpt).await,
+                };
+                match result {
+                    Ok(()) => return Ok(()),
+                    Err(refusal) => refusals.push(refusal),
+                }
+            }
+            mildest(refusals)
+        })
     }
 
     /// After DATA: the entry that decides for one account, or for an address without accounts.
@@ -170,59 +177,61 @@ impl Screening {
     ///
     /// # Errors
     /// Every recipient refuses the sender, by a check that had to wait for the message.
-    pub async fn check_message(
-        &self,
-        client: &Client,
-        author: Option<&str>,
-        to: &[DeliverTo],
-        results: Option<&Results>,
-        link_hosts: &[String],
-    ) -> Result<Vec<Rule>, Refusal> {
-        if client.is_exempt {
-            return Ok(Vec::new());
-        }
-        let mut all = Vec::new();
-        for one in to {
-            let leads_elsewhere = one.accounts.is_empty() || !one.foreign.is_empty();
-            all.extend(targets(&one.address, &one.accounts, leads_elsewhere));
-        }
-        // Subaddresses can name one list many times.
-        let mut seen = BTreeSet::new();
-        all.retain(|&(to, account)| match account {
-            Some(account) => seen.insert((account.id, &to.domain, is_reserved(to))),
-            None => true,
-        });
-        let Some((settings, standings)) = self.read(&Names::new(client, author, results), &all).await else {
-            return Ok(Vec::new());
-        };
-        let mut refusals = Vec::new();
-        for ((address, _), standing) in all.iter().zip(&standings) {
-            let result = match &standing.entry {
-                _ if is_reserved(address) => Ok(()),
-                Some(entry) if entry.action == Action::Allow => Ok(()),
-                Some(_) => continue,
-                None => {
-                    let phase = Phase::Data(results);
-                    self.screen(client, address, &settings, standing, phase).await
-                }
+    pub fn check_message<'a>(
+        &'a self,
+        client: &'a Client,
+        author: Option<&'a str>,
+        to: &'a [DeliverTo],
+        results: Option<&'a Results>,
+        link_hosts: &'a [String],
+    ) -> BoxFuture<'a, Result<Vec<Rule>, Refusal>> {
+        Box::pin(async move {
+            if client.is_exempt {
+                return Ok(Vec::new());
+            }
+            let mut all = Vec::new();
+            for one in to {
+                let leads_elsewhere = one.accounts.is_empty() || !one.foreign.is_empty();
+                all.extend(targets(&one.address, &one.accounts, leads_elsewhere));
+            }
+            // Subaddresses can name one list many times.
+            let mut seen = BTreeSet::new();
+            all.retain(|&(to, account)| match account {
+                Some(account) => seen.insert((account.id, &to.domain, is_reserved(to))),
+                None => true,
+            });
+            let Some((settings, standings)) = self.read(&Names::new(client, author, results), &all).await else {
+                return Ok(Vec::new());
             };
-            let Err(refusal) = result else {
-                refusals.clear();
-                break;
-            };
-            refusals.push(refusal);
-        }
-        mildest(refusals)?;
-        let mut rules = reputation::rules(&self.state, client.address, results, settings.large_senders());
-        if standings.iter().any(Standing::uses_dns_lists) {
-            let (of_client, of_links) = tokio::join!(
-                self.dns_lists.of_client(&settings.dns_lists, client.address),
-                self.dns_lists.of_links(&settings.uri_lists, link_hosts),
-            );
-            rules.extend(of_client.rules(ListKind::Client));
-            rules.extend(of_links.rules(ListKind::Uri));
-        }
-        Ok(rules)
+            let mut refusals = Vec::new();
+            for ((address, _), standing) in all.iter().zip(&standings) {
+                let result = match &standing.entry {
+                    _ if is_reserved(address) => Ok(()),
+                    Some(entry) if entry.action == Action::Allow => Ok(()),
+                    Some(_) => continue,
+                    None => {
+                        let phase = Phase::Data(results);
+                        self.screen(client, address, &settings, standing, phase).await
+                    }
+                };
+                let Err(refusal) = result else {
+                    refusals.clear();
+                    break;
+                };
+                refusals.push(refusal);
+            }
+            mildest(refusals)?;
+            let mut rules = reputation::rules(&self.state, client.address, results, settings.large_senders());
+            if standings.iter().any(Standing::uses_dns_lists) {
+                let (of_client, of_links) = tokio::join!(
+                    self.dns_lists.of_client(&settings.dns_lists, client.address),
+                    self.dns_lists.of_links(&settings.uri_lists, link_hosts),
+                );
+                rules.extend(of_client.rules(ListKind::Client));
+                rules.extend(of_links.rules(ListKind::Uri));
+            }
+            Ok(rules)
+        })
     }
 
     /// Adds an inbound message to the sender's history.
@@ -244,8 +253,10 @@ impl Screening {
     }
 
     /// The `dns-lists` worker, which tests the configured lists. It never returns.
-    pub async fn watch_dns_lists(self, worker: Worker) {
-        self.dns_lists.watch(self.store.directory(), worker).await;
+    pub fn watch_dns_lists(self, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.dns_lists.watch(self.store.directory(), worker).await;
+        })
     }
 
     /// The checks behind the allow and block lists.

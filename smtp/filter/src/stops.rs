@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use admin_types::filter::StoppedAccount;
 use admin_types::{Check, HealthCode};
-use core_types::{AccountId, Address};
+use core_types::{AccountId, Address, BoxFuture};
 use directory::{Account, LookupError, Recipient, RecordError, RecordType};
 use identity::tenants::cluster_domains;
 use mailstore::{DeliverTo, EnvelopeFrom, MailStore, StoreError};
@@ -79,43 +79,47 @@ impl Stops {
     }
 
     /// The worker that saves and reports this node's stops.
-    pub async fn run(self, worker: Worker) {
-        loop {
-            let run = worker.start();
-            let all: Vec<Pending> = self.lock().pending.values().cloned().collect();
-            for mut pending in all {
-                if let Err(error) = self.save(&mut pending).await {
-                    run.fail(&error);
+    pub fn run(self, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let run = worker.start();
+                let all: Vec<Pending> = self.lock().pending.values().cloned().collect();
+                for mut pending in all {
+                    if let Err(error) = self.save(&mut pending).await {
+                        run.fail(&error);
+                    }
+                    if !pending.is_reported {
+                        let reported = self.report(&pending).await;
+                        pending.is_reported = reported.inspect_err(|error| run.fail(error)).is_ok();
+                    }
+                    match pending.is_saved && pending.is_reported {
+                        true => self.lock().pending.remove(&pending.account.id),
+                        false => self.lock().pending.insert(pending.account.id, pending),
+                    };
                 }
-                if !pending.is_reported {
-                    let reported = self.report(&pending).await;
-                    pending.is_reported = reported.inspect_err(|error| run.fail(error)).is_ok();
+                run.finish();
+                let is_idle = self.lock().pending.is_empty();
+                match is_idle {
+                    true => self.has_work.notified().await,
+                    false => tokio::time::sleep(RETRY_INTERVAL).await,
                 }
-                match pending.is_saved && pending.is_reported {
-                    true => self.lock().pending.remove(&pending.account.id),
-                    false => self.lock().pending.insert(pending.account.id, pending),
-                };
             }
-            run.finish();
-            let is_idle = self.lock().pending.is_empty();
-            match is_idle {
-                true => self.has_work.notified().await,
-                false => tokio::time::sleep(RETRY_INTERVAL).await,
-            }
-        }
+        })
     }
 
     /// One health check for each stopped account.
-    pub async fn checks(&self) -> Vec<Check> {
-        let mut all = saved(&self.store).await.unwrap_or_default();
-        for pending in self.lock().pending.values() {
-            if !pending.is_saved && all.iter().all(|stop| stop.address != pending.stop.address) {
-                all.push(pending.stop.clone());
+    pub fn checks(&self) -> BoxFuture<'_, Vec<Check>> {
+        Box::pin(async move {
+            let mut all = saved(&self.store).await.unwrap_or_default();
+            for pending in self.lock().pending.values() {
+                if !pending.is_saved && all.iter().all(|stop| stop.address != pending.stop.address) {
+                    all.push(pending.stop.clone());
+                }
             }
-        }
-        let message = |stop: StoppedAccount| format!("{} may not send mail: {}.", stop.address, stop.reason);
-        let check = |stop| HealthCode::AccountStopped.check(message(stop));
-        all.into_iter().map(check).collect()
+            let message = |stop: StoppedAccount| format!("{} may not send mail: {}.", stop.address, stop.reason);
+            let check = |stop| HealthCode::AccountStopped.check(message(stop));
+            all.into_iter().map(check).collect()
+        })
     }
 
     pub(crate) async fn is_stopped(&self, account: AccountId) -> Result<bool, LookupError> {

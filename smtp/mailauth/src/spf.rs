@@ -2,9 +2,8 @@
 
 use std::net::IpAddr;
 
-use core_types::{Address, Domain};
+use core_types::{Address, BoxFuture, Domain};
 use dns::RecordType;
-use futures_util::future::BoxFuture;
 use mail_auth::common::parse::TxtRecordParser;
 use mail_auth::spf::{Macro, Mechanism, Qualifier, Spf as Record, Variables};
 

@@ -7,7 +7,7 @@
 use admin_types::settings::{ON, SRS};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use core_types::{Address, Domain, Entropy, UnixMillis};
+use core_types::{Address, BoxFuture, Domain, Entropy, UnixMillis};
 use directory::{Directory, RecordError, RecordType};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -69,31 +69,33 @@ pub async fn rewrite(
 ///
 /// # Errors
 /// [`RecordError`], if the directory cannot be read.
-pub async fn reverse(
-    directory: &Directory,
-    address: &Address,
+pub fn reverse<'a>(
+    directory: &'a Directory,
+    address: &'a Address,
     now: UnixMillis,
-) -> Result<Option<Address>, RecordError> {
-    let parts: Vec<&str> = address.local_part.as_str().splitn(4, '=').collect();
-    let [tag, given, stamped, original] = parts.as_slice() else {
-        return Ok(None);
-    };
-    if !tag.eq_ignore_ascii_case(TAG) {
-        return Ok(None);
-    }
-    // Tomorrow counts too, since the clocks of nodes differ.
-    let today = now.0 / DAY_MILLIS;
-    let day = (today.saturating_sub(VALID_DAYS)..=today + 1).find(|day| stamp(*day).eq_ignore_ascii_case(stamped));
-    let (Some(day), Some(key)) = (day, key(directory, &address.domain).await?) else {
-        return Ok(None);
-    };
-    // Comparing MACs of the two takes a time that says nothing about the right hash.
-    let expected = hmac::sign(&key, hash(&key, day, original).as_bytes());
-    if hmac::verify(&key, given.to_ascii_uppercase().as_bytes(), expected.as_ref()).is_err() {
-        return Ok(None);
-    }
-    let sender = original.split_once('=');
-    Ok(sender.and_then(|(domain, local_part)| quoted_address(local_part, domain)))
+) -> BoxFuture<'a, Result<Option<Address>, RecordError>> {
+    Box::pin(async move {
+        let parts: Vec<&str> = address.local_part.as_str().splitn(4, '=').collect();
+        let [tag, given, stamped, original] = parts.as_slice() else {
+            return Ok(None);
+        };
+        if !tag.eq_ignore_ascii_case(TAG) {
+            return Ok(None);
+        }
+        // Tomorrow counts too, since the clocks of nodes differ.
+        let today = now.0 / DAY_MILLIS;
+        let day = (today.saturating_sub(VALID_DAYS)..=today + 1).find(|day| stamp(*day).eq_ignore_ascii_case(stamped));
+        let (Some(day), Some(key)) = (day, key(directory, &address.domain).await?) else {
+            return Ok(None);
+        };
+        // Comparing MACs of the two takes a time that says nothing about the right hash.
+        let expected = hmac::sign(&key, hash(&key, day, original).as_bytes());
+        if hmac::verify(&key, given.to_ascii_uppercase().as_bytes(), expected.as_ref()).is_err() {
+            return Ok(None);
+        }
+        let sender = original.split_once('=');
+        Ok(sender.and_then(|(domain, local_part)| quoted_address(local_part, domain)))
+    })
 }
 
 /// Gives a domain its secret, unless it has one.

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use core_types::AccountId;
+use core_types::{AccountId, BoxFuture};
 use directory::Account;
 use mailstore::{AccountMail, StoreError};
 use parking_lot::{Mutex, MutexGuard};
@@ -24,33 +24,35 @@ pub(crate) type SoleMessages = Mutex<BTreeMap<(AccountId, String), Instant>>;
 
 impl Outbox {
     /// Cancels a submission if it can. Returns whether it is canceled, now or before.
-    pub async fn cancel(&self, account: &Account, id: &str) -> Result<bool, StoreError> {
-        let mail = self.store.account(account);
-        let history = History(mail.clone());
-        // Each conflict is a step of the message through its few stages.
-        loop {
-            mail.sync().await?;
-            let Some(record) = mail.record(&RecordKey::new(PROGRESS, id)).await? else {
-                let found = history.find(id).await?;
-                return Ok(found.is_some_and(|(_, status)| status.undo == UndoStatus::Canceled));
-            };
-            if from_json::<Progress>(&record)?.stage != Stage::Pending {
-                return Ok(false);
+    pub fn cancel<'a>(&'a self, account: &'a Account, id: &'a str) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async move {
+            let mail = self.store.account(account);
+            let history = History(mail.clone());
+            // Each conflict is a step of the message through its few stages.
+            loop {
+                mail.sync().await?;
+                let Some(record) = mail.record(&RecordKey::new(PROGRESS, id)).await? else {
+                    let found = history.find(id).await?;
+                    return Ok(found.is_some_and(|(_, status)| status.undo == UndoStatus::Canceled));
+                };
+                if from_json::<Progress>(&record)?.stage != Stage::Pending {
+                    return Ok(false);
+                }
+                let message = mail.record(&RecordKey::new(MESSAGE, id)).await?;
+                let mut changes = records::removal(&mail, &record).await?;
+                changes.extend(history.update(id, |status| status.undo = UndoStatus::Canceled).await?);
+                match self.decide(&mail, id, changes).await {
+                    Err(StoreError::Refused(Refusal::RecordConflict(_))) => continue,
+                    Err(StoreError::Unavailable(_)) if self.alone_since(account).is_some() => return Ok(false),
+                    result => result?,
+                }
+                if let Some(blob) = message.and_then(|message| message.value.blob()) {
+                    let (user, reason) = (account.address.to_string(), "canceled by its sender");
+                    tracing::info!(event = "dropped", user, reason, %blob, "message canceled");
+                }
+                return Ok(true);
             }
-            let message = mail.record(&RecordKey::new(MESSAGE, id)).await?;
-            let mut changes = records::removal(&mail, &record).await?;
-            changes.extend(history.update(id, |status| status.undo = UndoStatus::Canceled).await?);
-            match self.decide(&mail, id, changes).await {
-                Err(StoreError::Refused(Refusal::RecordConflict(_))) => continue,
-                Err(StoreError::Unavailable(_)) if self.alone_since(account).is_some() => return Ok(false),
-                result => result?,
-            }
-            if let Some(blob) = message.and_then(|message| message.value.blob()) {
-                let (user, reason) = (account.address.to_string(), "canceled by its sender");
-                tracing::info!(event = "dropped", user, reason, %blob, "message canceled");
-            }
-            return Ok(true);
-        }
+        })
     }
 
     /// Decides that a pending message is sent.

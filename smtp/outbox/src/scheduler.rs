@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId, KvRead};
+use core_types::{AccountId, BoxFuture, GroupId, KvRead, Leads};
 use directory::Account;
 use mailstore::{AccountMail, StoreError};
 use parking_lot::Mutex;
@@ -56,18 +56,20 @@ impl Wakeups {
 
 impl Outbox {
     /// Sends the messages when they are due. `leads` tells whether this node leads a group. It never returns.
-    pub async fn run(self, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
-        let worker = Arc::new(worker);
-        let pass = |mail: AccountMail, is_first: bool| {
-            let (outbox, worker) = (self.clone(), Arc::clone(&worker));
-            async move { outbox.pass(&mail, is_first, &worker).await }
-        };
-        tokio::join!(self.watch_groups(), self.work(&self.wakeups, leads, pass));
+    pub fn run(self, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let worker = Arc::new(worker);
+            let pass = |mail: AccountMail, is_first: bool| {
+                let (outbox, worker) = (self.clone(), Arc::clone(&worker));
+                async move { outbox.pass(&mail, is_first, &worker).await }
+            };
+            tokio::join!(self.watch_groups(), self.work(&self.wakeups, leads, pass));
+        })
     }
 
     /// Calls `pass` for the accounts in which [`Self::run`] finds [`ITIP`] records, and again after the time that it
     /// returns. Its second argument tells whether this node is the one to act first. It never returns.
-    pub async fn run_itip<Pass>(&self, leads: impl Fn(GroupId) -> bool, pass: impl Fn(AccountMail, bool) -> Pass)
+    pub async fn run_itip<Pass>(&self, leads: Leads, pass: impl Fn(AccountMail, bool) -> Pass)
     where
         Pass: Future<Output = Option<Duration>> + Send + 'static,
     {
@@ -79,12 +81,8 @@ impl Outbox {
         self.itip_wakeups.add(account);
     }
 
-    async fn work<Pass>(
-        &self,
-        wakeups: &Wakeups,
-        leads: impl Fn(GroupId) -> bool,
-        pass: impl Fn(AccountMail, bool) -> Pass,
-    ) where
+    async fn work<Pass>(&self, wakeups: &Wakeups, leads: Leads, pass: impl Fn(AccountMail, bool) -> Pass)
+    where
         Pass: Future<Output = Option<Duration>> + Send + 'static,
     {
         let mut due: BTreeMap<AccountId, Instant> = BTreeMap::new();

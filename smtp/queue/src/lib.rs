@@ -44,4 +44,4 @@ pub use scan::{
     ALL_ENTRIES, LATE_HERE, MANY_DOMAINS, QueueSummary, STUCK_ATTEMPTS_MIN, Scanner, Seen, Standing, StuckRoute,
     filter_reason, for_each_entry,
 };
-pub use worker::{Leads, Worker, run};
+pub use worker::{Worker, run};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use core_types::Address;
+use core_types::{Address, BoxFuture};
 use directory::Directory;
 use relay::{Body, Envelope, Outcome, Permission, Recipient, Relay, Status, Task};
 use tokio::time::Instant;
@@ -26,49 +26,51 @@ pub enum Probe {
 }
 
 /// Tries the way to an address from another one; `None` is the null reverse-path.
-pub async fn probe(
-    directory: &Directory,
-    relay: &dyn Relay,
+pub fn probe<'a>(
+    directory: &'a Directory,
+    relay: &'a dyn Relay,
     (from, to): (Option<Address>, Address),
     deadline: Instant,
-) -> Probe {
-    let route = match route_to(directory, &to.domain).await {
-        Ok(route) => route,
-        Err(reason) => return Probe::NotTaken(later(Status(4, 3, 5), reason)),
-    };
-    let envelope = Envelope {
-        queue_id: "route-test".to_owned(),
-        smtputf8: !to.to_string().is_ascii() || from.as_ref().is_some_and(|from| !from.to_string().is_ascii()),
-        reverse_path: from,
-        eight_bit: false,
-        long_lines: false,
-        require_tls: false,
-        return_full: false,
-        return_headers: false,
-        envelope_id: None,
-        recipients: vec![Recipient {
-            address: to.clone(),
-            notify: 0,
-            original: None,
-        }],
-    };
-    let last_octets = Withheld::default();
-    let task = Task {
-        destination: &to.domain,
-        route: &route,
-        envelope: &envelope,
-        body: &Nothing,
-        permission: &last_octets,
-        deadline,
-    };
-    let outcome = match tokio::time::timeout_at(deadline, relay.hand_over(task)).await {
-        Ok(outcomes) => outcomes.into_iter().next(),
-        Err(_) => None,
-    };
-    if last_octets.0.into_inner() {
-        return Probe::Taken;
-    }
-    Probe::NotTaken(outcome.unwrap_or_else(|| later(Status(4, 4, 2), "no answer in time".to_owned())))
+) -> BoxFuture<'a, Probe> {
+    Box::pin(async move {
+        let route = match route_to(directory, &to.domain).await {
+            Ok(route) => route,
+            Err(reason) => return Probe::NotTaken(later(Status(4, 3, 5), reason)),
+        };
+        let envelope = Envelope {
+            queue_id: "route-test".to_owned(),
+            smtputf8: !to.to_string().is_ascii() || from.as_ref().is_some_and(|from| !from.to_string().is_ascii()),
+            reverse_path: from,
+            eight_bit: false,
+            long_lines: false,
+            require_tls: false,
+            return_full: false,
+            return_headers: false,
+            envelope_id: None,
+            recipients: vec![Recipient {
+                address: to.clone(),
+                notify: 0,
+                original: None,
+            }],
+        };
+        let last_octets = Withheld::default();
+        let task = Task {
+            destination: &to.domain,
+            route: &route,
+            envelope: &envelope,
+            body: &Nothing,
+            permission: &last_octets,
+            deadline,
+        };
+        let outcome = match tokio::time::timeout_at(deadline, relay.hand_over(task)).await {
+            Ok(outcomes) => outcomes.into_iter().next(),
+            Err(_) => None,
+        };
+        if last_octets.0.into_inner() {
+            return Probe::Taken;
+        }
+        Probe::NotTaken(outcome.unwrap_or_else(|| later(Status(4, 4, 2), "no answer in time".to_owned())))
+    })
 }
 
 /// Never gives the last octets; whether they were asked for.

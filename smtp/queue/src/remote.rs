@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use core_types::{Address, Domain, GroupId, NodeId, QueueId};
+use core_types::{Address, Domain, GroupId, Leads, NodeId, QueueId};
 use mailstore::MailStore;
 use relay::{Envelope, Fate, Outcome, Permission, Recipient, Status, Task};
 use state::mailbox::Reader;
@@ -13,7 +13,7 @@ use state::rows::{QueueEntry, QueuedRecipient};
 use tokio::time::Instant;
 
 use crate::route::route_to;
-use crate::worker::{Leads, Worker};
+use crate::worker::Worker;
 use crate::{claim, identity};
 
 /// The result of relaying a message.

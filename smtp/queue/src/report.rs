@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use core_types::Address;
 use core_types::limits::{QUEUE_RETURN_BYTES_MAX, QUEUE_RETURN_HEADER_BYTES_MAX};
+use core_types::{Address, BoxFuture};
 use directory::Recipient;
 use mailstore::{DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreError, ToQueue};
 
@@ -43,23 +43,25 @@ impl Reporter<'_> {
     ///
     /// # Errors
     /// [`StoreError`]; then the report is not durable.
-    pub async fn send(
-        &self,
-        origin: &Origin<'_>,
-        recipients: &[Reported<'_>],
+    pub fn send<'a>(
+        &'a self,
+        origin: &'a Origin<'_>,
+        recipients: &'a [Reported<'_>],
         elsewhere: Elsewhere,
-    ) -> Result<(), StoreError> {
-        let Some(Report { message, from, to }) = self.make(origin, recipients, elsewhere).await? else {
-            return Ok(());
-        };
-        match self.store.deliver_admitted(&message, &from, &[to], false).await.pop() {
-            Some(Err(StoreError::Refused(refusal))) => {
-                tracing::warn!(%refusal, "the sender's address does not accept the DSN")
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let Some(Report { message, from, to }) = self.make(origin, recipients, elsewhere).await? else {
+                return Ok(());
+            };
+            match self.store.deliver_admitted(&message, &from, &[to], false).await.pop() {
+                Some(Err(StoreError::Refused(refusal))) => {
+                    tracing::warn!(%refusal, "the sender's address does not accept the DSN")
+                }
+                Some(Err(error)) => return Err(error),
+                Some(Ok(_)) | None => tracing::info!(blob = %origin.blob, recipients = recipients.len(), "DSN sent"),
             }
-            Some(Err(error)) => return Err(error),
-            Some(Ok(_)) | None => tracing::info!(blob = %origin.blob, recipients = recipients.len(), "DSN sent"),
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// The same report, to be put into a queue, which takes one of this name; `None` where nobody gets one.

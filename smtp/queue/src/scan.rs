@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use consensus::{Consensus, QueryError};
 use core_types::limits::QUEUE_DELAY_REPORT;
-use core_types::{AccountId, Domain, GroupId, QueueId, UnixMillis};
+use core_types::{AccountId, BoxFuture, Domain, GroupId, QueueId, UnixMillis};
 use relay::Route;
 use serde::{Deserialize, Serialize};
 use state::ReadError;
@@ -301,58 +301,65 @@ impl Scanner {
 
     /// The queues as this node knows them now, or a little while ago. What cannot be read is left out; what cannot be read for the moment is told
     /// as it was.
-    pub async fn look(&self, groups: &dyn Consensus, now: UnixMillis, routes: &Routes) -> QueueSummary {
-        let mut last = self.last.lock().await;
-        let begun = Instant::now();
-        if let Some((survey, good_until)) = &*last
-            && begun < *good_until
-        {
-            return survey.clone();
-        }
-        let mut survey = QueueSummary::default();
-        let mut much_held = self.much_held.lock().await;
-        much_held.retain(|_, counts| begun < counts.at + RECOUNT_HELD_AFTER);
-        for group in self.only.map_or_else(|| groups.groups_at_home(), |group| vec![group]) {
-            let known = much_held.get(&group).copied();
-            let (filter_held, held, damaged) = (survey.filter_held, survey.held(), survey.damaged);
-            let mut visit = |seen: Seen<'_>| match seen {
-                Seen::Entry(entry, standing) => survey.add(group, entry, standing, now, routes),
-                Seen::Damaged(id) => {
-                    survey.damaged += 1;
-                    if survey.damaged_ids.len() < DAMAGED_NAMED {
-                        survey.damaged_ids.push(id);
-                    }
-                }
-            };
-            let read = match known {
-                Some(_) => for_each_scheduled(groups, group, &mut visit).await,
-                None => for_each_entry(groups, group, ALL_ENTRIES, ROWS_AWAITED, &mut visit).await,
-            };
-            match (read, known) {
-                (Ok(true), Some(known)) => {
-                    survey.filter_held += known.by_filter;
-                    if known.by_administrator > 0 {
-                        *survey.counts.entry(Standing::Held).or_default() += known.by_administrator;
-                    }
-                }
-                // A damaged entry may be missing from the due index.
-                (Ok(true), None) if survey.filter_held - filter_held >= MUCH_HELD && survey.damaged == damaged => {
-                    let counts = HeldCounts {
-                        by_filter: survey.filter_held - filter_held,
-                        by_administrator: survey.held() - held,
-                        at: begun,
-                    };
-                    much_held.insert(group, counts);
-                }
-                (Ok(true), None) => {}
-                (Ok(false), _) => return last.as_ref().map(|(survey, _)| survey.clone()).unwrap_or_default(),
-                // A group that is closed here is told of by a check of its own.
-                (Err(error), _) => tracing::debug!(%group, %error, "its queue was not looked at"),
+    pub fn look<'a>(
+        &'a self,
+        groups: &'a dyn Consensus,
+        now: UnixMillis,
+        routes: &'a Routes,
+    ) -> BoxFuture<'a, QueueSummary> {
+        Box::pin(async move {
+            let mut last = self.last.lock().await;
+            let begun = Instant::now();
+            if let Some((survey, good_until)) = &*last
+                && begun < *good_until
+            {
+                return survey.clone();
             }
-        }
-        let ended = Instant::now();
-        *last = Some((survey.clone(), ended + (ended - begun) * 20));
-        survey
+            let mut survey = QueueSummary::default();
+            let mut much_held = self.much_held.lock().await;
+            much_held.retain(|_, counts| begun < counts.at + RECOUNT_HELD_AFTER);
+            for group in self.only.map_or_else(|| groups.groups_at_home(), |group| vec![group]) {
+                let known = much_held.get(&group).copied();
+                let (filter_held, held, damaged) = (survey.filter_held, survey.held(), survey.damaged);
+                let mut visit = |seen: Seen<'_>| match seen {
+                    Seen::Entry(entry, standing) => survey.add(group, entry, standing, now, routes),
+                    Seen::Damaged(id) => {
+                        survey.damaged += 1;
+                        if survey.damaged_ids.len() < DAMAGED_NAMED {
+                            survey.damaged_ids.push(id);
+                        }
+                    }
+                };
+                let read = match known {
+                    Some(_) => for_each_scheduled(groups, group, &mut visit).await,
+                    None => for_each_entry(groups, group, ALL_ENTRIES, ROWS_AWAITED, &mut visit).await,
+                };
+                match (read, known) {
+                    (Ok(true), Some(known)) => {
+                        survey.filter_held += known.by_filter;
+                        if known.by_administrator > 0 {
+                            *survey.counts.entry(Standing::Held).or_default() += known.by_administrator;
+                        }
+                    }
+                    // A damaged entry may be missing from the due index.
+                    (Ok(true), None) if survey.filter_held - filter_held >= MUCH_HELD && survey.damaged == damaged => {
+                        let counts = HeldCounts {
+                            by_filter: survey.filter_held - filter_held,
+                            by_administrator: survey.held() - held,
+                            at: begun,
+                        };
+                        much_held.insert(group, counts);
+                    }
+                    (Ok(true), None) => {}
+                    (Ok(false), _) => return last.as_ref().map(|(survey, _)| survey.clone()).unwrap_or_default(),
+                    // A group that is closed here is told of by a check of its own.
+                    (Err(error), _) => tracing::debug!(%group, %error, "its queue was not looked at"),
+                }
+            }
+            let ended = Instant::now();
+            *last = Some((survey.clone(), ended + (ended - begun) * 20));
+            survey
+        })
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use core_types::limits::{QUEUE_POSTPONED_MAX, RELAY_ATTEMPT_TIME};
-use core_types::{GroupId, NodeId, QueueId};
+use core_types::{BoxFuture, GroupId, Leads, NodeId, QueueId};
 use futures_util::FutureExt;
 use listener::Shutdown;
 use mailstore::{MailStore, StoreError};
@@ -32,9 +32,6 @@ use crate::schedule::millis;
 use crate::scheduler::{End, EntryRef, Postponed, Scheduler, Start};
 use crate::times::Times;
 
-/// Whether this node leads a group now, as far as it knows. A wrong answer costs work, never a double delivery.
-pub type Leads = Arc<dyn Fn(GroupId) -> bool + Send + Sync>;
-
 /// What the worker is made of.
 #[derive(Clone)]
 pub struct Worker {
@@ -44,7 +41,7 @@ pub struct Worker {
     pub node: NodeId,
     /// The name under which it reports.
     pub hostname: Arc<str>,
-    /// Which groups it leads.
+    /// Which groups it leads. A wrong answer costs work, never a double delivery.
     pub leads: Leads,
     /// Who hands messages over to other domains.
     pub relay: Arc<dyn Relay>,
@@ -56,52 +53,54 @@ pub struct Worker {
 }
 
 /// Works the queues until the node stops; then waits a moment for the attempts under way.
-pub async fn run(mut worker: Worker, shutdown: Shutdown) {
-    let (leads, stops) = (Arc::clone(&worker.leads), shutdown.clone());
-    let groups = Arc::clone(worker.store.groups());
-    worker.leads = Arc::new(move |group| {
-        let leads = match groups.alone(group) {
-            Some(alone) => alone.takes_changes,
-            None => leads(group),
+pub fn run(mut worker: Worker, shutdown: Shutdown) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (leads, stops) = (Arc::clone(&worker.leads), shutdown.clone());
+        let groups = Arc::clone(worker.store.groups());
+        worker.leads = Arc::new(move |group| {
+            let leads = match groups.alone(group) {
+                Some(alone) => alone.takes_changes,
+                None => leads(group),
+            };
+            // Who stops gives no message away any more that another node may soon try.
+            leads && !stops.is_stopped()
+        });
+        let mut watch = worker.store.watch_queue();
+        let mut rounds = Rounds {
+            worker,
+            times: Arc::default(),
+            lanes: Scheduler::default(),
+            tasks: JoinSet::new(),
+            groups: BTreeMap::new(),
+            routes: Routes::default(),
         };
-        // Who stops gives no message away any more that another node may soon try.
-        leads && !stops.is_stopped()
-    });
-    let mut watch = worker.store.watch_queue();
-    let mut rounds = Rounds {
-        worker,
-        times: Arc::default(),
-        lanes: Scheduler::default(),
-        tasks: JoinSet::new(),
-        groups: BTreeMap::new(),
-        routes: Routes::default(),
-    };
-    let (mut last_look, mut next_look) = (Instant::now(), Instant::now());
-    let mut gather = LOOK_PAUSE;
-    while !shutdown.is_stopped() {
-        if Instant::now() >= next_look {
-            let known = rounds.lanes.known_count();
-            let pause = rounds.look().await;
-            let is_busy = rounds.lanes.known_count() >= known + BUSY_ENTRIES;
-            gather = if is_busy { BUSY_LOOK_PAUSE } else { LOOK_PAUSE };
-            last_look = Instant::now();
-            next_look = last_look + pause;
+        let (mut last_look, mut next_look) = (Instant::now(), Instant::now());
+        let mut gather = LOOK_PAUSE;
+        while !shutdown.is_stopped() {
+            if Instant::now() >= next_look {
+                let known = rounds.lanes.known_count();
+                let pause = rounds.look().await;
+                let is_busy = rounds.lanes.known_count() >= known + BUSY_ENTRIES;
+                gather = if is_busy { BUSY_LOOK_PAUSE } else { LOOK_PAUSE };
+                last_look = Instant::now();
+                next_look = last_look + pause;
+            }
+            rounds.start_all();
+            if rounds.lanes.wants_offers() {
+                rounds.look_at_all_again();
+                next_look = next_look.min(last_look + LOOK_PAUSE);
+            }
+            tokio::select! {
+                biased;
+                () = shutdown.stopped() => break,
+                Some(ended) = rounds.tasks.join_next(), if !rounds.tasks.is_empty() => rounds.ended(ended),
+                () = watch.changed() => next_look = next_look.min(last_look + gather),
+                () = tokio::time::sleep_until(rounds.lanes.next_start().map_or(next_look, |at| at.min(next_look))) => {}
+            }
         }
-        rounds.start_all();
-        if rounds.lanes.wants_offers() {
-            rounds.look_at_all_again();
-            next_look = next_look.min(last_look + LOOK_PAUSE);
-        }
-        tokio::select! {
-            biased;
-            () = shutdown.stopped() => break,
-            Some(ended) = rounds.tasks.join_next(), if !rounds.tasks.is_empty() => rounds.ended(ended),
-            () = watch.changed() => next_look = next_look.min(last_look + gather),
-            () = tokio::time::sleep_until(rounds.lanes.next_start().map_or(next_look, |at| at.min(next_look))) => {}
-        }
-    }
-    let drained = async { while rounds.tasks.join_next().await.is_some() {} };
-    let _ = tokio::time::timeout(DRAIN_TIME, drained).await;
+        let drained = async { while rounds.tasks.join_next().await.is_some() {} };
+        let _ = tokio::time::timeout(DRAIN_TIME, drained).await;
+    })
 }
 
 struct Rounds {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin_types::reports::{ReceivedReports, Report, ReportSearch, UnreadableReport};
 use admin_types::values::{parse_time, trim};
-use core_types::{Domain, Uid};
+use core_types::{BoxFuture, Domain, Uid};
 use directory::Recipient;
 use mailstore::AccountMail;
 use mime::{Kind, Part};
@@ -30,60 +30,62 @@ impl Reports {
     ///
     /// # Errors
     /// [`Error`].
-    pub async fn received(&self, search: &ReportSearch) -> Result<ReceivedReports, Error> {
-        let usage = |option: &str, why: &dyn std::fmt::Display| Error::Usage(format!("{option}: {why}"));
-        let (now, id) = (self.parts.store.clock().now().0, search.id.as_deref());
-        let since = search.since.as_deref().map(|text| parse_time(text, now)).transpose();
-        let since = since.map_err(|why| usage("--since", &why))?.unwrap_or(0);
-        let domain = search
-            .domain
-            .as_deref()
-            .map(|text| Domain::parse(trim(text).trim_end_matches('.')));
-        let domain = domain.transpose().map_err(|why| usage("--domain", &why))?;
-        let id = id.map(|id| trim(id).to_ascii_lowercase());
+    pub fn received<'a>(&'a self, search: &'a ReportSearch) -> BoxFuture<'a, Result<ReceivedReports, Error>> {
+        Box::pin(async move {
+            let usage = |option: &str, why: &dyn std::fmt::Display| Error::Usage(format!("{option}: {why}"));
+            let (now, id) = (self.parts.store.clock().now().0, search.id.as_deref());
+            let since = search.since.as_deref().map(|text| parse_time(text, now)).transpose();
+            let since = since.map_err(|why| usage("--since", &why))?.unwrap_or(0);
+            let domain = search
+                .domain
+                .as_deref()
+                .map(|text| Domain::parse(trim(text).trim_end_matches('.')));
+            let domain = domain.transpose().map_err(|why| usage("--domain", &why))?;
+            let id = id.map(|id| trim(id).to_ascii_lowercase());
 
-        let (mail, mut found) = (self.mailboxes().await?, ReceivedReports::default());
-        let mut messages: Vec<MessageRow> = Vec::new();
-        for mailbox in mail.mailboxes().await? {
-            let first = mailbox.uid_next.0.saturating_sub(UIDS_MAX).max(1);
-            let mut rows = mail.messages(mailbox.guid, Uid(first), UIDS_MAX as usize).await?;
-            rows.retain(|row| row.internal_date.0 >= since);
-            found.truncated |= first > 1 && rows.first().is_some_and(|row| row.uid.0 == first);
-            rows.retain(|row| id.as_ref().is_none_or(|id| *id == id_of(row)));
-            messages.extend(rows);
-            messages.sort_by_key(|row| std::cmp::Reverse(row.internal_date));
-            found.truncated |= messages.len() > MESSAGES_MAX;
-            messages.truncate(MESSAGES_MAX);
-        }
-        let (deadline, mut seen) = (Instant::now() + SEARCH_TIME, BTreeSet::new());
-        for row in messages {
-            let read = timeout_at(deadline, self.read(&mail, &row)).await;
-            let Some(read) = read.ok().filter(|_| Instant::now() < deadline) else {
-                found.truncated = true;
-                break;
-            };
-            let received = row.internal_date.0;
-            match read {
-                Ok(Some(mut report)) if domain.as_ref().is_none_or(|domain| domain.as_str() == report.domain) => {
-                    (report.id, report.received) = (id_of(&row), received);
-                    if id.is_none() {
-                        report.rows = Vec::new();
-                    }
-                    // Senders repeat reports, and users copy messages.
-                    let names = [&report.organization, &report.report_id, &report.domain].map(String::clone);
-                    if seen.insert((report.kind, names, report.begin)) {
-                        found.reports.push(report);
-                    }
-                }
-                Ok(_) => {}
-                Err(reason) => found.unreadable.push(UnreadableReport {
-                    id: id_of(&row),
-                    received,
-                    reason,
-                }),
+            let (mail, mut found) = (self.mailboxes().await?, ReceivedReports::default());
+            let mut messages: Vec<MessageRow> = Vec::new();
+            for mailbox in mail.mailboxes().await? {
+                let first = mailbox.uid_next.0.saturating_sub(UIDS_MAX).max(1);
+                let mut rows = mail.messages(mailbox.guid, Uid(first), UIDS_MAX as usize).await?;
+                rows.retain(|row| row.internal_date.0 >= since);
+                found.truncated |= first > 1 && rows.first().is_some_and(|row| row.uid.0 == first);
+                rows.retain(|row| id.as_ref().is_none_or(|id| *id == id_of(row)));
+                messages.extend(rows);
+                messages.sort_by_key(|row| std::cmp::Reverse(row.internal_date));
+                found.truncated |= messages.len() > MESSAGES_MAX;
+                messages.truncate(MESSAGES_MAX);
             }
-        }
-        Ok(found)
+            let (deadline, mut seen) = (Instant::now() + SEARCH_TIME, BTreeSet::new());
+            for row in messages {
+                let read = timeout_at(deadline, self.read(&mail, &row)).await;
+                let Some(read) = read.ok().filter(|_| Instant::now() < deadline) else {
+                    found.truncated = true;
+                    break;
+                };
+                let received = row.internal_date.0;
+                match read {
+                    Ok(Some(mut report)) if domain.as_ref().is_none_or(|domain| domain.as_str() == report.domain) => {
+                        (report.id, report.received) = (id_of(&row), received);
+                        if id.is_none() {
+                            report.rows = Vec::new();
+                        }
+                        // Senders repeat reports, and users copy messages.
+                        let names = [&report.organization, &report.report_id, &report.domain].map(String::clone);
+                        if seen.insert((report.kind, names, report.begin)) {
+                            found.reports.push(report);
+                        }
+                    }
+                    Ok(_) => {}
+                    Err(reason) => found.unreadable.push(UnreadableReport {
+                        id: id_of(&row),
+                        received,
+                        reason,
+                    }),
+                }
+            }
+            Ok(found)
+        })
     }
 
     /// The mail of the first account behind the address.

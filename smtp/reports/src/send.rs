@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use admin_types::reports::{ReportKind, ReportsSent};
 use admin_types::settings::{ON, SEND_REPORTS};
-use core_types::{Address, Disk, DiskError, DiskErrorKind, Domain, OpenMode};
+use core_types::{Address, BoxFuture, Disk, DiskError, DiskErrorKind, Domain, OpenMode};
 use directory::Recipient;
 use mailstore::{DeliverTo, EnvelopeFrom};
 use outbound::https::Request;
@@ -43,42 +43,48 @@ pub(crate) struct State {
 
 impl Reports {
     /// Sends reports when they are due, for as long as the node runs.
-    pub async fn run(self: Arc<Self>, worker: Worker) {
-        loop {
-            let run = worker.start();
-            match self.pass().await {
-                // A directory that cannot be read has its own health check.
-                Ok(()) | Err(Error::Lookup(_)) => {}
-                Err(error) => run.fail(&error),
+    pub fn run(self: Arc<Self>, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let run = worker.start();
+                match self.pass().await {
+                    // A directory that cannot be read has its own health check.
+                    Ok(()) | Err(Error::Lookup(_)) => {}
+                    Err(error) => run.fail(&error),
+                }
+                run.finish();
+                sleep(SAVE_INTERVAL).await;
             }
-            run.finish();
-            sleep(SAVE_INTERVAL).await;
-        }
+        })
     }
 
     /// Saves the counters of a node that stops.
-    pub async fn close(&self) {
-        let saving = async {
-            if let Ok(Some(_state)) = self.begin().await {
-                self.save().await;
-            }
-        };
-        let _ = timeout(Duration::from_secs(2), saving).await;
+    pub fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let saving = async {
+                if let Ok(Some(_state)) = self.begin().await {
+                    self.save().await;
+                }
+            };
+            let _ = timeout(Duration::from_secs(2), saving).await;
+        })
     }
 
     /// Sends what this node has counted, including today.
     ///
     /// # Errors
     /// [`Error::NotConfigured`] if sending is off.
-    pub async fn send_now(&self) -> Result<ReportsSent, Error> {
-        let off = "sending reports is off: run `everpost setting set reports.send on`";
-        let _state = self
-            .begin()
-            .await?
-            .ok_or_else(|| Error::NotConfigured(off.to_owned()))?;
-        let (sent, _) = self.send_all(self.parts.counters.keys()).await?;
-        self.save().await;
-        Ok(sent)
+    pub fn send_now(&self) -> BoxFuture<'_, Result<ReportsSent, Error>> {
+        Box::pin(async move {
+            let off = "sending reports is off: run `everpost setting set reports.send on`";
+            let _state = self
+                .begin()
+                .await?
+                .ok_or_else(|| Error::NotConfigured(off.to_owned()))?;
+            let (sent, _) = self.send_all(self.parts.counters.keys()).await?;
+            self.save().await;
+            Ok(sent)
+        })
     }
 
     pub(crate) async fn pass(&self) -> Result<(), Error> {

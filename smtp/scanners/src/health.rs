@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin_types::scanners::{OnFailure, Protocol};
 use admin_types::{Check, HealthCode};
-use core_types::Address;
+use core_types::{Address, BoxFuture};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use worker::Worker;
@@ -61,24 +61,26 @@ impl Status {
 
 impl Scanners {
     /// Probes the scanners until the future is dropped.
-    pub async fn watch(self, worker: Worker) {
-        loop {
-            let run = worker.start();
-            if let Err(error) = self.refresh().await {
-                run.fail(&error);
+    pub fn watch(self, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let run = worker.start();
+                if let Err(error) = self.refresh().await {
+                    run.fail(&error);
+                }
+                let entries = self.entries();
+                let probes = entries.iter().map(async |entry| {
+                    let result = within(entry.definition.timeout(), self.ping(&entry.definition)).await;
+                    entry
+                        .status
+                        .lock()
+                        .probed(result.err().map(|failure| failure.to_string()));
+                });
+                join_all(Vec::from_iter(probes)).await;
+                run.finish();
+                sleep(PROBE_INTERVAL).await;
             }
-            let entries = self.entries();
-            let probes = entries.iter().map(async |entry| {
-                let result = within(entry.definition.timeout(), self.ping(&entry.definition)).await;
-                entry
-                    .status
-                    .lock()
-                    .probed(result.err().map(|failure| failure.to_string()));
-            });
-            join_all(Vec::from_iter(probes)).await;
-            run.finish();
-            sleep(PROBE_INTERVAL).await;
-        }
+        })
     }
 
     /// A health check for each scanner that fails on this node.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::scanners::{NewScanner, NodeTested, Scanner, ScannerTested, TestResult};
-use core_types::NodeId;
+use core_types::{BoxFuture, NodeId};
 use directory::{Directory, LookupError, RecordError};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -75,51 +75,59 @@ impl Manager {
     }
 
     /// The scanners in the order in which they run. Without a quorum, those of the local replica.
-    pub async fn list(&self) -> Result<Vec<Scanner>, ManageError> {
-        let _ = self.directory().confirm().await;
-        self.read().await
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<Scanner>, ManageError>> {
+        Box::pin(async move {
+            let _ = self.directory().confirm().await;
+            self.read().await
+        })
     }
 
     /// Tests a scanner, and stores it if it passes or the request forces it.
-    pub async fn add(&self, new: NewScanner) -> Result<ScannerTested, ManageError> {
-        let scanner = Definition::new(new.scanner).map_err(ManageError::Invalid)?.scanner;
-        self.directory().confirm().await?;
-        let existing = self.read().await?;
-        match existing.iter().any(|it| it.name == scanner.name) {
-            true if !new.replace => return Err(ManageError::Exists(scanner.name)),
-            false if existing.len() >= SCANNERS_MAX => return Err(ManageError::TooMany),
-            _ => {}
-        }
-        let mut tested = self.test_everywhere(scanner).await?;
-        tested.in_use = new.force || tested.has_passed();
-        if tested.in_use {
-            let expected = if new.replace { Expected::Any } else { Expected::Absent };
-            let value = encode(&tested.scanner)?.into_bytes();
-            self.write(&tested.scanner.name, expected, Some(value)).await?;
-        }
-        Ok(tested)
+    pub fn add(&self, new: NewScanner) -> BoxFuture<'_, Result<ScannerTested, ManageError>> {
+        Box::pin(async move {
+            let scanner = Definition::new(new.scanner).map_err(ManageError::Invalid)?.scanner;
+            self.directory().confirm().await?;
+            let existing = self.read().await?;
+            match existing.iter().any(|it| it.name == scanner.name) {
+                true if !new.replace => return Err(ManageError::Exists(scanner.name)),
+                false if existing.len() >= SCANNERS_MAX => return Err(ManageError::TooMany),
+                _ => {}
+            }
+            let mut tested = self.test_everywhere(scanner).await?;
+            tested.in_use = new.force || tested.has_passed();
+            if tested.in_use {
+                let expected = if new.replace { Expected::Any } else { Expected::Absent };
+                let value = encode(&tested.scanner)?.into_bytes();
+                self.write(&tested.scanner.name, expected, Some(value)).await?;
+            }
+            Ok(tested)
+        })
     }
 
     /// Tests a stored scanner.
-    pub async fn test(&self, name: &str) -> Result<ScannerTested, ManageError> {
-        let mut scanners = self.list().await?.into_iter();
-        let found = scanners.find(|scanner| scanner.name.eq_ignore_ascii_case(name));
-        let scanner = found.ok_or_else(|| ManageError::NoSuchScanner(printable(name)))?;
-        self.test_everywhere(scanner).await
+    pub fn test<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<ScannerTested, ManageError>> {
+        Box::pin(async move {
+            let mut scanners = self.list().await?.into_iter();
+            let found = scanners.find(|scanner| scanner.name.eq_ignore_ascii_case(name));
+            let scanner = found.ok_or_else(|| ManageError::NoSuchScanner(printable(name)))?;
+            self.test_everywhere(scanner).await
+        })
     }
 
     /// Removes a scanner.
-    pub async fn remove(&self, name: &str) -> Result<(), ManageError> {
-        let name = printable(name).to_ascii_lowercase();
-        self.directory().confirm().await?;
-        let record = self
-            .directory()
-            .record(&Scope::Cluster, &RecordKey::new(KIND, &name))
-            .await?;
-        match record {
-            Some(_) => self.write(&name, Expected::Any, None).await,
-            None => Err(ManageError::NoSuchScanner(name)),
-        }
+    pub fn remove<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ManageError>> {
+        Box::pin(async move {
+            let name = printable(name).to_ascii_lowercase();
+            self.directory().confirm().await?;
+            let record = self
+                .directory()
+                .record(&Scope::Cluster, &RecordKey::new(KIND, &name))
+                .await?;
+            match record {
+                Some(_) => self.write(&name, Expected::Any, None).await,
+                None => Err(ManageError::NoSuchScanner(name)),
+            }
+        })
     }
 
     async fn read(&self) -> Result<Vec<Scanner>, ManageError> {

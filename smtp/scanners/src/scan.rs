@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::scanners::{OnFailure, Protocol};
+use core_types::BoxFuture;
 use directory::LookupError;
 use mailstore::{HeaderEdit, MailStore};
 use parking_lot::Mutex;
@@ -66,34 +67,36 @@ impl Scanners {
 
     /// Runs the scanners for the message's direction, in the order of their names. Each sees the changes of those
     /// before it. Costs next to nothing if there are none.
-    pub async fn scan(&self, store: &MailStore, request: Request<'_>) -> Outcome {
-        // While the local replica cannot be read, the last known scanners apply.
-        let _ = self.refresh().await;
-        let (mut outcome, deadline) = (Outcome::default(), Instant::now() + TOTAL_TIMEOUT);
-        for entry in self.entries() {
-            if !entry.definition.scans(request.is_outbound) {
-                continue;
+    pub fn scan<'a>(&'a self, store: &'a MailStore, request: Request<'a>) -> BoxFuture<'a, Outcome> {
+        Box::pin(async move {
+            // While the local replica cannot be read, the last known scanners apply.
+            let _ = self.refresh().await;
+            let (mut outcome, deadline) = (Outcome::default(), Instant::now() + TOTAL_TIMEOUT);
+            for entry in self.entries() {
+                if !entry.definition.scans(request.is_outbound) {
+                    continue;
+                }
+                let message = outcome.replacement.as_ref().unwrap_or(request.message);
+                let job = Job {
+                    store,
+                    hostname: &self.0.hostname,
+                    request: Request { message, ..request },
+                };
+                let time = entry.definition.timeout().min(deadline - Instant::now());
+                // The future is large, and most clusters have no scanner.
+                let Scanned { verdict, replacement } = Box::pin(self.apply(&entry, job, time)).await;
+                let name = entry.definition.scanner.name.clone();
+                if matches!(verdict, Verdict::Unscanned(_)) {
+                    outcome.header_edits.push(HeaderEdit::Prepend {
+                        name: UNSCANNED_FIELD.to_owned(),
+                        value: name.clone(),
+                    });
+                }
+                outcome.replacement = replacement.or(outcome.replacement);
+                outcome.verdicts.push((name, verdict));
             }
-            let message = outcome.replacement.as_ref().unwrap_or(request.message);
-            let job = Job {
-                store,
-                hostname: &self.0.hostname,
-                request: Request { message, ..request },
-            };
-            let time = entry.definition.timeout().min(deadline - Instant::now());
-            // The future is large, and most clusters have no scanner.
-            let Scanned { verdict, replacement } = Box::pin(self.apply(&entry, job, time)).await;
-            let name = entry.definition.scanner.name.clone();
-            if matches!(verdict, Verdict::Unscanned(_)) {
-                outcome.header_edits.push(HeaderEdit::Prepend {
-                    name: UNSCANNED_FIELD.to_owned(),
-                    value: name.clone(),
-                });
-            }
-            outcome.replacement = replacement.or(outcome.replacement);
-            outcome.verdicts.push((name, verdict));
-        }
-        outcome
+            outcome
+        })
     }
 
     /// Runs one scanner, and applies its policy if it fails.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use core_types::BoxFuture;
 use directory::Account;
 use futures_util::future::join_all;
 use groupware::{Collection, Home, Kind};
@@ -33,18 +34,20 @@ type Lookup = Result<Vec<Busy>, &'static str>;
 
 impl Scheduling {
     /// The busy periods of each address; `None` if it is no colleague's, or its calendars cannot be read now.
-    pub async fn busy(
-        &self,
-        user: &Account,
-        addresses: &[String],
+    pub fn busy<'a>(
+        &'a self,
+        user: &'a Account,
+        addresses: &'a [String],
         range: TimeRange,
-    ) -> Result<Vec<Option<Vec<Busy>>>, Error> {
-        Ok(self
-            .look_up_all(user, addresses, range)
-            .await?
-            .into_iter()
-            .map(Result::ok)
-            .collect())
+    ) -> BoxFuture<'a, Result<Vec<Option<Vec<Busy>>>, Error>> {
+        Box::pin(async move {
+            Ok(self
+                .look_up_all(user, addresses, range)
+                .await?
+                .into_iter()
+                .map(Result::ok)
+                .collect())
+        })
     }
 
     /// The busy periods of one calendar, even if it is transparent.
@@ -58,41 +61,48 @@ impl Scheduling {
     }
 
     /// Answers a VFREEBUSY request that was posted to the user's outbox.
-    pub async fn free_busy(&self, user: &Account, request: &[u8]) -> Result<Vec<FreeBusyReply>, Error> {
-        let bytes = request.to_vec();
-        let (query, range) = self.groupware.blocking(move || parse_request(&bytes)).await?;
-        let organizer = query.property("ORGANIZER").map(party::address).unwrap_or_default();
-        if self
-            .colleague(user, &organizer)
-            .await?
-            .is_none_or(|it| it.id != user.id)
-        {
-            return Err(Error::Precondition(
-                "valid-organizer",
-                "the organizer is not an address of yours".to_owned(),
-            ));
-        }
-        let addresses: Vec<_> = query.all("ATTENDEE").map(party::address).collect();
-        let found = self.look_up_all(user, &addresses, range).await?;
-        let replies = query
-            .all("ATTENDEE")
-            .zip(found)
-            .map(|(attendee, periods)| FreeBusyReply {
-                recipient: attendee.value.clone(),
-                status: periods.as_ref().err().copied().unwrap_or("2.0;Success"),
-                calendar: periods.ok().map(|periods| {
-                    let (mut reply, mut item) = (Component::calendar(), vobject::free_busy(periods, range, self.now()));
-                    item.set_text("UID", &query.uid().unwrap_or_default());
-                    item.properties.extend([
-                        Property::new("ORGANIZER", format!("mailto:{organizer}")),
-                        attendee.clone(),
-                    ]);
-                    reply.push(Property::new("METHOD", "REPLY"));
-                    reply.components.push(item);
-                    reply.to_string()
-                }),
-            });
-        Ok(replies.collect())
+    pub fn free_busy<'a>(
+        &'a self,
+        user: &'a Account,
+        request: &'a [u8],
+    ) -> BoxFuture<'a, Result<Vec<FreeBusyReply>, Error>> {
+        Box::pin(async move {
+            let bytes = request.to_vec();
+            let (query, range) = self.groupware.blocking(move || parse_request(&bytes)).await?;
+            let organizer = query.property("ORGANIZER").map(party::address).unwrap_or_default();
+            if self
+                .colleague(user, &organizer)
+                .await?
+                .is_none_or(|it| it.id != user.id)
+            {
+                return Err(Error::Precondition(
+                    "valid-organizer",
+                    "the organizer is not an address of yours".to_owned(),
+                ));
+            }
+            let addresses: Vec<_> = query.all("ATTENDEE").map(party::address).collect();
+            let found = self.look_up_all(user, &addresses, range).await?;
+            let replies = query
+                .all("ATTENDEE")
+                .zip(found)
+                .map(|(attendee, periods)| FreeBusyReply {
+                    recipient: attendee.value.clone(),
+                    status: periods.as_ref().err().copied().unwrap_or("2.0;Success"),
+                    calendar: periods.ok().map(|periods| {
+                        let (mut reply, mut item) =
+                            (Component::calendar(), vobject::free_busy(periods, range, self.now()));
+                        item.set_text("UID", &query.uid().unwrap_or_default());
+                        item.properties.extend([
+                            Property::new("ORGANIZER", format!("mailto:{organizer}")),
+                            attendee.clone(),
+                        ]);
+                        reply.push(Property::new("METHOD", "REPLY"));
+                        reply.components.push(item);
+                        reply.to_string()
+                    }),
+                });
+            Ok(replies.collect())
+        })
     }
 
     async fn look_up_all(&self, user: &Account, addresses: &[String], range: TimeRange) -> Result<Vec<Lookup>, Error> {

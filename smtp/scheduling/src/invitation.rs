@@ -1,5 +1,6 @@
 //! What a user sees of the calendar part of a mail, and can do with it.
 
+use core_types::BoxFuture;
 use directory::Account;
 use groupware::{DEFAULT, Home, Kind};
 use serde::{Deserialize, Serialize};
@@ -79,32 +80,41 @@ struct Review {
 
 impl Scheduling {
     /// Describes a mail, with whole days and floating times in `zone`. It changes nothing.
-    pub async fn invitation(&self, user: &Account, mail: &CalendarMail, zone: Zone) -> Result<Invitation, Error> {
-        let home = self.groupware.home(user, user).await?;
-        let review = self.review(&home, mail).await?;
-        let (uid, now, floating) = (review.incoming.message.uid(), self.now(), zone.clone());
-        let (mut invitation, range) = self.groupware.blocking(move || review.describe(now, &floating)).await;
-        if let Some(range) = range.filter(|_| invitation.answer.is_some() || invitation.state == State::New) {
-            let others = self.commitments(&home, range, &zone).await.unwrap_or_default();
-            let titles = others.into_iter().filter(|it| it.uid != uid).map(|it| it.title);
-            invitation.conflicts = titles.take(CONFLICTS_MAX).collect();
-        }
-        Ok(invitation)
+    pub fn invitation<'a>(
+        &'a self,
+        user: &'a Account,
+        mail: &'a CalendarMail,
+        zone: Zone,
+    ) -> BoxFuture<'a, Result<Invitation, Error>> {
+        Box::pin(async move {
+            let home = self.groupware.home(user, user).await?;
+            let review = self.review(&home, mail).await?;
+            let (uid, now, floating) = (review.incoming.message.uid(), self.now(), zone.clone());
+            let (mut invitation, range) = self.groupware.blocking(move || review.describe(now, &floating)).await;
+            if let Some(range) = range.filter(|_| invitation.answer.is_some() || invitation.state == State::New) {
+                let others = self.commitments(&home, range, &zone).await.unwrap_or_default();
+                let titles = others.into_iter().filter(|it| it.uid != uid).map(|it| it.title);
+                invitation.conflicts = titles.take(CONFLICTS_MAX).collect();
+            }
+            Ok(invitation)
+        })
     }
 
     /// Puts what the mail says into the user's calendar, and then sends the `response`.
-    pub async fn apply_invitation(
-        &self,
-        user: &Account,
-        mail: &CalendarMail,
+    pub fn apply_invitation<'a>(
+        &'a self,
+        user: &'a Account,
+        mail: &'a CalendarMail,
         response: Option<Response>,
-    ) -> Result<(), Error> {
-        let home = self.groupware.home(user, user).await?;
-        until_unchanged(|| self.try_apply(&home, mail)).await?;
-        match response {
-            Some(response) => until_unchanged(|| self.try_answer(&home, mail, response)).await,
-            None => Ok(()),
-        }
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let home = self.groupware.home(user, user).await?;
+            until_unchanged(|| self.try_apply(&home, mail)).await?;
+            match response {
+                Some(response) => until_unchanged(|| self.try_answer(&home, mail, response)).await,
+                None => Ok(()),
+            }
+        })
     }
 
     async fn try_apply(&self, home: &Home, mail: &CalendarMail) -> Result<(), Error> {

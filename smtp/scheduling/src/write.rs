@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use core_types::BoxFuture;
 use groupware::{Collection, Condition, Kind, Object, ScheduleTag, Written};
 use mailstore::AccountMail;
 use serde::Deserialize;
@@ -46,61 +47,68 @@ impl Response {
 
 impl Scheduling {
     /// Stores an object of any kind, and sends the invitations or replies that follow from it.
-    pub async fn put(
-        &self,
-        collection: &Collection,
-        name: &str,
+    pub fn put<'a>(
+        &'a self,
+        collection: &'a Collection,
+        name: &'a str,
         bytes: Vec<u8>,
-        condition: &Condition,
-    ) -> Result<Stored, Error> {
-        if collection.kind != Kind::Calendar || !collection.is_writable() {
-            return Ok(unscheduled(
-                collection.put(name, bytes, condition, ScheduleTag::New).await?,
-            ));
-        }
-        until_unchanged(|| self.try_put(collection, name, bytes.clone(), condition)).await
+        condition: &'a Condition,
+    ) -> BoxFuture<'a, Result<Stored, Error>> {
+        Box::pin(async move {
+            if collection.kind != Kind::Calendar || !collection.is_writable() {
+                return Ok(unscheduled(
+                    collection.put(name, bytes, condition, ScheduleTag::New).await?,
+                ));
+            }
+            until_unchanged(|| self.try_put(collection, name, bytes.clone(), condition)).await
+        })
     }
 
     /// Deletes an object. The organizer thereby cancels it, and an attendee declines it if `send_reply`.
-    pub async fn delete(
-        &self,
-        collection: &Collection,
-        name: &str,
-        condition: &Condition,
+    pub fn delete<'a>(
+        &'a self,
+        collection: &'a Collection,
+        name: &'a str,
+        condition: &'a Condition,
         send_reply: bool,
-    ) -> Result<(), Error> {
-        if collection.kind != Kind::Calendar || !collection.is_writable() {
-            return Ok(collection.delete(name, condition).await?);
-        }
-        until_unchanged(|| self.try_delete(collection, name, condition, send_reply)).await
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            if collection.kind != Kind::Calendar || !collection.is_writable() {
+                return Ok(collection.delete(name, condition).await?);
+            }
+            until_unchanged(|| self.try_delete(collection, name, condition, send_reply)).await
+        })
     }
 
     /// Gives the answer of the calendar's owner to one occurrence, or to the whole event.
-    pub async fn respond(
-        &self,
-        collection: &Collection,
-        name: &str,
+    pub fn respond<'a>(
+        &'a self,
+        collection: &'a Collection,
+        name: &'a str,
         occurrence: Option<Time>,
         response: Response,
-    ) -> Result<Stored, Error> {
-        until_unchanged(|| async {
-            let object = collection.get(name).await?.ok_or(groupware::Error::NotFound)?;
-            let condition = unchanged(Some(&object));
-            let mut series = self.parse(object.bytes).await?;
-            let own = self
-                .people(series.addresses("ATTENDEE"))
-                .await?
-                .addresses_of(collection.owner());
-            let key = occurrence.as_ref().and_then(|id| series.key_of(id));
-            let answer = move || attendee::answer(&mut series, key, &own, response.name()).map(|()| series.to_bytes());
-            let bytes = self
-                .groupware
-                .blocking(answer)
-                .await
-                .ok_or(groupware::Error::NotFound)?;
-            self.try_put(collection, name, bytes, &condition).await
+    ) -> BoxFuture<'a, Result<Stored, Error>> {
+        Box::pin(async move {
+            until_unchanged(|| async {
+                let object = collection.get(name).await?.ok_or(groupware::Error::NotFound)?;
+                let condition = unchanged(Some(&object));
+                let mut series = self.parse(object.bytes).await?;
+                let own = self
+                    .people(series.addresses("ATTENDEE"))
+                    .await?
+                    .addresses_of(collection.owner());
+                let key = occurrence.as_ref().and_then(|id| series.key_of(id));
+                let answer =
+                    move || attendee::answer(&mut series, key, &own, response.name()).map(|()| series.to_bytes());
+                let bytes = self
+                    .groupware
+                    .blocking(answer)
+                    .await
+                    .ok_or(groupware::Error::NotFound)?;
+                self.try_put(collection, name, bytes, &condition).await
+            })
+            .await
         })
-        .await
     }
 
     async fn try_put(

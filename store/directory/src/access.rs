@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use core_types::{AccountId, Address, LocalPart};
+use core_types::{AccountId, Address, BoxFuture, LocalPart};
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};
 
@@ -47,11 +47,17 @@ impl Directory {
     ///
     /// # Errors
     /// [`LookupError`], also where a "no" cannot be confirmed.
-    pub async fn may_send_as(&self, account: AccountId, address: &Address) -> Result<bool, LookupError> {
-        // `owns` confirms its "no", after which a new grant has arrived here too.
-        Ok(self.is_granted(account, address).await?
-            || self.owns(account, address).await?
-            || self.is_granted(account, address).await?)
+    pub fn may_send_as<'a>(
+        &'a self,
+        account: AccountId,
+        address: &'a Address,
+    ) -> BoxFuture<'a, Result<bool, LookupError>> {
+        Box::pin(async move {
+            // `owns` confirms its "no", after which a new grant has arrived here too.
+            Ok(self.is_granted(account, address).await?
+                || self.owns(account, address).await?
+                || self.is_granted(account, address).await?)
+        })
     }
 
     /// Whether the From field of submitted messages is checked.

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::Domain;
+use core_types::{BoxFuture, Domain};
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};
 
@@ -75,33 +75,35 @@ impl Directory {
     ///
     /// # Errors
     /// [`RecordError`], if the local replica cannot be read.
-    pub async fn host_names(&self) -> Result<Option<HostNames>, RecordError> {
-        let read = self.query(|reader| Ok((reader.setting(HOSTNAME_SETTING)?, reader.exits()?)));
-        let (setting, exits) = read.await?;
-        let client = match setting.and_then(|name| Domain::parse(&name).ok()) {
-            Some(name) => Some(name),
-            None => {
-                let stored = self.load::<FirstDomain>(&Scope::Cluster, "").await?;
-                let first = self.first_domain(&stored.value).await?;
-                first.and_then(|domain| Domain::parse(&format!("mail.{domain}")).ok())
+    pub fn host_names(&self) -> BoxFuture<'_, Result<Option<HostNames>, RecordError>> {
+        Box::pin(async move {
+            let read = self.query(|reader| Ok((reader.setting(HOSTNAME_SETTING)?, reader.exits()?)));
+            let (setting, exits) = read.await?;
+            let client = match setting.and_then(|name| Domain::parse(&name).ok()) {
+                Some(name) => Some(name),
+                None => {
+                    let stored = self.load::<FirstDomain>(&Scope::Cluster, "").await?;
+                    let first = self.first_domain(&stored.value).await?;
+                    first.and_then(|domain| Domain::parse(&format!("mail.{domain}")).ok())
+                }
+            };
+            let Some(client) = client else { return Ok(None) };
+            let uplinks = exits.iter().flat_map(|row| &row.exits);
+            let uplinks = uplinks.filter_map(|exit| Domain::parse(&exit.hostname).ok());
+            let others: BTreeSet<Domain> = uplinks.filter(|name| *name != client).collect();
+            let mx = std::iter::once(client.clone()).chain(others).collect();
+            let mut layers = BTreeMap::new();
+            for (setting, services) in LAYERS {
+                let name = self.query(|reader| reader.setting(setting)).await?;
+                if let Some(name) = name
+                    .and_then(|name| Domain::parse(&name).ok())
+                    .filter(|name| *name != client)
+                {
+                    layers.extend(services.iter().map(|service| (*service, name.clone())));
+                }
             }
-        };
-        let Some(client) = client else { return Ok(None) };
-        let uplinks = exits.iter().flat_map(|row| &row.exits);
-        let uplinks = uplinks.filter_map(|exit| Domain::parse(&exit.hostname).ok());
-        let others: BTreeSet<Domain> = uplinks.filter(|name| *name != client).collect();
-        let mx = std::iter::once(client.clone()).chain(others).collect();
-        let mut layers = BTreeMap::new();
-        for (setting, services) in LAYERS {
-            let name = self.query(|reader| reader.setting(setting)).await?;
-            if let Some(name) = name
-                .and_then(|name| Domain::parse(&name).ok())
-                .filter(|name| *name != client)
-            {
-                layers.extend(services.iter().map(|service| (*service, name.clone())));
-            }
-        }
-        Ok(Some(HostNames { client, mx, layers }))
+            Ok(Some(HostNames { client, mx, layers }))
+        })
     }
 
     /// The public port of each service, on the first node that has it.
@@ -125,15 +127,17 @@ impl Directory {
     ///
     /// # Errors
     /// [`RecordError`].
-    pub async fn pin_host_name(&self) -> Result<(), RecordError> {
-        let mut stored = self.load::<FirstDomain>(&Scope::Cluster, "").await?;
-        match self.first_domain(&stored.value).await? {
-            Some(first) if first.as_str() != stored.value.domain => {
-                stored.value.domain = first.to_string();
-                self.save(&Scope::Cluster, stored).await
+    pub fn pin_host_name(&self) -> BoxFuture<'_, Result<(), RecordError>> {
+        Box::pin(async move {
+            let mut stored = self.load::<FirstDomain>(&Scope::Cluster, "").await?;
+            match self.first_domain(&stored.value).await? {
+                Some(first) if first.as_str() != stored.value.domain => {
+                    stored.value.domain = first.to_string();
+                    self.save(&Scope::Cluster, stored).await
+                }
+                _ => Ok(()),
             }
-            _ => Ok(()),
-        }
+        })
     }
 
     async fn first_domain(&self, stored: &FirstDomain) -> Result<Option<Domain>, RecordError> {

@@ -48,15 +48,8 @@ impl<T: RecordType> Typed<T> {
     pub fn decode(name: &str, record: Option<(Version, &[u8])>) -> Result<Self, JsonError> {
         let key = RecordKey::new(T::KIND, name);
         let decode = || {
-            let mut complete = serde_json::to_value(T::default())?;
-            let stored = match record {
-                Some((_, bytes)) => serde_json::from_slice(bytes)?,
-                None => complete.clone(),
-            };
-            match (&mut complete, stored.clone()) {
-                (Value::Object(fields), Value::Object(stored)) => fields.extend(stored),
-                (complete, stored) => *complete = stored,
-            }
+            let (stored, complete) =
+                with_defaults(record.map(|(_, bytes)| bytes), serde_json::to_value(T::default())?)?;
             let value: T = serde_json::from_value(complete)?;
             Ok(Self {
                 known: serde_json::to_value(&value)?,
@@ -97,6 +90,19 @@ impl<T: RecordType> Typed<T> {
     pub fn expected(&self) -> Expected {
         self.version.map_or(Expected::Absent, Expected::Version)
     }
+}
+
+/// The stored JSON, and the defaults in `complete` overlaid with it.
+fn with_defaults(record: Option<&[u8]>, mut complete: Value) -> serde_json::Result<(Value, Value)> {
+    let stored = match record {
+        Some(bytes) => serde_json::from_slice(bytes)?,
+        None => complete.clone(),
+    };
+    match (&mut complete, stored.clone()) {
+        (Value::Object(fields), Value::Object(stored)) => fields.extend(stored),
+        (complete, stored) => *complete = stored,
+    }
+    Ok((stored, complete))
 }
 
 /// Applies the difference between `before` and `after` to `stored`.

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use core_types::limits::PASSWORD_BYTES_MAX;
-use core_types::{AccountId, Address, GroupId, LruCache};
+use core_types::{AccountId, Address, BoxFuture, GroupId, LruCache};
 use parking_lot::Mutex;
 use sasl::{Bearer, Proof, Verifier};
 use state::ReadError;
@@ -156,46 +156,61 @@ impl Directory {
     ///
     /// # Errors
     /// [`LoginError`].
-    pub async fn log_in(&self, name: &str, password: &[u8], peer: IpAddr) -> Result<Login, LoginError> {
-        let accepted = self.admit(name, Secret::Password(password), peer).await?;
-        let login = self.open_session(&accepted).await?;
-        if let (Some(slot), Method::Password) = (&accepted.candidate.scram, accepted.method) {
-            self.learn_verifier(slot, password);
-        }
-        Ok(login)
+    pub fn log_in<'a>(
+        &'a self,
+        name: &'a str,
+        password: &'a [u8],
+        peer: IpAddr,
+    ) -> BoxFuture<'a, Result<Login, LoginError>> {
+        Box::pin(async move {
+            let accepted = self.admit(name, Secret::Password(password), peer).await?;
+            let login = self.open_session(&accepted).await?;
+            if let (Some(slot), Method::Password) = (&accepted.candidate.scram, accepted.method) {
+                self.learn_verifier(slot, password);
+            }
+            Ok(login)
+        })
     }
 
     /// [`Directory::log_in`] with SCRAM. Also returns the server's final message, in base64.
     ///
     /// # Errors
     /// [`LoginError`]. An account without a verifier is like an unknown one.
-    pub async fn log_in_by_proof(&self, proof: &Proof, peer: IpAddr) -> Result<(Login, String), LoginError> {
-        let accepted = self.admit(proof.name(), Secret::Proof(proof), peer).await?;
-        let (_, verifier) = prove(Some(&accepted.candidate), proof).ok_or(LoginError::Wrong)?;
-        Ok((self.open_session(&accepted).await?, proof.server_final(&verifier)))
+    pub fn log_in_by_proof<'a>(
+        &'a self,
+        proof: &'a Proof,
+        peer: IpAddr,
+    ) -> BoxFuture<'a, Result<(Login, String), LoginError>> {
+        Box::pin(async move {
+            let accepted = self.admit(proof.name(), Secret::Proof(proof), peer).await?;
+            let (_, verifier) = prove(Some(&accepted.candidate), proof).ok_or(LoginError::Wrong)?;
+            Ok((self.open_session(&accepted).await?, proof.server_final(&verifier)))
+        })
     }
 
     /// [`Directory::log_in`] with an OAuth 2.0 access token.
     ///
     /// # Errors
     /// [`LoginError`]. A token of another user than the one named is wrong.
-    pub async fn log_in_by_token(&self, bearer: &Bearer, peer: IpAddr) -> Result<Login, LoginError> {
-        let name = bearer.name.trim();
-        let named = self.login_address(name).await?;
-        self.pass_ban(named.as_ref(), peer).await?;
-        let owner = match self.inner.hooks.tokens.get() {
-            Some(hook) if !bearer.token.is_empty() => hook.verify(self, named.as_ref(), &bearer.token).await?,
-            _ => None,
-        };
-        let is_named = |owner: &Address| named.as_ref().is_some_and(|named| named.folded() == owner.folded());
-        let result = match owner.filter(|owner| name.is_empty() || is_named(owner)) {
-            Some(owner) => {
-                let tried = self.candidate(Some(&owner), false).await?;
-                self.check(Some(&owner), tried, Secret::VerifiedToken).await
-            }
-            None => Err(LoginError::Wrong),
-        };
-        self.open_session(&self.count(result, peer).await?).await
+    pub fn log_in_by_token<'a>(&'a self, bearer: &'a Bearer, peer: IpAddr) -> BoxFuture<'a, Result<Login, LoginError>> {
+        Box::pin(async move {
+            let name = bearer.name.trim();
+            let named = self.login_address(name).await?;
+            self.pass_ban(named.as_ref(), peer).await?;
+            let owner = match self.inner.hooks.tokens.get() {
+                Some(hook) if !bearer.token.is_empty() => hook.verify(self, named.as_ref(), &bearer.token).await?,
+                _ => None,
+            };
+            let is_named = |owner: &Address| named.as_ref().is_some_and(|named| named.folded() == owner.folded());
+            let result = match owner.filter(|owner| name.is_empty() || is_named(owner)) {
+                Some(owner) => {
+                    let tried = self.candidate(Some(&owner), false).await?;
+                    self.check(Some(&owner), tried, Secret::VerifiedToken).await
+                }
+                None => Err(LoginError::Wrong),
+            };
+            self.open_session(&self.count(result, peer).await?).await
+        })
     }
 
     pub(crate) async fn admit(&self, name: &str, secret: Secret<'_>, peer: IpAddr) -> Result<Accepted, LoginError> {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use consensus::QueryError;
-use core_types::{AccountId, Address, Domain, GroupId};
+use core_types::{AccountId, Address, BoxFuture, Domain, GroupId};
 use state::ReadError;
 use state::directory::{ListRecipients, Reader, Recipients, Resolution};
 use state::rows::{AliasRow, DirectoryAccountRow, DomainRow, ListRow};
@@ -58,8 +58,8 @@ impl Directory {
     ///
     /// # Errors
     /// [`LookupError`], also where a negative answer cannot be confirmed.
-    pub async fn recipient(&self, address: &Address) -> Result<Recipient, LookupError> {
-        self.recipient_without(address, &[]).await
+    pub fn recipient<'a>(&'a self, address: &'a Address) -> BoxFuture<'a, Result<Recipient, LookupError>> {
+        Box::pin(async move { self.recipient_without(address, &[]).await })
     }
 
     /// The same for mail that these lists do not take: whoever forwards it to them keeps it. A list that stands behind the

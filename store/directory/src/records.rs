@@ -4,6 +4,7 @@
 //! wrong, as before retrying after a conflict.
 
 use consensus::ProposeError;
+use core_types::BoxFuture;
 use state::records::{DirectoryChange, Record, RecordKey, RecordPage, Scope, Value, Version};
 use state::{DirectoryOp, Outcome, Refusal};
 
@@ -28,31 +29,42 @@ pub enum RecordError {
 
 impl Directory {
     /// A record.
-    pub async fn record(&self, scope: &Scope, key: &RecordKey) -> Result<Option<Record>, LookupError> {
-        self.query(|reader| reader.record(scope, key)).await
+    pub fn record<'a>(
+        &'a self,
+        scope: &'a Scope,
+        key: &'a RecordKey,
+    ) -> BoxFuture<'a, Result<Option<Record>, LookupError>> {
+        Box::pin(async move { self.query(|reader| reader.record(scope, key)).await })
     }
 
     /// At most `limit` records of a kind whose names start with `prefix` and follow `after`. The page's version changes
     /// with every write in the scope, so a cache can compare it.
-    pub async fn records(
-        &self,
-        scope: &Scope,
-        kind: &str,
-        prefix: &str,
-        after: Option<&str>,
+    pub fn records<'a>(
+        &'a self,
+        scope: &'a Scope,
+        kind: &'a str,
+        prefix: &'a str,
+        after: Option<&'a str>,
         limit: usize,
-    ) -> Result<RecordPage, LookupError> {
-        self.query(|reader| reader.records(scope, kind, prefix, after, limit))
-            .await
+    ) -> BoxFuture<'a, Result<RecordPage, LookupError>> {
+        Box::pin(async move {
+            self.query(|reader| reader.records(scope, kind, prefix, after, limit))
+                .await
+        })
     }
 
     /// Applies changes in order, all or none. Returns each one's new version, or `None` for a deletion.
-    pub async fn change_records(&self, changes: Vec<DirectoryChange>) -> Result<Vec<Option<Version>>, RecordError> {
-        match self.propose(DirectoryOp::ChangeRecords(changes)).await? {
-            Outcome::RecordsChanged(versions) => Ok(versions),
-            Outcome::Refused(refusal) => Err(refusal.into()),
-            _ => Err(ProposeError::Unknown.into()),
-        }
+    pub fn change_records(
+        &self,
+        changes: Vec<DirectoryChange>,
+    ) -> BoxFuture<'_, Result<Vec<Option<Version>>, RecordError>> {
+        Box::pin(async move {
+            match self.propose(DirectoryOp::ChangeRecords(changes)).await? {
+                Outcome::RecordsChanged(versions) => Ok(versions),
+                Outcome::Refused(refusal) => Err(refusal.into()),
+                _ => Err(ProposeError::Unknown.into()),
+            }
+        })
     }
 
     /// A typed record, with the default value if it does not exist.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Once, Weak};
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId};
+use core_types::{AccountId, BoxFuture, GroupId};
 use parking_lot::{Mutex, MutexGuard};
 use state::directory::Reader;
 use state::records::{Record, RecordKey, Scope, Version};
@@ -203,19 +203,25 @@ impl Sessions {
 
 impl Directory {
     /// Whether a session with this [`Revocation::fingerprint`] would still be open.
-    pub async fn accepts_fingerprint(&self, account: AccountId, fingerprint: &str) -> Result<bool, LookupError> {
-        let method = match fingerprint.split('.').next().unwrap_or_default() {
-            "token" => Method::Token,
-            other => other.parse().map_or(Method::Password, Method::AppPassword),
-        };
-        self.query(|reader| {
-            let Some(row) = reader.account(account)? else {
-                return Ok(false);
+    pub fn accepts_fingerprint<'a>(
+        &'a self,
+        account: AccountId,
+        fingerprint: &'a str,
+    ) -> BoxFuture<'a, Result<bool, LookupError>> {
+        Box::pin(async move {
+            let method = match fingerprint.split('.').next().unwrap_or_default() {
+                "token" => Method::Token,
+                other => other.parse().map_or(Method::Password, Method::AppPassword),
             };
-            let stamp = Stamp::of(&row, access_record(reader, account)?.as_ref(), method);
-            Ok(stamp.fingerprint() == fingerprint && stamp.check(reader)?.is_none())
+            self.query(|reader| {
+                let Some(row) = reader.account(account)? else {
+                    return Ok(false);
+                };
+                let stamp = Stamp::of(&row, access_record(reader, account)?.as_ref(), method);
+                Ok(stamp.fingerprint() == fingerprint && stamp.check(reader)?.is_none())
+            })
+            .await
         })
-        .await
     }
 
     /// Registers a session. If the account has changed since `stamp` was read, it is revoked from the start.

@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use core_types::limits::PASSWORD_BYTES_MAX;
-use core_types::{AccountId, Address};
+use core_types::{AccountId, Address, BoxFuture};
 use state::ReadError;
 use state::directory::Reader;
 use state::records::{DirectoryChange, Expected, RecordKey, Scope};
@@ -48,9 +48,16 @@ pub(crate) fn has_second_factor(reader: &Reader<'_>, account: AccountId) -> Resu
 
 impl Directory {
     /// Checks the main or external password, throttled like [`Directory::log_in`]. The caller checks the second factor.
-    pub async fn log_in_web(&self, name: &str, password: &[u8], peer: IpAddr) -> Result<WebAccount, LoginError> {
-        let accepted = self.admit(name, Secret::WebPassword(password), peer).await?;
-        Ok(web_account_of(&accepted.candidate, accepted.access))
+    pub fn log_in_web<'a>(
+        &'a self,
+        name: &'a str,
+        password: &'a [u8],
+        peer: IpAddr,
+    ) -> BoxFuture<'a, Result<WebAccount, LoginError>> {
+        Box::pin(async move {
+            let accepted = self.admit(name, Secret::WebPassword(password), peer).await?;
+            Ok(web_account_of(&accepted.candidate, accepted.access))
+        })
     }
 
     /// An account as the local replica has it; `None` if it is removed or disabled.

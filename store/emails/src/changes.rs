@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::EmailId;
+use core_types::{BoxFuture, EmailId};
 use mailstore::StoreError;
 
 use crate::delta::{FORGOTTEN, UNKNOWN_STATE};
@@ -37,13 +37,13 @@ enum Kind {
 
 impl Snapshot {
     /// At most `limit` emails that changed since a state.
-    pub async fn email_changes(&self, since: &str, limit: usize) -> Result<Changes, ChangesError> {
-        self.page(Kind::Email, since, limit).await
+    pub fn email_changes<'a>(&'a self, since: &'a str, limit: usize) -> BoxFuture<'a, Result<Changes, ChangesError>> {
+        Box::pin(async move { self.page(Kind::Email, since, limit).await })
     }
 
     /// At most `limit` threads that gained or lost an email since a state.
-    pub async fn thread_changes(&self, since: &str, limit: usize) -> Result<Changes, ChangesError> {
-        self.page(Kind::Thread, since, limit).await
+    pub fn thread_changes<'a>(&'a self, since: &'a str, limit: usize) -> BoxFuture<'a, Result<Changes, ChangesError>> {
+        Box::pin(async move { self.page(Kind::Thread, since, limit).await })
     }
 
     /// The threads of changed emails, also of destroyed ones.

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::{EmailId, MailboxGuid, MessageGuid, ModSeq, Uid};
+use core_types::{BoxFuture, EmailId, MailboxGuid, MessageGuid, ModSeq, Uid};
 use mailstore::StoreError;
 use mailstore::view::{MailboxView, continues};
 use state::digest;
@@ -46,45 +46,50 @@ struct Touched {
 
 impl Snapshot {
     /// The emails that may differ from those of an earlier state.
-    pub async fn changed_since(&self, state: &str) -> Result<BTreeMap<EmailId, Changed>, ChangesError> {
-        let mut since = Version::parse(state).ok_or(UNKNOWN_STATE)?;
-        let mut marks = Vec::new();
-        for view in self.index.views.values() {
-            marks.push((
-                view,
-                since.mailboxes.remove(&short_id(&view.mailbox)).unwrap_or_default(),
-            ));
-        }
-        ensure(
-            since.mailboxes.is_empty(),
-            "a mailbox was deleted or is no longer shared",
-        )?;
-        let (mut touched, mut edited) = (Vec::new(), Vec::new());
-        self.emails.compute(message_count(&self.index.views), || {
-            for (view, mark) in marks {
-                let (added, is_all) = additions(view, mark);
-                touched.extend(added);
-                edited.extend((!is_all).then_some((view, mark)));
+    pub fn changed_since<'a>(
+        &'a self,
+        state: &'a str,
+    ) -> BoxFuture<'a, Result<BTreeMap<EmailId, Changed>, ChangesError>> {
+        Box::pin(async move {
+            let mut since = Version::parse(state).ok_or(UNKNOWN_STATE)?;
+            let mut marks = Vec::new();
+            for view in self.index.views.values() {
+                marks.push((
+                    view,
+                    since.mailboxes.remove(&short_id(&view.mailbox)).unwrap_or_default(),
+                ));
             }
-        });
-        let moved: BTreeMap<_, _> = touched
-            .iter()
-            .map(|copy| (copy.row.guid, (copy.mailbox, &copy.row)))
-            .collect();
-        let mut older = Vec::new();
-        for (view, mark) in edited {
-            let (then, now) = (ModSeq(mark.modseq), view.mailbox.highest_modseq);
             ensure(
-                since.branch == self.version.branch && then < now && continues(then, now),
-                OTHER_HISTORY,
+                since.mailboxes.is_empty(),
+                "a mailbox was deleted or is no longer shared",
             )?;
-            older.extend(self.edits(view, mark, &moved).await?);
-        }
-        touched.extend(older);
-        let changed = self.emails.compute(touched.len(), || self.by_email(touched));
-        changed.ok_or(ChangesError::CannotCalculate(
-            "it is not known which emails were visible in that state",
-        ))
+            let (mut touched, mut edited) = (Vec::new(), Vec::new());
+            self.emails.compute(message_count(&self.index.views), || {
+                for (view, mark) in marks {
+                    let (added, is_all) = additions(view, mark);
+                    touched.extend(added);
+                    edited.extend((!is_all).then_some((view, mark)));
+                }
+            });
+            let moved: BTreeMap<_, _> = touched
+                .iter()
+                .map(|copy| (copy.row.guid, (copy.mailbox, &copy.row)))
+                .collect();
+            let mut older = Vec::new();
+            for (view, mark) in edited {
+                let (then, now) = (ModSeq(mark.modseq), view.mailbox.highest_modseq);
+                ensure(
+                    since.branch == self.version.branch && then < now && continues(then, now),
+                    OTHER_HISTORY,
+                )?;
+                older.extend(self.edits(view, mark, &moved).await?);
+            }
+            touched.extend(older);
+            let changed = self.emails.compute(touched.len(), || self.by_email(touched));
+            changed.ok_or(ChangesError::CannotCalculate(
+                "it is not known which emails were visible in that state",
+            ))
+        })
     }
 
     /// The messages of the earlier state that changed or left.

@@ -1,6 +1,6 @@
 //! Sorting emails (RFC 8621 4.4.2).
 
-use core_types::{EmailId, Flags};
+use core_types::{BoxFuture, EmailId, Flags};
 use mailstore::{StoreError, Value};
 use mime::{Address, Structure};
 
@@ -56,24 +56,30 @@ pub enum Collation {
 
 impl Snapshot {
     /// Sorts emails. Ties go by arrival and then by id, in the direction of the last comparator or else descending.
-    pub async fn sort(&self, mut ids: Vec<EmailId>, comparators: &[Comparator]) -> Result<Vec<EmailId>, StoreError> {
-        self.emails.compute(ids.len(), || {
-            ids.sort_by_cached_key(|id| self.copies(*id).map(|email| email.arrival()));
-            if !comparators.last().is_some_and(|last| last.is_ascending) {
-                ids.reverse();
-            }
-        });
-        // One stable sort per comparator, the least significant first.
-        let is_sorted = comparators.last().is_some_and(|last| last.key == SortKey::ReceivedAt);
-        for comparator in comparators.iter().rev().skip(is_sorted.into()) {
-            let values = self.sort_values(&ids, &comparator.key).await?;
-            ids = self.emails.compute(ids.len(), || {
-                let mut pairs: Vec<_> = values.into_iter().zip(ids).collect();
-                pairs.sort_by(|(a, _), (b, _)| if comparator.is_ascending { a.cmp(b) } else { b.cmp(a) });
-                pairs.into_iter().map(|(_, id)| id).collect()
+    pub fn sort<'a>(
+        &'a self,
+        mut ids: Vec<EmailId>,
+        comparators: &'a [Comparator],
+    ) -> BoxFuture<'a, Result<Vec<EmailId>, StoreError>> {
+        Box::pin(async move {
+            self.emails.compute(ids.len(), || {
+                ids.sort_by_cached_key(|id| self.copies(*id).map(|email| email.arrival()));
+                if !comparators.last().is_some_and(|last| last.is_ascending) {
+                    ids.reverse();
+                }
             });
-        }
-        Ok(ids)
+            // One stable sort per comparator, the least significant first.
+            let is_sorted = comparators.last().is_some_and(|last| last.key == SortKey::ReceivedAt);
+            for comparator in comparators.iter().rev().skip(is_sorted.into()) {
+                let values = self.sort_values(&ids, &comparator.key).await?;
+                ids = self.emails.compute(ids.len(), || {
+                    let mut pairs: Vec<_> = values.into_iter().zip(ids).collect();
+                    pairs.sort_by(|(a, _), (b, _)| if comparator.is_ascending { a.cmp(b) } else { b.cmp(a) });
+                    pairs.into_iter().map(|(_, id)| id).collect()
+                });
+            }
+            Ok(ids)
+        })
     }
 
     async fn sort_values(&self, ids: &[EmailId], key: &SortKey) -> Result<Vec<(u64, Option<Value>)>, StoreError> {

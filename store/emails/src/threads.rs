@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use core_types::{EmailId, Flags, MailboxGuid};
+use core_types::{BoxFuture, EmailId, Flags, MailboxGuid};
 use mailstore::StoreError;
 use state::rows::SpecialUse;
 
@@ -60,45 +60,49 @@ impl Snapshot {
     }
 
     /// The number of threads in each mailbox.
-    pub async fn thread_counts(&self) -> Result<BTreeMap<MailboxGuid, Counts>, StoreError> {
-        let threads = self.threads().await?;
-        Ok(self
-            .index
-            .views
-            .keys()
-            .map(|mailbox| (*mailbox, threads.counts(*mailbox)))
-            .collect())
+    pub fn thread_counts(&self) -> BoxFuture<'_, Result<BTreeMap<MailboxGuid, Counts>, StoreError>> {
+        Box::pin(async move {
+            let threads = self.threads().await?;
+            Ok(self
+                .index
+                .views
+                .keys()
+                .map(|mailbox| (*mailbox, threads.counts(*mailbox)))
+                .collect())
+        })
     }
 
     /// The first email of each of the first `limit` threads. On a cold node it reads no further than that, and derives
     /// the other threads in the background.
-    pub async fn collapse(&self, ids: &[EmailId], limit: usize) -> Result<Vec<EmailId>, StoreError> {
-        let (mut seen, mut firsts) = (BTreeSet::new(), Vec::new());
-        if self.has_threads() {
-            let threads = self.threads().await?;
-            return Ok(self.emails.compute(ids.len(), || {
-                ids.iter()
-                    .copied()
-                    .filter(|id| threads.thread_of(*id).is_some_and(|thread| seen.insert(thread)))
-                    .take(limit)
-                    .collect()
-            }));
-        }
-        for batch in ids.chunks(limit.max(COLLAPSE_BATCH_MIN)) {
-            for (id, thread) in batch.iter().zip(self.thread_ids(batch).await?) {
-                firsts.extend(seen.insert(thread.unwrap_or_else(|| lone_thread(*id))).then_some(*id));
+    pub fn collapse<'a>(&'a self, ids: &'a [EmailId], limit: usize) -> BoxFuture<'a, Result<Vec<EmailId>, StoreError>> {
+        Box::pin(async move {
+            let (mut seen, mut firsts) = (BTreeSet::new(), Vec::new());
+            if self.has_threads() {
+                let threads = self.threads().await?;
+                return Ok(self.emails.compute(ids.len(), || {
+                    ids.iter()
+                        .copied()
+                        .filter(|id| threads.thread_of(*id).is_some_and(|thread| seen.insert(thread)))
+                        .take(limit)
+                        .collect()
+                }));
             }
-            if firsts.len() >= limit {
-                break;
+            for batch in ids.chunks(limit.max(COLLAPSE_BATCH_MIN)) {
+                for (id, thread) in batch.iter().zip(self.thread_ids(batch).await?) {
+                    firsts.extend(seen.insert(thread.unwrap_or_else(|| lone_thread(*id))).then_some(*id));
+                }
+                if firsts.len() >= limit {
+                    break;
+                }
             }
-        }
-        firsts.truncate(limit);
-        if self.latest.threads.try_lock().is_ok() {
-            let snapshot = self.clone();
-            // The request that needs the threads reports any error.
-            tokio::spawn(async move { drop(snapshot.threads().await) });
-        }
-        Ok(firsts)
+            firsts.truncate(limit);
+            if self.latest.threads.try_lock().is_ok() {
+                let snapshot = self.clone();
+                // The request that needs the threads reports any error.
+                tokio::spawn(async move { drop(snapshot.threads().await) });
+            }
+            Ok(firsts)
+        })
     }
 
     /// Whether [`Self::threads`] has only the latest changes to work through.

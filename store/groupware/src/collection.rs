@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use directory::{Account, RecordType};
 use futures_util::future::try_join_all;
 use mailstore::AccountMail;
@@ -204,8 +205,8 @@ impl Collection {
     }
 
     /// Its objects, by name.
-    pub async fn entries(&self) -> Result<Vec<Arc<Entry>>> {
-        self.select(|_| true).await
+    pub fn entries(&self) -> BoxFuture<'_, Result<Vec<Arc<Entry>>>> {
+        Box::pin(async move { self.select(|_| true).await })
     }
 
     /// Those that may have an occurrence in a range of Unix seconds.
@@ -229,43 +230,51 @@ impl Collection {
     }
 
     /// An object.
-    pub async fn get(&self, name: &str) -> Result<Option<Object>> {
-        let entry = self.entry(name).await?;
-        Ok(self.read(entry.as_slice()).await?.pop())
+    pub fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Option<Object>>> {
+        Box::pin(async move {
+            let entry = self.entry(name).await?;
+            Ok(self.read(entry.as_slice()).await?.pop())
+        })
     }
 
     /// The object with a UID.
-    pub async fn find_uid(&self, uid: &str) -> Result<Option<Object>> {
-        let entry = match self.global {
-            Some(_) => self.select(|entry| entry.summary.uid == uid).await?.pop(),
-            None => self.home.index().await?.find_uid(&self.path, uid),
-        };
-        Ok(self.read(entry.as_slice()).await?.pop())
+    pub fn find_uid<'a>(&'a self, uid: &'a str) -> BoxFuture<'a, Result<Option<Object>>> {
+        Box::pin(async move {
+            let entry = match self.global {
+                Some(_) => self.select(|entry| entry.summary.uid == uid).await?.pop(),
+                None => self.home.index().await?.find_uid(&self.path, uid),
+            };
+            Ok(self.read(entry.as_slice()).await?.pop())
+        })
     }
 
     /// The objects as they are now, in order, without those that are gone. See [`crate::batches`].
-    pub async fn read(&self, entries: &[Arc<Entry>]) -> Result<Vec<Object>> {
-        allow_if(self.rights >= Rights::Read)?;
-        if self.global.is_some() {
-            return Ok(entries
-                .iter()
-                .filter_map(|entry| self.global_card(&entry.name))
-                .cloned()
-                .collect());
-        }
-        let mut objects = self.home.read(&self.path, entries).await?;
-        objects.retain(|object| self.shows(&object.entry));
-        Ok(objects)
+    pub fn read<'a>(&'a self, entries: &'a [Arc<Entry>]) -> BoxFuture<'a, Result<Vec<Object>>> {
+        Box::pin(async move {
+            allow_if(self.rights >= Rights::Read)?;
+            if self.global.is_some() {
+                return Ok(entries
+                    .iter()
+                    .filter_map(|entry| self.global_card(&entry.name))
+                    .cloned()
+                    .collect());
+            }
+            let mut objects = self.home.read(&self.path, entries).await?;
+            objects.retain(|object| self.shows(&object.entry));
+            Ok(objects)
+        })
     }
 
     /// The objects that may make the owner busy in a range, private ones too. Show only their busy periods.
-    pub async fn for_free_busy(&self, start: i64, end: i64) -> Result<Vec<Object>> {
-        let entries = self.home.index().await?.select(&self.path, |entry| {
-            matches!(entry.summary.kind, vobject::Kind::Event | vobject::Kind::FreeBusy)
-                && entry.summary.span.overlaps(TimeRange { start, end })
-        });
-        crate::files::check_total(&entries)?;
-        self.home.read(&self.path, &entries).await
+    pub fn for_free_busy(&self, start: i64, end: i64) -> BoxFuture<'_, Result<Vec<Object>>> {
+        Box::pin(async move {
+            let entries = self.home.index().await?.select(&self.path, |entry| {
+                matches!(entry.summary.kind, vobject::Kind::Event | vobject::Kind::FreeBusy)
+                    && entry.summary.span.overlaps(TimeRange { start, end })
+            });
+            crate::files::check_total(&entries)?;
+            self.home.read(&self.path, &entries).await
+        })
     }
 
     pub(crate) async fn select(&self, filter: impl Fn(&Entry) -> bool + Send) -> Result<Vec<Arc<Entry>>> {
@@ -316,13 +325,15 @@ impl Home {
     }
 
     /// Reads objects, whatever the user's rights.
-    pub(crate) async fn read(&self, path: &Path, entries: &[Arc<Entry>]) -> Result<Vec<Object>> {
-        let mut objects = Vec::with_capacity(entries.len());
-        for part in entries.chunks(CONCURRENT_READS) {
-            let reads: Vec<_> = part.iter().map(|entry| self.read_one(path, entry)).collect();
-            objects.extend(try_join_all(reads).await?.into_iter().flatten());
-        }
-        Ok(objects)
+    pub(crate) fn read<'a>(&'a self, path: &'a Path, entries: &'a [Arc<Entry>]) -> BoxFuture<'a, Result<Vec<Object>>> {
+        Box::pin(async move {
+            let mut objects = Vec::with_capacity(entries.len());
+            for part in entries.chunks(CONCURRENT_READS) {
+                let reads: Vec<_> = part.iter().map(|entry| self.read_one(path, entry)).collect();
+                objects.extend(try_join_all(reads).await?.into_iter().flatten());
+            }
+            Ok(objects)
+        })
     }
 
     pub(crate) async fn read_one(&self, path: &Path, entry: &Arc<Entry>) -> Result<Option<Object>> {

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use core_types::{BlobId, UnixMillis};
+use core_types::{BlobId, BoxFuture, UnixMillis};
 use futures_util::future::try_join_all;
 use mailstore::retention::{DELETED_COLLECTION, DELETED_OBJECT, deletion_stamp, deletion_time};
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Version};
@@ -41,16 +41,18 @@ pub struct Deleted {
 
 impl Collection {
     /// Deletes the collection with its objects. A grantee gives up the share instead.
-    pub async fn remove(&self) -> Result<()> {
-        if let Actor::Grantee(user, _) = &self.home.0.actor {
-            return Box::pin(self.leave(user)).await;
-        }
-        allow_if(self.may_delete() && self.name != DEFAULT)?;
-        let grantees = self.sharing().await?.grants.into_keys().collect();
-        let time = self.home.now();
-        self.home.retry(|| self.try_remove(time)).await?;
-        Box::pin(self.drop_pointers(grantees)).await;
-        Ok(())
+    pub fn remove(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            if let Actor::Grantee(user, _) = &self.home.0.actor {
+                return Box::pin(self.leave(user)).await;
+            }
+            allow_if(self.may_delete() && self.name != DEFAULT)?;
+            let grantees = self.sharing().await?.grants.into_keys().collect();
+            let time = self.home.now();
+            self.home.retry(|| self.try_remove(time)).await?;
+            Box::pin(self.drop_pointers(grantees)).await;
+            Ok(())
+        })
     }
 
     /// The collection and its objects get the same time of deletion, by which they are undeleted together.
@@ -91,70 +93,74 @@ impl Collection {
 
 impl Home {
     /// A page of what was deleted, and the cursor of the next. Collections come first, then objects from the newest.
-    pub async fn deleted(&self, after: Option<&str>) -> Result<(Vec<Deleted>, Option<String>)> {
-        allow_if(self.is_own())?;
-        let (mut found, mut titles) = (Vec::new(), BTreeMap::new());
-        let collections = scan(&self.0.mail, DELETED_COLLECTION, |record| {
-            let Some((path, _, mut deleted)) = parse(&record) else {
-                return;
-            };
-            deleted.title = Properties::decode(inline(&record))
-                .title(path.kind, &path.name)
-                .to_owned();
-            titles.entry(path.clone()).or_insert_with(|| deleted.title.clone());
-            found.extend(after.is_none().then_some((path, deleted, true)));
-        });
-        collections.await?;
-        // A `0` sorts after the slash that follows the id.
-        let after = after.map(|id| format!("{id}0"));
-        let page = self
-            .0
-            .mail
-            .records(DELETED_OBJECT, "", after.as_deref(), PAGE_OBJECTS)
-            .await?;
-        for record in &page.records {
-            let Some((path, _, mut deleted)) = parse(record) else {
-                continue;
-            };
-            let value = self.0.mail.read_value(&record.value).await.unwrap_or_default();
-            (deleted.uid, deleted.title) = self.0.groupware.blocking(move || uid_and_title(&value)).await;
-            found.push((path, deleted, false));
-        }
-        if found.is_empty() {
-            return Ok((Vec::new(), None));
-        }
-        let next = found.last().filter(|_| page.more).map(|(_, last, _)| last.id.clone());
-        let (index, unset) = (self.index().await?, Properties::default());
-        let complete = found.into_iter().map(|(path, deleted, is_collection)| Deleted {
-            collection: match (index.properties.get(&path), titles.get(&path)) {
-                (None, Some(title)) => title.clone(),
-                (live, _) => live.unwrap_or(&unset).title(path.kind, &path.name).to_owned(),
-            },
-            is_present: if is_collection {
-                index.has(&path)
-            } else {
-                index.find_uid(&path, &deleted.uid).is_some()
-            },
-            ..deleted
-        });
-        Ok((complete.collect(), next))
+    pub fn deleted<'a>(&'a self, after: Option<&'a str>) -> BoxFuture<'a, Result<(Vec<Deleted>, Option<String>)>> {
+        Box::pin(async move {
+            allow_if(self.is_own())?;
+            let (mut found, mut titles) = (Vec::new(), BTreeMap::new());
+            let collections = scan(&self.0.mail, DELETED_COLLECTION, |record| {
+                let Some((path, _, mut deleted)) = parse(&record) else {
+                    return;
+                };
+                deleted.title = Properties::decode(inline(&record))
+                    .title(path.kind, &path.name)
+                    .to_owned();
+                titles.entry(path.clone()).or_insert_with(|| deleted.title.clone());
+                found.extend(after.is_none().then_some((path, deleted, true)));
+            });
+            collections.await?;
+            // A `0` sorts after the slash that follows the id.
+            let after = after.map(|id| format!("{id}0"));
+            let page = self
+                .0
+                .mail
+                .records(DELETED_OBJECT, "", after.as_deref(), PAGE_OBJECTS)
+                .await?;
+            for record in &page.records {
+                let Some((path, _, mut deleted)) = parse(record) else {
+                    continue;
+                };
+                let value = self.0.mail.read_value(&record.value).await.unwrap_or_default();
+                (deleted.uid, deleted.title) = self.0.groupware.blocking(move || uid_and_title(&value)).await;
+                found.push((path, deleted, false));
+            }
+            if found.is_empty() {
+                return Ok((Vec::new(), None));
+            }
+            let next = found.last().filter(|_| page.more).map(|(_, last, _)| last.id.clone());
+            let (index, unset) = (self.index().await?, Properties::default());
+            let complete = found.into_iter().map(|(path, deleted, is_collection)| Deleted {
+                collection: match (index.properties.get(&path), titles.get(&path)) {
+                    (None, Some(title)) => title.clone(),
+                    (live, _) => live.unwrap_or(&unset).title(path.kind, &path.name).to_owned(),
+                },
+                is_present: if is_collection {
+                    index.has(&path)
+                } else {
+                    index.find_uid(&path, &deleted.uid).is_some()
+                },
+                ..deleted
+            });
+            Ok((complete.collect(), next))
+        })
     }
 
     /// Brings back objects, and collections with the objects that they had. Returns how many of both came back.
-    pub async fn undelete(&self, ids: &[String]) -> Result<usize> {
-        let mut found = self.find_all_deleted(ids).await?;
-        // Of several deletions of one UID, the newest comes back.
-        found.sort_by(|one, other| one.1.name.cmp(&other.1.name));
-        let (mut count, mut objects) = (0, Vec::new());
-        for (kind, record) in found {
-            if kind == DELETED_OBJECT {
-                objects.push(record);
-            } else {
-                count += self.undelete_objects(&std::mem::take(&mut objects)).await?;
-                count += self.undelete_collection(&record).await?;
+    pub fn undelete<'a>(&'a self, ids: &'a [String]) -> BoxFuture<'a, Result<usize>> {
+        Box::pin(async move {
+            let mut found = self.find_all_deleted(ids).await?;
+            // Of several deletions of one UID, the newest comes back.
+            found.sort_by(|one, other| one.1.name.cmp(&other.1.name));
+            let (mut count, mut objects) = (0, Vec::new());
+            for (kind, record) in found {
+                if kind == DELETED_OBJECT {
+                    objects.push(record);
+                } else {
+                    count += self.undelete_objects(&std::mem::take(&mut objects)).await?;
+                    count += self.undelete_collection(&record).await?;
+                }
             }
-        }
-        Ok(count + self.undelete_objects(&objects).await?)
+            Ok(count + self.undelete_objects(&objects).await?)
+        })
     }
 
     async fn undelete_collection(&self, record: &Record) -> Result<usize> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use core_types::limits::{RECORD_INLINE_BYTES_MAX, VOBJECT_IMPORT_BYTES_MAX};
 use state::records::{RecordChange, RecordKey, Version};
 
@@ -38,87 +39,95 @@ pub(crate) type Addition = (Object, Option<RecordChange>);
 
 impl Collection {
     /// Stores the objects of an `.ics` or `.vcf` file. Importing it again finishes an import that failed half way.
-    pub async fn import(&self, file: Vec<u8>) -> Result<Imported> {
-        allow_if(self.is_writable() && self.kind != Kind::Inbox)?;
-        let (home, kind) = (&self.home, self.kind);
-        let (mut objects, mut skipped) = home.0.groupware.blocking(move || split(kind, file)).await?;
-        let index = home.index().await?;
-        let (mut count, mut weight, mut bytes) = (0, 0, 0);
-        objects.retain(|(Object { entry, .. }, _)| {
-            let current = index.find_uid(&self.path, &entry.summary.uid);
-            let is_visible = current.as_ref().is_none_or(|current| self.shows(current));
-            if let Err(error) = self.check_takes(entry).and_then(|()| allow_if(is_visible)) {
-                skipped.push(format!("{}: {error}", entry.summary.uid));
-                return false;
-            }
-            match current {
-                Some(current) => bytes += entry.size.saturating_sub(current.size),
-                None => (count, weight, bytes) = (count + 1, weight + entry.weight(), bytes + self.path.cost(entry)),
-            }
-            true
-        });
-        index.check_room(count, weight)?;
-        drop(index);
-        Box::pin(home.make_room(bytes)).await?;
-        let added = home.add_all(&self.path, &objects, Mode::Import).await?;
-        Ok(Imported { skipped, ..added })
+    pub fn import(&self, file: Vec<u8>) -> BoxFuture<'_, Result<Imported>> {
+        Box::pin(async move {
+            allow_if(self.is_writable() && self.kind != Kind::Inbox)?;
+            let (home, kind) = (&self.home, self.kind);
+            let (mut objects, mut skipped) = home.0.groupware.blocking(move || split(kind, file)).await?;
+            let index = home.index().await?;
+            let (mut count, mut weight, mut bytes) = (0, 0, 0);
+            objects.retain(|(Object { entry, .. }, _)| {
+                let current = index.find_uid(&self.path, &entry.summary.uid);
+                let is_visible = current.as_ref().is_none_or(|current| self.shows(current));
+                if let Err(error) = self.check_takes(entry).and_then(|()| allow_if(is_visible)) {
+                    skipped.push(format!("{}: {error}", entry.summary.uid));
+                    return false;
+                }
+                match current {
+                    Some(current) => bytes += entry.size.saturating_sub(current.size),
+                    None => {
+                        (count, weight, bytes) = (count + 1, weight + entry.weight(), bytes + self.path.cost(entry))
+                    }
+                }
+                true
+            });
+            index.check_room(count, weight)?;
+            drop(index);
+            Box::pin(home.make_room(bytes)).await?;
+            let added = home.add_all(&self.path, &objects, Mode::Import).await?;
+            Ok(Imported { skipped, ..added })
+        })
     }
 
     /// The objects that the user sees, as one `.ics` or `.vcf` file.
-    pub async fn export(&self) -> Result<Vec<u8>> {
-        let entries = self.entries().await?;
-        check_total(&entries)?;
-        let mut export = vobject::Export::new(self.kind.format(), self.display_name());
-        for batch in batches(&entries) {
-            let objects = self.read(batch).await?;
-            let push = move || {
-                objects.iter().for_each(|object| export.push(&object.bytes));
-                export
-            };
-            export = self.home.0.groupware.blocking(push).await;
-        }
-        Ok(export.finish().into_bytes())
+    pub fn export(&self) -> BoxFuture<'_, Result<Vec<u8>>> {
+        Box::pin(async move {
+            let entries = self.entries().await?;
+            check_total(&entries)?;
+            let mut export = vobject::Export::new(self.kind.format(), self.display_name());
+            for batch in batches(&entries) {
+                let objects = self.read(batch).await?;
+                let push = move || {
+                    objects.iter().for_each(|object| export.push(&object.bytes));
+                    export
+                };
+                export = self.home.0.groupware.blocking(push).await;
+            }
+            Ok(export.finish().into_bytes())
+        })
     }
 }
 
 impl Home {
     /// Adds the collections and objects among a backup's records that are missing. Returns the number of such objects.
-    pub async fn restore(&self, records: Vec<(RecordKey, Vec<u8>)>, dry_run: bool) -> Result<usize> {
-        allow_if(self.is_own())?;
-        let mut collections = BTreeMap::<Path, (Option<Vec<u8>>, Vec<Addition>)>::new();
-        for (key, value) in records {
-            let (path, name) = Path::parse(&key.name)
-                .filter(|(path, _)| !path.is_global())
-                .ok_or(Error::InvalidName)?;
-            let (name, (properties, objects)) = (name.to_owned(), collections.entry(path).or_default());
-            match key.kind.as_str() {
-                COLLECTION if value.len() <= RECORD_INLINE_BYTES_MAX => *properties = Some(value),
-                OBJECT => {
-                    let describe = move || Object::from_value(&name, Version::default(), value);
-                    objects.push((self.0.groupware.blocking(describe).await, None));
+    pub fn restore(&self, records: Vec<(RecordKey, Vec<u8>)>, dry_run: bool) -> BoxFuture<'_, Result<usize>> {
+        Box::pin(async move {
+            allow_if(self.is_own())?;
+            let mut collections = BTreeMap::<Path, (Option<Vec<u8>>, Vec<Addition>)>::new();
+            for (key, value) in records {
+                let (path, name) = Path::parse(&key.name)
+                    .filter(|(path, _)| !path.is_global())
+                    .ok_or(Error::InvalidName)?;
+                let (name, (properties, objects)) = (name.to_owned(), collections.entry(path).or_default());
+                match key.kind.as_str() {
+                    COLLECTION if value.len() <= RECORD_INLINE_BYTES_MAX => *properties = Some(value),
+                    OBJECT => {
+                        let describe = move || Object::from_value(&name, Version::default(), value);
+                        objects.push((self.0.groupware.blocking(describe).await, None));
+                    }
+                    _ => return Err(Error::InvalidName),
                 }
-                _ => return Err(Error::InvalidName),
             }
-        }
-        // A client has dealt with the scheduling messages that are gone.
-        collections.retain(|path, _| path.kind != Kind::Inbox);
-        let mut missing = 0;
-        for (path, (properties, mut objects)) in collections {
-            let index = self.index().await?;
-            objects.retain(|(object, _)| {
-                let uid = &object.entry.summary.uid;
-                !uid.is_empty() && index.find_uid(&path, uid).is_none()
-            });
-            drop(index);
-            if dry_run {
-                missing += objects.len();
-                continue;
+            // A client has dealt with the scheduling messages that are gone.
+            collections.retain(|path, _| path.kind != Kind::Inbox);
+            let mut missing = 0;
+            for (path, (properties, mut objects)) in collections {
+                let index = self.index().await?;
+                objects.retain(|(object, _)| {
+                    let uid = &object.entry.summary.uid;
+                    !uid.is_empty() && index.find_uid(&path, uid).is_none()
+                });
+                drop(index);
+                if dry_run {
+                    missing += objects.len();
+                    continue;
+                }
+                let properties = properties.unwrap_or_else(|| Properties::default().encode());
+                self.ensure_collection(&path, properties).await?;
+                missing += self.add_all(&path, &objects, Mode::Restore).await?.created;
             }
-            let properties = properties.unwrap_or_else(|| Properties::default().encode());
-            self.ensure_collection(&path, properties).await?;
-            missing += self.add_all(&path, &objects, Mode::Restore).await?.created;
-        }
-        Ok(missing)
+            Ok(missing)
+        })
     }
 
     pub(crate) async fn ensure_collection(&self, path: &Path, properties: Vec<u8>) -> Result<()> {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use admin_types::settings::{GLOBAL_ADDRESS_BOOK, GLOBAL_ADDRESS_BOOK_EXCLUDE, ON};
-use core_types::{AccountId, Address, Domain, LruCache};
+use core_types::{AccountId, Address, BoxFuture, Domain, LruCache};
 use directory::{Access, Account, Directory};
 use identity::tenants;
 use state::Effect;
@@ -65,19 +65,26 @@ impl GlobalContact {
 
 impl Groupware {
     /// The contacts of a user's global address book in which each word of `text` begins a word, by name.
-    pub async fn search_global(&self, user: &Account, text: &str) -> Result<Vec<Arc<GlobalContact>>, Error> {
-        let mut books = self.inner.global.0.lock().await;
-        let book = current(self, &mut books, &user.address.domain).await?;
-        let contacts = Arc::clone(&book.ok_or(Error::NotFound)?.contacts);
-        drop(books);
-        let text = text.to_lowercase();
-        let search = move || {
-            let typed: Vec<_> = words(&text).take(SEARCH_WORDS_MAX).collect();
-            let has = |contact: &GlobalContact, start: &str| words(&contact.words).any(|word| word.starts_with(start));
-            let found = contacts.iter().filter(|it| typed.iter().all(|start| has(it, start)));
-            found.cloned().collect()
-        };
-        Ok(self.blocking(search).await)
+    pub fn search_global<'a>(
+        &'a self,
+        user: &'a Account,
+        text: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<Arc<GlobalContact>>, Error>> {
+        Box::pin(async move {
+            let mut books = self.inner.global.0.lock().await;
+            let book = current(self, &mut books, &user.address.domain).await?;
+            let contacts = Arc::clone(&book.ok_or(Error::NotFound)?.contacts);
+            drop(books);
+            let text = text.to_lowercase();
+            let search = move || {
+                let typed: Vec<_> = words(&text).take(SEARCH_WORDS_MAX).collect();
+                let has =
+                    |contact: &GlobalContact, start: &str| words(&contact.words).any(|word| word.starts_with(start));
+                let found = contacts.iter().filter(|it| typed.iter().all(|start| has(it, start)));
+                found.cloned().collect()
+            };
+            Ok(self.blocking(search).await)
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use core_types::BoxFuture;
 use core_types::limits::GROUPWARE_COLLECTIONS_MAX;
 use directory::{Access, Account};
 use mailstore::{AccountMail, StoreError};
@@ -79,19 +80,28 @@ impl Home {
     }
 
     /// A collection on which the user has rights.
-    pub async fn collection(&self, kind: Kind, name: &str) -> Result<Collection> {
-        let path = Path::new(kind, name);
-        let rights = self.rights(&path).ok_or(Error::NotFound)?;
-        Box::pin(Collection::open(self, path, rights)).await
+    pub fn collection<'a>(&'a self, kind: Kind, name: &'a str) -> BoxFuture<'a, Result<Collection>> {
+        Box::pin(async move {
+            let path = Path::new(kind, name);
+            let rights = self.rights(&path).ok_or(Error::NotFound)?;
+            Box::pin(Collection::open(self, path, rights)).await
+        })
     }
 
     /// Creates a calendar or an address book. Only the owner may.
-    pub async fn create(&self, kind: Kind, name: &str, properties: Properties) -> Result<Collection> {
-        allow_if(self.is_own() && !self.0.access.read_only && kind != Kind::Inbox)?;
-        properties.check_size()?;
-        self.add_collection(&Path::new(kind, name), properties.encode(), true)
-            .await?;
-        self.collection(kind, name).await
+    pub fn create<'a>(
+        &'a self,
+        kind: Kind,
+        name: &'a str,
+        properties: Properties,
+    ) -> BoxFuture<'a, Result<Collection>> {
+        Box::pin(async move {
+            allow_if(self.is_own() && !self.0.access.read_only && kind != Kind::Inbox)?;
+            properties.check_size()?;
+            self.add_collection(&Path::new(kind, name), properties.encode(), true)
+                .await?;
+            self.collection(kind, name).await
+        })
     }
 
     /// The first readable object with a UID in the collections of a type, other than the global address book.

@@ -19,7 +19,7 @@ mod write;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-use core_types::BlockingPool;
+use core_types::{BlockingPool, BoxFuture};
 use directory::{Access, Account};
 use mailstore::{AccountMail, MailStore};
 use state::records::Scope;
@@ -92,12 +92,14 @@ impl Groupware {
     }
 
     /// An owner's collections as a user may see them. Open it anew for each request.
-    pub async fn home(&self, user: &Account, owner: &Account) -> Result<Home> {
-        let access = self.access(user).await?;
-        if user.id != owner.id {
-            return Box::pin(self.shared_home(user, owner, access)).await;
-        }
-        Ok(Home::new(self, self.synced(owner).await?, Actor::Owner, access))
+    pub fn home<'a>(&'a self, user: &'a Account, owner: &'a Account) -> BoxFuture<'a, Result<Home>> {
+        Box::pin(async move {
+            let access = self.access(user).await?;
+            if user.id != owner.id {
+                return Box::pin(self.shared_home(user, owner, access)).await;
+            }
+            Ok(Home::new(self, self.synced(owner).await?, Actor::Owner, access))
+        })
     }
 
     /// The same for the server itself: with the owner's rights, without restrictions and the global address book.
@@ -127,7 +129,7 @@ impl Groupware {
 }
 
 /// Keeps a large future out of those of its callers.
-type Boxed<'a, T> = futures_util::future::BoxFuture<'a, Result<T>>;
+type Boxed<'a, T> = BoxFuture<'a, Result<T>>;
 
 /// The budget of the index: about 130,000 objects. Reason: the largest account fits beside others.
 const INDEX_BYTES: usize = 64 * 1024 * 1024;

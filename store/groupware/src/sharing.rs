@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin_types::values::clean_address;
-use core_types::{AccountId, Address, Domain, hex};
+use core_types::{AccountId, Address, BoxFuture, Domain, hex};
 use directory::{Access, Account};
 use futures_util::future::join_all;
 use identity::tenants;
@@ -22,33 +22,35 @@ use crate::{Collection, Error, Groupware, Home, Kind, Result, Rights};
 
 impl Groupware {
     /// The collections of a type that others share with a user. An owner whose group is unavailable is left out.
-    pub async fn shared_with(&self, user: &Account, kind: Kind) -> Result<Vec<Collection>> {
-        let (mut owners, directory) = (BTreeSet::new(), self.store().directory());
-        for scope in [Scope::Account(user.id), Scope::Domain(user.address.domain.clone())] {
-            let (mut after, mut more) = (None::<String>, true);
-            while more && owners.len() < OWNERS_MAX {
-                let page = directory
-                    .records(&scope, SHARED_BY, "", after.as_deref(), usize::MAX)
-                    .await?;
-                (after, more) = (page.records.last().map(|last| last.name.clone()), page.more);
-                let pointers = page.records.iter().filter_map(|record| record.name.split_once('/'));
-                let pointers = pointers.filter(|(_, path)| path.starts_with(kind.as_str()));
-                owners.extend(pointers.filter_map(|(owner, _)| AccountId::parse_hex(owner)));
-            }
-        }
-        let owners: Vec<_> = owners.into_iter().filter(|owner| *owner != user.id).collect();
-        let mut collections = Vec::new();
-        for owners in owners.chunks(CONCURRENT_READS) {
-            let reads: Vec<_> = owners.iter().map(|owner| self.shared_by(*owner, user, kind)).collect();
-            for shared in join_all(reads).await {
-                match shared {
-                    Ok(shared) => collections.extend(shared),
-                    Err(Error::NotFound) => {}
-                    Err(error) => tracing::warn!(%error, "cannot list a shared calendar or address book"),
+    pub fn shared_with<'a>(&'a self, user: &'a Account, kind: Kind) -> BoxFuture<'a, Result<Vec<Collection>>> {
+        Box::pin(async move {
+            let (mut owners, directory) = (BTreeSet::new(), self.store().directory());
+            for scope in [Scope::Account(user.id), Scope::Domain(user.address.domain.clone())] {
+                let (mut after, mut more) = (None::<String>, true);
+                while more && owners.len() < OWNERS_MAX {
+                    let page = directory
+                        .records(&scope, SHARED_BY, "", after.as_deref(), usize::MAX)
+                        .await?;
+                    (after, more) = (page.records.last().map(|last| last.name.clone()), page.more);
+                    let pointers = page.records.iter().filter_map(|record| record.name.split_once('/'));
+                    let pointers = pointers.filter(|(_, path)| path.starts_with(kind.as_str()));
+                    owners.extend(pointers.filter_map(|(owner, _)| AccountId::parse_hex(owner)));
                 }
             }
-        }
-        Ok(collections)
+            let owners: Vec<_> = owners.into_iter().filter(|owner| *owner != user.id).collect();
+            let mut collections = Vec::new();
+            for owners in owners.chunks(CONCURRENT_READS) {
+                let reads: Vec<_> = owners.iter().map(|owner| self.shared_by(*owner, user, kind)).collect();
+                for shared in join_all(reads).await {
+                    match shared {
+                        Ok(shared) => collections.extend(shared),
+                        Err(Error::NotFound) => {}
+                        Err(error) => tracing::warn!(%error, "cannot list a shared calendar or address book"),
+                    }
+                }
+            }
+            Ok(collections)
+        })
     }
 
     async fn shared_by(&self, owner: AccountId, user: &Account, kind: Kind) -> Result<Vec<Collection>> {
@@ -78,22 +80,24 @@ impl Groupware {
     }
 
     /// The calendar of a feed link's token, read-only and without its private objects.
-    pub async fn feed(&self, token: &str) -> Result<Collection> {
-        let (owner, secret) = token.split_once('-').ok_or(Error::NotFound)?;
-        let owner = AccountId::parse_hex(owner).ok_or(Error::NotFound)?;
-        let owner = self.account(owner).await?.ok_or(Error::NotFound)?;
-        if self.access(&owner).await?.disabled {
-            return Err(Error::NotFound);
-        }
-        let mail = self.synced(&owner).await?;
-        // Hashes are compared in constant time.
-        let wanted = blake3::hash(secret.as_bytes());
-        let found = select(&mail, |sharing| {
-            sharing.feed.filter(|feed| blake3::hash(feed.as_bytes()) == wanted)
-        });
-        let (path, _) = found.await?.pop_first().ok_or(Error::NotFound)?;
-        let home = Home::new(self, mail, Actor::Feed(path.clone()), Access::default());
-        home.collection(path.kind, &path.name).await
+    pub fn feed<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Result<Collection>> {
+        Box::pin(async move {
+            let (owner, secret) = token.split_once('-').ok_or(Error::NotFound)?;
+            let owner = AccountId::parse_hex(owner).ok_or(Error::NotFound)?;
+            let owner = self.account(owner).await?.ok_or(Error::NotFound)?;
+            if self.access(&owner).await?.disabled {
+                return Err(Error::NotFound);
+            }
+            let mail = self.synced(&owner).await?;
+            // Hashes are compared in constant time.
+            let wanted = blake3::hash(secret.as_bytes());
+            let found = select(&mail, |sharing| {
+                sharing.feed.filter(|feed| blake3::hash(feed.as_bytes()) == wanted)
+            });
+            let (path, _) = found.await?.pop_first().ok_or(Error::NotFound)?;
+            let home = Home::new(self, mail, Actor::Feed(path.clone()), Access::default());
+            home.collection(path.kind, &path.name).await
+        })
     }
 
     pub(crate) async fn shared_home(&self, user: &Account, owner: &Account, mut access: Access) -> Result<Home> {
@@ -126,45 +130,49 @@ impl Groupware {
 
 impl Collection {
     /// The grantees, each an address or `@DOMAIN`, and their rights.
-    pub async fn shares(&self) -> Result<Vec<(String, Rights)>> {
-        let mut shares = Vec::new();
-        for (key, rights) in self.sharing().await?.grants {
-            let grantee = match AccountId::parse_hex(&key) {
-                Some(id) => self
-                    .home
-                    .0
-                    .groupware
-                    .account(id)
-                    .await?
-                    .map(|user| user.address.to_string()),
-                None => Some(key),
-            };
-            shares.extend(grantee.map(|grantee| (grantee, rights)));
-        }
-        shares.sort();
-        Ok(shares)
+    pub fn shares(&self) -> BoxFuture<'_, Result<Vec<(String, Rights)>>> {
+        Box::pin(async move {
+            let mut shares = Vec::new();
+            for (key, rights) in self.sharing().await?.grants {
+                let grantee = match AccountId::parse_hex(&key) {
+                    Some(id) => self
+                        .home
+                        .0
+                        .groupware
+                        .account(id)
+                        .await?
+                        .map(|user| user.address.to_string()),
+                    None => Some(key),
+                };
+                shares.extend(grantee.map(|grantee| (grantee, rights)));
+            }
+            shares.sort();
+            Ok(shares)
+        })
     }
 
     /// Sets the rights of an address or of `@DOMAIN`. `None` revokes them.
-    pub async fn share(&self, grantee: &str, rights: Option<Rights>) -> Result<()> {
-        let is_grantable = match rights {
-            Some(Rights::FreeBusy) => self.kind == Kind::Calendar,
-            rights => rights != Some(Rights::Owner) && self.kind != Kind::Inbox,
-        };
-        allow_if(self.rights == Rights::Owner && self.is_writable() && is_grantable)?;
-        let key = Box::pin(self.find_grantee(grantee, rights.is_none())).await?;
-        let key = key.ok_or_else(|| Error::UnknownGrantee(grantee.to_owned()))?;
-        let Some(rights) = rights else {
-            return Box::pin(self.revoke(key)).await;
-        };
-        if !self.sharing().await?.grants.contains_key(&key) && self.shares().await?.len() >= GRANTEES_MAX {
-            return Err(Error::Limit("shares"));
-        }
-        // The pointer comes first, so that no failure leaves a share that cannot be found.
-        let pointer = self.pointer(&key, Some(b"{}".to_vec())).into_iter().collect();
-        self.home.0.mail.store().directory().change_records(pointer).await?;
-        self.edit_sharing(&|sharing| sharing.grants.extend([(key.clone(), rights)]))
-            .await
+    pub fn share<'a>(&'a self, grantee: &'a str, rights: Option<Rights>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let is_grantable = match rights {
+                Some(Rights::FreeBusy) => self.kind == Kind::Calendar,
+                rights => rights != Some(Rights::Owner) && self.kind != Kind::Inbox,
+            };
+            allow_if(self.rights == Rights::Owner && self.is_writable() && is_grantable)?;
+            let key = Box::pin(self.find_grantee(grantee, rights.is_none())).await?;
+            let key = key.ok_or_else(|| Error::UnknownGrantee(grantee.to_owned()))?;
+            let Some(rights) = rights else {
+                return Box::pin(self.revoke(key)).await;
+            };
+            if !self.sharing().await?.grants.contains_key(&key) && self.shares().await?.len() >= GRANTEES_MAX {
+                return Err(Error::Limit("shares"));
+            }
+            // The pointer comes first, so that no failure leaves a share that cannot be found.
+            let pointer = self.pointer(&key, Some(b"{}".to_vec())).into_iter().collect();
+            self.home.0.mail.store().directory().change_records(pointer).await?;
+            self.edit_sharing(&|sharing| sharing.grants.extend([(key.clone(), rights)]))
+                .await
+        })
     }
 
     /// The token of the feed link, if there is one.

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use core_types::hex;
+use core_types::{BoxFuture, hex};
 use state::records::Version;
 
 use crate::home::allow_if;
@@ -28,24 +28,26 @@ pub struct Changes {
 
 impl Collection {
     /// At most `limit` changes since a token. Without one, every object is new.
-    pub async fn changes(&self, token: Option<&str>, limit: usize) -> Result<Changes> {
-        allow_if(self.rights >= Rights::Read)?;
-        let (version, after) = self
-            .parse_token(token.unwrap_or(&self.sync_token))
-            .ok_or(Error::InvalidToken)?;
-        let limit = limit.max(1);
-        if token.is_some() && after.is_none() {
-            return self.changes_since(version, limit).await;
-        }
-        let mut changed = self.select(|entry| Some(&entry.name) > after.as_ref()).await?;
-        let more = changed.len() > limit;
-        changed.truncate(limit);
-        let token = self.token(version, changed.last().filter(|_| more).map(|last| last.name.as_str()));
-        Ok(Changes {
-            changed,
-            removed: Vec::new(),
-            token,
-            more,
+    pub fn changes<'a>(&'a self, token: Option<&'a str>, limit: usize) -> BoxFuture<'a, Result<Changes>> {
+        Box::pin(async move {
+            allow_if(self.rights >= Rights::Read)?;
+            let (version, after) = self
+                .parse_token(token.unwrap_or(&self.sync_token))
+                .ok_or(Error::InvalidToken)?;
+            let limit = limit.max(1);
+            if token.is_some() && after.is_none() {
+                return self.changes_since(version, limit).await;
+            }
+            let mut changed = self.select(|entry| Some(&entry.name) > after.as_ref()).await?;
+            let more = changed.len() > limit;
+            changed.truncate(limit);
+            let token = self.token(version, changed.last().filter(|_| more).map(|last| last.name.as_str()));
+            Ok(Changes {
+                changed,
+                removed: Vec::new(),
+                token,
+                more,
+            })
         })
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Value};
 
 use crate::home::allow_if;
@@ -68,28 +69,30 @@ impl Collection {
     }
 
     /// The same, in one op with other changes of the owner's records.
-    pub async fn put_with(
-        &self,
-        name: &str,
+    pub fn put_with<'a>(
+        &'a self,
+        name: &'a str,
         bytes: Vec<u8>,
-        condition: &Condition,
+        condition: &'a Condition,
         tag: ScheduleTag,
         extra: Vec<RecordChange>,
-    ) -> Result<Written> {
-        allow_if(self.is_writable())?;
-        check_name(name)?;
-        let (home, kind, name) = (&self.home, self.kind, name.to_owned());
-        let object = home
-            .0
-            .groupware
-            .blocking(move || Object::new(kind, &name, bytes))
-            .await?;
-        self.check_takes(&object.entry)?;
-        match home.retry(|| self.try_put(&object, condition, tag, &extra)).await {
-            Err(Error::OverQuota) => Box::pin(home.make_room(self.path.cost(&object.entry))).await?,
-            written => return written,
-        }
-        home.retry(|| self.try_put(&object, condition, tag, &extra)).await
+    ) -> BoxFuture<'a, Result<Written>> {
+        Box::pin(async move {
+            allow_if(self.is_writable())?;
+            check_name(name)?;
+            let (home, kind, name) = (&self.home, self.kind, name.to_owned());
+            let object = home
+                .0
+                .groupware
+                .blocking(move || Object::new(kind, &name, bytes))
+                .await?;
+            self.check_takes(&object.entry)?;
+            match home.retry(|| self.try_put(&object, condition, tag, &extra)).await {
+                Err(Error::OverQuota) => Box::pin(home.make_room(self.path.cost(&object.entry))).await?,
+                written => return written,
+            }
+            home.retry(|| self.try_put(&object, condition, tag, &extra)).await
+        })
     }
 
     async fn try_put(
@@ -137,8 +140,8 @@ impl Collection {
     }
 
     /// Deletes an object. Unless it is a scheduling message, it can be undeleted.
-    pub async fn delete(&self, name: &str, condition: &Condition) -> Result<()> {
-        self.delete_with(name, condition, Vec::new()).await
+    pub fn delete<'a>(&'a self, name: &'a str, condition: &'a Condition) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { self.delete_with(name, condition, Vec::new()).await })
     }
 
     /// The same, in one op with other changes of the owner's records.
@@ -155,35 +158,39 @@ impl Collection {
     }
 
     /// Moves or renames an object. That is atomic within an account. To another account it is copied and then deleted.
-    pub async fn move_to(
-        &self,
-        name: &str,
-        condition: &Condition,
-        target: &Self,
-        new_name: &str,
+    pub fn move_to<'a>(
+        &'a self,
+        name: &'a str,
+        condition: &'a Condition,
+        target: &'a Self,
+        new_name: &'a str,
         overwrite: bool,
-    ) -> Result<Written> {
-        let is_same_owner = self.owner().id == target.owner().id;
-        allow_if(self.is_writable() && target.is_writable() && self.kind == target.kind && self.kind != Kind::Inbox)?;
-        // RFC 4918 9.9.4: the source is not the destination.
-        allow_if(!(is_same_owner && self.path == target.path && name == new_name))?;
-        allow_if(is_same_owner || self.may_delete())?;
-        check_name(new_name)?;
-        let free = if overwrite { Condition::Any } else { Condition::Absent };
-        let attempt = || async {
-            let object = self.get(name).await?.ok_or(Error::NotFound)?;
-            condition.check(Some(&object.entry))?;
-            target.check_takes(&object.entry)?;
-            if is_same_owner {
-                return self.try_move(&object, target, new_name, &free).await;
-            }
-            let written = target.put(new_name, object.bytes, &free, ScheduleTag::New).await?;
-            self.delete(name, &Condition::ETag(object.entry.etag.clone())).await?;
-            Ok(written)
-        };
-        let written = self.home.retry(attempt).await;
-        target.home.note_write();
-        written
+    ) -> BoxFuture<'a, Result<Written>> {
+        Box::pin(async move {
+            let is_same_owner = self.owner().id == target.owner().id;
+            allow_if(
+                self.is_writable() && target.is_writable() && self.kind == target.kind && self.kind != Kind::Inbox,
+            )?;
+            // RFC 4918 9.9.4: the source is not the destination.
+            allow_if(!(is_same_owner && self.path == target.path && name == new_name))?;
+            allow_if(is_same_owner || self.may_delete())?;
+            check_name(new_name)?;
+            let free = if overwrite { Condition::Any } else { Condition::Absent };
+            let attempt = || async {
+                let object = self.get(name).await?.ok_or(Error::NotFound)?;
+                condition.check(Some(&object.entry))?;
+                target.check_takes(&object.entry)?;
+                if is_same_owner {
+                    return self.try_move(&object, target, new_name, &free).await;
+                }
+                let written = target.put(new_name, object.bytes, &free, ScheduleTag::New).await?;
+                self.delete(name, &Condition::ETag(object.entry.etag.clone())).await?;
+                Ok(written)
+            };
+            let written = self.home.retry(attempt).await;
+            target.home.note_write();
+            written
+        })
     }
 
     async fn try_move(&self, object: &Object, target: &Self, new_name: &str, free: &Condition) -> Result<Written> {

@@ -1,7 +1,7 @@
 //! Administrators and their one-time links. Each is a record of the cluster, under the login name.
 
 use admin_types::{Authority, Role};
-use core_types::{Entropy, UnixMillis};
+use core_types::{BoxFuture, Entropy, UnixMillis};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, Value};
@@ -83,10 +83,15 @@ pub async fn find(directory: &Directory, name: &str) -> Result<Option<Administra
 }
 
 /// [`find`] for a change.
-pub async fn load(directory: &Directory, name: &str) -> Result<Option<Typed<Administrator>>, RecordError> {
-    let Some(name) = parse_name(name) else { return Ok(None) };
-    let record = directory.load(&Scope::Cluster, &name).await?;
-    Ok(record.version().map(|_| record))
+pub fn load<'a>(
+    directory: &'a Directory,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Option<Typed<Administrator>>, RecordError>> {
+    Box::pin(async move {
+        let Some(name) = parse_name(name) else { return Ok(None) };
+        let record = directory.load(&Scope::Cluster, &name).await?;
+        Ok(record.version().map(|_| record))
+    })
 }
 
 /// All administrators, in the order of their names.

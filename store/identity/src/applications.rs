@@ -6,8 +6,8 @@ mod validation;
 
 use admin_types::applications::Application;
 use admin_types::tenants::{ancestors, contains, parent};
-use core_types::Address;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
+use core_types::{Address, BoxFuture};
 use directory::{Directory, RecordError, RecordType, Typed};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
@@ -31,17 +31,27 @@ impl RecordType for ApplicationRecord {
 }
 
 /// The record of an application, which need not exist.
-pub async fn load(directory: &Directory, name: &str) -> Result<Typed<ApplicationRecord>, RecordError> {
-    let (tenant, own) = name.rsplit_once('/').unwrap_or(("", name));
-    directory.load(&Scope::Cluster, &format!("{tenant}:{own}")).await
+pub fn load<'a>(
+    directory: &'a Directory,
+    name: &'a str,
+) -> BoxFuture<'a, Result<Typed<ApplicationRecord>, RecordError>> {
+    Box::pin(async move {
+        let (tenant, own) = name.rsplit_once('/').unwrap_or(("", name));
+        directory.load(&Scope::Cluster, &format!("{tenant}:{own}")).await
+    })
 }
 
 /// The OpenID Connect client with this ID, which is its name in base64url.
-pub async fn client(directory: &Directory, id: &str) -> Result<Option<ApplicationRecord>, RecordError> {
-    let name = secrets::decode(id).and_then(|bytes| parse_name(&String::from_utf8(bytes).ok()?).ok());
-    let Some(name) = name else { return Ok(None) };
-    let record = load(directory, &name).await?.value;
-    Ok((record.application.client_id.as_deref() == Some(id)).then_some(record))
+pub fn client<'a>(
+    directory: &'a Directory,
+    id: &'a str,
+) -> BoxFuture<'a, Result<Option<ApplicationRecord>, RecordError>> {
+    Box::pin(async move {
+        let name = secrets::decode(id).and_then(|bytes| parse_name(&String::from_utf8(bytes).ok()?).ok());
+        let Some(name) = name else { return Ok(None) };
+        let record = load(directory, &name).await?.value;
+        Ok((record.application.client_id.as_deref() == Some(id)).then_some(record))
+    })
 }
 
 /// The applications of exactly this tenant, or of the cluster.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use core_types::{Entropy, UnixMillis};
+use core_types::{BoxFuture, Entropy, UnixMillis};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
@@ -117,20 +117,22 @@ pub async fn load(directory: &Directory, subject: &Subject) -> Result<Typed<Fact
 }
 
 /// Adds or removes second factors. A change ends the person's sessions.
-pub async fn change(
-    directory: &Directory,
-    subject: &Subject,
-    edit: &(dyn Fn(&mut Factors) + Sync),
-) -> Result<(), RecordError> {
-    let edit = |factors: &mut Factors| {
-        let before = factors.clone();
-        edit(factors);
-        if !factors.is_on() {
-            factors.recovery.clear();
-        }
-        factors.generation += u64::from(*factors != before);
-    };
-    update(directory, subject, &edit).await
+pub fn change<'a>(
+    directory: &'a Directory,
+    subject: &'a Subject,
+    edit: &'a (dyn Fn(&mut Factors) + Sync),
+) -> BoxFuture<'a, Result<(), RecordError>> {
+    Box::pin(async move {
+        let edit = |factors: &mut Factors| {
+            let before = factors.clone();
+            edit(factors);
+            if !factors.is_on() {
+                factors.recovery.clear();
+            }
+            factors.generation += u64::from(*factors != before);
+        };
+        update(directory, subject, &edit).await
+    })
 }
 
 pub(crate) async fn update(

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_types::Authority;
-use core_types::{AccountId, Clock, Entropy};
+use core_types::{AccountId, BoxFuture, Clock, Entropy};
 use directory::{Directory, LookupError, RecordError, WebAccount};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -171,31 +171,39 @@ impl Sessions {
     }
 
     /// An administrator, with the credentials that the caller has checked.
-    pub async fn administrator(&self, name: &str, record: &Administrator) -> Result<Person, RecordError> {
-        let subject = Subject::Administrator(name.to_owned());
-        let factors = self.factors(&subject).await?;
-        let password = record.password.as_deref().unwrap_or_default();
-        Ok(Person {
-            stamp: format!("{} {} {} {password}", factors.generation, record.id, record.generation),
-            subject,
-            name: name.to_owned(),
-            authority: record.authority(),
-            is_external: false,
-            factors,
+    pub fn administrator<'a>(
+        &'a self,
+        name: &'a str,
+        record: &'a Administrator,
+    ) -> BoxFuture<'a, Result<Person, RecordError>> {
+        Box::pin(async move {
+            let subject = Subject::Administrator(name.to_owned());
+            let factors = self.factors(&subject).await?;
+            let password = record.password.as_deref().unwrap_or_default();
+            Ok(Person {
+                stamp: format!("{} {} {} {password}", factors.generation, record.id, record.generation),
+                subject,
+                name: name.to_owned(),
+                authority: record.authority(),
+                is_external: false,
+                factors,
+            })
         })
     }
 
     /// A user, with the credentials that the caller has checked.
-    pub async fn user(&self, account: &WebAccount) -> Result<Person, RecordError> {
-        let subject = Subject::User(account.account.id);
-        let factors = self.factors(&subject).await?;
-        Ok(Person {
-            stamp: format!("{} {}", factors.generation, secrets::encode(&account.stamp)),
-            subject,
-            name: account.account.address.to_string(),
-            authority: Authority::User,
-            is_external: account.is_external,
-            factors,
+    pub fn user<'a>(&'a self, account: &'a WebAccount) -> BoxFuture<'a, Result<Person, RecordError>> {
+        Box::pin(async move {
+            let subject = Subject::User(account.account.id);
+            let factors = self.factors(&subject).await?;
+            Ok(Person {
+                stamp: format!("{} {}", factors.generation, secrets::encode(&account.stamp)),
+                subject,
+                name: account.account.address.to_string(),
+                authority: Authority::User,
+                is_external: account.is_external,
+                factors,
+            })
         })
     }
 
@@ -233,21 +241,27 @@ impl Sessions {
     }
 
     /// The owner and content of a signed token, unless it is forged, expired or ended.
-    pub async fn verify(&self, purpose: &str, signed: &str) -> Result<Option<(Person, Token)>, RecordError> {
-        let (content, signature) = signed.split_once('.').unwrap_or_default();
-        let token = secrets::decode(content).and_then(|bytes| serde_json::from_slice::<Token>(&bytes).ok());
-        let Some(token) = token.filter(|token| self.age(token) < Duration::from_millis(SESSION_MILLIS)) else {
-            return Ok(None);
-        };
-        let key = self.key().await?;
-        let is_signed = |person: &Person| key.verify(&[purpose, content, &person.stamp], signature);
-        let mut person = self.person(&token.subject).await?.filter(is_signed);
-        if person.is_none() {
-            self.catch_up().await;
-            person = self.person(&token.subject).await?.filter(is_signed);
-        }
-        let person = person.filter(|person| !person.factors.has_ended(&token));
-        Ok(person.map(|person| (person, token)))
+    pub fn verify<'a>(
+        &'a self,
+        purpose: &'a str,
+        signed: &'a str,
+    ) -> BoxFuture<'a, Result<Option<(Person, Token)>, RecordError>> {
+        Box::pin(async move {
+            let (content, signature) = signed.split_once('.').unwrap_or_default();
+            let token = secrets::decode(content).and_then(|bytes| serde_json::from_slice::<Token>(&bytes).ok());
+            let Some(token) = token.filter(|token| self.age(token) < Duration::from_millis(SESSION_MILLIS)) else {
+                return Ok(None);
+            };
+            let key = self.key().await?;
+            let is_signed = |person: &Person| key.verify(&[purpose, content, &person.stamp], signature);
+            let mut person = self.person(&token.subject).await?.filter(is_signed);
+            if person.is_none() {
+                self.catch_up().await;
+                person = self.person(&token.subject).await?.filter(is_signed);
+            }
+            let person = person.filter(|person| !person.factors.has_ended(&token));
+            Ok(person.map(|person| (person, token)))
+        })
     }
 
     /// The time since a token was issued.
@@ -283,15 +297,17 @@ impl Sessions {
     }
 
     /// Ends a session. Without a quorum, the other nodes learn of it later.
-    pub async fn log_out(&self, session: Token) {
-        let subject = session.subject.clone();
-        match self.pending().entry(subject.clone()).or_default() {
-            changes if changes.len() < 2 * PENDING_MAX => changes.push(Change::Logout(session)),
-            _ => return,
-        }
-        let (done, written) = oneshot::channel();
-        tokio::spawn(self.clone().replicate(subject, Some(done)));
-        let _ = timeout(QUORUM_WAIT, written).await;
+    pub fn log_out(&self, session: Token) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let subject = session.subject.clone();
+            match self.pending().entry(subject.clone()).or_default() {
+                changes if changes.len() < 2 * PENDING_MAX => changes.push(Change::Logout(session)),
+                _ => return,
+            }
+            let (done, written) = oneshot::channel();
+            tokio::spawn(self.clone().replicate(subject, Some(done)));
+            let _ = timeout(QUORUM_WAIT, written).await;
+        })
     }
 
     /// Writes a person's pending changes, retrying until there is a quorum. Drops `done` then.

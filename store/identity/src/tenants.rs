@@ -5,8 +5,8 @@ mod branding;
 use std::collections::BTreeMap;
 
 use admin_types::tenants::TenantQuota;
-use core_types::Domain;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
+use core_types::{BoxFuture, Domain};
 use directory::{Directory, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::ReadError;
@@ -64,9 +64,11 @@ pub fn parse_name(text: &str) -> Result<String, String> {
 }
 
 /// The quota of a tenant, if it exists.
-pub async fn find(directory: &Directory, name: &str) -> Result<Option<TenantQuota>, RecordError> {
-    let record = directory.load::<TenantRecord>(&Scope::Cluster, name).await?;
-    Ok(record.version().map(|_| record.value.quota))
+pub fn find<'a>(directory: &'a Directory, name: &'a str) -> BoxFuture<'a, Result<Option<TenantQuota>, RecordError>> {
+    Box::pin(async move {
+        let record = directory.load::<TenantRecord>(&Scope::Cluster, name).await?;
+        Ok(record.version().map(|_| record.value.quota))
+    })
 }
 
 /// When a tenant was added; 0 if it does not exist.
@@ -76,8 +78,8 @@ pub async fn created(directory: &Directory, name: &str) -> Result<u64, RecordErr
 }
 
 /// Whether a tenant exists.
-pub async fn exists(directory: &Directory, name: &str) -> Result<bool, RecordError> {
-    Ok(find(directory, name).await?.is_some())
+pub fn exists<'a>(directory: &'a Directory, name: &'a str) -> BoxFuture<'a, Result<bool, RecordError>> {
+    Box::pin(async move { Ok(find(directory, name).await?.is_some()) })
 }
 
 /// A tenant and those below it, each before its children.
@@ -101,9 +103,14 @@ pub async fn subtree(directory: &Directory, top: Option<&str>) -> Result<Vec<(St
 }
 
 /// The tenant of a domain; `None` also for a domain that is not local.
-pub async fn of_domain(directory: &Directory, domain: &Domain) -> Result<Option<String>, RecordError> {
-    let scope = Scope::Domain(domain.clone());
-    Ok(directory.load::<Ownership>(&scope, "").await?.value.tenant)
+pub fn of_domain<'a>(
+    directory: &'a Directory,
+    domain: &'a Domain,
+) -> BoxFuture<'a, Result<Option<String>, RecordError>> {
+    Box::pin(async move {
+        let scope = Scope::Domain(domain.clone());
+        Ok(directory.load::<Ownership>(&scope, "").await?.value.tenant)
+    })
 }
 
 /// The domains that no tenant has. Only these may get mail about the whole cluster.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use core_types::limits::MESSAGES_PER_OP_MAX;
 use core_types::{
-    AccountId, Entropy, Flags, GroupId, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity, UnixMillis,
+    AccountId, BoxFuture, Entropy, Flags, GroupId, MailboxGuid, MailboxName, MessageGuid, ModSeq, Uid, UidValidity,
+    UnixMillis,
 };
 use directory::Account;
 use serde::de::DeserializeOwned;
@@ -82,14 +83,16 @@ impl AccountMail {
     }
 
     /// Makes the replica here as new as everything that was acknowledged anywhere before the call; but see [`Self::as_of`].
-    pub async fn sync(&self) -> Result<(), StoreError> {
-        let mut following = Redirects::default();
-        loop {
-            match self.sync_remote_account().await {
-                Err(error) => self.follow(error, &mut following).await?,
-                synced => return synced,
+    pub fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let mut following = Redirects::default();
+            loop {
+                match self.sync_remote_account().await {
+                    Err(error) => self.follow(error, &mut following).await?,
+                    synced => return synced,
+                }
             }
-        }
+        })
     }
 
     async fn sync_remote_account(&self) -> Result<(), StoreError> {
@@ -110,67 +113,87 @@ impl AccountMail {
     }
 
     /// The mailboxes, by name.
-    pub async fn mailboxes(&self) -> Result<Vec<MailboxRow>, StoreError> {
-        let rows = self.look(Query::Mailboxes, |reader| reader.mailboxes(self.account.id));
-        self.visible(rows.await?).await
+    pub fn mailboxes(&self) -> BoxFuture<'_, Result<Vec<MailboxRow>, StoreError>> {
+        Box::pin(async move {
+            let rows = self.look(Query::Mailboxes, |reader| reader.mailboxes(self.account.id));
+            self.visible(rows.await?).await
+        })
     }
 
     /// The names subscribed to; not all need exist.
-    pub async fn subscriptions(&self) -> Result<Vec<MailboxName>, StoreError> {
-        self.require_owner()?;
-        self.look(Query::Subscriptions, |reader| reader.subscriptions(self.account.id))
-            .await
+    pub fn subscriptions(&self) -> BoxFuture<'_, Result<Vec<MailboxName>, StoreError>> {
+        Box::pin(async move {
+            self.require_owner()?;
+            self.look(Query::Subscriptions, |reader| reader.subscriptions(self.account.id))
+                .await
+        })
     }
 
     /// The mailbox of a name.
-    pub async fn mailbox_by_name(&self, name: &MailboxName) -> Result<Option<MailboxRow>, StoreError> {
-        // No mailbox has such a name yet, and an older node could not decode the request.
-        if !self.store.has_level(self.group(), name.feature_level()).await? {
-            return Ok(None);
-        }
-        let look = Query::MailboxByName(name.clone());
-        let row = self.look(look, |reader| reader.mailbox_by_name(self.account.id, name));
-        self.if_visible(row.await?).await
+    pub fn mailbox_by_name<'a>(
+        &'a self,
+        name: &'a MailboxName,
+    ) -> BoxFuture<'a, Result<Option<MailboxRow>, StoreError>> {
+        Box::pin(async move {
+            // No mailbox has such a name yet, and an older node could not decode the request.
+            if !self.store.has_level(self.group(), name.feature_level()).await? {
+                return Ok(None);
+            }
+            let look = Query::MailboxByName(name.clone());
+            let row = self.look(look, |reader| reader.mailbox_by_name(self.account.id, name));
+            self.if_visible(row.await?).await
+        })
     }
 
     /// A mailbox; `None` when it was deleted.
-    pub async fn mailbox(&self, mailbox: MailboxGuid) -> Result<Option<MailboxRow>, StoreError> {
-        let row = self.look(Query::Mailbox(mailbox), |reader| {
-            Ok(reader.mailbox(mailbox)?.filter(|row| row.account == self.account.id))
-        });
-        self.if_visible(row.await?).await
+    pub fn mailbox(&self, mailbox: MailboxGuid) -> BoxFuture<'_, Result<Option<MailboxRow>, StoreError>> {
+        Box::pin(async move {
+            let row = self.look(Query::Mailbox(mailbox), |reader| {
+                Ok(reader.mailbox(mailbox)?.filter(|row| row.account == self.account.id))
+            });
+            self.if_visible(row.await?).await
+        })
     }
 
     /// One of the user's own mailboxes with all its messages, of one moment.
-    pub async fn select(&self, name: &MailboxName) -> Result<Option<Selected>, StoreError> {
-        self.require_owner()?;
-        let mut following = Redirects::default();
-        loop {
-            let selected = self.read(|reader| {
-                let Some(mailbox) = reader.mailbox_by_name(self.account.id, name)? else {
-                    return Ok(None);
-                };
-                let messages = reader.messages(mailbox.guid, Uid(0), usize::MAX)?;
-                Ok(Some(Selected { mailbox, messages }))
-            });
-            match selected.await {
-                Err(error) => self.follow(error, &mut following).await?,
-                selected => return selected,
+    pub fn select<'a>(&'a self, name: &'a MailboxName) -> BoxFuture<'a, Result<Option<Selected>, StoreError>> {
+        Box::pin(async move {
+            self.require_owner()?;
+            let mut following = Redirects::default();
+            loop {
+                let selected = self.read(|reader| {
+                    let Some(mailbox) = reader.mailbox_by_name(self.account.id, name)? else {
+                        return Ok(None);
+                    };
+                    let messages = reader.messages(mailbox.guid, Uid(0), usize::MAX)?;
+                    Ok(Some(Selected { mailbox, messages }))
+                });
+                match selected.await {
+                    Err(error) => self.follow(error, &mut following).await?,
+                    selected => return selected,
+                }
             }
-        }
+        })
     }
 
     /// Messages with a UID of at least `from`, at most `limit`, ascending. Fewer are all that there were at one moment, unless there are
     /// so many that another node needs several answers for them.
-    pub async fn messages(&self, mailbox: MailboxGuid, from: Uid, limit: usize) -> Result<Vec<MessageRow>, StoreError> {
-        self.require(mailbox, Rights::READ).await?;
-        let mut following = Redirects::default();
-        loop {
-            match self.remote_messages(mailbox, from, limit).await {
-                Err(error) => self.follow(error, &mut following).await?,
-                messages => return messages,
+    pub fn messages(
+        &self,
+        mailbox: MailboxGuid,
+        from: Uid,
+        limit: usize,
+    ) -> BoxFuture<'_, Result<Vec<MessageRow>, StoreError>> {
+        Box::pin(async move {
+            self.require(mailbox, Rights::READ).await?;
+            let mut following = Redirects::default();
+            loop {
+                match self.remote_messages(mailbox, from, limit).await {
+                    Err(error) => self.follow(error, &mut following).await?,
+                    messages => return messages,
+                }
             }
-        }
+        })
     }
 
     async fn remote_messages(
@@ -200,58 +223,69 @@ impl AccountMail {
     }
 
     /// The message with this identity, wherever in the account it is now.
-    pub async fn message_by_guid(&self, guid: MessageGuid) -> Result<Option<(MailboxGuid, MessageRow)>, StoreError> {
-        let look = Query::MessageByGuid(guid);
-        let found = self.look(look, |reader| reader.message_by_guid(self.account.id, guid));
-        let (found, permissions) = (found.await?, self.permissions().await?);
-        Ok(found.filter(|(mailbox, _)| permissions.rights(*mailbox).contains(Rights::READ)))
+    pub fn message_by_guid(
+        &self,
+        guid: MessageGuid,
+    ) -> BoxFuture<'_, Result<Option<(MailboxGuid, MessageRow)>, StoreError>> {
+        Box::pin(async move {
+            let look = Query::MessageByGuid(guid);
+            let found = self.look(look, |reader| reader.message_by_guid(self.account.id, guid));
+            let (found, permissions) = (found.await?, self.permissions().await?);
+            Ok(found.filter(|(mailbox, _)| permissions.rights(*mailbox).contains(Rights::READ)))
+        })
     }
 
     /// What changed above a MODSEQ. `None` when the mailbox was deleted.
-    pub async fn changes(
+    pub fn changes(
         &self,
         mailbox: MailboxGuid,
         since: ModSeq,
         limit: usize,
-    ) -> Result<Option<Changes>, StoreError> {
-        self.require(mailbox, Rights::READ).await?;
-        let rows = u32::try_from(limit).unwrap_or(u32::MAX);
-        let look = Query::Changes {
-            mailbox,
-            since,
-            limit: rows,
-        };
-        self.look(look, |reader| reader.changes_since(mailbox, since, limit))
-            .await
+    ) -> BoxFuture<'_, Result<Option<Changes>, StoreError>> {
+        Box::pin(async move {
+            self.require(mailbox, Rights::READ).await?;
+            let rows = u32::try_from(limit).unwrap_or(u32::MAX);
+            let look = Query::Changes {
+                mailbox,
+                since,
+                limit: rows,
+            };
+            self.look(look, |reader| reader.changes_since(mailbox, since, limit))
+                .await
+        })
     }
 
     /// How much the account keeps and may keep.
-    pub async fn quota(&self) -> Result<Quota, StoreError> {
-        if !self.permissions().await?.shows_quota() {
-            return Err(StoreError::Denied);
-        }
-        let mut following = Redirects::default();
-        loop {
-            let quota = if self.is_local() {
-                let quota = self.read(|reader| reader.quota(self.account.id)).await;
-                quota.and_then(|quota| quota.ok_or(StoreError::Refused(Refusal::NoSuchAccount)))
-            } else {
-                self.query_remote(Query::Quota).await
-            };
-            match quota {
-                Err(error) => self.follow(error, &mut following).await?,
-                quota => return quota,
+    pub fn quota(&self) -> BoxFuture<'_, Result<Quota, StoreError>> {
+        Box::pin(async move {
+            if !self.permissions().await?.shows_quota() {
+                return Err(StoreError::Denied);
             }
-        }
+            let mut following = Redirects::default();
+            loop {
+                let quota = if self.is_local() {
+                    let quota = self.read(|reader| reader.quota(self.account.id)).await;
+                    quota.and_then(|quota| quota.ok_or(StoreError::Refused(Refusal::NoSuchAccount)))
+                } else {
+                    self.query_remote(Query::Quota).await
+                };
+                match quota {
+                    Err(error) => self.follow(error, &mut following).await?,
+                    quota => return quota,
+                }
+            }
+        })
     }
 
     /// The same, where this site knows it: nobody who brings mail waits for another site.
-    pub async fn local_quota(&self) -> Option<Quota> {
-        if self.is_local() {
-            return self.quota().await.ok();
-        }
-        self.permissions().await.ok()?.shows_quota().then_some(())?;
-        Box::pin(self.nearby_quota()).await
+    pub fn local_quota(&self) -> BoxFuture<'_, Option<Quota>> {
+        Box::pin(async move {
+            if self.is_local() {
+                return self.quota().await.ok();
+            }
+            self.permissions().await.ok()?.shows_quota().then_some(())?;
+            Box::pin(self.nearby_quota()).await
+        })
     }
 
     /// Sets how many octets the account may keep, or lifts the limit. What it has stays.
@@ -292,50 +326,60 @@ impl AccountMail {
     }
 
     /// Makes a mailbox, and its superiors where they are missing. They inherit the ACL of the nearest parent.
-    pub async fn create(&self, name: MailboxName, special_use: Option<SpecialUse>) -> Result<MailboxGuid, StoreError> {
-        let before = Box::pin(self.before_create(&name)).await?;
-        let guid = MailboxGuid(self.store.inner.entropy.bytes());
-        let op = MailboxOp::CreateMailbox {
-            account: self.account.id,
-            name: name.clone(),
-            guid,
-            special_use,
-        };
-        let mailbox = match self.propose(op).await? {
-            Outcome::MailboxCreated { mailbox, .. } => mailbox,
-            outcome => return Err(StoreError::unexpected(&outcome)),
-        };
-        if let Some(before) = before {
-            Box::pin(self.inherit_acl(&before, &name)).await?;
-        }
-        Ok(mailbox)
+    pub fn create(
+        &self,
+        name: MailboxName,
+        special_use: Option<SpecialUse>,
+    ) -> BoxFuture<'_, Result<MailboxGuid, StoreError>> {
+        Box::pin(async move {
+            let before = Box::pin(self.before_create(&name)).await?;
+            let guid = MailboxGuid(self.store.inner.entropy.bytes());
+            let op = MailboxOp::CreateMailbox {
+                account: self.account.id,
+                name: name.clone(),
+                guid,
+                special_use,
+            };
+            let mailbox = match self.propose(op).await? {
+                Outcome::MailboxCreated { mailbox, .. } => mailbox,
+                outcome => return Err(StoreError::unexpected(&outcome)),
+            };
+            if let Some(before) = before {
+                Box::pin(self.inherit_acl(&before, &name)).await?;
+            }
+            Ok(mailbox)
+        })
     }
 
     /// Deletes a mailbox with its messages, unless it has another name by now than the one by which it was found.
-    pub async fn delete(&self, found: &MailboxRow) -> Result<(), StoreError> {
-        self.propose(MailboxOp::DeleteNamed {
-            account: self.account.id,
-            mailbox: found.guid,
-            name: found.name.clone(),
+    pub fn delete<'a>(&'a self, found: &'a MailboxRow) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.propose(MailboxOp::DeleteNamed {
+                account: self.account.id,
+                mailbox: found.guid,
+                name: found.name.clone(),
+            })
+            .await?;
+            Box::pin(self.forget_acl(found.guid)).await;
+            Box::pin(self.forget_metadata(found.guid)).await;
+            Ok(())
         })
-        .await?;
-        Box::pin(self.forget_acl(found.guid)).await;
-        Box::pin(self.forget_metadata(found.guid)).await;
-        Ok(())
     }
 
     /// Renames a mailbox and all below it, unless it has another name by now than the one by which it was found.
-    pub async fn rename(&self, found: &MailboxRow, to: MailboxName) -> Result<(), StoreError> {
-        let new_guid = MailboxGuid(self.store.inner.entropy.bytes());
-        self.propose(MailboxOp::RenameNamed {
-            account: self.account.id,
-            mailbox: found.guid,
-            name: found.name.clone(),
-            to,
-            new_guid,
+    pub fn rename<'a>(&'a self, found: &'a MailboxRow, to: MailboxName) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let new_guid = MailboxGuid(self.store.inner.entropy.bytes());
+            self.propose(MailboxOp::RenameNamed {
+                account: self.account.id,
+                mailbox: found.guid,
+                name: found.name.clone(),
+                to,
+                new_guid,
+            })
+            .await
+            .map(drop)
         })
-        .await
-        .map(drop)
     }
 
     /// Subscribes to a name, or ends it.
@@ -362,30 +406,32 @@ impl AccountMail {
     }
 
     /// As [`Self::append`], under a new GUID from the caller. It is also the email id.
-    pub async fn append_as(
-        &self,
+    pub fn append_as<'a>(
+        &'a self,
         guid: MessageGuid,
         mailbox: MailboxGuid,
-        message: &Ingested,
-        flags: &Flags,
+        message: &'a Ingested,
+        flags: &'a Flags,
         internal_date: Option<UnixMillis>,
-    ) -> Result<Placed, StoreError> {
-        let flags = self.require_insert(mailbox, flags).await?;
-        self.check_writable()?;
-        self.replicate_if_strict(message).await?;
-        let target = DeliveryTarget {
-            account: self.account.id,
-            guid,
-            mailbox: Some(mailbox),
-            flags,
-        };
-        let terms = DeliveryOptions {
-            internal_date: internal_date.unwrap_or_else(|| self.store.inner.clock.now()),
-            enforce_quota: true,
-            timeout: APPEND_TIMEOUT,
-        };
-        self.with_keyword_room(mailbox, || self.deliver(message, &target, terms))
-            .await
+    ) -> BoxFuture<'a, Result<Placed, StoreError>> {
+        Box::pin(async move {
+            let flags = self.require_insert(mailbox, flags).await?;
+            self.check_writable()?;
+            self.replicate_if_strict(message).await?;
+            let target = DeliveryTarget {
+                account: self.account.id,
+                guid,
+                mailbox: Some(mailbox),
+                flags,
+            };
+            let terms = DeliveryOptions {
+                internal_date: internal_date.unwrap_or_else(|| self.store.inner.clock.now()),
+                enforce_quota: true,
+                timeout: APPEND_TIMEOUT,
+            };
+            self.with_keyword_room(mailbox, || self.deliver(message, &target, terms))
+                .await
+        })
     }
 
     async fn deliver(
@@ -411,81 +457,87 @@ impl AccountMail {
     }
 
     /// Changes flags. Many messages become several ops; each is done or not done as a whole.
-    pub async fn store_flags(
-        &self,
+    pub fn store_flags<'a>(
+        &'a self,
         mailbox: MailboxGuid,
-        messages: &[MessageGuid],
+        messages: &'a [MessageGuid],
         change: FlagChange,
-        flags: &Flags,
-    ) -> Result<Stored, StoreError> {
-        let mut stored = Stored::default();
-        for messages in messages.chunks(MESSAGES_PER_OP_MAX) {
-            let op = MailboxOp::StoreFlags {
-                account: self.account.id,
-                mailbox,
-                messages: messages.to_vec(),
-                change,
-                flags: flags.clone(),
-                unchanged_since: None,
-            };
-            match self.with_keyword_room(mailbox, || self.propose(op.clone())).await? {
-                Outcome::Stored {
-                    highest_modseq,
-                    missing,
-                    ..
-                } => {
-                    stored.highest_modseq = highest_modseq;
-                    stored.missing.extend(missing);
+        flags: &'a Flags,
+    ) -> BoxFuture<'a, Result<Stored, StoreError>> {
+        Box::pin(async move {
+            let mut stored = Stored::default();
+            for messages in messages.chunks(MESSAGES_PER_OP_MAX) {
+                let op = MailboxOp::StoreFlags {
+                    account: self.account.id,
+                    mailbox,
+                    messages: messages.to_vec(),
+                    change,
+                    flags: flags.clone(),
+                    unchanged_since: None,
+                };
+                match self.with_keyword_room(mailbox, || self.propose(op.clone())).await? {
+                    Outcome::Stored {
+                        highest_modseq,
+                        missing,
+                        ..
+                    } => {
+                        stored.highest_modseq = highest_modseq;
+                        stored.missing.extend(missing);
+                    }
+                    outcome => return Err(StoreError::unexpected(&outcome)),
                 }
-                outcome => return Err(StoreError::unexpected(&outcome)),
             }
-        }
-        if change != FlagChange::Remove {
-            self.notify_flagged(mailbox, messages, flags);
-        }
-        Ok(stored)
+            if change != FlagChange::Remove {
+                self.notify_flagged(mailbox, messages, flags);
+            }
+            Ok(stored)
+        })
     }
 
     /// Copies messages, all or none.
-    pub async fn copy(
+    pub fn copy(
         &self,
         from: MailboxGuid,
         to: MailboxGuid,
         messages: Vec<MessageGuid>,
-    ) -> Result<Copied, StoreError> {
-        let seed = self.store.inner.entropy.bytes();
-        self.transfer(
-            from,
-            to,
-            MailboxOp::Copy {
-                account: self.account.id,
+    ) -> BoxFuture<'_, Result<Copied, StoreError>> {
+        Box::pin(async move {
+            let seed = self.store.inner.entropy.bytes();
+            self.transfer(
                 from,
                 to,
-                messages,
-                seed,
-            },
-        )
-        .await
+                MailboxOp::Copy {
+                    account: self.account.id,
+                    from,
+                    to,
+                    messages,
+                    seed,
+                },
+            )
+            .await
+        })
     }
 
     /// Moves messages, all or none.
-    pub async fn move_messages(
+    pub fn move_messages(
         &self,
         from: MailboxGuid,
         to: MailboxGuid,
         messages: Vec<MessageGuid>,
-    ) -> Result<Copied, StoreError> {
-        self.transfer(
-            from,
-            to,
-            MailboxOp::Move {
-                account: self.account.id,
+    ) -> BoxFuture<'_, Result<Copied, StoreError>> {
+        Box::pin(async move {
+            self.transfer(
                 from,
                 to,
-                messages,
-            },
-        )
-        .await
+                MailboxOp::Move {
+                    account: self.account.id,
+                    from,
+                    to,
+                    messages,
+                },
+            )
+            .await
+        })
     }
 
     async fn transfer(&self, from: MailboxGuid, to: MailboxGuid, op: MailboxOp) -> Result<Copied, StoreError> {
@@ -521,16 +573,18 @@ impl AccountMail {
         Ok(expunged)
     }
 
-    pub(crate) async fn propose(&self, op: MailboxOp) -> Result<Outcome, StoreError> {
-        self.check_writable()?;
-        Box::pin(self.authorize(&op)).await?;
-        let mut following = Redirects::default();
-        loop {
-            match self.store.propose(self.group(), op.clone()).await {
-                Err(error) => self.follow(error, &mut following).await?,
-                done => return done,
+    pub(crate) fn propose(&self, op: MailboxOp) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        Box::pin(async move {
+            self.check_writable()?;
+            Box::pin(self.authorize(&op)).await?;
+            let mut following = Redirects::default();
+            loop {
+                match self.store.propose(self.group(), op.clone()).await {
+                    Err(error) => self.follow(error, &mut following).await?,
+                    done => return done,
+                }
             }
-        }
+        })
     }
 
     /// The group in which the account lives, as far as is known here.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use consensus::ProposeError;
 use core_types::limits::{BLOB_GRACE, ENTRY_BYTES_MAX};
-use core_types::{EmailId, Flags, GroupId, MailboxGuid, MessageGuid, UnixMillis, feature_level};
+use core_types::{BoxFuture, EmailId, Flags, GroupId, MailboxGuid, MessageGuid, UnixMillis, feature_level};
 use state::command::{Append, AppendedMessage, NewMessage, Receipts};
 use state::outcome::Placed;
 use state::{Command, MailboxOp, Op, Outcome, Refusal};
@@ -60,80 +60,84 @@ impl AccountMail {
     }
 
     /// Adds a message to a batch.
-    pub async fn add_to_batch(
-        &self,
-        batch: &mut Batch,
+    pub fn add_to_batch<'a>(
+        &'a self,
+        batch: &'a mut Batch,
         mut message: Ingested,
         flags: Flags,
         internal_date: Option<UnixMillis>,
-    ) -> Result<(), StoreError> {
-        self.check_batch_room(batch).await?;
-        self.replicate_if_strict(&message).await?;
-        let held = batch.entries.iter().rev().map_while(|entry| entry.held.as_ref());
-        let (count, bytes) = held.fold((0, 0), |(count, bytes), held| (count + 1, bytes + held.size()));
-        if count >= WINDOW_MESSAGES || bytes >= WINDOW_BYTES {
-            self.check_writable()?;
-            let start = batch.entries.len() - count;
-            let window = batch.entries.split_at_mut(start).1;
-            self.store().store_entries(self.group(), window).await?;
-            window.iter_mut().for_each(|entry| entry.held = None);
-        }
-        let guid = self.store().new_message_guid();
-        let new = NewMessage {
-            blob: message.blob(),
-            size: message.size(),
-            email_id: EmailId(guid.0),
-            internal_date: internal_date.unwrap_or_else(|| message.received_at()),
-            structure: std::mem::take(&mut message.structure),
-        };
-        batch.push(Entry {
-            appended: AppendedMessage {
-                guid,
-                flags,
-                message: new,
-            },
-            held: Some(message),
-            stored: None,
-        });
-        Ok(())
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.check_batch_room(batch).await?;
+            self.replicate_if_strict(&message).await?;
+            let held = batch.entries.iter().rev().map_while(|entry| entry.held.as_ref());
+            let (count, bytes) = held.fold((0, 0), |(count, bytes), held| (count + 1, bytes + held.size()));
+            if count >= WINDOW_MESSAGES || bytes >= WINDOW_BYTES {
+                self.check_writable()?;
+                let start = batch.entries.len() - count;
+                let window = batch.entries.split_at_mut(start).1;
+                self.store().store_entries(self.group(), window).await?;
+                window.iter_mut().for_each(|entry| entry.held = None);
+            }
+            let guid = self.store().new_message_guid();
+            let new = NewMessage {
+                blob: message.blob(),
+                size: message.size(),
+                email_id: EmailId(guid.0),
+                internal_date: internal_date.unwrap_or_else(|| message.received_at()),
+                structure: std::mem::take(&mut message.structure),
+            };
+            batch.push(Entry {
+                appended: AppendedMessage {
+                    guid,
+                    flags,
+                    message: new,
+                },
+                held: Some(message),
+                stored: None,
+            });
+            Ok(())
+        })
     }
 
     /// Appends all messages of a batch and expunges the one that it `replaces`, or does nothing. If that one is gone,
     /// the error is [`Refusal::NoSuchObject`].
-    pub async fn append_batch(
+    pub fn append_batch(
         &self,
         mailbox: MailboxGuid,
         mut batch: Batch,
         replaces: Replaced,
-    ) -> Result<Vec<Placed>, StoreError> {
-        if let ([only], None) = (batch.entries.as_mut_slice(), replaces)
-            && let Some(mut held) = only.held.take()
-        {
-            // This works at every feature level, and needs one round trip less to another site.
-            let AppendedMessage { flags, message, .. } = &mut only.appended;
-            held.structure = std::mem::take(&mut message.structure);
-            let placed = self.append(mailbox, &held, flags.clone(), Some(message.internal_date));
-            return Ok(vec![placed.await?]);
-        }
-        self.check_writable()?;
-        if let Some((from, _)) = replaces {
-            self.check_replace(from).await?;
-        }
-        for entry in &mut batch.entries {
-            entry.appended.flags = self.require_insert(mailbox, &entry.appended.flags).await?;
-        }
-        let (mut redirects, mut has_made_room) = (Redirects::default(), false);
-        loop {
-            match self.commit_batch(mailbox, &mut batch, replaces).await {
-                Ok(Outcome::Delivered(results)) => return Ok(results.into_iter().collect::<Result<_, _>>()?),
-                Ok(outcome) => return Err(StoreError::unexpected(&outcome)),
-                Err(StoreError::Refused(refusal)) if refusal.may_be_keyword_limit() && !has_made_room => {
-                    has_made_room = true;
-                    self.drop_unused_keywords(mailbox).await?;
-                }
-                Err(error) => self.follow(error, &mut redirects).await?,
+    ) -> BoxFuture<'_, Result<Vec<Placed>, StoreError>> {
+        Box::pin(async move {
+            if let ([only], None) = (batch.entries.as_mut_slice(), replaces)
+                && let Some(mut held) = only.held.take()
+            {
+                // This works at every feature level, and needs one round trip less to another site.
+                let AppendedMessage { flags, message, .. } = &mut only.appended;
+                held.structure = std::mem::take(&mut message.structure);
+                let placed = self.append(mailbox, &held, flags.clone(), Some(message.internal_date));
+                return Ok(vec![placed.await?]);
             }
-        }
+            self.check_writable()?;
+            if let Some((from, _)) = replaces {
+                self.check_replace(from).await?;
+            }
+            for entry in &mut batch.entries {
+                entry.appended.flags = self.require_insert(mailbox, &entry.appended.flags).await?;
+            }
+            let (mut redirects, mut has_made_room) = (Redirects::default(), false);
+            loop {
+                match self.commit_batch(mailbox, &mut batch, replaces).await {
+                    Ok(Outcome::Delivered(results)) => return Ok(results.into_iter().collect::<Result<_, _>>()?),
+                    Ok(outcome) => return Err(StoreError::unexpected(&outcome)),
+                    Err(StoreError::Refused(refusal)) if refusal.may_be_keyword_limit() && !has_made_room => {
+                        has_made_room = true;
+                        self.drop_unused_keywords(mailbox).await?;
+                    }
+                    Err(error) => self.follow(error, &mut redirects).await?,
+                }
+            }
+        })
     }
 
     /// Proposes the op, with new receipts while the leader refuses the old ones. Once an attempt may have been applied,

@@ -11,7 +11,9 @@ use std::time::Duration;
 
 use consensus::ProposeError;
 use core_types::limits::SMTP_RECIPIENTS_MAX;
-use core_types::{AccountId, Address, EmailId, Flags, GroupId, MailboxName, MessageGuid, NodeId, QueueId, UnixMillis};
+use core_types::{
+    AccountId, Address, BoxFuture, EmailId, Flags, GroupId, MailboxName, MessageGuid, NodeId, QueueId, UnixMillis,
+};
 use directory::Account;
 use state::command::{Delivery, DeliveryTarget, NewMessage, Receipts};
 use state::outcome::Placed;
@@ -92,101 +94,106 @@ impl MailStore {
     /// recipient take the message; otherwise it gets the message, since its recipient was accepted before. Without, all
     /// recipients share one answer: one that its group refuses for good (its account is gone, or on its way to another group) is
     /// queued when others are served, so that the sender hears of it by a report and need not send the message to all again.
-    pub async fn deliver(
-        &self,
-        message: &Ingested,
-        from: &EnvelopeFrom,
-        recipients: &[DeliverTo],
+    pub fn deliver<'a>(
+        &'a self,
+        message: &'a Ingested,
+        from: &'a EnvelopeFrom,
+        recipients: &'a [DeliverTo],
         enforce_quota: bool,
-    ) -> Vec<Result<Delivered, StoreError>> {
-        let Some(_admitted) = self.inner.intake.admit() else {
-            let closed = StoreError::Unavailable("this site is being removed".to_owned());
-            return vec![Err(closed); recipients.len()];
-        };
-        let strict = match Box::pin(self.replicate_if_strict(message, from, recipients, &[])).await {
-            Ok(strict) => strict,
-            Err(error) => return vec![Err(error); recipients.len()],
-        };
-        let message = strict.as_ref().unwrap_or(message);
-        self.deliver_admitted(message, from, recipients, enforce_quota).await
+    ) -> BoxFuture<'a, Vec<Result<Delivered, StoreError>>> {
+        Box::pin(async move {
+            let Some(_admitted) = self.inner.intake.admit() else {
+                let closed = StoreError::Unavailable("this site is being removed".to_owned());
+                return vec![Err(closed); recipients.len()];
+            };
+            let strict = match Box::pin(self.replicate_if_strict(message, from, recipients, &[])).await {
+                Ok(strict) => strict,
+                Err(error) => return vec![Err(error); recipients.len()],
+            };
+            let message = strict.as_ref().unwrap_or(message);
+            self.deliver_admitted(message, from, recipients, enforce_quota).await
+        })
     }
 
     /// [`Self::deliver`] without asking the [`crate::Intake`]: for DSNs, which go on while that is closed.
-    pub async fn deliver_admitted(
-        &self,
-        message: &Ingested,
-        from: &EnvelopeFrom,
-        recipients: &[DeliverTo],
+    pub fn deliver_admitted<'a>(
+        &'a self,
+        message: &'a Ingested,
+        from: &'a EnvelopeFrom,
+        recipients: &'a [DeliverTo],
         enforce_quota: bool,
-    ) -> Vec<Result<Delivered, StoreError>> {
-        // One entry for each account, however many recipients lead to it.
-        let mut guids: BTreeMap<AccountId, (GroupId, MessageGuid)> = BTreeMap::new();
-        for account in recipients.iter().flat_map(|recipient| &recipient.accounts) {
-            guids
-                .entry(account.id)
-                .or_insert_with(|| (account.group, self.new_message_guid()));
-        }
-        let plans = self.plan_transaction(message, from, recipients, &guids).await;
-        if let Some(text) = crate::plan::rejection(from, recipients, &plans) {
-            return vec![Ok(Delivered::Rejected(text.to_owned())); recipients.len()];
-        }
-        // Before anyone has the message, since the client will send it to all of them again.
-        if plans.values().any(|(_, verdict)| verdict.immediate().is_none())
-            && let Err(error) = self.check_plans_allowed().await
-        {
-            return vec![Err(error); recipients.len()];
-        }
-        // Nobody waits for another site: the queue here hands it over.
-        let mut far = BTreeSet::new();
-        for group in guids.values().map(|(group, _)| *group).collect::<BTreeSet<_>>() {
-            if self.is_remote(group).await {
-                far.insert(group);
+    ) -> BoxFuture<'a, Vec<Result<Delivered, StoreError>>> {
+        Box::pin(async move {
+            // One entry for each account, however many recipients lead to it.
+            let mut guids: BTreeMap<AccountId, (GroupId, MessageGuid)> = BTreeMap::new();
+            for account in recipients.iter().flat_map(|recipient| &recipient.accounts) {
+                guids
+                    .entry(account.id)
+                    .or_insert_with(|| (account.group, self.new_message_guid()));
             }
-        }
-        let is_discarded = |account: &AccountId| plans.get(account).is_some_and(|(_, verdict)| verdict.is_discard());
-        let near = guids
-            .iter()
-            .filter(|(account, (group, _))| !far.contains(group) || is_discarded(account));
-        let near = near.map(|(account, home)| (*account, *home)).collect();
-        let mut placed = self.store_now(message, &near, &plans, enforce_quota).await;
-        let again: BTreeMap<_, _> = overrun(recipients, &placed)
-            .into_iter()
-            .filter_map(|account| Some((account, *guids.get(&account)?)))
-            .collect();
-        placed.extend(self.store_now(message, &again, &plans, false).await);
-        crate::log::delivered(message, from, recipients, &guids, &placed, &plans);
-
-        let mut results: Vec<Option<Result<Delivered, StoreError>>> = Vec::with_capacity(recipients.len());
-        let mut waiting = Waiting::new(far, plans);
-        for (index, recipient) in recipients.iter().enumerate() {
-            let (result, to_queue) = settle(recipient, &placed, &guids);
-            // Who is elsewhere too has one answer for both: the queue's.
-            results.push(result.filter(|_| recipient.foreign.is_empty()));
-            for (home, queued) in to_queue {
-                waiting.add_local(index, home, queued);
+            let plans = self.plan_transaction(message, from, recipients, &guids).await;
+            if let Some(text) = crate::plan::rejection(from, recipients, &plans) {
+                return vec![Ok(Delivered::Rejected(text.to_owned())); recipients.len()];
             }
-            for address in &recipient.foreign {
-                waiting.add_foreign(index, recipient, address, self.new_message_guid());
+            // Before anyone has the message, since the client will send it to all of them again.
+            if plans.values().any(|(_, verdict)| verdict.immediate().is_none())
+                && let Err(error) = self.check_plans_allowed().await
+            {
+                return vec![Err(error); recipients.len()];
             }
-        }
-        let is_refused = |result: &Option<_>| matches!(result, Some(Err(StoreError::Refused(_))));
-        if !enforce_quota && !results.iter().all(is_refused) {
-            for (index, (recipient, result)) in recipients.iter().zip(&mut results).enumerate() {
-                if is_refused(result) {
-                    for account in &recipient.accounts {
-                        if let Some((home, guid)) = guids.get(&account.id) {
-                            waiting.add_local(index, *home, queued_recipient(recipient, account.id, *guid));
-                        }
-                    }
-                    *result = None;
+            // Nobody waits for another site: the queue here hands it over.
+            let mut far = BTreeSet::new();
+            for group in guids.values().map(|(group, _)| *group).collect::<BTreeSet<_>>() {
+                if self.is_remote(group).await {
+                    far.insert(group);
                 }
             }
-        }
-        let mut queued = self.enqueue(message, from, waiting).await;
-        let answers = results.into_iter().enumerate();
-        answers
-            .filter_map(|(index, result)| result.or_else(|| Some(queued.remove(&index)?.map(Delivered::Queued))))
-            .collect()
+            let is_discarded =
+                |account: &AccountId| plans.get(account).is_some_and(|(_, verdict)| verdict.is_discard());
+            let near = guids
+                .iter()
+                .filter(|(account, (group, _))| !far.contains(group) || is_discarded(account));
+            let near = near.map(|(account, home)| (*account, *home)).collect();
+            let mut placed = self.store_now(message, &near, &plans, enforce_quota).await;
+            let again: BTreeMap<_, _> = overrun(recipients, &placed)
+                .into_iter()
+                .filter_map(|account| Some((account, *guids.get(&account)?)))
+                .collect();
+            placed.extend(self.store_now(message, &again, &plans, false).await);
+            crate::log::delivered(message, from, recipients, &guids, &placed, &plans);
+
+            let mut results: Vec<Option<Result<Delivered, StoreError>>> = Vec::with_capacity(recipients.len());
+            let mut waiting = Waiting::new(far, plans);
+            for (index, recipient) in recipients.iter().enumerate() {
+                let (result, to_queue) = settle(recipient, &placed, &guids);
+                // Who is elsewhere too has one answer for both: the queue's.
+                results.push(result.filter(|_| recipient.foreign.is_empty()));
+                for (home, queued) in to_queue {
+                    waiting.add_local(index, home, queued);
+                }
+                for address in &recipient.foreign {
+                    waiting.add_foreign(index, recipient, address, self.new_message_guid());
+                }
+            }
+            let is_refused = |result: &Option<_>| matches!(result, Some(Err(StoreError::Refused(_))));
+            if !enforce_quota && !results.iter().all(is_refused) {
+                for (index, (recipient, result)) in recipients.iter().zip(&mut results).enumerate() {
+                    if is_refused(result) {
+                        for account in &recipient.accounts {
+                            if let Some((home, guid)) = guids.get(&account.id) {
+                                waiting.add_local(index, *home, queued_recipient(recipient, account.id, *guid));
+                            }
+                        }
+                        *result = None;
+                    }
+                }
+            }
+            let mut queued = self.enqueue(message, from, waiting).await;
+            let answers = results.into_iter().enumerate();
+            answers
+                .filter_map(|(index, result)| result.or_else(|| Some(queued.remove(&index)?.map(Delivered::Queued))))
+                .collect()
+        })
     }
 
     /// Stores the message for these accounts as their plans say. An account whose plan needs the queue has no result.
@@ -353,39 +360,47 @@ impl MailStore {
         }
     }
 
-    pub(crate) async fn store_blob(&self, group: GroupId, message: &Ingested) -> Result<Receipts, StoreError> {
-        let membership = self.blob_targets(group).await?;
-        let voters: &[NodeId] = &membership.voters;
-        let receipts = self
-            .inner
-            .replicator
-            .store(&message.sealed, group, membership.incarnation, membership.index, voters)
-            .await?;
-        Ok(receipts)
+    pub(crate) fn store_blob<'a>(
+        &'a self,
+        group: GroupId,
+        message: &'a Ingested,
+    ) -> BoxFuture<'a, Result<Receipts, StoreError>> {
+        Box::pin(async move {
+            let membership = self.blob_targets(group).await?;
+            let voters: &[NodeId] = &membership.voters;
+            let receipts = self
+                .inner
+                .replicator
+                .store(&message.sealed, group, membership.incarnation, membership.index, voters)
+                .await?;
+            Ok(receipts)
+        })
     }
 }
 
 impl AccountMail {
     /// Begins to replicate a small message that is about to be appended, without waiting. Does nothing unless the replica
     /// here, which may be behind, has the mailbox and room in the quota: a refused message is to leave no blob.
-    pub async fn begin_append(&self, name: &MailboxName, message: &Ingested) {
-        if !self.is_local() || self.check_writable().is_err() {
-            return;
-        }
-        let account = self.account().id;
-        let is_likely = self.read(|reader| {
-            let limit = reader
-                .quota(account)?
-                .and_then(|quota| Some((quota.used_bytes, quota.limit_bytes?)));
-            let fits = limit.is_none_or(|(used, limit)| used.saturating_add(message.size()) <= limit);
-            Ok(fits && reader.mailbox_by_name(account, name)?.is_some())
-        });
-        let inner = &self.store().inner;
-        if is_likely.await.unwrap_or(false)
-            && let Ok(membership) = inner.groups.membership(self.group())
-        {
-            inner.replicator.begin_store(&message.sealed, &membership.voters);
-        }
+    pub fn begin_append<'a>(&'a self, name: &'a MailboxName, message: &'a Ingested) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            if !self.is_local() || self.check_writable().is_err() {
+                return;
+            }
+            let account = self.account().id;
+            let is_likely = self.read(|reader| {
+                let limit = reader
+                    .quota(account)?
+                    .and_then(|quota| Some((quota.used_bytes, quota.limit_bytes?)));
+                let fits = limit.is_none_or(|(used, limit)| used.saturating_add(message.size()) <= limit);
+                Ok(fits && reader.mailbox_by_name(account, name)?.is_some())
+            });
+            let inner = &self.store().inner;
+            if is_likely.await.unwrap_or(false)
+                && let Ok(membership) = inner.groups.membership(self.group())
+            {
+                inner.replicator.begin_store(&message.sealed, &membership.voters);
+            }
+        })
     }
 }
 

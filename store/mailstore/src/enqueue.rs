@@ -14,7 +14,7 @@ use core_types::limits::{
     ENTRY_BYTES_MAX, OP_TIME_STEP_MAX, QUEUE_EXPIRY, QUEUE_FIRST_RETRY, QUEUE_GROUP_TIMEOUT, RELAY_RECIPIENTS_MAX,
     SMTP_RECIPIENTS_MAX, STRUCTURE_BYTES_MAX,
 };
-use core_types::{AccountId, Address, GroupId, MessageGuid, QueueId, UnixMillis};
+use core_types::{AccountId, Address, BoxFuture, GroupId, MessageGuid, QueueId, UnixMillis};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -383,33 +383,35 @@ impl MailStore {
 
     /// Puts all entries of a message into the queue of this group. Those that it has or had are passed over. `is_shared`: others may have
     /// them, too.
-    pub async fn enqueue_in(
-        &self,
+    pub fn enqueue_in<'a>(
+        &'a self,
         group: GroupId,
-        message: &Ingested,
-        entries: &[QueueEntry],
+        message: &'a Ingested,
+        entries: &'a [QueueEntry],
         is_shared: bool,
-    ) -> Result<(), StoreError> {
-        if message.is_strict {
-            self.require_copies(group, message).await?;
-        }
-        let may_forward = self.has_partial_replication().await;
-        let op = |receipts: Receipts, may_be_done: bool| {
-            let with_receipts = |entry: &QueueEntry| QueueEntry {
-                receipts: receipts.clone(),
-                ..entry.clone()
-            };
-            let entries = entries.iter().map(with_receipts).collect();
-            // With a majority it makes no difference, and nodes of the version before know only the other one.
-            if (is_shared || may_be_done) && (may_forward || self.inner.groups.alone(group).is_some()) {
-                MailboxOp::EnqueueShared(entries)
-            } else {
-                MailboxOp::EnqueueAll(entries)
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            if message.is_strict {
+                self.require_copies(group, message).await?;
             }
-        };
-        self.propose_with_blob(group, message, ENQUEUE_TIMEOUT, op)
-            .await
-            .map(drop)
+            let may_forward = self.has_partial_replication().await;
+            let op = |receipts: Receipts, may_be_done: bool| {
+                let with_receipts = |entry: &QueueEntry| QueueEntry {
+                    receipts: receipts.clone(),
+                    ..entry.clone()
+                };
+                let entries = entries.iter().map(with_receipts).collect();
+                // With a majority it makes no difference, and nodes of the version before know only the other one.
+                if (is_shared || may_be_done) && (may_forward || self.inner.groups.alone(group).is_some()) {
+                    MailboxOp::EnqueueShared(entries)
+                } else {
+                    MailboxOp::EnqueueAll(entries)
+                }
+            };
+            self.propose_with_blob(group, message, ENQUEUE_TIMEOUT, op)
+                .await
+                .map(drop)
+        })
     }
 
     /// What is to be spooled: for elsewhere by the group that may have taken it, or else by any; for mailboxes here by their own groups,

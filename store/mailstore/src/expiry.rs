@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use core_types::{GroupId, MessageGuid, Uid, UnixMillis};
+use core_types::{BoxFuture, GroupId, MessageGuid, Uid, UnixMillis};
 use directory::{Access, Account, RecordType};
 use serde::{Deserialize, Serialize};
 use state::MailboxOp;
@@ -87,34 +87,36 @@ impl Expiry {
     ///
     /// # Errors
     /// [`StoreError`], also in survivor mode and without the directory's quorum. The next pass does the rest.
-    pub async fn pass(&mut self, lifetime: Duration) -> Result<(), StoreError> {
-        let cutoff = self.advance_clock(millis(lifetime)).await?;
-        let Some(cutoff) = cutoff.filter(|_| cutoff != self.done_before) else {
-            return Ok(());
-        };
-        // An account's restrictions must be current.
-        self.store.directory().confirm().await.map_err(unavailable)?;
-        let (mut after, mut result) = (None, Ok(()));
-        loop {
-            let groups = self.store.groups();
-            let page = groups.query(self.group, |view| Reader::new(view).all_mailboxes(after, PAGE_ROWS));
-            let page = page.await?;
-            let Some(last) = page.last() else { break };
-            after = Some(last.guid);
-            for mailbox in &page {
-                if matches!(mailbox.special_use, Some(SpecialUse::Trash | SpecialUse::Junk))
-                    && mailbox.message_count > 0
-                {
-                    // One account that refuses, such as one that is being moved, does not hold up the others.
-                    match self.expire_mailbox(mailbox, cutoff).await {
-                        Err(error @ StoreError::Refused(_)) => result = Err(error),
-                        other => other?,
+    pub fn pass(&mut self, lifetime: Duration) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let cutoff = self.advance_clock(millis(lifetime)).await?;
+            let Some(cutoff) = cutoff.filter(|_| cutoff != self.done_before) else {
+                return Ok(());
+            };
+            // An account's restrictions must be current.
+            self.store.directory().confirm().await.map_err(unavailable)?;
+            let (mut after, mut result) = (None, Ok(()));
+            loop {
+                let groups = self.store.groups();
+                let page = groups.query(self.group, |view| Reader::new(view).all_mailboxes(after, PAGE_ROWS));
+                let page = page.await?;
+                let Some(last) = page.last() else { break };
+                after = Some(last.guid);
+                for mailbox in &page {
+                    if matches!(mailbox.special_use, Some(SpecialUse::Trash | SpecialUse::Junk))
+                        && mailbox.message_count > 0
+                    {
+                        // One account that refuses, such as one that is being moved, does not hold up the others.
+                        match self.expire_mailbox(mailbox, cutoff).await {
+                            Err(error @ StoreError::Refused(_)) => result = Err(error),
+                            other => other?,
+                        }
                     }
                 }
+                tokio::task::yield_now().await;
             }
-            tokio::task::yield_now().await;
-        }
-        result.map(|()| self.done_before = Some(cutoff))
+            result.map(|()| self.done_before = Some(cutoff))
+        })
     }
 
     /// Returns the time before which a message must have been saved to expire.

@@ -1,6 +1,6 @@
 //! What a client's changes need beyond the change index: which history is shown, and the rows of vanished messages.
 
-use core_types::{MailboxGuid, MessageGuid, NodeId};
+use core_types::{BoxFuture, MailboxGuid, MessageGuid, NodeId};
 use futures_util::future::try_join_all;
 use state::relocation::{Row, Span};
 use state::retention::{self, Location};
@@ -21,14 +21,19 @@ impl AccountMail {
 
     /// The rows of messages that have left a mailbox: as they were expunged, or as they are in another mailbox. Those
     /// that are not found are left out. No rights are checked, so the GUIDs must come from [`Self::changes`].
-    pub async fn vanished_messages(&self, guids: &[MessageGuid]) -> Result<Vec<(MailboxGuid, MessageRow)>, StoreError> {
-        let (mail, mut rows) = (self.unchecked(), Vec::new());
-        for batch in guids.chunks(LOOKUPS_MAX) {
-            let lookups: Vec<_> = batch.iter().map(|guid| mail.vanished_message(*guid)).collect();
-            rows.extend(try_join_all(lookups).await?.into_iter().flatten());
-            tokio::task::yield_now().await;
-        }
-        Ok(rows)
+    pub fn vanished_messages<'a>(
+        &'a self,
+        guids: &'a [MessageGuid],
+    ) -> BoxFuture<'a, Result<Vec<(MailboxGuid, MessageRow)>, StoreError>> {
+        Box::pin(async move {
+            let (mail, mut rows) = (self.unchecked(), Vec::new());
+            for batch in guids.chunks(LOOKUPS_MAX) {
+                let lookups: Vec<_> = batch.iter().map(|guid| mail.vanished_message(*guid)).collect();
+                rows.extend(try_join_all(lookups).await?.into_iter().flatten());
+                tokio::task::yield_now().await;
+            }
+            Ok(rows)
+        })
     }
 
     async fn vanished_message(&self, guid: MessageGuid) -> Result<Option<(MailboxGuid, MessageRow)>, StoreError> {

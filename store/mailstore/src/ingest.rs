@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use blobstore::{BlobWriter, Sealed};
 use core_types::limits::{BLOB_RESERVE_BYTES, MESSAGE_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX, PROPOSE_RESERVE_BYTES};
-use core_types::{BlobId, UnixMillis};
+use core_types::{BlobId, BoxFuture, UnixMillis};
 
 use crate::{MailStore, MessageBytes, StoreError};
 
@@ -112,16 +112,23 @@ impl Ingest {
     ///
     /// # Errors
     /// As [`Ingest::write`] and [`MessageBytes::read`].
-    pub async fn copy_from(&mut self, bytes: &MessageBytes, blob: BlobId, mut start: u64) -> Result<(), StoreError> {
-        while start < bytes.size() {
-            let piece = bytes.read(start..bytes.size()).await?;
-            if piece.is_empty() {
-                return Err(StoreError::BlobMissing(blob));
+    pub fn copy_from<'a>(
+        &'a mut self,
+        bytes: &'a MessageBytes,
+        blob: BlobId,
+        mut start: u64,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            while start < bytes.size() {
+                let piece = bytes.read(start..bytes.size()).await?;
+                if piece.is_empty() {
+                    return Err(StoreError::BlobMissing(blob));
+                }
+                start += piece.len() as u64;
+                self.write(&piece).await?;
             }
-            start += piece.len() as u64;
-            self.write(&piece).await?;
-        }
-        Ok(())
+            Ok(())
+        })
     }
 
     /// Octets so far.

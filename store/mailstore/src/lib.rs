@@ -72,7 +72,7 @@ use std::time::Duration;
 
 use blobstore::{BlobStore, Fetcher, Replicator};
 use consensus::Consensus;
-use core_types::{Clock, Entropy, GroupId, MessageGuid, UnixMillis};
+use core_types::{BoxFuture, Clock, Entropy, GroupId, MessageGuid, UnixMillis};
 use directory::{Account, Directory, OpIds};
 use parking_lot::RwLock;
 use state::{Command, Effect, GroupOp, MailboxOp, Op, Outcome, Refusal};
@@ -199,23 +199,25 @@ impl MailStore {
     }
 
     /// Passes a group's changes on to those who watch, until the group is gone. Runs for the life of the group's replica.
-    pub async fn follow(&self, group: GroupId) {
-        let Ok(mut effects) = self.inner.groups.effects(group) else {
-            return;
-        };
-        loop {
-            match effects.recv().await {
-                Ok(effects) if !effects.contains(&Effect::Replaced) => {
-                    self.inner.watchers.publish(&effects);
-                    self.inner.told.note(&effects);
+    pub fn follow(&self, group: GroupId) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let Ok(mut effects) = self.inner.groups.effects(group) else {
+                return;
+            };
+            loop {
+                match effects.recv().await {
+                    Ok(effects) if !effects.contains(&Effect::Replaced) => {
+                        self.inner.watchers.publish(&effects);
+                        self.inner.told.note(&effects);
+                    }
+                    Ok(_) | Err(RecvError::Lagged(_)) => {
+                        self.inner.watchers.publish_all();
+                        self.inner.told.note_all();
+                    }
+                    Err(RecvError::Closed) => return,
                 }
-                Ok(_) | Err(RecvError::Lagged(_)) => {
-                    self.inner.watchers.publish_all();
-                    self.inner.told.note_all();
-                }
-                Err(RecvError::Closed) => return,
             }
-        }
+        })
     }
 
     /// How much of the mailbox cache's budget is used.
@@ -282,8 +284,8 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError`].
-    pub async fn propose(&self, group: GroupId, op: MailboxOp) -> Result<Outcome, StoreError> {
-        self.propose_at(group, Op::Mailbox(op), self.inner.clock.now()).await
+    pub fn propose(&self, group: GroupId, op: MailboxOp) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        Box::pin(async move { self.propose_at(group, Op::Mailbox(op), self.inner.clock.now()).await })
     }
 
     /// Whether the cluster has been upgraded to a feature level.

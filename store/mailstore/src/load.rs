@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use core_types::limits::{ENTRY_BYTES_MAX, RECORD_INLINE_BYTES_MAX, RECORDS_PER_PAGE_MAX};
 use core_types::{
-    BlobId, EmailId, Flags, GroupId, MailboxGuid, MailboxName, MessageGuid, Uid, UidValidity, UnixMillis, feature_level,
+    BlobId, BoxFuture, EmailId, Flags, GroupId, MailboxGuid, MailboxName, MessageGuid, Uid, UidValidity, UnixMillis,
+    feature_level,
 };
 use futures_util::future::try_join_all;
 use state::command::{AppendedMessage, NewMessage, Receipts};
@@ -47,54 +48,58 @@ pub struct SourceMessage {
 impl AccountMail {
     /// Creates a mailbox if it is missing, under `guid` if that is free, and reserves the source's UIDs if it can.
     /// Returns the mailbox, and whether its UIDVALIDITY is the source's by this or an earlier load.
-    pub async fn begin_load(
-        &self,
-        name: &MailboxName,
+    pub fn begin_load<'a>(
+        &'a self,
+        name: &'a MailboxName,
         guid: Option<MailboxGuid>,
         special_use: Option<SpecialUse>,
         numbers: Option<Numbers>,
-    ) -> Result<(MailboxRow, bool), StoreError> {
-        self.check_load().await?;
-        self.sync().await?;
-        let mut row = self.find_or_create(name, guid, special_use).await?;
-        let Some(numbers) = numbers else {
-            return Ok((row, false));
-        };
-        match self
-            .propose(self.load_op(row.guid, Step::Begin { numbers, special_use }))
-            .await
-        {
-            Ok(_) => {}
-            Err(StoreError::Refused(Refusal::InUse(_))) => return Ok((row, false)),
-            Err(error) => return Err(error),
-        }
-        self.sync().await?;
-        row = self.mailbox(row.guid).await?.ok_or(Refusal::NoSuchMailbox)?;
-        Ok((row, true))
+    ) -> BoxFuture<'a, Result<(MailboxRow, bool), StoreError>> {
+        Box::pin(async move {
+            self.check_load().await?;
+            self.sync().await?;
+            let mut row = self.find_or_create(name, guid, special_use).await?;
+            let Some(numbers) = numbers else {
+                return Ok((row, false));
+            };
+            match self
+                .propose(self.load_op(row.guid, Step::Begin { numbers, special_use }))
+                .await
+            {
+                Ok(_) => {}
+                Err(StoreError::Refused(Refusal::InUse(_))) => return Ok((row, false)),
+                Err(error) => return Err(error),
+            }
+            self.sync().await?;
+            row = self.mailbox(row.guid).await?.ok_or(Refusal::NoSuchMailbox)?;
+            Ok((row, true))
+        })
     }
 
     /// Adds messages in order, regardless of the quota. `uid_validity` is that of their UIDs. Returns the UID of each,
     /// or `None` if the account knew its GUID.
-    pub async fn load_messages(
-        &self,
+    pub fn load_messages<'a>(
+        &'a self,
         mailbox: MailboxGuid,
         uid_validity: UidValidity,
-        messages: &[SourceMessage],
-    ) -> Result<Vec<Option<Uid>>, StoreError> {
-        self.check_load().await?;
-        let mut uids = Vec::with_capacity(messages.len());
-        for window in messages.chunks(WINDOW_MESSAGES) {
-            let is_new = self.which_are_new(window).await;
-            let new = window.iter().zip(&is_new).filter(|(_, is_new)| **is_new);
-            let new: Vec<&SourceMessage> = new.map(|(message, _)| message).collect();
-            let mut added = self.load_window(mailbox, uid_validity, &new).await?.into_iter();
-            uids.extend(
-                is_new
-                    .iter()
-                    .map(|is_new| if *is_new { added.next().flatten() } else { None }),
-            );
-        }
-        Ok(uids)
+        messages: &'a [SourceMessage],
+    ) -> BoxFuture<'a, Result<Vec<Option<Uid>>, StoreError>> {
+        Box::pin(async move {
+            self.check_load().await?;
+            let mut uids = Vec::with_capacity(messages.len());
+            for window in messages.chunks(WINDOW_MESSAGES) {
+                let is_new = self.which_are_new(window).await;
+                let new = window.iter().zip(&is_new).filter(|(_, is_new)| **is_new);
+                let new: Vec<&SourceMessage> = new.map(|(message, _)| message).collect();
+                let mut added = self.load_window(mailbox, uid_validity, &new).await?.into_iter();
+                uids.extend(
+                    is_new
+                        .iter()
+                        .map(|is_new| if *is_new { added.next().flatten() } else { None }),
+                );
+            }
+            Ok(uids)
+        })
     }
 
     /// Ends a load that kept UIDs.

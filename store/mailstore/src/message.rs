@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use blobstore::{BlobError, BlobReader, Fetcher};
 use bytes::Bytes;
-use core_types::{BlobId, GroupId, NodeId};
+use core_types::{BlobId, BoxFuture, GroupId, NodeId};
 use mime::Structure;
 use parking_lot::{Mutex, MutexGuard};
 use state::rows::MessageRow;
@@ -66,33 +66,37 @@ impl MessageBytes {
     /// # Errors
     /// [`StoreError::BlobMissing`] when the bytes turn out damaged and no other node has them; errors of the disk when it
     /// does not read them and no other node has them.
-    pub async fn read(&self, range: Range<u64>) -> Result<Bytes, StoreError> {
-        match &self.0 {
-            Source::Memory(bytes) => {
-                let within = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
-                Ok(bytes.slice(within(range.start.min(range.end))..within(range.end)))
+    pub fn read(&self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes, StoreError>> {
+        Box::pin(async move {
+            match &self.0 {
+                Source::Memory(bytes) => {
+                    let within = |offset: u64| usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
+                    Ok(bytes.slice(within(range.start.min(range.end))..within(range.end)))
+                }
+                Source::Blob(blob) => blob.read(range).await,
             }
-            Source::Blob(blob) => blob.read(range).await,
-        }
+        })
     }
 
     /// All bytes of a range, which the caller knows to be small.
     ///
     /// # Errors
     /// As [`MessageBytes::read`].
-    pub async fn read_all(&self, range: Range<u64>) -> Result<Vec<u8>, StoreError> {
-        let end = range.end.min(self.size());
-        let mut start = range.start;
-        let mut bytes = Vec::new();
-        while start < end {
-            let piece = self.read(start..end).await?;
-            if piece.is_empty() {
-                break;
+    pub fn read_all(&self, range: Range<u64>) -> BoxFuture<'_, Result<Vec<u8>, StoreError>> {
+        Box::pin(async move {
+            let end = range.end.min(self.size());
+            let mut start = range.start;
+            let mut bytes = Vec::new();
+            while start < end {
+                let piece = self.read(start..end).await?;
+                if piece.is_empty() {
+                    break;
+                }
+                start += piece.len() as u64;
+                bytes.extend_from_slice(&piece);
             }
-            start += piece.len() as u64;
-            bytes.extend_from_slice(&piece);
-        }
-        Ok(bytes)
+            Ok(bytes)
+        })
     }
 }
 
@@ -126,9 +130,11 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError::BlobMissing`] when no node that can be reached has them.
-    pub async fn open_blob(&self, blob: BlobId) -> Result<MessageBytes, StoreError> {
-        self.open_blob_of(blob, self.blob_nodes(), self.inner.fetcher.clone())
-            .await
+    pub fn open_blob(&self, blob: BlobId) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
+        Box::pin(async move {
+            self.open_blob_of(blob, self.blob_nodes(), self.inner.fetcher.clone())
+                .await
+        })
     }
 
     /// The same for a blob of a local group, whose members are asked before any other node.

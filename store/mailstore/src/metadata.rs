@@ -6,8 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::MailboxGuid;
 use core_types::limits::{RECORD_INLINE_BYTES_MAX, RECORDS_PER_OP_MAX, RECORDS_PER_PAGE_MAX};
+use core_types::{BoxFuture, MailboxGuid};
 use state::records::{Expected, MergePolicy, Record, RecordChange, RecordKey, Value, Version};
 
 use crate::{AccountMail, Rights, StoreError};
@@ -43,19 +43,21 @@ pub enum MetadataError {
 
 impl AccountMail {
     /// The shared entries of a mailbox and the user's private ones; without a mailbox, those of the server.
-    pub async fn metadata(&self, mailbox: Option<MailboxGuid>) -> Result<Metadata, StoreError> {
-        self.require_metadata(mailbox).await?;
-        let mut entries = Metadata::new();
-        for scope in [self.private_scope(), SHARED.to_owned()] {
-            let (records, _) = self.metadata_records(&record_name(&scope, mailbox, "/")).await?;
-            entries.extend(
-                records
-                    .into_iter()
-                    .filter_map(decode)
-                    .map(|(_, name, value)| (name, value)),
-            );
-        }
-        Ok(entries)
+    pub fn metadata(&self, mailbox: Option<MailboxGuid>) -> BoxFuture<'_, Result<Metadata, StoreError>> {
+        Box::pin(async move {
+            self.require_metadata(mailbox).await?;
+            let mut entries = Metadata::new();
+            for scope in [self.private_scope(), SHARED.to_owned()] {
+                let (records, _) = self.metadata_records(&record_name(&scope, mailbox, "/")).await?;
+                entries.extend(
+                    records
+                        .into_iter()
+                        .filter_map(decode)
+                        .map(|(_, name, value)| (name, value)),
+                );
+            }
+            Ok(entries)
+        })
     }
 
     /// [`Self::metadata`] of the server and of all mailboxes that the user has the rights for.
@@ -82,42 +84,44 @@ impl AccountMail {
     }
 
     /// Sets entries, all or none; `None` removes one. A name is private if it begins with `/private/`.
-    pub async fn set_metadata(
-        &self,
+    pub fn set_metadata<'a>(
+        &'a self,
         mailbox: Option<MailboxGuid>,
-        changes: &[(String, Option<Vec<u8>>)],
-    ) -> Result<(), MetadataError> {
-        self.require_metadata(mailbox).await?;
-        self.permissions().await?.require_writable()?;
-        let mut scopes: BTreeMap<String, Writes<'_>> = BTreeMap::new();
-        for (entry, value) in changes {
-            if value
-                .as_ref()
-                .is_some_and(|value| value.len() > RECORD_INLINE_BYTES_MAX)
-            {
-                return Err(MetadataError::TooLarge(RECORD_INLINE_BYTES_MAX));
+        changes: &'a [(String, Option<Vec<u8>>)],
+    ) -> BoxFuture<'a, Result<(), MetadataError>> {
+        Box::pin(async move {
+            self.require_metadata(mailbox).await?;
+            self.permissions().await?.require_writable()?;
+            let mut scopes: BTreeMap<String, Writes<'_>> = BTreeMap::new();
+            for (entry, value) in changes {
+                if value
+                    .as_ref()
+                    .is_some_and(|value| value.len() > RECORD_INLINE_BYTES_MAX)
+                {
+                    return Err(MetadataError::TooLarge(RECORD_INLINE_BYTES_MAX));
+                }
+                let entry = entry.to_ascii_lowercase();
+                let scope = match entry.starts_with("/private/") {
+                    true => self.private_scope(),
+                    false => SHARED.to_owned(),
+                };
+                let name = record_name(&scope, mailbox, &entry);
+                scopes.entry(scope).or_default().insert(name, value.as_deref());
             }
-            let entry = entry.to_ascii_lowercase();
-            let scope = match entry.starts_with("/private/") {
-                true => self.private_scope(),
-                false => SHARED.to_owned(),
-            };
-            let name = record_name(&scope, mailbox, &entry);
-            scopes.entry(scope).or_default().insert(name, value.as_deref());
-        }
-        let is_shared = scopes.contains_key(SHARED);
-        match mailbox {
-            Some(mailbox) if is_shared => self.require(mailbox, Rights::WRITE).await?,
-            None if is_shared || self.is_shared() => return Err(MetadataError::ReadOnly),
-            _ => {}
-        }
-        for (scope, writes) in &scopes {
-            self.check_metadata_room(scope, writes).await?;
-        }
-        let changes = scopes.into_values().flatten().map(|(name, value)| change(&name, value));
-        let changes: Vec<RecordChange> = changes.collect();
-        self.unchecked().change_records(changes).await?;
-        Ok(())
+            let is_shared = scopes.contains_key(SHARED);
+            match mailbox {
+                Some(mailbox) if is_shared => self.require(mailbox, Rights::WRITE).await?,
+                None if is_shared || self.is_shared() => return Err(MetadataError::ReadOnly),
+                _ => {}
+            }
+            for (scope, writes) in &scopes {
+                self.check_metadata_room(scope, writes).await?;
+            }
+            let changes = scopes.into_values().flatten().map(|(name, value)| change(&name, value));
+            let changes: Vec<RecordChange> = changes.collect();
+            self.unchecked().change_records(changes).await?;
+            Ok(())
+        })
     }
 
     /// Removes every user's entries of a deleted mailbox. After a failure they are unreachable, and go when their room

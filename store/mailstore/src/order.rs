@@ -12,6 +12,8 @@ mod thread;
 
 use std::cmp::Reverse;
 
+use core_types::BoxFuture;
+
 use self::summary::{Summary, Text};
 pub use self::thread::{ThreadAlgorithm, ThreadNode};
 use crate::view::{MailboxView, Message};
@@ -54,36 +56,40 @@ impl AccountMail {
     ///
     /// # Errors
     /// As [`AccountMail::structure`].
-    pub async fn sort(
-        &self,
-        view: &MailboxView,
-        messages: &[Message<'_>],
-        criteria: &[SortCriterion],
-    ) -> Result<Vec<usize>, StoreError> {
-        let is_in_view = |criterion: &SortCriterion| matches!(criterion.key, SortKey::Arrival | SortKey::Size);
-        let summaries = match criteria.iter().all(is_in_view) {
-            true => Vec::new(),
-            false => self.summaries(view, messages).await?,
-        };
-        Ok(self.compute(messages.len(), || sort(messages, &summaries, criteria)))
+    pub fn sort<'a>(
+        &'a self,
+        view: &'a MailboxView,
+        messages: &'a [Message<'_>],
+        criteria: &'a [SortCriterion],
+    ) -> BoxFuture<'a, Result<Vec<usize>, StoreError>> {
+        Box::pin(async move {
+            let is_in_view = |criterion: &SortCriterion| matches!(criterion.key, SortKey::Arrival | SortKey::Size);
+            let summaries = match criteria.iter().all(is_in_view) {
+                true => Vec::new(),
+                false => self.summaries(view, messages).await?,
+            };
+            Ok(self.compute(messages.len(), || sort(messages, &summaries, criteria)))
+        })
     }
 
     /// The threads of these messages of `view`, each node before its descendants.
     ///
     /// # Errors
     /// As [`AccountMail::structure`].
-    pub async fn thread(
-        &self,
-        view: &MailboxView,
-        messages: &[Message<'_>],
+    pub fn thread<'a>(
+        &'a self,
+        view: &'a MailboxView,
+        messages: &'a [Message<'_>],
         algorithm: ThreadAlgorithm,
-    ) -> Result<Vec<ThreadNode>, StoreError> {
-        let summaries = self.summaries(view, messages).await?;
-        Ok(self.compute(messages.len(), || {
-            let both = messages.iter().zip(&summaries);
-            let items = both.map(|(message, summary)| thread::Item::new(summary, arrival(message)));
-            thread::thread(&items.collect::<Vec<_>>(), algorithm)
-        }))
+    ) -> BoxFuture<'a, Result<Vec<ThreadNode>, StoreError>> {
+        Box::pin(async move {
+            let summaries = self.summaries(view, messages).await?;
+            Ok(self.compute(messages.len(), || {
+                let both = messages.iter().zip(&summaries);
+                let items = both.map(|(message, summary)| thread::Item::new(summary, arrival(message)));
+                thread::thread(&items.collect::<Vec<_>>(), algorithm)
+            }))
+        })
     }
 
     /// Runs a computation on `count` messages without holding up other tasks.

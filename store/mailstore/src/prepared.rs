@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use core_types::{BlobId, GroupId};
+use core_types::{BlobId, BoxFuture, GroupId};
 use state::MailboxOp;
 use state::rows::QueueEntry;
 
@@ -47,30 +47,32 @@ impl MailStore {
     }
 
     /// As [`Self::enqueue_in`], for any number of entries and a group at any site. It is safe to repeat.
-    pub async fn enqueue_prepared(
-        &self,
+    pub fn enqueue_prepared<'a>(
+        &'a self,
         group: GroupId,
-        message: &Ingested,
+        message: &'a Ingested,
         entries: Vec<QueueEntry>,
         is_shared: bool,
-    ) -> Result<(), StoreError> {
-        for mut step in steps(entries, |entry| entry) {
-            if self.writes_directly(group).await {
-                self.enqueue_in(group, message, &step, is_shared).await?;
-            } else {
-                let receipts = self.forward_blob(group, message, GROUP_TIMEOUT).await?;
-                for entry in &mut step {
-                    entry.receipts = receipts.clone();
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            for mut step in steps(entries, |entry| entry) {
+                if self.writes_directly(group).await {
+                    self.enqueue_in(group, message, &step, is_shared).await?;
+                } else {
+                    let receipts = self.forward_blob(group, message, GROUP_TIMEOUT).await?;
+                    for entry in &mut step {
+                        entry.receipts = receipts.clone();
+                    }
+                    let op = match is_shared {
+                        true => MailboxOp::EnqueueShared(step.clone()),
+                        false => MailboxOp::EnqueueAll(step.clone()),
+                    };
+                    self.propose(group, op).await?;
                 }
-                let op = match is_shared {
-                    true => MailboxOp::EnqueueShared(step.clone()),
-                    false => MailboxOp::EnqueueAll(step.clone()),
-                };
-                self.propose(group, op).await?;
+                log::queued(message, "queued", &step);
             }
-            log::queued(message, "queued", &step);
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 

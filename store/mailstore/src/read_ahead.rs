@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
 use bytes::Bytes;
-use core_types::MessageGuid;
-use futures_util::future::BoxFuture;
+use core_types::{BoxFuture, MessageGuid};
 use mime::Structure;
 use state::rows::MessageRow;
 
@@ -26,14 +25,16 @@ const UNASKED_BYTES_MAX: u64 = 128 * 1024;
 
 impl AccountMail {
     /// Reads a message that a client will probably ask for next. `None` unless it is small and readable on this node.
-    pub async fn read_ahead(&self, guid: MessageGuid) -> Option<MessageBytes> {
-        if !self.is_local() || self.is_shared() {
-            return None;
-        }
-        let row = self.read(|reader| reader.message_by_guid(self.account().id, guid));
-        let (_, row) = row.await.ok()?.filter(|(_, row)| row.size <= UNASKED_BYTES_MAX)?;
-        let mut blobs = self.store().blobs().read_small(vec![row.blob]).await;
-        blobs.pop()?.map(MessageBytes::in_memory)
+    pub fn read_ahead(&self, guid: MessageGuid) -> BoxFuture<'_, Option<MessageBytes>> {
+        Box::pin(async move {
+            if !self.is_local() || self.is_shared() {
+                return None;
+            }
+            let row = self.read(|reader| reader.message_by_guid(self.account().id, guid));
+            let (_, row) = row.await.ok()?.filter(|(_, row)| row.size <= UNASKED_BYTES_MAX)?;
+            let mut blobs = self.store().blobs().read_small(vec![row.blob]).await;
+            blobs.pop()?.map(MessageBytes::in_memory)
+        })
     }
 }
 
@@ -87,17 +88,19 @@ impl<'a> ReadAhead<'a> {
     ///
     /// # Errors
     /// The same.
-    pub async fn open(&mut self, index: usize) -> Result<MessageBytes, StoreError> {
-        let (row, rest) = self.split_at(index)?;
-        if !self.mail.is_local() {
-            self.mail.prefetch(rest);
-        } else if !self.blobs.contains_key(&index) && row.size <= BATCH_BYTES_MAX {
-            self.read_blobs(index).await;
-        }
-        match self.blobs.remove(&index).flatten() {
-            Some(bytes) => Ok(MessageBytes::in_memory(bytes)),
-            None => self.mail.open(row).await,
-        }
+    pub fn open(&mut self, index: usize) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
+        Box::pin(async move {
+            let (row, rest) = self.split_at(index)?;
+            if !self.mail.is_local() {
+                self.mail.prefetch(rest);
+            } else if !self.blobs.contains_key(&index) && row.size <= BATCH_BYTES_MAX {
+                self.read_blobs(index).await;
+            }
+            match self.blobs.remove(&index).flatten() {
+                Some(bytes) => Ok(MessageBytes::in_memory(bytes)),
+                None => self.mail.open(row).await,
+            }
+        })
     }
 
     async fn read_blobs(&mut self, index: usize) {

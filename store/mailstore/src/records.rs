@@ -4,7 +4,7 @@
 //! and a write is refused with [`state::Refusal::NeedsLevel`].
 
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
-use core_types::{BlobId, GroupId, feature_level};
+use core_types::{BlobId, BoxFuture, GroupId, feature_level};
 use directory::{RecordType, Typed};
 use serde::de::DeserializeOwned;
 use state::command::Receipts;
@@ -19,46 +19,52 @@ use crate::{AccountMail, GROUP_TIMEOUT, Ingested, MessageBytes, StoreError, Watc
 
 impl AccountMail {
     /// A record.
-    pub async fn record(&self, key: &RecordKey) -> Result<Option<Record>, StoreError> {
-        self.read_records(Query::Record(key.clone()), |records| records.get(key))
-            .await
+    pub fn record<'a>(&'a self, key: &'a RecordKey) -> BoxFuture<'a, Result<Option<Record>, StoreError>> {
+        Box::pin(async move {
+            self.read_records(Query::Record(key.clone()), |records| records.get(key))
+                .await
+        })
     }
 
     /// At most `limit` records of a kind whose names start with `prefix` and follow `after`.
-    pub async fn records(
-        &self,
-        kind: &str,
-        prefix: &str,
-        after: Option<&str>,
+    pub fn records<'a>(
+        &'a self,
+        kind: &'a str,
+        prefix: &'a str,
+        after: Option<&'a str>,
         limit: usize,
-    ) -> Result<RecordPage, StoreError> {
-        let query = Query::Records {
-            kind: kind.to_owned(),
-            prefix: prefix.to_owned(),
-            after: after.map(str::to_owned),
-            limit: u32::try_from(limit).unwrap_or(u32::MAX),
-        };
-        self.read_records(query, |records| records.list(kind, prefix, after, limit))
-            .await
+    ) -> BoxFuture<'a, Result<RecordPage, StoreError>> {
+        Box::pin(async move {
+            let query = Query::Records {
+                kind: kind.to_owned(),
+                prefix: prefix.to_owned(),
+                after: after.map(str::to_owned),
+                limit: u32::try_from(limit).unwrap_or(u32::MAX),
+            };
+            self.read_records(query, |records| records.list(kind, prefix, after, limit))
+                .await
+        })
     }
 
     /// At most `limit` changes after `since` to records of a kind whose names start with `prefix`. `None` if `since` is
     /// too old or unknown: list the records again.
-    pub async fn record_changes(
-        &self,
-        kind: &str,
-        prefix: &str,
+    pub fn record_changes<'a>(
+        &'a self,
+        kind: &'a str,
+        prefix: &'a str,
         since: Version,
         limit: usize,
-    ) -> Result<Option<RecordChanges>, StoreError> {
-        let query = Query::RecordChanges {
-            kind: kind.to_owned(),
-            prefix: prefix.to_owned(),
-            since,
-            limit: u32::try_from(limit).unwrap_or(u32::MAX),
-        };
-        self.read_records(query, |records| records.changes(kind, prefix, since, limit))
-            .await
+    ) -> BoxFuture<'a, Result<Option<RecordChanges>, StoreError>> {
+        Box::pin(async move {
+            let query = Query::RecordChanges {
+                kind: kind.to_owned(),
+                prefix: prefix.to_owned(),
+                since,
+                limit: u32::try_from(limit).unwrap_or(u32::MAX),
+            };
+            self.read_records(query, |records| records.changes(kind, prefix, since, limit))
+                .await
+        })
     }
 
     /// Watches the records. It also fires when the list of mailboxes changes.
@@ -68,14 +74,16 @@ impl AccountMail {
     }
 
     /// Opens the blob of a value.
-    pub async fn open_value_blob(&self, blob: BlobId) -> Result<MessageBytes, StoreError> {
-        let store = self.store();
-        if self.is_local() {
-            return store.open_blob_in(self.group(), blob).await;
-        }
-        let nodes = store.holders(self.group()).await?;
-        let fetcher = store.fetcher_for(self.group()).await;
-        store.open_blob_of(blob, nodes, fetcher).await
+    pub fn open_value_blob(&self, blob: BlobId) -> BoxFuture<'_, Result<MessageBytes, StoreError>> {
+        Box::pin(async move {
+            let store = self.store();
+            if self.is_local() {
+                return store.open_blob_in(self.group(), blob).await;
+            }
+            let nodes = store.holders(self.group()).await?;
+            let fetcher = store.fetcher_for(self.group()).await;
+            store.open_blob_of(blob, nodes, fetcher).await
+        })
     }
 
     /// The whole content of a value.
@@ -93,32 +101,36 @@ impl AccountMail {
     }
 
     /// [`Self::change_records`] where values may also refer to `blob`, which is replicated first.
-    pub async fn change_records_with_blob(
-        &self,
+    pub fn change_records_with_blob<'a>(
+        &'a self,
         changes: Vec<RecordChange>,
-        blob: &Ingested,
-    ) -> Result<Vec<Option<Version>>, StoreError> {
-        self.require_owner()?;
-        self.check_writable()?;
-        let mut redirects = Redirects::default();
-        loop {
-            match self.propose_with_blob(self.group(), &changes, blob).await {
-                Err(error) => self.follow(error, &mut redirects).await?,
-                Ok(outcome) => return versions(outcome),
+        blob: &'a Ingested,
+    ) -> BoxFuture<'a, Result<Vec<Option<Version>>, StoreError>> {
+        Box::pin(async move {
+            self.require_owner()?;
+            self.check_writable()?;
+            let mut redirects = Redirects::default();
+            loop {
+                match self.propose_with_blob(self.group(), &changes, blob).await {
+                    Err(error) => self.follow(error, &mut redirects).await?,
+                    Ok(outcome) => return versions(outcome),
+                }
             }
-        }
+        })
     }
 
     /// Creates or replaces one record. Content above [`RECORD_INLINE_BYTES_MAX`] becomes a blob.
-    pub async fn put_record(
-        &self,
+    pub fn put_record<'a>(
+        &'a self,
         key: RecordKey,
         expected: Expected,
-        bytes: &[u8],
+        bytes: &'a [u8],
         policy: MergePolicy,
-    ) -> Result<Version, StoreError> {
-        self.put_bytes(bytes, |value| RecordChange::put(key, expected, value, policy))
-            .await
+    ) -> BoxFuture<'a, Result<Version, StoreError>> {
+        Box::pin(async move {
+            self.put_bytes(bytes, |value| RecordChange::put(key, expected, value, policy))
+                .await
+        })
     }
 
     /// A typed record, with the default value if it does not exist.

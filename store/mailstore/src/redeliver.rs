@@ -3,7 +3,7 @@
 //!
 //! Not here: when to try, and what to tell senders (crate `queue`).
 
-use core_types::{AccountId, BlobId, GroupId, MessageGuid, NodeId, UnixMillis};
+use core_types::{AccountId, BlobId, BoxFuture, GroupId, MessageGuid, NodeId, UnixMillis};
 use state::outcome::Placed;
 use state::rows::QueueEntry;
 use state::{MailboxOp, Op, Outcome, Refusal};
@@ -58,20 +58,22 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError`]; then it is not known, or known not, that it was delivered, and it may be tried again.
-    pub async fn deliver_from_queue(
-        &self,
+    pub fn deliver_from_queue<'a>(
+        &'a self,
         group: GroupId,
-        message: &Ingested,
+        message: &'a Ingested,
         internal_date: UnixMillis,
-        targets: &[(AccountId, MessageGuid)],
-    ) -> Result<Vec<Result<Placed, Refusal>>, StoreError> {
-        let targets = targets.iter().map(|(account, guid)| target(*account, *guid)).collect();
-        let terms = DeliveryOptions {
-            internal_date,
-            enforce_quota: false,
-            timeout: DELIVER_TIMEOUT,
-        };
-        self.deliver_with_redirects(group, message, targets, terms, true).await
+        targets: &'a [(AccountId, MessageGuid)],
+    ) -> BoxFuture<'a, Result<Vec<Result<Placed, Refusal>>, StoreError>> {
+        Box::pin(async move {
+            let targets = targets.iter().map(|(account, guid)| target(*account, *guid)).collect();
+            let terms = DeliveryOptions {
+                internal_date,
+                enforce_quota: false,
+                timeout: DELIVER_TIMEOUT,
+            };
+            self.deliver_with_redirects(group, message, targets, terms, true).await
+        })
     }
 
     /// Has a group carry out an op on its queue; an entry that is not there any more is no error. The op's times are as far from

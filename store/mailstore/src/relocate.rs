@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
-use core_types::{AccountId, Address, BlobId, GroupId, MailboxGuid, NodeId, UnixMillis};
+use core_types::{AccountId, Address, BlobId, BoxFuture, GroupId, MailboxGuid, NodeId, UnixMillis};
 use futures_util::{StreamExt, stream};
 use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
@@ -46,58 +46,60 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError`]; then it is to be gone on with later.
-    pub async fn relocate(&self, row: &RelocationRow) -> Result<bool, StoreError> {
-        let mover = self.mover(row).await?;
-        // Who has arrived may have gone on or been removed: what it left behind is not to come to life again here.
-        if mover.order().await?.is_none() {
-            return Err(StoreError::Unavailable(
-                "the account move is no longer current".to_owned(),
-            ));
-        }
-        let mut has_left = row.is_there;
-        if !has_left {
-            // Where the old group does not answer, nothing is written in the new one again and again.
-            has_left = mover
-                .ask::<Option<Refusal>>(RelocationRequest::Refusal(row.account))
-                .await?
-                == Some(Refusal::Moved(row.to));
-        }
-        let is_there = !mover.prepare().await?;
-        // Then the group was recovered from a replica that had not heard that the account had left it, some time ago.
-        let is_older = is_there && !has_left;
-        if row.is_stopped && (!is_there || is_older) {
-            match mover.hold(None).await {
-                Ok((_, true)) => {}
-                // It stays, or was removed.
-                Ok((_, false)) | Err(StoreError::Refused(Refusal::NoSuchAccount)) => {
-                    mover.release(mover.turn).await?;
-                    if !is_older {
-                        mover.clear(row.to).await?;
+    pub fn relocate<'a>(&'a self, row: &'a RelocationRow) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async move {
+            let mover = self.mover(row).await?;
+            // Who has arrived may have gone on or been removed: what it left behind is not to come to life again here.
+            if mover.order().await?.is_none() {
+                return Err(StoreError::Unavailable(
+                    "the account move is no longer current".to_owned(),
+                ));
+            }
+            let mut has_left = row.is_there;
+            if !has_left {
+                // Where the old group does not answer, nothing is written in the new one again and again.
+                has_left = mover
+                    .ask::<Option<Refusal>>(RelocationRequest::Refusal(row.account))
+                    .await?
+                    == Some(Refusal::Moved(row.to));
+            }
+            let is_there = !mover.prepare().await?;
+            // Then the group was recovered from a replica that had not heard that the account had left it, some time ago.
+            let is_older = is_there && !has_left;
+            if row.is_stopped && (!is_there || is_older) {
+                match mover.hold(None).await {
+                    Ok((_, true)) => {}
+                    // It stays, or was removed.
+                    Ok((_, false)) | Err(StoreError::Refused(Refusal::NoSuchAccount)) => {
+                        mover.release(mover.turn).await?;
+                        if !is_older {
+                            mover.clear(row.to).await?;
+                        }
+                        mover.end().await?;
+                        return Ok(false);
                     }
-                    mover.end().await?;
-                    return Ok(false);
+                    Err(error) => return Err(error),
                 }
-                Err(error) => return Err(error),
             }
-        }
-        if is_older {
-            let text = format!("group {} has an older copy of the account", row.to);
-            return Err(StoreError::Unavailable(text));
-        }
-        if !is_there {
-            match mover.copy_to_target().await {
-                Err(StoreError::Refused(Refusal::NoSuchAccount)) => {
-                    mover.clear(row.to).await?;
-                    mover.end().await?;
-                    return Ok(false);
+            if is_older {
+                let text = format!("group {} has an older copy of the account", row.to);
+                return Err(StoreError::Unavailable(text));
+            }
+            if !is_there {
+                match mover.copy_to_target().await {
+                    Err(StoreError::Refused(Refusal::NoSuchAccount)) => {
+                        mover.clear(row.to).await?;
+                        mover.end().await?;
+                        return Ok(false);
+                    }
+                    brought => brought?,
                 }
-                brought => brought?,
             }
-        }
-        if !row.is_there {
-            mover.tell_arrived().await?;
-        }
-        Ok(true)
+            if !row.is_there {
+                mover.tell_arrived().await?;
+            }
+            Ok(true)
+        })
     }
 
     /// Ends a move that was stopped, without the group to which the account was to go: that one is lost. Whether the account had left for it
@@ -105,15 +107,17 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError`]; then it is to be done later.
-    pub async fn abandon_relocation(&self, row: &RelocationRow) -> Result<bool, StoreError> {
-        let mover = self.mover(row).await?;
-        match mover.hold(None).await {
-            Ok((_, true)) => return mover.tell_arrived().await.map(|()| true),
-            Ok((_, false)) | Err(StoreError::Refused(Refusal::NoSuchAccount)) => {}
-            Err(error) => return Err(error),
-        }
-        mover.release(mover.turn).await?;
-        mover.end().await.map(|()| false)
+    pub fn abandon_relocation<'a>(&'a self, row: &'a RelocationRow) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async move {
+            let mover = self.mover(row).await?;
+            match mover.hold(None).await {
+                Ok((_, true)) => return mover.tell_arrived().await.map(|()| true),
+                Ok((_, false)) | Err(StoreError::Refused(Refusal::NoSuchAccount)) => {}
+                Err(error) => return Err(error),
+            }
+            mover.release(mover.turn).await?;
+            mover.end().await.map(|()| false)
+        })
     }
 
     /// Whether an account has come to where it was to go, though the group that it left is lost. If so, the directory is told.
@@ -133,10 +137,12 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError`]; then it is to be done later.
-    pub async fn clear_relocated(&self, row: &RelocationRow) -> Result<(), StoreError> {
-        let mover = self.mover(row).await?;
-        mover.clear(row.from).await?;
-        mover.end().await
+    pub fn clear_relocated<'a>(&'a self, row: &'a RelocationRow) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let mover = self.mover(row).await?;
+            mover.clear(row.from).await?;
+            mover.end().await
+        })
     }
 
     /// Lets go of rows of an account that was on its way to a group here, and of whose move nobody knows any more.
@@ -224,48 +230,54 @@ impl MailStore {
         Ok(found)
     }
 
-    async fn find_of_account(&self, group: GroupId, question: RelocationRequest) -> Result<Vec<u8>, StoreError> {
-        use crate::remote::encode;
-        match question {
-            RelocationRequest::Mailboxes(account) => {
-                encode(&self.look_at(group, |view| relocation::mailboxes(view, account)).await?)
-            }
-            RelocationRequest::Differing(known) => {
-                let mut differing = Vec::new();
-                for (place, known) in known.iter().enumerate() {
-                    // One by one: the replica is held meanwhile.
-                    if !self.look_at(group, |view| relocation::is_same(view, known)).await? {
-                        differing.push(u32::try_from(place).unwrap_or(u32::MAX));
-                    }
+    fn find_of_account(
+        &self,
+        group: GroupId,
+        question: RelocationRequest,
+    ) -> BoxFuture<'_, Result<Vec<u8>, StoreError>> {
+        Box::pin(async move {
+            use crate::remote::encode;
+            match question {
+                RelocationRequest::Mailboxes(account) => {
+                    encode(&self.look_at(group, |view| relocation::mailboxes(view, account)).await?)
                 }
-                encode(&differing)
+                RelocationRequest::Differing(known) => {
+                    let mut differing = Vec::new();
+                    for (place, known) in known.iter().enumerate() {
+                        // One by one: the replica is held meanwhile.
+                        if !self.look_at(group, |view| relocation::is_same(view, known)).await? {
+                            differing.push(u32::try_from(place).unwrap_or(u32::MAX));
+                        }
+                    }
+                    encode(&differing)
+                }
+                RelocationRequest::Rows(span) => {
+                    let rows = self.look_at(group, |view| relocation::rows(view, &span, ROWS_BYTES));
+                    encode(&rows.await?)
+                }
+                RelocationRequest::Memories {
+                    account,
+                    mailboxes,
+                    span,
+                } => {
+                    let read = self.look_at(group, |view| {
+                        let time = state::group::Reader::new(view).time()?.unwrap_or_default();
+                        let found = relocation::memories(view, account, &mailboxes, &span, MEMORIES_MAX)?;
+                        Ok((found, time))
+                    });
+                    encode(&read.await?)
+                }
+                RelocationRequest::Marks(mailboxes) => {
+                    encode(&self.look_at(group, |view| relocation::marks(view, &mailboxes)).await?)
+                }
+                RelocationRequest::Refusal(account) => {
+                    encode(&self.look_at(group, |view| relocation::refusal(view, account)).await?)
+                }
+                RelocationRequest::Arriving(account) => {
+                    encode(&self.look_at(group, |view| relocation::arriving(view, account)).await?)
+                }
             }
-            RelocationRequest::Rows(span) => {
-                let rows = self.look_at(group, |view| relocation::rows(view, &span, ROWS_BYTES));
-                encode(&rows.await?)
-            }
-            RelocationRequest::Memories {
-                account,
-                mailboxes,
-                span,
-            } => {
-                let read = self.look_at(group, |view| {
-                    let time = state::group::Reader::new(view).time()?.unwrap_or_default();
-                    let found = relocation::memories(view, account, &mailboxes, &span, MEMORIES_MAX)?;
-                    Ok((found, time))
-                });
-                encode(&read.await?)
-            }
-            RelocationRequest::Marks(mailboxes) => {
-                encode(&self.look_at(group, |view| relocation::marks(view, &mailboxes)).await?)
-            }
-            RelocationRequest::Refusal(account) => {
-                encode(&self.look_at(group, |view| relocation::refusal(view, account)).await?)
-            }
-            RelocationRequest::Arriving(account) => {
-                encode(&self.look_at(group, |view| relocation::arriving(view, account)).await?)
-            }
-        }
+        })
     }
 
     async fn look_at<T: Send>(

@@ -28,7 +28,7 @@ pub(crate) use wire::{Messages, Query, RelocationRequest, encode};
 
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId, NodeId, SiteId};
+use core_types::{AccountId, BoxFuture, GroupId, NodeId, SiteId};
 use directory::{Account, LookupError};
 use serde::de::DeserializeOwned;
 use state::command::{DeliveryTarget, Receipts};
@@ -99,8 +99,8 @@ impl MailStore {
     }
 
     /// The same as [`Self::sync_group`], through a node that has a replica.
-    pub(crate) async fn sync_remote(&self, group: GroupId, timeout: Duration) -> Result<(), StoreError> {
-        self.call_group(group, Operation::Sync, timeout).await
+    pub(crate) fn sync_remote(&self, group: GroupId, timeout: Duration) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move { self.call_group(group, Operation::Sync, timeout).await })
     }
 
     /// Whether a group answers now. One that did not a moment ago is not asked again: many may wait for it.
@@ -122,21 +122,23 @@ impl MailStore {
     }
 
     /// Has a group commit a command, wherever it is.
-    pub(crate) async fn commit(
+    pub(crate) fn commit(
         &self,
         group: GroupId,
         command: Command,
         timeout: Duration,
-    ) -> Result<Outcome, StoreError> {
-        if self.is_local(group) {
-            return Ok(self.inner.groups.propose(group, command, timeout).await?);
-        }
-        // A node of an older version could not even decode the request.
-        let gate = self.inner.groups.check_level(group, command.op.level()).await;
-        if let Some(refusal) = gate.map_err(consensus::ProposeError::from)? {
-            return Ok(Outcome::Refused(refusal));
-        }
-        self.call_group(group, Operation::Propose(command), timeout).await
+    ) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        Box::pin(async move {
+            if self.is_local(group) {
+                return Ok(self.inner.groups.propose(group, command, timeout).await?);
+            }
+            // A node of an older version could not even decode the request.
+            let gate = self.inner.groups.check_level(group, command.op.level()).await;
+            if let Some(refusal) = gate.map_err(consensus::ProposeError::from)? {
+                return Ok(Outcome::Refused(refusal));
+            }
+            self.call_group(group, Operation::Propose(command), timeout).await
+        })
     }
 
     /// Has a group elsewhere take a message. Its bytes go to one node there, which sees to the others.
@@ -199,7 +201,7 @@ impl MailStore {
             // This reads nothing, and a survivor refuses it.
             ask: Operation::OfAccount(RelocationRequest::Differing(Vec::new())),
         };
-        let answer = self.call_node::<Vec<u32>>(node, &request, ONE_NODE_TIMEOUT).await;
+        let answer = self.call_node(node, &request, ONE_NODE_TIMEOUT).await;
         Ok(answer.is_err().then_some(node))
     }
 
@@ -227,90 +229,109 @@ impl MailStore {
         deadline: Instant,
         may_be_done: &mut bool,
     ) -> Result<T, StoreError> {
-        // Bytes take their time once a node is reached.
-        let on_its_way = match ask {
-            Operation::Deliver { size, .. } | Operation::StoreBlob { size, .. } => {
-                Duration::from_secs(size / BYTES_PER_SECOND_LEAST)
-            }
-            _ => Duration::ZERO,
-        };
-        let deadline = deadline + on_its_way;
-        let (is_delivery, is_wait) = (
-            matches!(ask, Operation::Deliver { .. } | Operation::StoreBlob { .. }),
-            matches!(ask, Operation::Changed { .. }),
-        );
-        let mut request = Request { group, timeout: 0, ask };
-        let mut last = StoreError::Unavailable(format!("no node with group {group} is reachable"));
-        loop {
-            let mut holders = self.rank_holders(group).await?;
-            // Nodes that are known to be down do not delay the next try at a survivor. Those of other sites stay:
-            // during a failback, the group belongs to this site and still votes at its mirror.
-            if holders.is_near && holders.nodes.iter().any(|node| self.is_nearby(*node)) {
-                holders.nodes.retain(|node| self.inner.rpc.is_reachable(*node));
-            }
-            if holders.nodes.is_empty() && self.inner.groups.groups().contains(&group) {
-                // Only this node has it.
-                return Err(last);
-            }
-            for node in holders.nodes.iter().copied() {
-                let left = deadline.saturating_duration_since(Instant::now());
-                if left.is_zero() {
-                    break;
+        let mut response = Err(StoreError::Unknown);
+        let mut decode = |bytes: &[u8]| wire::decode(bytes).map(|decoded| response = Ok(decoded));
+        self.call_holders(group, ask, deadline, may_be_done, &mut decode)
+            .await?;
+        response
+    }
+
+    /// The retry loop. It succeeds with the first response that `decode` accepts.
+    fn call_holders<'a>(
+        &'a self,
+        group: GroupId,
+        ask: Operation,
+        deadline: Instant,
+        may_be_done: &'a mut bool,
+        decode: &'a mut (dyn FnMut(&[u8]) -> Result<(), StoreError> + Send),
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            // Bytes take their time once a node is reached.
+            let on_its_way = match ask {
+                Operation::Deliver { size, .. } | Operation::StoreBlob { size, .. } => {
+                    Duration::from_secs(size / BYTES_PER_SECOND_LEAST)
                 }
-                // Half of the time is left for the others.
-                let left = match (is_delivery, is_wait) {
-                    (true, _) => left.min(on_its_way + left.saturating_sub(on_its_way) / 2),
-                    (_, true) => left,
-                    _ => (left / 2).min(ONE_NODE_TIMEOUT),
-                };
-                request.timeout = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-                let repeats = self.inner.rpc.repeat_count(node);
-                // Bytes that are on their way would have to begin anew at another node.
-                let may_leave = holders.is_near || (on_its_way.is_zero() && self.inner.rpc.is_remote(node));
-                let asked = tokio::select! {
-                    biased;
-                    asked = self.call_node(node, &request, left) => asked,
-                    gone = self.until_gone(node, &holders, is_wait), if may_leave => Err(gone),
-                };
-                *may_be_done |= asked.is_ok() && self.inner.rpc.repeat_count(node) != repeats;
-                match asked {
-                    Ok(answer) => {
-                        if !is_wait {
-                            self.inner.asking.note_success(&holders, node);
-                        }
-                        return Ok(answer);
-                    }
-                    // Another node would say the same.
-                    Err(RemoteError::Told(error @ (StoreError::Refused(_) | StoreError::TooLarge(_)))) => {
-                        return Err(error);
-                    }
-                    // That one may be ill: its disk is full, or it has not got the message's bytes.
-                    Err(RemoteError::Told(error)) => {
-                        let was_repeated = self.inner.rpc.repeat_count(node) != repeats;
-                        *may_be_done |= was_repeated || matches!(error, StoreError::Unknown);
-                        last = error;
-                    }
-                    Err(RemoteError::NotSent(error)) => {
-                        last = error;
-                        continue;
-                    }
-                    Err(RemoteError::InDoubt(error)) => {
-                        *may_be_done = true;
-                        last = error;
-                    }
+                _ => Duration::ZERO,
+            };
+            let deadline = deadline + on_its_way;
+            let (is_delivery, is_wait) = (
+                matches!(ask, Operation::Deliver { .. } | Operation::StoreBlob { .. }),
+                matches!(ask, Operation::Changed { .. }),
+            );
+            let mut request = Request { group, timeout: 0, ask };
+            let mut last = StoreError::Unavailable(format!("no node with group {group} is reachable"));
+            loop {
+                let mut holders = self.rank_holders(group).await?;
+                // Nodes that are known to be down do not delay the next try at a survivor. Those of other sites stay:
+                // during a failback, the group belongs to this site and still votes at its mirror.
+                if holders.is_near && holders.nodes.iter().any(|node| self.is_nearby(*node)) {
+                    holders.nodes.retain(|node| self.inner.rpc.is_reachable(*node));
                 }
-                self.inner.asking.note_failure(&holders, node);
-                if *may_be_done && request.ask.is_sent_once() {
+                if holders.nodes.is_empty() && self.inner.groups.groups().contains(&group) {
+                    // Only this node has it.
                     return Err(last);
                 }
+                for node in holders.nodes.iter().copied() {
+                    let left = deadline.saturating_duration_since(Instant::now());
+                    if left.is_zero() {
+                        break;
+                    }
+                    // Half of the time is left for the others.
+                    let left = match (is_delivery, is_wait) {
+                        (true, _) => left.min(on_its_way + left.saturating_sub(on_its_way) / 2),
+                        (_, true) => left,
+                        _ => (left / 2).min(ONE_NODE_TIMEOUT),
+                    };
+                    request.timeout = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+                    let repeats = self.inner.rpc.repeat_count(node);
+                    // Bytes that are on their way would have to begin anew at another node.
+                    let may_leave = holders.is_near || (on_its_way.is_zero() && self.inner.rpc.is_remote(node));
+                    let asked = tokio::select! {
+                        biased;
+                        asked = self.call_node(node, &request, left) => asked,
+                        gone = self.until_gone(node, &holders, is_wait), if may_leave => Err(gone),
+                    };
+                    let asked = asked.and_then(|bytes| decode(&bytes).map_err(RemoteError::InDoubt));
+                    *may_be_done |= asked.is_ok() && self.inner.rpc.repeat_count(node) != repeats;
+                    match asked {
+                        Ok(()) => {
+                            if !is_wait {
+                                self.inner.asking.note_success(&holders, node);
+                            }
+                            return Ok(());
+                        }
+                        // Another node would say the same.
+                        Err(RemoteError::Told(error @ (StoreError::Refused(_) | StoreError::TooLarge(_)))) => {
+                            return Err(error);
+                        }
+                        // That one may be ill: its disk is full, or it has not got the message's bytes.
+                        Err(RemoteError::Told(error)) => {
+                            let was_repeated = self.inner.rpc.repeat_count(node) != repeats;
+                            *may_be_done |= was_repeated || matches!(error, StoreError::Unknown);
+                            last = error;
+                        }
+                        Err(RemoteError::NotSent(error)) => {
+                            last = error;
+                            continue;
+                        }
+                        Err(RemoteError::InDoubt(error)) => {
+                            *may_be_done = true;
+                            last = error;
+                        }
+                    }
+                    self.inner.asking.note_failure(&holders, node);
+                    if *may_be_done && request.ask.is_sent_once() {
+                        return Err(last);
+                    }
+                }
+                // Room does not come back within seconds, and each attempt may send all of the bytes.
+                let is_full = (is_delivery || holders.is_near) && matches!(last, StoreError::Full);
+                if is_full || Instant::now() + PAUSE + on_its_way >= deadline {
+                    return Err(last);
+                }
+                tokio::time::sleep(PAUSE).await;
             }
-            // Room does not come back within seconds, and each attempt may send all of the bytes.
-            let is_full = (is_delivery || holders.is_near) && matches!(last, StoreError::Full);
-            if is_full || Instant::now() + PAUSE + on_its_way >= deadline {
-                return Err(last);
-            }
-            tokio::time::sleep(PAUSE).await;
-        }
+        })
     }
 
     /// Returns when a request to this node is to be given up for another one.
@@ -323,12 +344,7 @@ impl MailStore {
         RemoteError::InDoubt(StoreError::Unavailable(format!("node {node} stopped responding")))
     }
 
-    async fn call_node<T: DeserializeOwned>(
-        &self,
-        node: NodeId,
-        request: &Request,
-        timeout: Duration,
-    ) -> Result<T, RemoteError> {
+    async fn call_node(&self, node: NodeId, request: &Request, timeout: Duration) -> Result<Vec<u8>, RemoteError> {
         // An answer that came just in time has to come here, too.
         let timeout = timeout.saturating_add(WAY_BACK);
         let called = StoreProtocol::call(self.inner.rpc.as_ref(), node, Class::Store, request, timeout).await;
@@ -340,7 +356,7 @@ impl MailStore {
             error => RemoteError::InDoubt(unavailable(error.into())),
         })?;
         let result = answer.map_err(|failure| RemoteError::Told(failure.into()))?;
-        wire::decode(&result).map_err(RemoteError::InDoubt)
+        Ok(result.into_vec())
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use core_types::limits::RETENTION;
-use core_types::{AccountId, GroupId, MailboxGuid, UnixMillis};
+use core_types::{AccountId, BoxFuture, GroupId, MailboxGuid, UnixMillis};
 use state::retention::{self, Policy, Retention};
 use state::rows::DeletedMailboxRow;
 use state::{MailboxOp, Outcome, Refusal};
@@ -40,76 +40,85 @@ impl MailStore {
     }
 
     /// Prunes at most `limit` rows that are due, except for what `keep` or a legal hold keeps. `None` keeps for ever.
-    pub async fn prune(&self, group: GroupId, keep: Option<Duration>, limit: u32) -> Result<Outcome, StoreError> {
-        let held = self.held_accounts().await?;
-        if held.is_empty() && keep.is_some_and(|keep| keep <= RETENTION) {
-            return self.propose(group, MailboxOp::Prune { limit }).await;
-        }
-        let removed = self.removed_accounts(None).await?;
-        let removed = removed.iter().filter(|removed| removed.row.group == group);
-        let policy = Policy {
-            keep_millis: keep.map_or(u64::MAX, millis),
-            held: held.into_iter().collect(),
-            removed: removed.map(|removed| removed.row.account).collect(),
-        };
-        self.propose(group, MailboxOp::Retention(Retention::Prune { limit, policy }))
-            .await
+    pub fn prune(
+        &self,
+        group: GroupId,
+        keep: Option<Duration>,
+        limit: u32,
+    ) -> BoxFuture<'_, Result<Outcome, StoreError>> {
+        Box::pin(async move {
+            let held = self.held_accounts().await?;
+            if held.is_empty() && keep.is_some_and(|keep| keep <= RETENTION) {
+                return self.propose(group, MailboxOp::Prune { limit }).await;
+            }
+            let removed = self.removed_accounts(None).await?;
+            let removed = removed.iter().filter(|removed| removed.row.group == group);
+            let policy = Policy {
+                keep_millis: keep.map_or(u64::MAX, millis),
+                held: held.into_iter().collect(),
+                removed: removed.map(|removed| removed.row.account).collect(),
+            };
+            self.propose(group, MailboxOp::Retention(Retention::Prune { limit, policy }))
+                .await
+        })
     }
 
     /// Drops a group's removed accounts, deleted mail and deleted objects that are older than `keep`. Mail that is kept
     /// for the default time is left to [`Self::prune`].
-    pub async fn expire_deleted(&self, group: GroupId, keep: Duration) -> Result<(), StoreError> {
-        let mut removed = self.removed_accounts(None).await?;
-        let by_clock = self.clock().now().0.saturating_sub(millis(keep));
-        removed.retain(|removed| removed.row.group == group && removed.removed < by_clock);
-        let with_objects = self.with_expired_objects(group, by_clock).await?;
-        if keep == RETENTION && removed.is_empty() && with_objects.is_empty() {
-            return Ok(());
-        }
-        // The setting and the holds must be current.
-        self.directory().confirm().await?;
-        let held = self.held_accounts().await?;
-        // Any op advances the time of an idle group.
-        self.propose(group, MailboxOp::Prune { limit: 0 }).await?;
-        let cutoff = by_clock.min(self.group_time(group).await?.0.saturating_sub(millis(keep)));
-        for removed in &removed {
-            if removed.removed < cutoff && !held.contains(&removed.row.account) {
-                self.drop_removed_account(removed).await?;
+    pub fn expire_deleted(&self, group: GroupId, keep: Duration) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let mut removed = self.removed_accounts(None).await?;
+            let by_clock = self.clock().now().0.saturating_sub(millis(keep));
+            removed.retain(|removed| removed.row.group == group && removed.removed < by_clock);
+            let with_objects = self.with_expired_objects(group, by_clock).await?;
+            if keep == RETENTION && removed.is_empty() && with_objects.is_empty() {
+                return Ok(());
             }
-        }
-        for account in with_objects {
-            self.expire_objects(group, account, cutoff).await?;
-        }
-        if keep == RETENTION {
-            return Ok(());
-        }
-        let mut accounts: BTreeMap<AccountId, Vec<MailboxGuid>> = BTreeMap::new();
-        for row in self.deleted_mailboxes(group, None).await? {
-            if row.deleted.0 < cutoff && row.mailbox.message_count > 0 {
-                accounts.entry(row.mailbox.account).or_default().push(row.mailbox.guid);
+            // The setting and the holds must be current.
+            self.directory().confirm().await?;
+            let held = self.held_accounts().await?;
+            // Any op advances the time of an idle group.
+            self.propose(group, MailboxOp::Prune { limit: 0 }).await?;
+            let cutoff = by_clock.min(self.group_time(group).await?.0.saturating_sub(millis(keep)));
+            for removed in &removed {
+                if removed.removed < cutoff && !held.contains(&removed.row.account) {
+                    self.drop_removed_account(removed).await?;
+                }
             }
-        }
-        let mut after = None;
-        while let Some(account) = self
-            .groups()
-            .query(group, move |view| retention::next_account(view, after))
-            .await?
-        {
-            accounts.entry(account).or_default();
-            after = Some(account);
-        }
-        for (account, mailboxes) in accounts {
-            // A hold that is placed during the pass applies at once.
-            if self.held_accounts().await?.contains(&account) {
-                continue;
+            for account in with_objects {
+                self.expire_objects(group, account, cutoff).await?;
             }
-            match self.drop_before(group, account, &mailboxes, UnixMillis(cutoff)).await {
-                // An account that is being moved has its turn in its new group.
-                Err(StoreError::Refused(Refusal::Held(_) | Refusal::Moved(_))) => {}
-                other => other?,
+            if keep == RETENTION {
+                return Ok(());
             }
-        }
-        Ok(())
+            let mut accounts: BTreeMap<AccountId, Vec<MailboxGuid>> = BTreeMap::new();
+            for row in self.deleted_mailboxes(group, None).await? {
+                if row.deleted.0 < cutoff && row.mailbox.message_count > 0 {
+                    accounts.entry(row.mailbox.account).or_default().push(row.mailbox.guid);
+                }
+            }
+            let mut after = None;
+            while let Some(account) = self
+                .groups()
+                .query(group, move |view| retention::next_account(view, after))
+                .await?
+            {
+                accounts.entry(account).or_default();
+                after = Some(account);
+            }
+            for (account, mailboxes) in accounts {
+                // A hold that is placed during the pass applies at once.
+                if self.held_accounts().await?.contains(&account) {
+                    continue;
+                }
+                match self.drop_before(group, account, &mailboxes, UnixMillis(cutoff)).await {
+                    // An account that is being moved has its turn in its new group.
+                    Err(StoreError::Refused(Refusal::Held(_) | Refusal::Moved(_))) => {}
+                    other => other?,
+                }
+            }
+            Ok(())
+        })
     }
 
     async fn drop_before(

@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use core_types::limits::HEADER_BLOCK_BYTES_MAX;
-use core_types::{Address, MailboxName, Uid, UidValidity, UnixMillis};
+use core_types::{Address, BoxFuture, MailboxName, Uid, UidValidity, UnixMillis};
 use directory::{Account, DEFAULT_DOMAIN_SETTING, LookupError};
 use state::Refusal;
 use state::rows::{MailboxRow, MessageRow};
@@ -125,20 +125,27 @@ impl ImapUrl {
 
 impl AccountMail {
     /// Opens a URL without URLAUTH with the user's own rights. `mailbox` is the one that it names.
-    pub async fn open_url(&self, mailbox: &MailboxRow, url: &ImapUrl) -> Result<UrlContent, UrlError> {
-        // Nothing else shows that it is not about a mailbox of the same name on another server.
-        if let Some((user, host)) = &url.server {
-            let names = self.store().directory().host_names().await;
-            let names = names.map_err(|error| StoreError::Unavailable(error.to_string()))?;
-            let is_ours = names.is_some_and(|names| names.all().any(|name| name.as_str().eq_ignore_ascii_case(host)));
-            if !is_ours || !self.store().is_login_of(user, self.user()).await? {
-                return Err(UrlError::Invalid(
-                    "The URL is of another user or server; use a relative one",
-                ));
+    pub fn open_url<'a>(
+        &'a self,
+        mailbox: &'a MailboxRow,
+        url: &'a ImapUrl,
+    ) -> BoxFuture<'a, Result<UrlContent, UrlError>> {
+        Box::pin(async move {
+            // Nothing else shows that it is not about a mailbox of the same name on another server.
+            if let Some((user, host)) = &url.server {
+                let names = self.store().directory().host_names().await;
+                let names = names.map_err(|error| StoreError::Unavailable(error.to_string()))?;
+                let is_ours =
+                    names.is_some_and(|names| names.all().any(|name| name.as_str().eq_ignore_ascii_case(host)));
+                if !is_ours || !self.store().is_login_of(user, self.user()).await? {
+                    return Err(UrlError::Invalid(
+                        "The URL is of another user or server; use a relative one",
+                    ));
+                }
             }
-        }
-        let message = self.url_message(mailbox, url).await?;
-        self.open_section(&message, url).await
+            let message = self.url_message(mailbox, url).await?;
+            self.open_section(&message, url).await
+        })
     }
 
     async fn url_message(&self, mailbox: &MailboxRow, url: &ImapUrl) -> Result<MessageRow, UrlError> {

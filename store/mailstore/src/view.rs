@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{Flags, MailboxGuid, ModSeq, Uid};
+use core_types::{BoxFuture, Flags, MailboxGuid, ModSeq, Uid};
 use state::Refusal;
 use state::mailbox::Changes;
 use state::rows::{Change, MailboxRow, MessageRow};
@@ -57,11 +57,13 @@ impl AccountMail {
     ///
     /// # Errors
     /// [`StoreError`].
-    pub async fn open_view(&self, row: MailboxRow) -> Result<Option<MailboxView>, StoreError> {
-        match self.load_view(row).await {
-            Err(StoreError::Refused(Refusal::NoSuchMailbox)) => Ok(None),
-            view => view.map(Some),
-        }
+    pub fn open_view(&self, row: MailboxRow) -> BoxFuture<'_, Result<Option<MailboxView>, StoreError>> {
+        Box::pin(async move {
+            match self.load_view(row).await {
+                Err(StoreError::Refused(Refusal::NoSuchMailbox)) => Ok(None),
+                view => view.map(Some),
+            }
+        })
     }
 
     /// The view as the mailbox is now. `None` if it was deleted.

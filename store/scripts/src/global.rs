@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
-use core_types::{BlockingPool, Domain};
+use core_types::{BlockingPool, BoxFuture, Domain};
 use directory::{Directory, RecordError, RecordType, Typed};
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
@@ -81,25 +81,27 @@ impl GlobalScripts {
     }
 
     /// The scripts, in the byte order of their names.
-    pub async fn list(&self) -> Result<Vec<GlobalScript>, ScriptError> {
-        let stages = self.directory.load::<Stages>(&self.scope, "").await?.value;
-        let mut scripts: Vec<GlobalScript> = Vec::new();
-        loop {
-            let after = scripts.last().map(|script| script.name.as_str());
-            let page = self.directory.records(&self.scope, KIND, "", after, SCRIPTS_MAX);
-            let page = page.await.map_err(unavailable)?;
-            scripts.extend(page.records.into_iter().map(|record| {
-                GlobalScript {
-                    stage: (stages.before.contains(&record.name).then_some(Stage::Before))
-                        .or_else(|| stages.after.contains(&record.name).then_some(Stage::After)),
-                    size: record.value.size(),
-                    name: record.name,
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<GlobalScript>, ScriptError>> {
+        Box::pin(async move {
+            let stages = self.directory.load::<Stages>(&self.scope, "").await?.value;
+            let mut scripts: Vec<GlobalScript> = Vec::new();
+            loop {
+                let after = scripts.last().map(|script| script.name.as_str());
+                let page = self.directory.records(&self.scope, KIND, "", after, SCRIPTS_MAX);
+                let page = page.await.map_err(unavailable)?;
+                scripts.extend(page.records.into_iter().map(|record| {
+                    GlobalScript {
+                        stage: (stages.before.contains(&record.name).then_some(Stage::Before))
+                            .or_else(|| stages.after.contains(&record.name).then_some(Stage::After)),
+                        size: record.value.size(),
+                        name: record.name,
+                    }
+                }));
+                if !page.more {
+                    return Ok(scripts);
                 }
-            }));
-            if !page.more {
-                return Ok(scripts);
             }
-        }
+        })
     }
 
     /// A script's source.
@@ -108,19 +110,21 @@ impl GlobalScripts {
     }
 
     /// Creates or replaces a script, if it compiles. Its stage stays as it is.
-    pub async fn put(&self, name: &str, source: &[u8]) -> Result<(), ScriptError> {
-        check_name(name)?;
-        if source.len() as u64 > GLOBAL_SCRIPT_BYTES_MAX {
-            return Err(ScriptError::TooLarge(GLOBAL_SCRIPT_BYTES_MAX));
-        }
-        compile(self.pool.as_ref(), source.to_vec()).await??;
-        let scripts = self.list().await?;
-        if scripts.len() >= SCRIPTS_MAX && scripts.iter().all(|script| script.name != name) {
-            return Err(ScriptError::TooMany);
-        }
-        let change = self.change(RecordKey::new(KIND, name), Expected::Any, Some(source.to_vec()));
-        self.directory.change_records(vec![change]).await?;
-        Ok(())
+    pub fn put<'a>(&'a self, name: &'a str, source: &'a [u8]) -> BoxFuture<'a, Result<(), ScriptError>> {
+        Box::pin(async move {
+            check_name(name)?;
+            if source.len() as u64 > GLOBAL_SCRIPT_BYTES_MAX {
+                return Err(ScriptError::TooLarge(GLOBAL_SCRIPT_BYTES_MAX));
+            }
+            compile(self.pool.as_ref(), source.to_vec()).await??;
+            let scripts = self.list().await?;
+            if scripts.len() >= SCRIPTS_MAX && scripts.iter().all(|script| script.name != name) {
+                return Err(ScriptError::TooMany);
+            }
+            let change = self.change(RecordKey::new(KIND, name), Expected::Any, Some(source.to_vec()));
+            self.directory.change_records(vec![change]).await?;
+            Ok(())
+        })
     }
 
     /// Says when a script runs; with `None`, only where it is included.
@@ -131,11 +135,13 @@ impl GlobalScripts {
     }
 
     /// Deletes a script, whatever its stage.
-    pub async fn delete(&self, name: &str) -> Result<(), ScriptError> {
-        let stages = self.stage_change(name, None).await?;
-        let delete = self.change(RecordKey::new(KIND, name), Expected::Any, None);
-        self.directory.change_records(vec![stages, delete]).await?;
-        Ok(())
+    pub fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ScriptError>> {
+        Box::pin(async move {
+            let stages = self.stage_change(name, None).await?;
+            let delete = self.change(RecordKey::new(KIND, name), Expected::Any, None);
+            self.directory.change_records(vec![stages, delete]).await?;
+            Ok(())
+        })
     }
 
     async fn stage_change(&self, name: &str, stage: Option<Stage>) -> Result<DirectoryChange, ScriptError> {

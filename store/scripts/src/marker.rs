@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId};
+use core_types::{AccountId, BoxFuture, Leads};
 use directory::Account;
 use mailstore::{AccountMail, MailStore, StoreError};
 use state::records::{DirectoryChange, Expected, Reader, RecordKey, Scope};
@@ -21,17 +21,19 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(300);
 const ACCOUNTS_PER_PAGE: usize = 100;
 
 /// Corrects the markers of the accounts in the groups that this node leads, every five minutes.
-pub async fn sweep_markers(store: MailStore, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
-    loop {
-        tokio::time::sleep(SWEEP_INTERVAL).await;
-        let run = worker.start();
-        if let Err(error) = sweep(&store, &leads).await {
-            run.fail(&error);
+pub fn sweep_markers(store: MailStore, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            let run = worker.start();
+            if let Err(error) = sweep(&store, &leads).await {
+                run.fail(&error);
+            }
         }
-    }
+    })
 }
 
-async fn sweep(store: &MailStore, leads: &(impl Fn(GroupId) -> bool + Sync)) -> Result<(), StoreError> {
+async fn sweep(store: &MailStore, leads: &Leads) -> Result<(), StoreError> {
     let mut after = None;
     loop {
         let rows = store

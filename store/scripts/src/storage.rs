@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use core_types::{BlobId, BlockingPool};
+use core_types::{BlobId, BlockingPool, BoxFuture};
 use mailstore::{AccountMail, StoreError};
 use sieve::Script;
 use state::Refusal;
@@ -134,9 +134,11 @@ impl Scripts {
     }
 
     /// LISTSCRIPTS, in the byte order of the names.
-    pub async fn list(&self) -> Result<Vec<ScriptInfo>, ScriptError> {
-        self.mail.sync().await?;
-        Ok(Self::list_unsynced(&self.mail).await?)
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<ScriptInfo>, ScriptError>> {
+        Box::pin(async move {
+            self.mail.sync().await?;
+            Ok(Self::list_unsynced(&self.mail).await?)
+        })
     }
 
     /// [`Self::list`] without a read barrier.
@@ -159,9 +161,11 @@ impl Scripts {
     }
 
     /// GETSCRIPT: the octets that were stored.
-    pub async fn get(&self, name: &str) -> Result<Vec<u8>, ScriptError> {
-        self.mail.sync().await?;
-        Ok(self.mail.read_value(&self.script(name).await?.value).await?)
+    pub fn get<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<u8>, ScriptError>> {
+        Box::pin(async move {
+            self.mail.sync().await?;
+            Ok(self.mail.read_value(&self.script(name).await?.value).await?)
+        })
     }
 
     /// CHECKSCRIPT.
@@ -215,9 +219,11 @@ impl Scripts {
     }
 
     /// RENAMESCRIPT. An active script stays active.
-    pub async fn rename(&self, old: &str, new: &str) -> Result<(), ScriptError> {
-        check_name(new)?;
-        self.change(Change::Rename(old, new)).await
+    pub fn rename<'a>(&'a self, old: &'a str, new: &'a str) -> BoxFuture<'a, Result<(), ScriptError>> {
+        Box::pin(async move {
+            check_name(new)?;
+            self.change(Change::Rename(old, new)).await
+        })
     }
 
     async fn change(&self, change: Change<'_>) -> Result<(), ScriptError> {

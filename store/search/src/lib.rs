@@ -36,6 +36,7 @@ mod text;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use core_types::BoxFuture;
 use extract::Extractor;
 use mailstore::TextIndex;
 use tokio::sync::Semaphore;
@@ -102,13 +103,15 @@ impl Search {
     }
 
     /// Loads the index and keeps it up to date, until the future is dropped.
-    pub async fn run(self, worker: Worker) {
-        if let Some(index) = self.index.clone() {
-            index.is_deferred.store(false, Ordering::Relaxed);
-            let service: Arc<dyn TextIndex> = Arc::new(service::Service::new(self.clone()));
-            index.store.set_text_index(Arc::downgrade(&service));
-            indexer::run(self, index, worker).await;
-        }
+    pub fn run(self, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if let Some(index) = self.index.clone() {
+                index.is_deferred.store(false, Ordering::Relaxed);
+                let service: Arc<dyn TextIndex> = Arc::new(service::Service::new(self.clone()));
+                index.store.set_text_index(Arc::downgrade(&service));
+                indexer::run(self, index, worker).await;
+            }
+        })
     }
 
     /// Prepares one search for these keys.
@@ -125,11 +128,13 @@ impl Search {
     }
 
     /// How far the index is.
-    pub async fn status(&self) -> Status {
-        match self.active_index() {
-            Some(index) => index.status().await,
-            None => Status::default(),
-        }
+    pub fn status(&self) -> BoxFuture<'_, Status> {
+        Box::pin(async move {
+            match self.active_index() {
+                Some(index) => index.status().await,
+                None => Status::default(),
+            }
+        })
     }
 
     /// Has the indexer discard the index and build it again.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use core_types::BlobId;
+use core_types::{BlobId, BoxFuture};
 use mailstore::{AccountMail, TextQuery};
 use parking_lot::{Mutex, MutexGuard};
 use tantivy::BitSet;
@@ -58,26 +58,28 @@ impl Lookup {
     }
 
     /// Looks up the next messages of an account, on another node if this one has no replica of it.
-    pub async fn page_of(&self, mail: &AccountMail, blobs: &[BlobId]) -> Page<'_> {
-        let may_ask = !self.keys.is_empty() && !blobs.is_empty() && !self.has_remote_failed.load(Ordering::Relaxed);
-        if !may_ask || !mail.is_indexed_remotely().await {
-            return self.page(blobs).await;
-        }
-        let query = TextQuery {
-            search: *self
-                .id
-                .get_or_init(|| u128::from_le_bytes(mail.store().entropy().bytes())),
-            format: segment::version(),
-            keys: self.needles.clone(),
-            blobs: blobs.to_vec(),
-        };
-        let remote = mail.missing_keys(query).await;
-        self.has_remote_failed.store(remote.is_empty(), Ordering::Relaxed);
-        Page {
-            keys: &self.keys,
-            remote,
-            ..Page::default()
-        }
+    pub fn page_of<'a>(&'a self, mail: &'a AccountMail, blobs: &'a [BlobId]) -> BoxFuture<'a, Page<'_>> {
+        Box::pin(async move {
+            let may_ask = !self.keys.is_empty() && !blobs.is_empty() && !self.has_remote_failed.load(Ordering::Relaxed);
+            if !may_ask || !mail.is_indexed_remotely().await {
+                return self.page(blobs).await;
+            }
+            let query = TextQuery {
+                search: *self
+                    .id
+                    .get_or_init(|| u128::from_le_bytes(mail.store().entropy().bytes())),
+                format: segment::version(),
+                keys: self.needles.clone(),
+                blobs: blobs.to_vec(),
+            };
+            let remote = mail.missing_keys(query).await;
+            self.has_remote_failed.store(remote.is_empty(), Ordering::Relaxed);
+            Page {
+                keys: &self.keys,
+                remote,
+                ..Page::default()
+            }
+        })
     }
 
     /// Looks them up in this node's index. After a start it waits until that is loaded.

@@ -16,6 +16,7 @@ use std::time::Duration;
 use admin_types::storage::{DomainStorage, StoragePass, StorageStatus};
 use admin_types::{Check, HealthCode};
 use blobstore::{BlobError, Fetcher};
+use core_types::BoxFuture;
 use directory::LookupError;
 use mailstore::MailStore;
 use parking_lot::Mutex;
@@ -83,18 +84,20 @@ impl Tier {
     ///
     /// # Errors
     /// The directory cannot be read.
-    pub async fn status(&self) -> Result<StorageStatus, LookupError> {
-        let directory = self.store.directory();
-        let policies = policy::read_all(directory).await?;
-        let domains = directory.query(|reader| reader.domains()).await?;
-        let domains = domains.iter().map(|row| DomainStorage {
-            domain: row.domain.to_string(),
-            policy: policies.get(&row.domain).cloned().unwrap_or_default(),
-        });
-        Ok(StorageStatus {
-            domains: domains.collect(),
-            last_pass: self.state.lock().last_pass.clone(),
-            lost: self.store.blobs().lost_in_tier().len() as u64,
+    pub fn status(&self) -> BoxFuture<'_, Result<StorageStatus, LookupError>> {
+        Box::pin(async move {
+            let directory = self.store.directory();
+            let policies = policy::read_all(directory).await?;
+            let domains = directory.query(|reader| reader.domains()).await?;
+            let domains = domains.iter().map(|row| DomainStorage {
+                domain: row.domain.to_string(),
+                policy: policies.get(&row.domain).cloned().unwrap_or_default(),
+            });
+            Ok(StorageStatus {
+                domains: domains.collect(),
+                last_pass: self.state.lock().last_pass.clone(),
+                lost: self.store.blobs().lost_in_tier().len() as u64,
+            })
         })
     }
 
@@ -128,66 +131,70 @@ impl Tier {
     }
 
     /// Runs a pass when a policy changes, on request, and periodically. Does nothing on a node that never had a policy.
-    pub async fn apply_policies(self: Arc<Self>, worker: Worker) {
-        let (mut applied, mut due) = (Policies::new(), Instant::now());
-        let mut verified_until = self.store.clock().now();
-        loop {
-            tokio::select! {
-                biased;
-                () = self.requested.notified() => {}
-                () = worker.tick(POLL) => {}
-            }
-            let run = worker.start();
-            let Ok(policies) = policy::read_all(self.store.directory()).await else {
-                continue;
-            };
-            let has_used_tier = !policies.is_empty() || self.store.blobs().has_used_tier().await.unwrap_or(false);
-            let is_due = policies != applied || (has_used_tier && Instant::now() >= due);
-            let (number, request) = {
-                let mut state = self.state.lock();
-                if !is_due && state.request.is_none() {
-                    continue;
+    pub fn apply_policies(self: Arc<Self>, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut applied, mut due) = (Policies::new(), Instant::now());
+            let mut verified_until = self.store.clock().now();
+            loop {
+                tokio::select! {
+                    biased;
+                    () = self.requested.notified() => {}
+                    () = worker.tick(POLL) => {}
                 }
-                state.passes_started += 1;
-                (state.passes_started, state.request.take())
-            };
-            let (began, now) = (Instant::now(), self.store.clock().now());
-            let slice = match request {
-                Some(true) => Slice::All,
-                _ => Slice::between(verified_until, now, self.site.node()),
-            };
-            let report = Pass::new(&self, &policies, slice, number).run().await;
-            let mut pause = began.elapsed().saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
-            if let Some(error) = &report.error {
-                run.fail(error);
-                tracing::warn!(%error, postponed = report.postponed, "cannot apply a storage policy");
-                pause = pause.min(RETRY_MAX);
+                let run = worker.start();
+                let Ok(policies) = policy::read_all(self.store.directory()).await else {
+                    continue;
+                };
+                let has_used_tier = !policies.is_empty() || self.store.blobs().has_used_tier().await.unwrap_or(false);
+                let is_due = policies != applied || (has_used_tier && Instant::now() >= due);
+                let (number, request) = {
+                    let mut state = self.state.lock();
+                    if !is_due && state.request.is_none() {
+                        continue;
+                    }
+                    state.passes_started += 1;
+                    (state.passes_started, state.request.take())
+                };
+                let (began, now) = (Instant::now(), self.store.clock().now());
+                let slice = match request {
+                    Some(true) => Slice::All,
+                    _ => Slice::between(verified_until, now, self.site.node()),
+                };
+                let report = Pass::new(&self, &policies, slice, number).run().await;
+                let mut pause = began.elapsed().saturating_mul(PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+                if let Some(error) = &report.error {
+                    run.fail(error);
+                    tracing::warn!(%error, postponed = report.postponed, "cannot apply a storage policy");
+                    pause = pause.min(RETRY_MAX);
+                }
+                if report.moved + report.recalled + report.converted > 0 {
+                    let StoragePass {
+                        moved,
+                        recalled,
+                        converted,
+                        ..
+                    } = report;
+                    tracing::info!(moved, recalled, converted, "storage policies applied");
+                }
+                self.state.lock().last_pass = Some(report);
+                (applied, due, verified_until) = (policies, Instant::now() + pause, now);
             }
-            if report.moved + report.recalled + report.converted > 0 {
-                let StoragePass {
-                    moved,
-                    recalled,
-                    converted,
-                    ..
-                } = report;
-                tracing::info!(moved, recalled, converted, "storage policies applied");
-            }
-            self.state.lock().last_pass = Some(report);
-            (applied, due, verified_until) = (policies, Instant::now() + pause, now);
-        }
+        })
     }
 
     /// Deletes the objects that no node of the site needs any more.
-    pub async fn delete_released(self: Arc<Self>, worker: Worker) {
-        loop {
-            worker.tick(POLL).await;
-            let run = worker.start();
-            let error = self.mover.sweep().await.err().map(|error| error.to_string());
-            if let Some(error) = &error {
-                run.fail(error);
+    pub fn delete_released(self: Arc<Self>, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                worker.tick(POLL).await;
+                let run = worker.start();
+                let error = self.mover.sweep().await.err().map(|error| error.to_string());
+                if let Some(error) = &error {
+                    run.fail(error);
+                }
+                self.state.lock().sweep_error = error;
             }
-            self.state.lock().sweep_error = error;
-        }
+        })
     }
 }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::response::Response;
+use core_types::BoxFuture;
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 
 use crate::error::{Error, Result};
 use crate::listing::Listing;

@@ -11,7 +11,7 @@ use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use core_types::limits::{DOMAIN_BYTES_MAX, LOCAL_PART_BYTES_MAX};
-use core_types::{AccountId, LruCache};
+use core_types::{AccountId, BoxFuture, LruCache};
 use directory::{Account, Directory, Login, LoginError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -37,36 +37,42 @@ impl Authenticator {
     }
 
     /// Checks the value of an `Authorization` field. The error is the status and text for the client.
-    pub async fn log_in(&self, authorization: &str, peer: IpAddr) -> Result<Login, (StatusCode, String)> {
-        let malformed = || {
-            (
-                StatusCode::UNAUTHORIZED,
-                "authenticate with Basic or a bearer token".to_owned(),
-            )
-        };
-        let (scheme, credentials) = authorization.split_once(' ').ok_or_else(malformed)?;
-        let credentials = credentials.trim();
-        let pair = match scheme.to_ascii_lowercase().as_str() {
-            "basic" => Some(decode_basic(credentials).ok_or_else(malformed)?),
-            "bearer" => identity::app_tokens::decode(credentials),
-            _ => return Err(malformed()),
-        };
-        let (name, login) = match &pair {
-            Some(pair) => {
-                let (name, password) = pair.split_once(':').ok_or_else(malformed)?;
-                (name, self.directory.log_in(name, password.as_bytes(), peer).await)
-            }
-            None => {
-                let bearer = sasl::Bearer {
-                    name: String::new(),
-                    token: credentials.to_owned(),
-                };
-                ("", self.directory.log_in_by_token(&bearer, peer).await)
-            }
-        };
-        let login = login.map_err(|error| self.refuse(name, peer, &error))?;
-        self.log_success(&login.account, peer);
-        Ok(login)
+    pub fn log_in<'a>(
+        &'a self,
+        authorization: &'a str,
+        peer: IpAddr,
+    ) -> BoxFuture<'a, Result<Login, (StatusCode, String)>> {
+        Box::pin(async move {
+            let malformed = || {
+                (
+                    StatusCode::UNAUTHORIZED,
+                    "authenticate with Basic or a bearer token".to_owned(),
+                )
+            };
+            let (scheme, credentials) = authorization.split_once(' ').ok_or_else(malformed)?;
+            let credentials = credentials.trim();
+            let pair = match scheme.to_ascii_lowercase().as_str() {
+                "basic" => Some(decode_basic(credentials).ok_or_else(malformed)?),
+                "bearer" => identity::app_tokens::decode(credentials),
+                _ => return Err(malformed()),
+            };
+            let (name, login) = match &pair {
+                Some(pair) => {
+                    let (name, password) = pair.split_once(':').ok_or_else(malformed)?;
+                    (name, self.directory.log_in(name, password.as_bytes(), peer).await)
+                }
+                None => {
+                    let bearer = sasl::Bearer {
+                        name: String::new(),
+                        token: credentials.to_owned(),
+                    };
+                    ("", self.directory.log_in_by_token(&bearer, peer).await)
+                }
+            };
+            let login = login.map_err(|error| self.refuse(name, peer, &error))?;
+            self.log_success(&login.account, peer);
+            Ok(login)
+        })
     }
 
     /// Logs a login, unless one of this client was logged lately.

@@ -9,6 +9,7 @@ use admin_types::settings;
 use axum::extract::{ConnectInfo, FromRequestParts};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
+use core_types::BoxFuture;
 use directory::{Login, Revocation};
 use login::ApiSession;
 use mailstore::{MailStore, StoreError};
@@ -55,9 +56,11 @@ impl FromRequestParts<Context> for User {
 }
 
 /// Reads a cluster setting that is on by default.
-pub async fn is_enabled(store: &MailStore, switch: &str) -> Result<bool, StoreError> {
-    let value = store.directory().query(|reader| reader.setting(switch)).await?;
-    Ok(value.as_deref() != Some("off"))
+pub fn is_enabled<'a>(store: &'a MailStore, switch: &'a str) -> BoxFuture<'a, Result<bool, StoreError>> {
+    Box::pin(async move {
+        let value = store.directory().query(|reader| reader.setting(switch)).await?;
+        Ok(value.as_deref() != Some("off"))
+    })
 }
 
 async fn require_enabled(context: &Context, switch: &str) -> Result<(), Problem> {

@@ -4,9 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use core_types::{EmailId, Flags, MailboxGuid};
+use core_types::{BoxFuture, EmailId, Flags, MailboxGuid};
 use emails::{Copies, Quantifier, Snapshot};
-use futures_util::future::BoxFuture;
 use jmap_proto::{Date, Filter, MethodError};
 use search::{Budget, Place, TextCondition};
 use serde::de::DeserializeOwned;

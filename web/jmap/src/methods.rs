@@ -1,6 +1,6 @@
 //! The table of methods.
 
-use futures_util::future::BoxFuture;
+use core_types::BoxFuture;
 use jmap_proto::Object;
 use jmap_proto::capability::*;
 

@@ -2,23 +2,25 @@
 
 use std::time::Duration;
 
-use core_types::GroupId;
+use core_types::{BoxFuture, Leads};
 use directory::Account;
 use mailstore::{MailStore, StoreError};
 use worker::Worker;
 
 /// Visits the accounts in the groups that this node leads, every hour.
-pub async fn expire_uploads(store: MailStore, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
-    for pause in std::iter::once(START_DELAY).chain(std::iter::repeat(INTERVAL)) {
-        tokio::time::sleep(pause).await;
-        let run = worker.start();
-        if let Err(error) = sweep(&store, &leads).await {
-            run.fail(&error);
+pub fn expire_uploads(store: MailStore, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        for pause in std::iter::once(START_DELAY).chain(std::iter::repeat(INTERVAL)) {
+            tokio::time::sleep(pause).await;
+            let run = worker.start();
+            if let Err(error) = sweep(&store, &leads).await {
+                run.fail(&error);
+            }
         }
-    }
+    })
 }
 
-async fn sweep(store: &MailStore, leads: &(impl Fn(GroupId) -> bool + Sync)) -> Result<(), StoreError> {
+async fn sweep(store: &MailStore, leads: &Leads) -> Result<(), StoreError> {
     let (mut after, mut result) = (None, Ok(()));
     loop {
         let rows = store

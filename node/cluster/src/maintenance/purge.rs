@@ -8,8 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use core_types::limits::PURGE_DELAY;
-use core_types::{BlobId, GroupId};
-use futures_util::future::BoxFuture;
+use core_types::{BlobId, BoxFuture, GroupId};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Cluster;
@@ -44,23 +43,25 @@ struct Pass {
 }
 
 /// Does the purge jobs, until the future is dropped.
-pub async fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) {
-    let worker = cluster.workers.register("purge");
-    let (mut interval, mut pass, mut finished) = (POLL_INTERVAL, Pass::default(), BTreeMap::new());
-    loop {
-        sleep(interval).await;
-        let run = worker.start();
-        // A directory that cannot be read has its own health check.
-        let jobs = cluster.store.purge_jobs().await.unwrap_or_default();
-        interval = match work(&cluster, &forget, &jobs, &mut pass, &mut finished).await {
-            Ok(()) => POLL_INTERVAL,
-            Err(error) => {
-                run.fail(&error);
-                tracing::warn!(%error, "cannot erase purged mail now");
-                (interval * 2).min(RETRY_INTERVAL_MAX)
-            }
-        };
-    }
+pub fn run(cluster: Arc<Cluster>, forget: ForgetIndexed) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let worker = cluster.workers.register("purge");
+        let (mut interval, mut pass, mut finished) = (POLL_INTERVAL, Pass::default(), BTreeMap::new());
+        loop {
+            sleep(interval).await;
+            let run = worker.start();
+            // A directory that cannot be read has its own health check.
+            let jobs = cluster.store.purge_jobs().await.unwrap_or_default();
+            interval = match work(&cluster, &forget, &jobs, &mut pass, &mut finished).await {
+                Ok(()) => POLL_INTERVAL,
+                Err(error) => {
+                    run.fail(&error);
+                    tracing::warn!(%error, "cannot erase purged mail now");
+                    (interval * 2).min(RETRY_INTERVAL_MAX)
+                }
+            };
+        }
+    })
 }
 
 async fn work(

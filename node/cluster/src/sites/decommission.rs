@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use admin_error::AdminError;
 use admin_types as api;
-use core_types::{GroupId, NodeId, SiteId};
+use core_types::{BoxFuture, GroupId, NodeId, SiteId};
 use futures_util::future::join_all;
 use raft::log::GroupKey;
 use state::rows::GroupRow;
@@ -21,62 +21,69 @@ use crate::placement::Known;
 use crate::report;
 
 /// Why the mirrors of these groups are needed still.
-pub async fn mirror_waits(cluster: &Cluster, groups: &[GroupId]) -> Result<api::Closure, AdminError> {
-    let known = super::known(cluster).await?;
-    let reports = reports(cluster, &known).await;
-    let (mut waits, mut would_lose) = (Vec::new(), Vec::new());
-    for (mirror, row) in known.mirrors.iter().filter(|(_, row)| groups.contains(&row.group)) {
-        let nodes = known.nodes_at(mirror.sides(row).1);
-        waits.extend(votes(&reports, row, &nodes));
-        waits.extend(lives_on(&reports, row, &nodes));
-        would_lose.extend(lacks(&reports, row));
-        // Only a site that once had the group for itself can have more than the other one.
-        if row.incarnation.recoveries() > 0 {
-            waits.extend(nodes.iter().filter_map(|node| keeps(&reports, *node)));
+pub fn mirror_waits<'a>(
+    cluster: &'a Cluster,
+    groups: &'a [GroupId],
+) -> BoxFuture<'a, Result<api::Closure, AdminError>> {
+    Box::pin(async move {
+        let known = super::known(cluster).await?;
+        let reports = reports(cluster, &known).await;
+        let (mut waits, mut would_lose) = (Vec::new(), Vec::new());
+        for (mirror, row) in known.mirrors.iter().filter(|(_, row)| groups.contains(&row.group)) {
+            let nodes = known.nodes_at(mirror.sides(row).1);
+            waits.extend(votes(&reports, row, &nodes));
+            waits.extend(lives_on(&reports, row, &nodes));
+            would_lose.extend(lacks(&reports, row));
+            // Only a site that once had the group for itself can have more than the other one.
+            if row.incarnation.recoveries() > 0 {
+                waits.extend(nodes.iter().filter_map(|node| keeps(&reports, *node)));
+            }
         }
-    }
-    waits.sort();
-    waits.dedup();
-    Ok(api::Closure {
-        removed: false,
-        waits,
-        would_lose,
+        waits.sort();
+        waits.dedup();
+        Ok(api::Closure {
+            removed: false,
+            waits,
+            would_lose,
+        })
     })
 }
 
 /// Why a site that was closed is needed still.
-pub async fn closure(cluster: &Cluster, site: SiteId) -> Result<api::Closure, AdminError> {
-    let known = super::known(cluster).await?;
-    let nodes = known.nodes_at(site);
-    let mut closure = api::Closure::default();
-    // Twice: mail goes from a spool to a queue, and its report to another one, while they are looked at.
-    for _ in 0..2 {
-        let reports = reports(cluster, &known).await;
-        let followed = |row: &&GroupRow| {
-            row.site != Some(site) && row.voters.iter().chain(&row.learners).any(|node| nodes.contains(node))
-        };
-        for row in known.groups.iter().filter(followed) {
-            closure.waits.extend(votes(&reports, row, &nodes));
-            closure
-                .would_lose
-                .extend(lives_on(&reports, row, &nodes).or_else(|| lacks(&reports, row)));
-        }
-        for node in nodes.clone() {
-            let found = match keeps(&reports, node) {
-                Some(reason) => Ok(vec![reason]),
-                None => ask(cluster, node, Request::Queues).await,
+pub fn closure(cluster: &Cluster, site: SiteId) -> BoxFuture<'_, Result<api::Closure, AdminError>> {
+    Box::pin(async move {
+        let known = super::known(cluster).await?;
+        let nodes = known.nodes_at(site);
+        let mut closure = api::Closure::default();
+        // Twice: mail goes from a spool to a queue, and its report to another one, while they are looked at.
+        for _ in 0..2 {
+            let reports = reports(cluster, &known).await;
+            let followed = |row: &&GroupRow| {
+                row.site != Some(site) && row.voters.iter().chain(&row.learners).any(|node| nodes.contains(node))
             };
-            closure
-                .would_lose
-                .extend(found.unwrap_or_else(|error| vec![format!("node {node}: {error}")]));
+            for row in known.groups.iter().filter(followed) {
+                closure.waits.extend(votes(&reports, row, &nodes));
+                closure
+                    .would_lose
+                    .extend(lives_on(&reports, row, &nodes).or_else(|| lacks(&reports, row)));
+            }
+            for node in nodes.clone() {
+                let found = match keeps(&reports, node) {
+                    Some(reason) => Ok(vec![reason]),
+                    None => ask(cluster, node, Request::Queues).await,
+                };
+                closure
+                    .would_lose
+                    .extend(found.unwrap_or_else(|error| vec![format!("node {node}: {error}")]));
+            }
+            if closure != api::Closure::default() {
+                break;
+            }
         }
-        if closure != api::Closure::default() {
-            break;
-        }
-    }
-    closure.would_lose.sort();
-    closure.would_lose.dedup();
-    Ok(closure)
+        closure.would_lose.sort();
+        closure.would_lose.dedup();
+        Ok(closure)
+    })
 }
 
 async fn reports(cluster: &Cluster, known: &Known) -> Reports {

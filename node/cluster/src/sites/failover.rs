@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_error::{AdminError, Kind};
-use core_types::{GroupId, SiteId};
+use core_types::{BoxFuture, GroupId, SiteId};
 use state::rows::GroupRow;
 use state::{DirectoryOp, Outcome, SiteOp};
 use tokio::time::Instant;
@@ -23,35 +23,37 @@ use crate::placement::Known;
 use crate::repair::incarnations;
 
 /// By an administrator's word.
-pub async fn fail_over(cluster: &Cluster, group: GroupId) -> Result<(), AdminError> {
-    cluster.store.directory().confirm().await?;
-    let known = super::known(cluster).await?;
-    let Some((mirror, row)) = known.mirrors.iter().find(|(_, row)| row.group == group) else {
-        return Err(AdminError::new(
-            Kind::NoSuchObject,
-            format!("group {group} has no mirror"),
-        ));
-    };
-    let held = lag::held_at(cluster, &known, mirror.sides(row).1).await;
-    let Some(best) = lag::best(&held, group) else {
-        let text = format!("no node with a mirror of group {group} answers");
-        return Err(AdminError::new(Kind::Unreachable, text));
-    };
-    match hand_to(cluster, row, best).await {
-        Ok(()) => Ok(()),
-        // The other site was lost while it got the group back, and the majority is still here.
-        Err(_) if best.votes_here && best.incarnation == row.incarnation => {
-            let op = SiteOp::SwitchOver {
-                groups: vec![group],
-                to: mirror.sides(row).1,
-            };
-            match cluster.store.directory().propose(DirectoryOp::Site(op)).await? {
-                Outcome::Refused(refusal) => Err(refusal.into()),
-                _ => Ok(()),
+pub fn fail_over(cluster: &Cluster, group: GroupId) -> BoxFuture<'_, Result<(), AdminError>> {
+    Box::pin(async move {
+        cluster.store.directory().confirm().await?;
+        let known = super::known(cluster).await?;
+        let Some((mirror, row)) = known.mirrors.iter().find(|(_, row)| row.group == group) else {
+            return Err(AdminError::new(
+                Kind::NoSuchObject,
+                format!("group {group} has no mirror"),
+            ));
+        };
+        let held = lag::held_at(cluster, &known, mirror.sides(row).1).await;
+        let Some(best) = lag::best(&held, group) else {
+            let text = format!("no node with a mirror of group {group} answers");
+            return Err(AdminError::new(Kind::Unreachable, text));
+        };
+        match hand_to(cluster, row, best).await {
+            Ok(()) => Ok(()),
+            // The other site was lost while it got the group back, and the majority is still here.
+            Err(_) if best.votes_here && best.incarnation == row.incarnation => {
+                let op = SiteOp::SwitchOver {
+                    groups: vec![group],
+                    to: mirror.sides(row).1,
+                };
+                match cluster.store.directory().propose(DirectoryOp::Site(op)).await? {
+                    Outcome::Refused(refusal) => Err(refusal.into()),
+                    _ => Ok(()),
+                }
             }
+            Err(reason) => Err(AdminError::new(Kind::NotAllowed, reason)),
         }
-        Err(reason) => Err(AdminError::new(Kind::NotAllowed, reason)),
-    }
+    })
 }
 
 async fn hand_to(cluster: &Cluster, row: &GroupRow, best: Held) -> Result<(), String> {

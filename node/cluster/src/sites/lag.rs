@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use admin_error::AdminError;
 use admin_types::{self as api, Check, HealthCode, MirrorState};
-use core_types::{GroupId, Incarnation, NodeId, SiteId, UnixMillis};
+use core_types::{BoxFuture, GroupId, Incarnation, NodeId, SiteId, UnixMillis};
 use serde::{Deserialize, Serialize};
 use state::rows::NodeDuty;
 
@@ -117,8 +117,8 @@ pub(crate) async fn until_mirrored(cluster: &Cluster, group: GroupId, index: u64
 }
 
 /// All mirrors of the cluster.
-pub async fn mirrors(cluster: &Cluster) -> Result<Vec<api::Mirror>, AdminError> {
-    of(cluster, &super::known(cluster).await?).await
+pub fn mirrors(cluster: &Cluster) -> BoxFuture<'_, Result<Vec<api::Mirror>, AdminError>> {
+    Box::pin(async move { of(cluster, &super::known(cluster).await?).await })
 }
 
 pub(super) async fn of(cluster: &Cluster, known: &Known) -> Result<Vec<api::Mirror>, AdminError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use admin_types::{Check, HealthCode};
-use core_types::NodeId;
+use core_types::{BoxFuture, NodeId};
 use futures_util::future::join_all;
 use state::rows::NodeUplink;
 use transport::{PathStatus, Peers, Rpc};
@@ -22,46 +22,48 @@ struct Gateway {
 }
 
 /// What is wrong with the ways from this site to others.
-pub async fn checks(cluster: &Cluster) -> Vec<Check> {
-    let has_others = !cluster.members.gateway_nodes().is_empty();
-    let own = uplinks_of(&cluster.config, &BTreeMap::new(), &[]);
-    let mut gateways = vec![Gateway::new(
-        cluster.identity.node(),
-        own,
-        &resting(cluster),
-        ways(cluster),
-    )];
-    if has_others {
-        gateways.extend(neighbours(cluster).await);
-    }
-    let peers = cluster.transport.peers_status();
-    let mut far = peers.iter().filter(|peer| cluster.members.is_remote(peer.node));
-    let is_reached = far.any(|peer| peer.connected || peer.via_relay.is_some())
-        || gateways
-            .iter()
-            .flat_map(|gateway| &gateway.ways)
-            .any(|way| !way.is_silent);
-    // A node that leaves the other sites to others of its own may have had nothing to do with them.
-    let is_known = keeps_open(cluster) || gateways.len() > 1;
-    if has_others && is_known && !is_reached {
-        return vec![HealthCode::SiteIsolated.check("no other site is reachable from this node.".to_owned())];
-    }
-    let mut checks = Vec::new();
-    for (name, left) in cluster.rests.all() {
-        checks.push(HealthCode::UplinkRests.check(format!(
-            "uplink {name} was drained by an administrator and stays out of service for another {} s.",
-            left.as_secs() + 1
-        )));
-    }
-    for uplink in flapping(peers.iter().flat_map(|peer| &peer.paths)) {
-        checks.push(HealthCode::UplinkFlapping.check(format!(
-            "uplink {uplink} is flapping: it fails and recovers repeatedly."
-        )));
-    }
-    if has_others {
-        checks.extend(of_gateways(&gateways));
-    }
-    checks
+pub fn checks(cluster: &Cluster) -> BoxFuture<'_, Vec<Check>> {
+    Box::pin(async move {
+        let has_others = !cluster.members.gateway_nodes().is_empty();
+        let own = uplinks_of(&cluster.config, &BTreeMap::new(), &[]);
+        let mut gateways = vec![Gateway::new(
+            cluster.identity.node(),
+            own,
+            &resting(cluster),
+            ways(cluster),
+        )];
+        if has_others {
+            gateways.extend(neighbours(cluster).await);
+        }
+        let peers = cluster.transport.peers_status();
+        let mut far = peers.iter().filter(|peer| cluster.members.is_remote(peer.node));
+        let is_reached = far.any(|peer| peer.connected || peer.via_relay.is_some())
+            || gateways
+                .iter()
+                .flat_map(|gateway| &gateway.ways)
+                .any(|way| !way.is_silent);
+        // A node that leaves the other sites to others of its own may have had nothing to do with them.
+        let is_known = keeps_open(cluster) || gateways.len() > 1;
+        if has_others && is_known && !is_reached {
+            return vec![HealthCode::SiteIsolated.check("no other site is reachable from this node.".to_owned())];
+        }
+        let mut checks = Vec::new();
+        for (name, left) in cluster.rests.all() {
+            checks.push(HealthCode::UplinkRests.check(format!(
+                "uplink {name} was drained by an administrator and stays out of service for another {} s.",
+                left.as_secs() + 1
+            )));
+        }
+        for uplink in flapping(peers.iter().flat_map(|peer| &peer.paths)) {
+            checks.push(HealthCode::UplinkFlapping.check(format!(
+                "uplink {uplink} is flapping: it fails and recovers repeatedly."
+            )));
+        }
+        if has_others {
+            checks.extend(of_gateways(&gateways));
+        }
+        checks
+    })
 }
 
 impl Gateway {

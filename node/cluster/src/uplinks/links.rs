@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use admin_types as api;
-use core_types::{GroupId, NodeId, SiteId};
+use core_types::{BoxFuture, GroupId, NodeId, SiteId};
 use queue::Routes;
 use serde::{Deserialize, Serialize};
 use state::rows::{NodeRow, SiteRow};
@@ -243,40 +243,42 @@ pub struct LinkMetrics {
 }
 
 /// This node's WAN metrics; `None` in a cluster with one site.
-pub async fn metrics(cluster: &Cluster) -> Option<WanMetrics> {
-    if cluster.members.gateway_nodes().is_empty() {
-        return None;
-    }
-    let mut links = links(cluster);
-    let uplinks = cluster.config.uplinks.iter().map(|uplink| UplinkMetrics {
-        name: uplink.name.clone(),
-        is_metered: uplink.metered,
-        is_up: links
-            .iter()
-            .any(|link| link.way.uplink == uplink.name && !link.way.is_silent),
-    });
-    let uplinks = uplinks.collect();
-    // A path has two connections for a moment: the better one counts.
-    links.sort_by_key(|link| (link.condition, link.way.used.is_none()));
-    let mut paths = BTreeMap::new();
-    for link in links {
-        let way = link.way;
-        let path = (way.node, way.uplink.clone(), way.to.clone());
-        paths.entry(path).or_insert_with(|| LinkMetrics {
-            node: way.node,
-            uplink: way.uplink,
-            to: way.to,
-            condition: link.condition,
-            is_used: way.used.is_some(),
-            rtt: way.rtt,
-            loss_permille: link.loss_permille.unwrap_or(0),
-            sent_bytes: way.sent_bytes,
-            received_bytes: way.received_bytes,
+pub fn metrics(cluster: &Cluster) -> BoxFuture<'_, Option<WanMetrics>> {
+    Box::pin(async move {
+        if cluster.members.gateway_nodes().is_empty() {
+            return None;
+        }
+        let mut links = links(cluster);
+        let uplinks = cluster.config.uplinks.iter().map(|uplink| UplinkMetrics {
+            name: uplink.name.clone(),
+            is_metered: uplink.metered,
+            is_up: links
+                .iter()
+                .any(|link| link.way.uplink == uplink.name && !link.way.is_silent),
         });
-    }
-    Some(WanMetrics {
-        uplinks,
-        links: paths.into_values().collect(),
-        waiting: waiting(cluster).await.unwrap_or_default(),
+        let uplinks = uplinks.collect();
+        // A path has two connections for a moment: the better one counts.
+        links.sort_by_key(|link| (link.condition, link.way.used.is_none()));
+        let mut paths = BTreeMap::new();
+        for link in links {
+            let way = link.way;
+            let path = (way.node, way.uplink.clone(), way.to.clone());
+            paths.entry(path).or_insert_with(|| LinkMetrics {
+                node: way.node,
+                uplink: way.uplink,
+                to: way.to,
+                condition: link.condition,
+                is_used: way.used.is_some(),
+                rtt: way.rtt,
+                loss_permille: link.loss_permille.unwrap_or(0),
+                sent_bytes: way.sent_bytes,
+                received_bytes: way.received_bytes,
+            });
+        }
+        Some(WanMetrics {
+            uplinks,
+            links: paths.into_values().collect(),
+            waiting: waiting(cluster).await.unwrap_or_default(),
+        })
     })
 }

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use core_types::BoxFuture;
 use core_types::limits::{MIME_DEPTH_MAX, MIME_DERIVED_BYTES_MAX, MIME_PARTS_MAX};
 use flate2::Decompress;
-use futures_util::future::BoxFuture;
 use mailstore::{Ingested, MailStore, StoreError};
 use mime::{Encoding, Kind, Part, Scanner, Structure, TransferDecoder};
 use tokio::sync::{Semaphore, SemaphorePermit};

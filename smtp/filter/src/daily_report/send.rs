@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use admin_types::daily_report::{Report, ReportDay, SEND, TO};
 use admin_types::settings::ON;
-use core_types::{Address, BlobId, GroupId};
+use core_types::{Address, BlobId, BoxFuture, GroupId};
 use directory::{Account, RecordType, Typed};
 use mailstore::{DeliverTo, EnvelopeFrom};
 use serde::{Deserialize, Serialize};
@@ -40,39 +40,45 @@ impl RecordType for Schedule {
 
 impl DailyReport {
     /// Saves the counts, and sends the report when it is due. Never returns.
-    pub async fn run(self: Arc<Self>, worker: Worker) {
-        loop {
-            let run = worker.start();
-            let (days, saved) = self.collect().await;
-            if let Err(error) = saved {
-                run.fail(&error);
+    pub fn run(self: Arc<Self>, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            loop {
+                let run = worker.start();
+                let (days, saved) = self.collect().await;
+                if let Err(error) = saved {
+                    run.fail(&error);
+                }
+                if let Err(error) = self.pass(days.keys().next().copied()).await {
+                    run.fail(&error);
+                }
+                run.finish();
+                tokio::time::sleep(PASS_INTERVAL).await;
             }
-            if let Err(error) = self.pass(days.keys().next().copied()).await {
-                run.fail(&error);
-            }
-            run.finish();
-            tokio::time::sleep(PASS_INTERVAL).await;
-        }
+        })
     }
 
     /// Saves the counts of a node that stops.
-    pub async fn close(&self) {
-        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.collect()).await;
+    pub fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.collect()).await;
+        })
     }
 
     /// Sends a report now, whatever the schedule and `daily_report.send` say.
     ///
     /// # Errors
     /// [`Error::NotFound`] without a recipient; [`Error::Unavailable`].
-    pub async fn send(&self, day: ReportDay) -> Result<Report, Error> {
-        let nobody = "the daily report has no recipient: run `everpost setting set daily_report.to ADDRESS`";
-        let to = self.recipient().await?;
-        let to = to.ok_or_else(|| Error::NotFound(nobody.to_owned()))?;
-        let (mut report, _) = self.write(self.day(day)).await?;
-        let name = self.parts.store.entropy().bytes();
-        self.enqueue(self.home_group().await?, name, &report, &to).await?;
-        report.to = Some(to.address.to_string());
-        Ok(report)
+    pub fn send(&self, day: ReportDay) -> BoxFuture<'_, Result<Report, Error>> {
+        Box::pin(async move {
+            let nobody = "the daily report has no recipient: run `everpost setting set daily_report.to ADDRESS`";
+            let to = self.recipient().await?;
+            let to = to.ok_or_else(|| Error::NotFound(nobody.to_owned()))?;
+            let (mut report, _) = self.write(self.day(day)).await?;
+            let name = self.parts.store.entropy().bytes();
+            self.enqueue(self.home_group().await?, name, &report, &to).await?;
+            report.to = Some(to.address.to_string());
+            Ok(report)
+        })
     }
 
     /// `first_day` is the earliest day of which this node has counts.

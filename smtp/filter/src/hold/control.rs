@@ -1,7 +1,7 @@
 //! Releases and deletes held mail. The group's leader does it under a lock, so each message has one winner.
 
 use admin_types::hold::{HoldAction, HoldControl, HoldControlled};
-use core_types::{GroupId, QueueId};
+use core_types::{BoxFuture, GroupId, QueueId};
 use futures_util::future::join_all;
 use mailstore::StoreError;
 use state::command::QueueAction;
@@ -48,12 +48,14 @@ impl Holds {
     ///
     /// # Errors
     /// [`Error`].
-    pub async fn control(&self, control: &HoldControl) -> Result<HoldControlled, Error> {
-        let group = Batch::parse(control)?.group;
-        match self.ask(group, &Request::Control(control.clone())).await? {
-            Response::Controlled(controlled) => Ok(controlled),
-            _ => Err(Response::unexpected()),
-        }
+    pub fn control<'a>(&'a self, control: &'a HoldControl) -> BoxFuture<'a, Result<HoldControlled, Error>> {
+        Box::pin(async move {
+            let group = Batch::parse(control)?.group;
+            match self.ask(group, &Request::Control(control.clone())).await? {
+                Response::Controlled(controlled) => Ok(controlled),
+                _ => Err(Response::unexpected()),
+            }
+        })
     }
 
     /// Carries out a batch on this node. It runs to its end even if the caller goes away, so that the lock covers every

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use admin_types::hold::{HoldAction, HoldFilter, HoldSearch};
-use core_types::{GroupId, QueueId};
+use core_types::{BoxFuture, GroupId, QueueId};
 use directory::RecordType;
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};
@@ -64,22 +64,24 @@ impl HoldClock {
 
 impl Holds {
     /// Expires the held mail of the groups that this node leads, for as long as it runs.
-    pub async fn run(self, worker: Worker) {
-        let (mut seen, mut last_pass) = (None, Instant::now());
-        loop {
-            let run = worker.start();
-            // A directory that cannot be read has its own health check.
-            if let Ok(Some(lifetime)) = self.lifetime().await
-                && last_pass.elapsed() >= PASS_INTERVAL.min(lifetime / 10)
-            {
-                last_pass = Instant::now();
-                if let Err(error) = self.expire(lifetime, &mut seen).await {
-                    run.fail(&error);
+    pub fn run(self, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let (mut seen, mut last_pass) = (None, Instant::now());
+            loop {
+                let run = worker.start();
+                // A directory that cannot be read has its own health check.
+                if let Ok(Some(lifetime)) = self.lifetime().await
+                    && last_pass.elapsed() >= PASS_INTERVAL.min(lifetime / 10)
+                {
+                    last_pass = Instant::now();
+                    if let Err(error) = self.expire(lifetime, &mut seen).await {
+                        run.fail(&error);
+                    }
                 }
+                run.finish();
+                sleep(SETTING_INTERVAL).await;
             }
-            run.finish();
-            sleep(SETTING_INTERVAL).await;
-        }
+        })
     }
 
     pub(super) async fn expire(&self, lifetime: Duration, seen: &mut LastSeen) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use admin_types::hold::{EXPIRE_AFTER, HeldContent, HeldMessage, HoldFilter, HoldPage, HoldSearch};
-use core_types::{GroupId, QueueId};
+use core_types::{BoxFuture, GroupId, QueueId};
 use futures_util::future::join_all;
 use queue::{Seen, for_each_entry};
 use serde::{Deserialize, Serialize};
@@ -31,79 +31,83 @@ impl Holds {
     ///
     /// # Errors
     /// [`Error::Usage`] for a malformed search. A group that does not answer is named in the page.
-    pub async fn search(&self, search: &HoldSearch, may_read: bool) -> Result<HoldPage, Error> {
-        let now = self.store.clock().now().0;
-        Selection::parse(&search.filter, now)?;
-        parse_cursor(search)?;
-        let mut groups = self.store.directory().query(|reader| reader.groups()).await?;
-        groups.retain(|row| row.group != GroupId::DIRECTORY && !row.voters.is_empty());
-        let mut groups: BTreeSet<GroupId> = groups.iter().map(|row| row.group).collect();
-        groups.extend(self.store.groups().groups_at_home());
-        let request = Request::Search {
-            search: search.clone(),
-            now,
-        };
-        let answers = join_all(groups.iter().map(|group| self.ask(*group, &request))).await;
-        let mut page = HoldPage {
-            now,
-            ..HoldPage::default()
-        };
-        for (GroupId(group), answer) in groups.into_iter().zip(answers) {
-            let Ok(Response::Found(found)) = answer else {
-                page.unconfirmed_groups.push(group);
-                continue;
+    pub fn search<'a>(&'a self, search: &'a HoldSearch, may_read: bool) -> BoxFuture<'a, Result<HoldPage, Error>> {
+        Box::pin(async move {
+            let now = self.store.clock().now().0;
+            Selection::parse(&search.filter, now)?;
+            parse_cursor(search)?;
+            let mut groups = self.store.directory().query(|reader| reader.groups()).await?;
+            groups.retain(|row| row.group != GroupId::DIRECTORY && !row.voters.is_empty());
+            let mut groups: BTreeSet<GroupId> = groups.iter().map(|row| row.group).collect();
+            groups.extend(self.store.groups().groups_at_home());
+            let request = Request::Search {
+                search: search.clone(),
+                now,
             };
-            page.unconfirmed_groups.extend((!found.is_confirmed).then_some(group));
-            page.groups.extend((found.total > 0).then_some(group));
-            page.total += found.total;
-            page.messages.extend(found.messages);
-        }
-        page.messages
-            .sort_by(|one, other| (other.received, &other.id).cmp(&(one.received, &one.id)));
-        if page.messages.len() > page_size(search) {
-            page.messages.truncate(page_size(search));
-            page.next = (page.messages.last()).map(|last| format!("{}-{}", last.received, last.id));
-        }
-        match may_read {
-            true => self.add_subjects(&mut page).await,
-            false => page.messages.iter_mut().for_each(|message| message.detail = None),
-        }
-        Ok(page)
+            let answers = join_all(groups.iter().map(|group| self.ask(*group, &request))).await;
+            let mut page = HoldPage {
+                now,
+                ..HoldPage::default()
+            };
+            for (GroupId(group), answer) in groups.into_iter().zip(answers) {
+                let Ok(Response::Found(found)) = answer else {
+                    page.unconfirmed_groups.push(group);
+                    continue;
+                };
+                page.unconfirmed_groups.extend((!found.is_confirmed).then_some(group));
+                page.groups.extend((found.total > 0).then_some(group));
+                page.total += found.total;
+                page.messages.extend(found.messages);
+            }
+            page.messages
+                .sort_by(|one, other| (other.received, &other.id).cmp(&(one.received, &one.id)));
+            if page.messages.len() > page_size(search) {
+                page.messages.truncate(page_size(search));
+                page.next = (page.messages.last()).map(|last| format!("{}-{}", last.received, last.id));
+            }
+            match may_read {
+                true => self.add_subjects(&mut page).await,
+                false => page.messages.iter_mut().for_each(|message| message.detail = None),
+            }
+            Ok(page)
+        })
     }
 
     /// The held message whose id starts with these digits.
     ///
     /// # Errors
     /// [`Error`].
-    pub async fn show(&self, id: &str) -> Result<HeldContent, Error> {
-        let filter = HoldFilter {
-            id: Some(id.to_owned()),
-            ..HoldFilter::default()
-        };
-        let search = HoldSearch {
-            filter,
-            ..HoldSearch::default()
-        };
-        let page = self.search(&search, true).await?;
-        let Some(first) = page.messages.first() else {
-            return Err(match page.unconfirmed_groups.is_empty() {
-                true => not_held(id),
-                false => Error::Unavailable(format!("{id} was not found, but not all groups answered; try again")),
-            });
-        };
-        let is_other = |other: &HeldMessage| other.id.get(..MESSAGE_DIGITS) != first.id.get(..MESSAGE_DIGITS);
-        if page.messages.iter().any(is_other) {
-            return Err(Error::Usage(format!(
-                "several messages start with {id}: give more digits"
-            )));
-        }
-        match self.ask(GroupId(first.group), &Request::Read(first.id.clone())).await? {
-            Response::Content(content) => Ok(HeldContent {
-                messages: page.messages,
-                ..content
-            }),
-            _ => Err(Response::unexpected()),
-        }
+    pub fn show<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<HeldContent, Error>> {
+        Box::pin(async move {
+            let filter = HoldFilter {
+                id: Some(id.to_owned()),
+                ..HoldFilter::default()
+            };
+            let search = HoldSearch {
+                filter,
+                ..HoldSearch::default()
+            };
+            let page = self.search(&search, true).await?;
+            let Some(first) = page.messages.first() else {
+                return Err(match page.unconfirmed_groups.is_empty() {
+                    true => not_held(id),
+                    false => Error::Unavailable(format!("{id} was not found, but not all groups answered; try again")),
+                });
+            };
+            let is_other = |other: &HeldMessage| other.id.get(..MESSAGE_DIGITS) != first.id.get(..MESSAGE_DIGITS);
+            if page.messages.iter().any(is_other) {
+                return Err(Error::Usage(format!(
+                    "several messages start with {id}: give more digits"
+                )));
+            }
+            match self.ask(GroupId(first.group), &Request::Read(first.id.clone())).await? {
+                Response::Content(content) => Ok(HeldContent {
+                    messages: page.messages,
+                    ..content
+                }),
+                _ => Err(Response::unexpected()),
+            }
+        })
     }
 
     /// Searches this node's replica of a group.

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use admin_types::senders::{Action, SenderEntry, Senders, Switch};
 use admin_types::values::clean_address;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
-use core_types::{Address, Domain};
+use core_types::{Address, BoxFuture, Domain};
 use directory::{Account, Directory, Networks, RecordError, RecordType};
 use ipnet::IpNet;
 use mailauth::Results;
@@ -164,23 +164,25 @@ impl Sender {
 ///
 /// # Errors
 /// [`RecordError`].
-pub async fn list(directory: &Directory, scope: &Scope) -> Result<Senders, RecordError> {
-    let mut senders = directory.load::<Summary>(scope, "").await?.value.into_senders();
-    let mut after: Option<String> = None;
-    loop {
-        let page = directory.records(scope, ENTRY_KIND, "", after.as_deref(), RECORDS_PER_PAGE_MAX);
-        let page = page.await?;
-        after = page.records.last().map(|record| record.name.clone());
-        for record in page.records {
-            if let Some(StoredEntry { action }) = decode(&record) {
-                let sender = written(&record.name);
-                senders.entries.push(SenderEntry { sender, action });
+pub fn list<'a>(directory: &'a Directory, scope: &'a Scope) -> BoxFuture<'a, Result<Senders, RecordError>> {
+    Box::pin(async move {
+        let mut senders = directory.load::<Summary>(scope, "").await?.value.into_senders();
+        let mut after: Option<String> = None;
+        loop {
+            let page = directory.records(scope, ENTRY_KIND, "", after.as_deref(), RECORDS_PER_PAGE_MAX);
+            let page = page.await?;
+            after = page.records.last().map(|record| record.name.clone());
+            for record in page.records {
+                if let Some(StoredEntry { action }) = decode(&record) {
+                    let sender = written(&record.name);
+                    senders.entries.push(SenderEntry { sender, action });
+                }
+            }
+            if !page.more {
+                return Ok(senders);
             }
         }
-        if !page.more {
-            return Ok(senders);
-        }
-    }
+    })
 }
 
 /// Makes a change. Returns the switches, and the entries that it wrote or removed.

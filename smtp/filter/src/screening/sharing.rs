@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::NodeId;
+use core_types::{BoxFuture, NodeId};
 use futures_util::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -68,8 +68,10 @@ transport::impl_service!(Screening, SharingProtocol);
 
 impl Screening {
     /// Keeps exchanging changes with the site's other nodes. It never returns.
-    pub async fn share(self, rpc: Arc<dyn Rpc>) {
-        join(self.keep_pushing(rpc.as_ref()), self.keep_fetching(rpc.as_ref())).await;
+    pub fn share(self, rpc: Arc<dyn Rpc>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            join(self.keep_pushing(rpc.as_ref()), self.keep_fetching(rpc.as_ref())).await;
+        })
     }
 
     async fn keep_pushing(&self, rpc: &dyn Rpc) {

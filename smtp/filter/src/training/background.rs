@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use core_types::AccountId;
+use core_types::{AccountId, BoxFuture};
 use futures_util::{StreamExt, stream};
 use mailstore::{AccountMail, Filed};
 use parking_lot::Mutex;
@@ -84,17 +84,17 @@ impl Backlog {
 
 impl Classifier {
     /// Subscribes to what users file on this node. The future trains and loads the models until it is dropped.
-    pub fn run(&self, workers: &Workers) -> impl Future<Output = ()> + Send + use<> {
+    pub fn run(&self, workers: &Workers) -> BoxFuture<'static, ()> {
         let (this, filed) = (self.clone(), self.0.store.watch_filed());
         let (own, shared) = (workers.register("spam-training"), workers.register("spam-sharing"));
-        async move {
+        Box::pin(async move {
             tokio::join!(
                 this.0.cache.run(&this.0.store),
                 this.collect(filed),
                 this.write_accounts(own),
                 this.write_shared(shared),
             );
-        }
+        })
     }
 
     /// Looks the messages up at once, because users soon empty Junk.

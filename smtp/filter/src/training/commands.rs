@@ -1,6 +1,7 @@
 //! What `everpost classifier` does.
 
 use admin_types::classifier::{ModelStatus, Trained};
+use core_types::BoxFuture;
 use directory::Account;
 use spam::Class;
 
@@ -41,25 +42,27 @@ impl Classifier {
     ///
     /// # Errors
     /// [`TrainingError`].
-    pub async fn train(&self, owner: &Account, shared: bool) -> Result<Trained, TrainingError> {
-        let mail = self.0.store.account(owner);
-        mail.sync().await?;
-        let junk = lessons::from_junk(&mail).await?;
-        let examples = if shared {
-            let examples = self.gather(&mail, &junk, &mut History::default()).await?;
-            self.teach_shared(&Offers::new(), &examples).await?;
-            examples
-        } else {
-            let examples = self.teach(&mail, &junk).await?;
-            if let Err(error) = self.share_offers().await {
-                tracing::info!(%error, "cannot train the shared spam model");
-            }
-            examples
-        };
-        let count = |class| examples.iter().filter(|example| example.class == class).count() as u64;
-        Ok(Trained {
-            spam: count(Class::Spam),
-            ham: count(Class::Ham),
+    pub fn train<'a>(&'a self, owner: &'a Account, shared: bool) -> BoxFuture<'a, Result<Trained, TrainingError>> {
+        Box::pin(async move {
+            let mail = self.0.store.account(owner);
+            mail.sync().await?;
+            let junk = lessons::from_junk(&mail).await?;
+            let examples = if shared {
+                let examples = self.gather(&mail, &junk, &mut History::default()).await?;
+                self.teach_shared(&Offers::new(), &examples).await?;
+                examples
+            } else {
+                let examples = self.teach(&mail, &junk).await?;
+                if let Err(error) = self.share_offers().await {
+                    tracing::info!(%error, "cannot train the shared spam model");
+                }
+                examples
+            };
+            let count = |class| examples.iter().filter(|example| example.class == class).count() as u64;
+            Ok(Trained {
+                spam: count(Class::Spam),
+                ham: count(Class::Ham),
+            })
         })
     }
 
@@ -67,15 +70,17 @@ impl Classifier {
     ///
     /// # Errors
     /// [`TrainingError`].
-    pub async fn reset(&self, owner: Option<&Account>) -> Result<(), TrainingError> {
-        self.0.backlog.forget(owner.map(|owner| owner.id));
-        if let Some(owner) = owner {
-            account::delete(&self.0.store.account(owner)).await?;
-            self.0.cache.forget(owner.id);
-            return Ok(());
-        }
-        let directory = self.0.store.directory();
-        directory.confirm().await?;
-        Pieces::read(directory).await?.replace(directory, None, &[]).await
+    pub fn reset<'a>(&'a self, owner: Option<&'a Account>) -> BoxFuture<'a, Result<(), TrainingError>> {
+        Box::pin(async move {
+            self.0.backlog.forget(owner.map(|owner| owner.id));
+            if let Some(owner) = owner {
+                account::delete(&self.0.store.account(owner)).await?;
+                self.0.cache.forget(owner.id);
+                return Ok(());
+            }
+            let directory = self.0.store.directory();
+            directory.confirm().await?;
+            Pieces::read(directory).await?.replace(directory, None, &[]).await
+        })
     }
 }

@@ -5,7 +5,7 @@ use admin_types::values::trim;
 use admin_types::{Authority, Caller};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use core_types::{Address, Domain};
+use core_types::{Address, BoxFuture, Domain};
 use directory::{Directory, RecordType};
 use serde::{Deserialize, Serialize};
 use state::records::{MergePolicy, Scope};
@@ -44,24 +44,28 @@ pub async fn branding_of_domain(directory: &Directory, domain: &Domain) -> Brand
 }
 
 /// The branding of the nearest local domain at or above the name in a `Host` header.
-pub async fn branding_of_host(directory: &Directory, host: &str) -> Branding {
-    let mut name = host.split(':').next().unwrap_or_default();
-    while let Ok(domain) = Domain::parse(name) {
-        if directory.is_local(&domain).await.unwrap_or(false) {
-            return branding_of_domain(directory, &domain).await;
+pub fn branding_of_host<'a>(directory: &'a Directory, host: &'a str) -> BoxFuture<'a, Branding> {
+    Box::pin(async move {
+        let mut name = host.split(':').next().unwrap_or_default();
+        while let Ok(domain) = Domain::parse(name) {
+            if directory.is_local(&domain).await.unwrap_or(false) {
+                return branding_of_domain(directory, &domain).await;
+            }
+            name = name.split_once('.').map_or("", |(_, parent)| parent);
         }
-        name = name.split_once('.').map_or("", |(_, parent)| parent);
-    }
-    branding(directory, None).await
+        branding(directory, None).await
+    })
 }
 
 /// The branding of an administrator's or a user's tenant.
-pub async fn branding_of_caller(directory: &Directory, caller: &Caller) -> Branding {
-    match (&caller.authority, Address::parse(&caller.name)) {
-        (Authority::Administrator { tenant, .. }, _) => branding(directory, tenant.as_deref()).await,
-        (Authority::User, Ok(address)) => branding_of_domain(directory, &address.domain).await,
-        (Authority::User, Err(_)) => branding(directory, None).await,
-    }
+pub fn branding_of_caller<'a>(directory: &'a Directory, caller: &'a Caller) -> BoxFuture<'a, Branding> {
+    Box::pin(async move {
+        match (&caller.authority, Address::parse(&caller.name)) {
+            (Authority::Administrator { tenant, .. }, _) => branding(directory, tenant.as_deref()).await,
+            (Authority::User, Ok(address)) => branding_of_domain(directory, &address.domain).await,
+            (Authority::User, Err(_)) => branding(directory, None).await,
+        }
+    })
 }
 
 /// A branding as it is stored, or why it is invalid. An empty value counts as none.

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use core_types::limits::RECORDS_PER_PAGE_MAX;
-use core_types::{AccountId, MailboxGuid, MailboxName};
+use core_types::{AccountId, BoxFuture, MailboxGuid, MailboxName};
 use directory::{Access, Account, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::directory::Reader;
@@ -132,14 +132,16 @@ struct Stored {
 
 impl AccountMail {
     /// What the account shares, by identifier. For the owner and the administrator.
-    pub async fn shares(&self) -> Result<Vec<(Grantee, Share)>, StoreError> {
-        self.require_owner()?;
-        let stored = self.stored_shares().await?.into_iter();
-        let mut shares: Vec<_> = stored
-            .filter_map(|stored| Some((stored.grantee?, stored.record.value)))
-            .collect();
-        shares.sort_by_cached_key(|(grantee, _)| grantee.identifier());
-        Ok(shares)
+    pub fn shares(&self) -> BoxFuture<'_, Result<Vec<(Grantee, Share)>, StoreError>> {
+        Box::pin(async move {
+            self.require_owner()?;
+            let stored = self.stored_shares().await?.into_iter();
+            let mut shares: Vec<_> = stored
+                .filter_map(|stored| Some((stored.grantee?, stored.record.value)))
+                .collect();
+            shares.sort_by_cached_key(|(grantee, _)| grantee.identifier());
+            Ok(shares)
+        })
     }
 
     /// A mailbox's access control list, with the owner first.
@@ -190,40 +192,44 @@ impl AccountMail {
 
     /// Changes a grantee's rights on a mailbox. Returns false, and changes nothing, if that would take away
     /// [fixed rights](Self::fixed_rights). Needs the directory's quorum.
-    pub async fn change_acl(
-        &self,
+    pub fn change_acl<'a>(
+        &'a self,
         mailbox: MailboxGuid,
-        grantee: &Grantee,
+        grantee: &'a Grantee,
         change: RightsChange,
-    ) -> Result<bool, StoreError> {
-        self.store().directory().confirm().await?;
-        let fixed = self.fixed_rights(mailbox, grantee).await?;
-        if !change.applied_to(fixed).contains(fixed) {
-            return Ok(false);
-        }
-        if !grantee.is(self.account()) {
-            let edit = |share: &mut Share| {
-                let rights = change.applied_to(share.rights(mailbox));
-                share.set_entry(mailbox, rights.without(share.all));
-            };
-            self.edit_shares(Some(grantee), &edit).await?;
-        }
-        Ok(true)
+    ) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async move {
+            self.store().directory().confirm().await?;
+            let fixed = self.fixed_rights(mailbox, grantee).await?;
+            if !change.applied_to(fixed).contains(fixed) {
+                return Ok(false);
+            }
+            if !grantee.is(self.account()) {
+                let edit = |share: &mut Share| {
+                    let rights = change.applied_to(share.rights(mailbox));
+                    share.set_entry(mailbox, rights.without(share.all));
+                };
+                self.edit_shares(Some(grantee), &edit).await?;
+            }
+            Ok(true)
+        })
     }
 
     /// Sets a grantee's rights on one mailbox, or those on all. For the administrator.
-    pub async fn share(
-        &self,
-        grantee: &Grantee,
+    pub fn share<'a>(
+        &'a self,
+        grantee: &'a Grantee,
         mailbox: Option<MailboxGuid>,
         rights: Rights,
-    ) -> Result<(), StoreError> {
-        allow_if(self.actor.is_none() && !grantee.is(self.account()))?;
-        let edit = |share: &mut Share| match mailbox {
-            Some(mailbox) => share.set_entry(mailbox, rights),
-            None => share.all = rights,
-        };
-        self.edit_shares(Some(grantee), &edit).await
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            allow_if(self.actor.is_none() && !grantee.is(self.account()))?;
+            let edit = |share: &mut Share| match mailbox {
+                Some(mailbox) => share.set_entry(mailbox, rights),
+                None => share.all = rights,
+            };
+            self.edit_shares(Some(grantee), &edit).await
+        })
     }
 
     /// Takes all rights in this account from a grantee. For the administrator.

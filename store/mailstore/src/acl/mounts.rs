@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use core_types::MailboxName;
+use core_types::{BoxFuture, MailboxName};
 use directory::Account;
 use futures_util::future::join_all;
 use state::rows::MailboxRow;
@@ -81,42 +81,44 @@ impl AccountMail {
     ///
     /// # Errors
     /// [`StoreError`].
-    pub async fn mounts(&self) -> Result<Vec<Mount>, StoreError> {
-        self.require_owner()?;
-        let directory = self.store().directory();
-        let mut owners = directory
-            .query(|reader| grants::sharing_with(reader, self.account()))
-            .await?;
-        owners.retain(|(_, share)| share.anywhere().intersects(Rights::VISIBLE));
-        if owners.is_empty() {
-            return Ok(Vec::new());
-        }
-        owners.sort_by(|(one, _), (other, _)| one.address.cmp(&other.address));
-        let personal = self.mailboxes().await?.into_iter().map(|row| row.name);
-        let personal = personal.filter(Namespace::may_hold);
-        let mut taken: BTreeSet<MailboxName> = personal
-            .flat_map(|name| std::iter::successors(Some(name), MailboxName::parent))
-            .collect();
-        let mounts = owners.into_iter().filter_map(|(owner, share)| {
-            let namespace = match share.all {
-                Rights::NONE => Namespace::OtherUsers,
-                _ => Namespace::Shared,
-            };
-            let level = owner.address.to_string().replace(MailboxName::SEPARATOR, "|");
-            let (plain, mut number) = (format!("{}/{level}", namespace.prefix()), 1_u32);
-            let mut root = MailboxName::parse(&plain).ok()?;
-            while !taken.insert(root.clone()) {
-                number += 1;
-                root = MailboxName::parse(&format!("{plain} ({number})")).ok()?;
+    pub fn mounts(&self) -> BoxFuture<'_, Result<Vec<Mount>, StoreError>> {
+        Box::pin(async move {
+            self.require_owner()?;
+            let directory = self.store().directory();
+            let mut owners = directory
+                .query(|reader| grants::sharing_with(reader, self.account()))
+                .await?;
+            owners.retain(|(_, share)| share.anywhere().intersects(Rights::VISIBLE));
+            if owners.is_empty() {
+                return Ok(Vec::new());
             }
-            Some(Mount {
-                owner,
-                namespace,
-                root,
-                is_listed: share.anywhere().contains(Rights::LOOKUP),
-            })
-        });
-        Ok(mounts.collect())
+            owners.sort_by(|(one, _), (other, _)| one.address.cmp(&other.address));
+            let personal = self.mailboxes().await?.into_iter().map(|row| row.name);
+            let personal = personal.filter(Namespace::may_hold);
+            let mut taken: BTreeSet<MailboxName> = personal
+                .flat_map(|name| std::iter::successors(Some(name), MailboxName::parent))
+                .collect();
+            let mounts = owners.into_iter().filter_map(|(owner, share)| {
+                let namespace = match share.all {
+                    Rights::NONE => Namespace::OtherUsers,
+                    _ => Namespace::Shared,
+                };
+                let level = owner.address.to_string().replace(MailboxName::SEPARATOR, "|");
+                let (plain, mut number) = (format!("{}/{level}", namespace.prefix()), 1_u32);
+                let mut root = MailboxName::parse(&plain).ok()?;
+                while !taken.insert(root.clone()) {
+                    number += 1;
+                    root = MailboxName::parse(&format!("{plain} ({number})")).ok()?;
+                }
+                Some(Mount {
+                    owner,
+                    namespace,
+                    root,
+                    is_listed: share.anywhere().contains(Rights::LOOKUP),
+                })
+            });
+            Ok(mounts.collect())
+        })
     }
 
     /// Lists several accounts at once, in bounded time. `None` for one that cannot be read now.

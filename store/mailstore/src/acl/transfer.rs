@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use core_types::{MailboxGuid, MessageGuid, UidValidity};
+use core_types::{BoxFuture, MailboxGuid, MessageGuid, UidValidity};
 use state::rows::MessageRow;
 
 use super::Rights;
@@ -54,12 +54,14 @@ impl Transfer {
 
     /// Copies or moves those of these messages that are still there. If a copy fails, the step's other copies are
     /// removed; [`StoreError::Unknown`] says that some may remain.
-    pub async fn step(&self, messages: Vec<MessageGuid>) -> Result<Copied, StoreError> {
-        match (self.is_atomic, self.is_move) {
-            (true, true) => self.source.move_messages(self.from, self.to, messages).await,
-            (true, false) => self.source.copy(self.from, self.to, messages).await,
-            (false, _) => Box::pin(self.step_by_message(&messages)).await,
-        }
+    pub fn step(&self, messages: Vec<MessageGuid>) -> BoxFuture<'_, Result<Copied, StoreError>> {
+        Box::pin(async move {
+            match (self.is_atomic, self.is_move) {
+                (true, true) => self.source.move_messages(self.from, self.to, messages).await,
+                (true, false) => self.source.copy(self.from, self.to, messages).await,
+                (false, _) => Box::pin(self.step_by_message(&messages)).await,
+            }
+        })
     }
 
     async fn step_by_message(&self, messages: &[MessageGuid]) -> Result<Copied, StoreError> {

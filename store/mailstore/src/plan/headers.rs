@@ -1,5 +1,6 @@
 //! Header edits of a delivery plan. The result is a new blob, and the same edits always give the same one.
 
+use core_types::BoxFuture;
 use core_types::limits::{HEADER_BLOCK_BYTES_MAX, MESSAGE_TRACE_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 
@@ -90,24 +91,30 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError`], if the message cannot be read or written.
-    pub async fn edit_header(&self, message: &Ingested, edits: &[HeaderEdit]) -> Result<Ingested, StoreError> {
-        let (allowed, ignored): (Vec<_>, Vec<_>) = edits.iter().cloned().partition(HeaderEdit::is_allowed);
-        if !ignored.is_empty() {
-            tracing::warn!(blob = %message.blob(), ?ignored, "ignoring header edits of invalid or protected fields");
-        }
-        if allowed.is_empty() {
-            return Ok(message.clone());
-        }
-        match self.rewrite(message, &allowed).await {
-            Err(StoreError::TooLarge(_)) => {
-                tracing::warn!(blob = %message.blob(), "ignoring header edits that would make the message too large");
-                Ok(message.clone())
+    pub fn edit_header<'a>(
+        &'a self,
+        message: &'a Ingested,
+        edits: &'a [HeaderEdit],
+    ) -> BoxFuture<'a, Result<Ingested, StoreError>> {
+        Box::pin(async move {
+            let (allowed, ignored): (Vec<_>, Vec<_>) = edits.iter().cloned().partition(HeaderEdit::is_allowed);
+            if !ignored.is_empty() {
+                tracing::warn!(blob = %message.blob(), ?ignored, "ignoring header edits of invalid or protected fields");
             }
-            edited => edited.map(|mut edited| {
-                edited.is_strict = message.is_strict;
-                edited
-            }),
-        }
+            if allowed.is_empty() {
+                return Ok(message.clone());
+            }
+            match self.rewrite(message, &allowed).await {
+                Err(StoreError::TooLarge(_)) => {
+                    tracing::warn!(blob = %message.blob(), "ignoring header edits that would make the message too large");
+                    Ok(message.clone())
+                }
+                edited => edited.map(|mut edited| {
+                    edited.is_strict = message.is_strict;
+                    edited
+                }),
+            }
+        })
     }
 
     /// The header fields that [`Self::edit_header`] would give the message.

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use core_types::{GroupId, MessageGuid, QueueId};
+use core_types::{BoxFuture, GroupId, MessageGuid, QueueId};
 use directory::Account;
 use state::mailbox::Reader;
 use state::rows::{Destination, QueueEntry, QueuedRecipient, RecipientState};
@@ -42,44 +42,46 @@ impl MailStore {
     ///
     /// # Errors
     /// [`StoreError`]. A part of the plan may be done, and the attempt is safe to repeat.
-    pub async fn run_queued_plan(
-        &self,
+    pub fn run_queued_plan<'a>(
+        &'a self,
         group: GroupId,
-        entry: &QueueEntry,
-        account: &Account,
-    ) -> Result<PlanProgress, StoreError> {
-        let (Some(plan), [recipient]) = (entry.plan(), entry.recipients.as_slice()) else {
-            let reason = format!("queue entry {} has no plan for one recipient", entry.id);
-            return Err(StoreError::Internal(reason));
-        };
-        let stored = StoredPlan::decode(plan)?;
-        let planned = PlannedEntry {
-            group,
-            entry,
-            recipient,
-            account,
-            from: EnvelopeFrom {
-                reverse_path: entry.reverse_path.clone(),
-                return_full: entry.return_full,
-                envelope_id: entry.envelope_id.clone(),
-                smtputf8: entry.smtputf8,
-                require_tls: entry.require_tls,
-                submitter: entry.submitter,
-                ..EnvelopeFrom::default()
-            },
-            fan_out: stored.fan_out,
-        };
-        if !matches!(&stored.verdict, Verdict::Ready(plan) if plan.copies.is_empty()) {
-            self.try_group(account.group, PROBE_TIMEOUT).await?;
-        }
-        let message = self.take_again(entry.blob).await?.with_received_at(entry.created);
-        match &stored.verdict {
-            Verdict::Deferred { notes } => {
-                let decision = stored.decision.clone().unwrap_or_default();
-                self.evaluate(&planned, &message, &decision, notes).await
+        entry: &'a QueueEntry,
+        account: &'a Account,
+    ) -> BoxFuture<'a, Result<PlanProgress, StoreError>> {
+        Box::pin(async move {
+            let (Some(plan), [recipient]) = (entry.plan(), entry.recipients.as_slice()) else {
+                let reason = format!("queue entry {} has no plan for one recipient", entry.id);
+                return Err(StoreError::Internal(reason));
+            };
+            let stored = StoredPlan::decode(plan)?;
+            let planned = PlannedEntry {
+                group,
+                entry,
+                recipient,
+                account,
+                from: EnvelopeFrom {
+                    reverse_path: entry.reverse_path.clone(),
+                    return_full: entry.return_full,
+                    envelope_id: entry.envelope_id.clone(),
+                    smtputf8: entry.smtputf8,
+                    require_tls: entry.require_tls,
+                    submitter: entry.submitter,
+                    ..EnvelopeFrom::default()
+                },
+                fan_out: stored.fan_out,
+            };
+            if !matches!(&stored.verdict, Verdict::Ready(plan) if plan.copies.is_empty()) {
+                self.try_group(account.group, PROBE_TIMEOUT).await?;
             }
-            Verdict::Ready(plan) => self.carry_out(&planned, &message, plan).await,
-        }
+            let message = self.take_again(entry.blob).await?.with_received_at(entry.created);
+            match &stored.verdict {
+                Verdict::Deferred { notes } => {
+                    let decision = stored.decision.clone().unwrap_or_default();
+                    self.evaluate(&planned, &message, &decision, notes).await
+                }
+                Verdict::Ready(plan) => self.carry_out(&planned, &message, plan).await,
+            }
+        })
     }
 
     async fn evaluate(

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use consensus::{Membership, ProposeError, Unavailable};
-use core_types::{GroupId, UnixMillis, feature_level};
+use core_types::{BoxFuture, GroupId, UnixMillis, feature_level};
 use state::{Command, Outcome};
 use tokio::time::Instant;
 
@@ -20,12 +20,14 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl MailStore {
     /// Whether the cluster has [`feature_level::LARGE_SITES`], as far as this node knows without waiting.
-    pub(crate) async fn has_partial_replication(&self) -> bool {
-        self.inner
-            .groups
-            .level()
-            .await
-            .is_ok_and(|level| level >= feature_level::LARGE_SITES)
+    pub(crate) fn has_partial_replication(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.inner
+                .groups
+                .level()
+                .await
+                .is_ok_and(|level| level >= feature_level::LARGE_SITES)
+        })
     }
 
     /// Whether the queue and the spool reach this group through another node. A mirror forwards ops itself.
@@ -100,7 +102,9 @@ impl MailStore {
         }
         let (ask, mut may_be_done) = (Operation::ProposeWithReceipts(command), false);
         let is_sent_once = ask.is_sent_once();
-        let answer = Box::pin(self.call_until(group, ask, Instant::now() + timeout, &mut may_be_done)).await;
+        let answer = self
+            .call_until(group, ask, Instant::now() + timeout, &mut may_be_done)
+            .await;
         Err(match answer {
             // A survivor may refuse what the quorum has done.
             Ok(Proposed::Done(Outcome::Refused(_))) if may_be_done => ProposeError::Unknown,

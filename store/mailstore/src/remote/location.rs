@@ -6,7 +6,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId};
+use core_types::{AccountId, BoxFuture, GroupId};
 use parking_lot::Mutex;
 use state::relocation::Step;
 use state::{MailboxOp, Refusal};
@@ -143,38 +143,44 @@ impl AccountMail {
     }
 
     /// Returns where it is worth to try again; otherwise what the caller is told.
-    pub(crate) async fn follow(&self, error: StoreError, following: &mut Redirects) -> Result<(), StoreError> {
-        if self.whereabouts.is_asked_for {
-            return Err(error);
-        }
-        let (old, account) = (self.group(), self.account().id);
-        let refusal = match &error {
-            StoreError::Refused(refusal) => refusal,
-            // Who could say that it has moved may be gone, and the directory here knows it.
-            StoreError::Unavailable(_) => match self.known_home().await {
-                Some(group) if group != old => &Refusal::Moved(group),
-                // The replica here has closed meanwhile: others are asked. Or nobody else answers, and it is back.
-                _ if !self.whereabouts.is_at_remote_site() && !self.is_local() => return Ok(()),
-                _ if self.whereabouts.is_at_remote_site() && self.comes_back(old).await => return Ok(()),
-                _ => return Err(error),
-            },
-            _ => return Err(error),
-        };
-        match self.store().next_home(old, account, refusal, following).await {
-            Some(group) if group == old => Ok(()),
-            Some(group) => match self.live_in(group).await {
-                // It may have gone on from there, and nobody is left to say so.
-                Err(gone @ StoreError::Unavailable(_)) => match self.known_home().await {
-                    Some(home) if home != group && home != old => self.live_in(home).await,
-                    _ => Err(gone),
-                },
-                lives => lives,
-            },
-            None if matches!(refusal, Refusal::Held(_) | Refusal::Moved(_)) => {
-                Err(StoreError::Unavailable(refusal.to_string()))
+    pub(crate) fn follow<'a>(
+        &'a self,
+        error: StoreError,
+        following: &'a mut Redirects,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            if self.whereabouts.is_asked_for {
+                return Err(error);
             }
-            None => Err(error),
-        }
+            let (old, account) = (self.group(), self.account().id);
+            let refusal = match &error {
+                StoreError::Refused(refusal) => refusal,
+                // Who could say that it has moved may be gone, and the directory here knows it.
+                StoreError::Unavailable(_) => match self.known_home().await {
+                    Some(group) if group != old => &Refusal::Moved(group),
+                    // The replica here has closed meanwhile: others are asked. Or nobody else answers, and it is back.
+                    _ if !self.whereabouts.is_at_remote_site() && !self.is_local() => return Ok(()),
+                    _ if self.whereabouts.is_at_remote_site() && self.comes_back(old).await => return Ok(()),
+                    _ => return Err(error),
+                },
+                _ => return Err(error),
+            };
+            match self.store().next_home(old, account, refusal, following).await {
+                Some(group) if group == old => Ok(()),
+                Some(group) => match self.live_in(group).await {
+                    // It may have gone on from there, and nobody is left to say so.
+                    Err(gone @ StoreError::Unavailable(_)) => match self.known_home().await {
+                        Some(home) if home != group && home != old => self.live_in(home).await,
+                        _ => Err(gone),
+                    },
+                    lives => lives,
+                },
+                None if matches!(refusal, Refusal::Held(_) | Refusal::Moved(_)) => {
+                    Err(StoreError::Unavailable(refusal.to_string()))
+                }
+                None => Err(error),
+            }
+        })
     }
 
     /// Where the directory here says that the account lives.

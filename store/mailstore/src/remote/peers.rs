@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blobstore::{BlobError, BlobReader, Fetcher};
-use core_types::{BlobId, GroupId, NodeId, SiteId};
+use core_types::{BlobId, BoxFuture, GroupId, NodeId, SiteId};
 use futures_util::FutureExt as _;
-use futures_util::future::{BoxFuture, Shared};
+use futures_util::future::Shared;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, sleep};
 use transport::{CallError, Class, Protocol, RequestError};
@@ -108,9 +108,11 @@ impl MailStore {
     }
 
     /// Whether a node of this site that has a replica of the group is reachable.
-    pub(crate) async fn has_holder_nearby(&self, group: GroupId) -> bool {
-        let holders = self.rank_holders(group).await;
-        holders.is_ok_and(|holders| holders.is_near && holders.nodes.iter().any(|node| self.is_nearby(*node)))
+    pub(crate) fn has_holder_nearby(&self, group: GroupId) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let holders = self.rank_holders(group).await;
+            holders.is_ok_and(|holders| holders.is_near && holders.nodes.iter().any(|node| self.is_nearby(*node)))
+        })
     }
 
     pub(super) fn is_nearby(&self, node: NodeId) -> bool {

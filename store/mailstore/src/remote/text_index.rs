@@ -3,7 +3,7 @@
 use std::sync::Weak;
 
 use async_trait::async_trait;
-use core_types::BlobId;
+use core_types::{BlobId, BoxFuture};
 use serde::{Deserialize, Serialize};
 
 use super::QUERY_TIMEOUT;
@@ -52,10 +52,12 @@ impl AccountMail {
     }
 
     /// [`TextIndex::missing_keys`] on another node, if [`Self::is_indexed_remotely`].
-    pub async fn missing_keys(&self, query: TextQuery) -> Vec<u64> {
-        let call = self
-            .store()
-            .call_group(self.group(), Operation::Search(query), QUERY_TIMEOUT);
-        Box::pin(call).await.unwrap_or_default()
+    pub fn missing_keys(&self, query: TextQuery) -> BoxFuture<'_, Vec<u64>> {
+        Box::pin(async move {
+            let call = self
+                .store()
+                .call_group(self.group(), Operation::Search(query), QUERY_TIMEOUT);
+            Box::pin(call).await.unwrap_or_default()
+        })
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use core_types::limits::{PURGE_DELAY, RECORD_NAME_BYTES_MAX};
-use core_types::{Address, GroupId, NodeId};
+use core_types::{Address, BoxFuture, GroupId, NodeId};
 use directory::RecordError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -66,8 +66,8 @@ pub struct PurgeProgress {
 
 impl MailStore {
     /// All legal holds, by address.
-    pub async fn legal_holds(&self) -> Result<Vec<LegalHold>, StoreError> {
-        self.cluster_records(LEGAL_HOLD, "", |_, value| decode(value)).await
+    pub fn legal_holds(&self) -> BoxFuture<'_, Result<Vec<LegalHold>, StoreError>> {
+        Box::pin(async move { self.cluster_records(LEGAL_HOLD, "", |_, value| decode(value)).await })
     }
 
     /// Places a legal hold, or lifts it with `None`.
@@ -78,75 +78,89 @@ impl MailStore {
     }
 
     /// All removed accounts that can be restored, or those of one address. The latest comes last.
-    pub async fn removed_accounts(&self, address: Option<&Address>) -> Result<Vec<RemovedAccount>, StoreError> {
-        let prefix = address
-            .map(|address| format!("{} ", address.folded()))
-            .unwrap_or_default();
-        let mut all: Vec<RemovedAccount> = self
-            .cluster_records(REMOVED_ACCOUNT, &prefix, |_, value| decode(value))
-            .await?;
-        all.sort_by_key(|removed| removed.removed);
-        Ok(all)
+    pub fn removed_accounts<'a>(
+        &'a self,
+        address: Option<&'a Address>,
+    ) -> BoxFuture<'a, Result<Vec<RemovedAccount>, StoreError>> {
+        Box::pin(async move {
+            let prefix = address
+                .map(|address| format!("{} ", address.folded()))
+                .unwrap_or_default();
+            let mut all: Vec<RemovedAccount> = self
+                .cluster_records(REMOVED_ACCOUNT, &prefix, |_, value| decode(value))
+                .await?;
+            all.sort_by_key(|removed| removed.removed);
+            Ok(all)
+        })
     }
 
     /// Saves the directory entry and records of an account that is about to be removed.
-    pub async fn save_removed_account(&self, row: &DirectoryAccountRow) -> Result<(), StoreError> {
-        let (id, mut row) = (row.account, row.clone());
-        let account = directory::Account {
-            id,
-            address: row.address.clone(),
-            group: row.group,
-        };
-        match self.account(&account).quota().await {
-            // The entry of an account that is being restored has no records yet.
-            _ if !row.active => return Ok(()),
-            Ok(quota) => row.quota_bytes = quota.limit_bytes,
-            // An interrupted removal has saved it.
-            Err(StoreError::Refused(Refusal::NoSuchAccount)) => return Ok(()),
-            Err(error) => return Err(error),
-        }
-        let read = (self.directory())
-            .query(|reader| Ok((reader.forwarding(id)?, reader.export_records(&Scope::Account(id))?)));
-        let (forwarding, records) = read.await?;
-        let removed = RemovedAccount {
-            row,
-            forwarding,
-            removed: self.clock().now().0,
-        };
-        let mut changes = self.deletions_of_copies(&removed).await?;
-        for record in records {
-            let name = format!("{id} {} {}", record.key.kind, record.key.name);
-            if name.len() <= RECORD_NAME_BYTES_MAX {
-                changes.push(change(REMOVED_RECORD, &name, record.value));
+    pub fn save_removed_account<'a>(&'a self, row: &'a DirectoryAccountRow) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let (id, mut row) = (row.account, row.clone());
+            let account = directory::Account {
+                id,
+                address: row.address.clone(),
+                group: row.group,
+            };
+            match self.account(&account).quota().await {
+                // The entry of an account that is being restored has no records yet.
+                _ if !row.active => return Ok(()),
+                Ok(quota) => row.quota_bytes = quota.limit_bytes,
+                // An interrupted removal has saved it.
+                Err(StoreError::Refused(Refusal::NoSuchAccount)) => return Ok(()),
+                Err(error) => return Err(error),
             }
-        }
-        changes.push(change(REMOVED_ACCOUNT, &removed.name(), Some(encode(&removed)?)));
-        match self.write_records(changes).await {
-            // Level 1 has no records.
-            Err(StoreError::Refused(Refusal::NeedsLevel(_))) => Ok(()),
-            other => other,
-        }
+            let read = (self.directory())
+                .query(|reader| Ok((reader.forwarding(id)?, reader.export_records(&Scope::Account(id))?)));
+            let (forwarding, records) = read.await?;
+            let removed = RemovedAccount {
+                row,
+                forwarding,
+                removed: self.clock().now().0,
+            };
+            let mut changes = self.deletions_of_copies(&removed).await?;
+            for record in records {
+                let name = format!("{id} {} {}", record.key.kind, record.key.name);
+                if name.len() <= RECORD_NAME_BYTES_MAX {
+                    changes.push(change(REMOVED_RECORD, &name, record.value));
+                }
+            }
+            changes.push(change(REMOVED_ACCOUNT, &removed.name(), Some(encode(&removed)?)));
+            match self.write_records(changes).await {
+                // Level 1 has no records.
+                Err(StoreError::Refused(Refusal::NeedsLevel(_))) => Ok(()),
+                other => other,
+            }
+        })
     }
 
     /// Gives an account whose entry exists again its saved directory records.
-    pub async fn restore_directory_records(&self, removed: &RemovedAccount) -> Result<(), StoreError> {
-        let (id, prefix) = (removed.row.account, format!("{} ", removed.row.account));
-        let changes = self.cluster_records(REMOVED_RECORD, &prefix, |name, value| {
-            let key = name.strip_prefix(prefix.as_str()).and_then(|key| key.split_once(' '));
-            let (kind, name) = key.ok_or_else(|| StoreError::Internal(format!("invalid record name {name:?}")))?;
-            Ok(DirectoryChange {
-                scope: Scope::Account(id),
-                ..change(kind, name, Some(value.to_vec()))
-            })
-        });
-        self.write_records(changes.await?).await
+    pub fn restore_directory_records<'a>(
+        &'a self,
+        removed: &'a RemovedAccount,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let (id, prefix) = (removed.row.account, format!("{} ", removed.row.account));
+            let changes = self.cluster_records(REMOVED_RECORD, &prefix, |name, value| {
+                let key = name.strip_prefix(prefix.as_str()).and_then(|key| key.split_once(' '));
+                let (kind, name) = key.ok_or_else(|| StoreError::Internal(format!("invalid record name {name:?}")))?;
+                Ok(DirectoryChange {
+                    scope: Scope::Account(id),
+                    ..change(kind, name, Some(value.to_vec()))
+                })
+            });
+            self.write_records(changes.await?).await
+        })
     }
 
     /// Deletes what [`Self::save_removed_account`] saved.
-    pub async fn forget_removed_account(&self, removed: &RemovedAccount) -> Result<(), StoreError> {
-        let mut changes = self.deletions_of_copies(removed).await?;
-        changes.push(change(REMOVED_ACCOUNT, &removed.name(), None));
-        self.write_records(changes).await
+    pub fn forget_removed_account<'a>(&'a self, removed: &'a RemovedAccount) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let mut changes = self.deletions_of_copies(removed).await?;
+            changes.push(change(REMOVED_ACCOUNT, &removed.name(), None));
+            self.write_records(changes).await
+        })
     }
 
     async fn deletions_of_copies(&self, removed: &RemovedAccount) -> Result<Vec<DirectoryChange>, StoreError> {
@@ -173,8 +187,8 @@ impl MailStore {
     }
 
     /// The names of the purge jobs, oldest first.
-    pub async fn purge_jobs(&self) -> Result<Vec<String>, StoreError> {
-        self.cluster_records(PURGE, "", |name, _| Ok(name.to_owned())).await
+    pub fn purge_jobs(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
+        Box::pin(async move { self.cluster_records(PURGE, "", |name, _| Ok(name.to_owned())).await })
     }
 
     /// A purge job.
@@ -189,9 +203,11 @@ impl MailStore {
     }
 
     /// How far a node is with the purge jobs.
-    pub async fn purge_progress(&self, node: NodeId) -> Result<PurgeProgress, StoreError> {
-        let progress = self.cluster_record(PURGE_PROGRESS, &node.to_string()).await?;
-        Ok(progress.unwrap_or_default())
+    pub fn purge_progress(&self, node: NodeId) -> BoxFuture<'_, Result<PurgeProgress, StoreError>> {
+        Box::pin(async move {
+            let progress = self.cluster_record(PURGE_PROGRESS, &node.to_string()).await?;
+            Ok(progress.unwrap_or_default())
+        })
     }
 
     /// Stores it.

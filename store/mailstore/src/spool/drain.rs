@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use core_types::limits::{DELIVERY_MEMORY, OP_TIME_STEP_MAX, SPOOL_AGE_MAX, SPOOL_TAKEOVER};
-use core_types::{GroupId, QueueId, UnixMillis};
+use core_types::{BoxFuture, GroupId, QueueId, UnixMillis};
 use futures_util::future::join_all;
 use state::MailboxOp;
 use state::rows::QueueEntry;
@@ -42,8 +42,10 @@ enum Pass {
 
 impl MailStore {
     /// Looks after what is spooled here, for as long as the node runs.
-    pub async fn run_spool(&self) {
-        tokio::join!(self.drain_all(), self.copy_again());
+    pub fn run_spool(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            tokio::join!(self.drain_all(), self.copy_again());
+        })
     }
 
     /// Takes over entries that a group's queue had here before the group was recovered from another node: they are handed to the queue

@@ -7,7 +7,7 @@
 //! A reset writes a new key and deletes none. Whichever side wins a merge, a key from before the partition cannot
 //! return.
 
-use core_types::{AccountId, MailboxGuid, MessageGuid};
+use core_types::{AccountId, BoxFuture, MailboxGuid, MessageGuid};
 use directory::{Access, Account, RecordType};
 use state::Refusal;
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey, Scope};
@@ -26,57 +26,75 @@ struct Subject {
 
 impl AccountMail {
     /// GENURLAUTH: completes a URL of the user. `mailbox` is the one that it names.
-    pub async fn authorize_url(&self, mailbox: &MailboxRow, url: &ImapUrl) -> Result<String, UrlError> {
-        let (store, user) = (self.store(), self.user());
-        let (Some((name, _)), Some(auth)) = (&url.server, url.auth.as_ref().filter(|auth| auth.token.is_none())) else {
-            return Err(UrlError::Invalid(
-                "The URL must end with ;URLAUTH= and an access identifier",
-            ));
-        };
-        if !store.is_login_of(name, user).await? {
-            return Err(UrlError::Invalid("The URL must have your own login name"));
-        }
-        let subject = Subject {
-            owner: self.account().id,
-            mailbox: mailbox.guid,
-            message: self.url_message(mailbox, url).await?.guid,
-        };
-        let issuer = store.directory().query(|reader| reader.account(user.id)).await?;
-        let issuer = issuer.ok_or(NOT_AUTHORIZED)?;
-        let mut mac = store.url_mac(&issuer, &auth.rump, subject).await?;
-        if mac.is_none() {
-            match store.write_url_key(user, None, Expected::Absent).await {
-                // Or another session was faster.
-                Ok(()) | Err(StoreError::Refused(Refusal::RecordConflict(_))) => {}
-                Err(error) => return Err(error.into()),
+    pub fn authorize_url<'a>(
+        &'a self,
+        mailbox: &'a MailboxRow,
+        url: &'a ImapUrl,
+    ) -> BoxFuture<'a, Result<String, UrlError>> {
+        Box::pin(async move {
+            let (store, user) = (self.store(), self.user());
+            let (Some((name, _)), Some(auth)) = (&url.server, url.auth.as_ref().filter(|auth| auth.token.is_none()))
+            else {
+                return Err(UrlError::Invalid(
+                    "The URL must end with ;URLAUTH= and an access identifier",
+                ));
+            };
+            if !store.is_login_of(name, user).await? {
+                return Err(UrlError::Invalid("The URL must have your own login name"));
             }
-            mac = store.url_mac(&issuer, &auth.rump, subject).await?;
-        }
-        let mac = mac.ok_or_else(|| StoreError::Unavailable("cannot read the new URLAUTH key".to_owned()))?;
-        let Subject {
-            owner,
-            mailbox,
-            message,
-        } = subject;
-        Ok(format!("{}:internal:{owner}{mailbox}{message}{mac}", auth.rump))
+            let subject = Subject {
+                owner: self.account().id,
+                mailbox: mailbox.guid,
+                message: self.url_message(mailbox, url).await?.guid,
+            };
+            let issuer = store.directory().query(|reader| reader.account(user.id)).await?;
+            let issuer = issuer.ok_or(NOT_AUTHORIZED)?;
+            let mut mac = store.url_mac(&issuer, &auth.rump, subject).await?;
+            if mac.is_none() {
+                match store.write_url_key(user, None, Expected::Absent).await {
+                    // Or another session was faster.
+                    Ok(()) | Err(StoreError::Refused(Refusal::RecordConflict(_))) => {}
+                    Err(error) => return Err(error.into()),
+                }
+                mac = store.url_mac(&issuer, &auth.rump, subject).await?;
+            }
+            let mac = mac.ok_or_else(|| StoreError::Unavailable("cannot read the new URLAUTH key".to_owned()))?;
+            let Subject {
+                owner,
+                mailbox,
+                message,
+            } = subject;
+            Ok(format!("{}:internal:{owner}{mailbox}{message}{mac}", auth.rump))
+        })
     }
 }
 
 impl MailStore {
     /// RESETKEY: revokes the URLs that `user` has issued for one mailbox, or for all.
-    pub async fn reset_url_key(&self, user: &Account, mailbox: Option<MailboxGuid>) -> Result<(), StoreError> {
-        self.write_url_key(user, mailbox, Expected::Any).await
+    pub fn reset_url_key<'a>(
+        &'a self,
+        user: &'a Account,
+        mailbox: Option<MailboxGuid>,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move { self.write_url_key(user, mailbox, Expected::Any).await })
     }
 
     /// Opens a URL with URLAUTH for a logged-in user, with the rights that its issuer has now. Every reason for a
     /// refusal gives the same error.
-    pub async fn fetch_url(&self, url: &ImapUrl, user: &Account, is_submission: bool) -> Result<UrlContent, UrlError> {
-        match self.verify_and_open(url, user, is_submission).await {
-            Err(UrlError::Invalid(_) | UrlError::Store(StoreError::Refused(Refusal::NoSuchAccount))) => {
-                Err(NOT_AUTHORIZED)
+    pub fn fetch_url<'a>(
+        &'a self,
+        url: &'a ImapUrl,
+        user: &'a Account,
+        is_submission: bool,
+    ) -> BoxFuture<'a, Result<UrlContent, UrlError>> {
+        Box::pin(async move {
+            match self.verify_and_open(url, user, is_submission).await {
+                Err(UrlError::Invalid(_) | UrlError::Store(StoreError::Refused(Refusal::NoSuchAccount))) => {
+                    Err(NOT_AUTHORIZED)
+                }
+                opened => opened,
             }
-            opened => opened,
-        }
+        })
     }
 
     async fn verify_and_open(

@@ -85,7 +85,11 @@ async fn a_script_activated_without_the_directory_runs_and_is_marked_later() {
     assert_eq!(rig.filed(1).await, ["Archive"]);
     assert!(!is_marked().await);
     rig.test.set_available(GroupId::DIRECTORY, true);
-    let sweep = crate::sweep_markers(store.clone(), |_| true, worker::Workers::default().register("sieve"));
+    let sweep = crate::sweep_markers(
+        store.clone(),
+        std::sync::Arc::new(|_| true),
+        worker::Workers::default().register("sieve"),
+    );
     assert!(tokio::time::timeout(Duration::from_secs(400), sweep).await.is_err());
     assert!(is_marked().await);
     rig.scripts(1).activate(None).await.unwrap();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_types::{AccountId, GroupId};
+use core_types::{AccountId, BoxFuture, GroupId, Leads};
 use directory::{Account, RecordType};
 use mailstore::StoreError;
 use state::Effect;
@@ -19,28 +19,31 @@ use super::sender::Sender;
 use crate::Context;
 
 /// Sends to the users' push subscriptions. `leads` tells whether this node leads a group. It never returns.
-pub async fn send_pushes(context: Context, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
-    let (groups, worker, mut tasks) = (context.store.groups(), Arc::new(worker), BTreeMap::new());
-    loop {
-        let mut led = BTreeSet::from_iter(groups.groups_at_home());
-        led.retain(|group| {
-            *group != GroupId::DIRECTORY && (leads(*group) || groups.alone(*group).is_some_and(|it| it.takes_changes))
-        });
-        tasks.retain(|group, _| led.contains(group));
-        for group in led {
-            tasks.entry(group).or_insert_with(|| {
-                spawn(
-                    Supervisor {
-                        context: context.clone(),
-                        group,
-                        senders: BTreeMap::new(),
-                    }
-                    .run(Arc::clone(&worker)),
-                )
+pub fn send_pushes(context: Context, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let (groups, worker, mut tasks) = (context.store.groups(), Arc::new(worker), BTreeMap::new());
+        loop {
+            let mut led = BTreeSet::from_iter(groups.groups_at_home());
+            led.retain(|group| {
+                *group != GroupId::DIRECTORY
+                    && (leads(*group) || groups.alone(*group).is_some_and(|it| it.takes_changes))
             });
+            tasks.retain(|group, _| led.contains(group));
+            for group in led {
+                tasks.entry(group).or_insert_with(|| {
+                    spawn(
+                        Supervisor {
+                            context: context.clone(),
+                            group,
+                            senders: BTreeMap::new(),
+                        }
+                        .run(Arc::clone(&worker)),
+                    )
+                });
+            }
+            worker.tick(LEADER_INTERVAL).await;
         }
-        worker.tick(LEADER_INTERVAL).await;
-    }
+    })
 }
 
 /// A task that ends when it is dropped.
