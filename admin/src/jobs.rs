@@ -1,19 +1,22 @@
 //! The handlers of jobs. A job runs with all rights, so what a tenant may ask for is decided here.
 
 pub(crate) mod targets;
+mod validation;
 
 use admin_api::jobs::{BackupSearch, Job, JobKind, Jobs, Location, LocationKind, NewJob, StoredBackup};
 use admin_api::tenants::contains;
 use admin_api::values::{clean_address, trim};
+use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::NodeId;
 
-use crate::handlers::{Answer, find_account, parse_address, parse_domain};
-use crate::operations::{ApprovedJob, operations};
-use crate::router::Body;
-use crate::server::Context;
-use crate::{AdminError, Kind};
+use self::validation::{check_size, usage};
+use crate::backend::operations::ApprovedJob;
+use crate::request::account::find_account;
+use crate::request::context::{Context, operations};
+use crate::request::json::{Answer, Body};
+use crate::request::names::{parse_address, parse_domain};
 
 pub(crate) async fn list(State(context): State<Context>) -> Answer<Jobs> {
     let mut all = operations(&context)?.jobs().await?;
@@ -157,17 +160,3 @@ fn is_within_reach(context: &Context, scope: &str) -> bool {
         false => context.reach.has_domain(scope),
     }
 }
-
-fn check_size(request: &impl serde::Serialize) -> Result<(), AdminError> {
-    match serde_json::to_vec(request) {
-        Ok(json) if json.len() <= REQUEST_BYTES_MAX => Ok(()),
-        _ => Err(usage(format!("the request is longer than {REQUEST_BYTES_MAX} bytes"))),
-    }
-}
-
-fn usage(message: impl Into<String>) -> AdminError {
-    AdminError::new(Kind::Usage, message)
-}
-
-/// The JSON of a job's request or of a target. Both are stored.
-const REQUEST_BYTES_MAX: usize = 16 * 1024;

@@ -3,78 +3,56 @@
 //! Requests from the admin socket, HTTPS, the pages and background jobs all go through [`Api`]. Whoever may open the
 //! socket acts as the cluster's owner.
 //!
+//! A module imports only those that follow it here:
+//!
+//! 1. The path of a request: `server`, `pipeline`, `router`.
+//! 2. Handlers that span subjects: `backup`, `changes`, `settings`.
+//! 3. Handlers by subject: `accounts`, `domains`, `tenants`, `jobs`, `logins`, `delivery`, `filtering`, `retention`,
+//!    `cluster`.
+//! 4. Shared types: `request`, `backend`, `token_store`, `error`.
+//!
 //! Not here: a way around `mailstore` and `directory`; the HTTPS listener (`admin_https`).
 
-mod access;
-mod account_search;
-mod account_sizes;
-mod addresses;
-mod administrators;
-mod app_passwords;
-mod applications;
-mod auditing;
-mod authorize;
-mod backups;
-mod certificates;
-mod classifier;
-mod collections;
-mod dkim;
-mod dns;
-mod filter;
-mod group_requests;
-mod handlers;
-mod hold;
-mod http;
+mod accounts;
+mod backend;
+mod backup;
+mod changes;
+mod cluster;
+mod delivery;
+mod domains;
+mod error;
+mod filtering;
 mod jobs;
-mod ldap;
-mod login_sources;
-mod mirrors;
-mod new_account;
-mod new_groups;
-mod nodes;
-mod oidc_providers;
-mod operations;
+mod logins;
 mod pipeline;
-mod queues;
-mod rebalance;
-mod refusals;
-mod relocations;
-mod replica;
-mod reports;
-mod restart;
-mod restore;
+mod request;
 mod retention;
 mod router;
-mod routes;
-mod scanners;
-mod scram;
-mod search;
-mod senders;
 mod server;
 mod settings;
-mod shares;
-mod sieve;
-mod sites;
-mod storage;
-mod system_state;
 mod tenants;
-mod test_message;
 #[cfg(test)]
 mod testing;
 pub mod token_store;
-mod tokens;
-mod trace;
-mod transfer;
-mod upgrade;
 
 pub use admin_error::{AdminError, Kind};
-pub use backups::backup_health;
-pub use dns::DomainDns;
-pub use group_requests::{GroupService, GroupSummary, remote_summary, site_groups};
-pub use hold::serve_hold_list;
-pub use http::{forward, serve_socket};
-pub use operations::{ApprovedJob, Operations};
+pub use backend::dns::DomainDns;
+pub use backend::operations::{ApprovedJob, Operations};
+pub use backend::storage::Storage;
+pub use backend::{GroupSummary, Node};
+pub use backup::history::backup_health;
 pub use pipeline::Api;
+pub use request::group_requests::{remote_summary, site_groups};
 pub use retention::RetentionService;
-pub use server::{Node, serve};
-pub use storage::Storage;
+pub use server::group_service::GroupService;
+pub use server::hold_list::serve_hold_list;
+pub use server::http::{forward, serve_socket};
+pub use server::simulation::serve;
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::backup::history::History;
+    pub use crate::jobs::targets::Targets;
+    pub use crate::token_store::Stored;
+}

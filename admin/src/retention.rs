@@ -1,5 +1,6 @@
 //! Requests about deleted mail and legal holds. Those on an account's mail run on a node of the account's site.
 
+pub(crate) mod level;
 mod mail;
 mod objects;
 mod rights;
@@ -7,21 +8,22 @@ mod rights;
 use std::time::Duration;
 
 use admin_api::retention::{self as api, BatchDone, DeletedPage, DeletedSearch, NodePurge, Purge, PurgeJobs, Undelete};
+use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::{GroupId, NodeId};
+use mailstore::MailStore;
 use mailstore::retention::LegalHold;
-use mailstore::{MailStore, StoreError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use state::retention::Retention;
 use transport::{CallError, Class, Handler, Protocol, Refused, RequestError, ServiceId};
 
+use self::level::check_level;
 use self::mail::{Mail, Owner};
-use crate::handlers::{Answer, parse_address};
-use crate::router::Body;
-use crate::server::Context;
-use crate::{AdminError, Kind};
+use crate::request::account;
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::names::parse_address;
 
 /// Within the command line's timeout.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(50);
@@ -96,7 +98,7 @@ pub(crate) async fn search(State(context): State<Context>, Body(search): Body<De
     let mut page = Box::pin(search_mail(&context, &search)).await?;
     Box::pin(objects::search(&context, &search, &mut page)).await?;
     if !context.reach.is_cluster() {
-        let former = crate::authorize::former_accounts(&context, &address).await?;
+        let former = account::former_accounts(&context, &address).await?;
         page.other_accounts
             .retain(|id| former.iter().any(|row| row.account.to_string() == *id));
         page.legal_hold = false;
@@ -274,13 +276,6 @@ pub(crate) async fn remove_hold(State(context): State<Context>, Path(address): P
     store.set_legal_hold(&address, None).await?;
     tracing::info!(account = address.to_string(), "legal hold lifted");
     Ok(Json(()))
-}
-
-pub(crate) async fn check_level(store: &MailStore) -> Result<(), AdminError> {
-    let checked = store.groups().check_level(GroupId::DIRECTORY, Retention::LEVEL).await;
-    checked
-        .map_err(StoreError::from)?
-        .map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
 fn failed(error: serde_json::Error) -> AdminError {

@@ -1,445 +1,309 @@
 //! Connects each endpoint of the registry to its handler, whose types must be those of the declaration.
 
-use std::fmt::Display;
-use std::sync::Arc;
+mod typed;
 
-use admin_api::{Endpoint, Method, endpoints};
+use admin_api::endpoints;
+use admin_error::{AdminError, Kind};
 use axum::Router;
-use axum::body::Bytes;
-use axum::extract::{FromRequest, FromRequestParts, Path, Request, State};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, on};
-use core_types::BoxFuture;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
-use crate::handlers::Answer;
-use crate::server::Context;
+use self::typed::Routes;
+use crate::request::context::Context;
 use crate::{
-    AdminError, Kind, access, addresses, dns, handlers, mirrors, nodes, queues, relocations, routes, settings, sites,
-    trace, upgrade,
+    accounts, backup, changes, cluster, delivery, domains, filtering, jobs, logins, retention, settings, tenants,
 };
 
 pub(crate) fn router(context: Context) -> Router {
-    scanner_routes(dns_routes(hold_routes(sieve_routes(node_routes(tenant_routes(
-        credential_routes(administrator_routes(ldap_routes(job_routes(transfer_routes())))),
-    ))))))
-    .serve(endpoints::STATUS, handlers::status)
-    .serve(endpoints::CHECK, nodes::check)
-    .serve(endpoints::VERSIONS, upgrade::versions)
-    .serve(endpoints::UPGRADE, upgrade::upgrade)
-    .serve(endpoints::WORKERS, nodes::workers)
-    .serve(endpoints::DOMAINS, handlers::list_domains)
-    .serve(endpoints::ADD_DOMAIN, handlers::add_domain)
-    .serve(endpoints::REMOVE_DOMAIN, handlers::remove_domain)
-    .serve(endpoints::SET_CATCH_ALL, addresses::set_catch_all)
-    .serve(endpoints::SET_DOMAIN_SITE, sites::set_domain_home)
-    .serve(endpoints::ALL_DKIM_KEYS, crate::dkim::list_all)
-    .serve(endpoints::DKIM_KEYS, crate::dkim::list)
-    .serve(endpoints::ROTATE_DKIM_KEYS, crate::dkim::rotate)
-    .serve(endpoints::SHOW_FILTER, crate::filter::show)
-    .serve(endpoints::CHANGE_FILTER, crate::filter::change)
-    .serve(endpoints::RESUME_ACCOUNT, crate::filter::resume)
-    .serve(endpoints::ACCOUNTS, handlers::list_accounts)
-    .serve(endpoints::ADD_ACCOUNT, crate::new_account::add)
-    .serve(endpoints::IMPORT_ACCOUNT, crate::new_account::import)
-    .serve(endpoints::REMOVE_ACCOUNT, handlers::remove_account)
-    .serve(endpoints::ABANDON_ACCOUNT, handlers::abandon_account)
-    .serve(endpoints::SET_PASSWORD, handlers::set_password)
-    .serve(endpoints::SET_QUOTA, handlers::set_quota)
-    .serve(endpoints::SET_FORWARDING, addresses::set_forwarding)
-    .serve(endpoints::ACCESS, access::show)
-    .serve(endpoints::CHANGE_ACCESS, access::change)
-    .serve(endpoints::CHANGE_SEND_AS, access::change_send_as)
-    .serve(endpoints::SHARES, crate::shares::list)
-    .serve(endpoints::ADD_SHARE, crate::shares::add)
-    .serve(endpoints::REMOVE_SHARE, crate::shares::remove)
-    .serve(endpoints::SENDERS, crate::senders::list)
-    .serve(endpoints::CHANGE_SENDERS, crate::senders::change)
-    .serve(endpoints::WITHOUT_VERIFIER, crate::scram::list_missing)
-    .serve(endpoints::BANS, access::list_bans)
-    .serve(endpoints::CLEAR_BANS, access::clear_bans)
-    .serve(endpoints::ACCOUNT_MOVE, relocations::show)
-    .serve(endpoints::START_ACCOUNT_MOVE, relocations::begin)
-    .serve(endpoints::STOP_ACCOUNT_MOVE, relocations::stop)
-    .serve(endpoints::ADDRESS, addresses::references)
-    .serve(endpoints::ALIASES, handlers::list_aliases)
-    .serve(endpoints::SET_ALIAS, handlers::set_alias)
-    .serve(endpoints::REMOVE_ALIAS, handlers::remove_alias)
-    .serve(endpoints::LISTS, addresses::list_lists)
-    .serve(endpoints::ADD_LIST, addresses::add_list)
-    .serve(endpoints::CHANGE_LIST, addresses::change_list)
-    .serve(endpoints::REMOVE_LIST, addresses::remove_list)
-    .serve(endpoints::SITES, sites::list)
-    .serve(endpoints::ADD_SITE, sites::add)
-    .serve(endpoints::REMOVE_SITE, sites::remove)
-    .serve(endpoints::CLOSE_SITE, sites::close)
-    .serve(endpoints::FAIL_BACK, mirrors::fail_back)
-    .serve(endpoints::PING_SITE, sites::ping)
-    .serve(endpoints::ROTATE_SEAL_KEY, sites::rotate_key)
-    .serve(endpoints::MIRRORS, mirrors::list)
-    .serve(endpoints::CHANGE_MIRRORS, mirrors::set)
-    .serve(endpoints::FAIL_OVER, mirrors::fail_over)
-    .serve(endpoints::UPLINKS, sites::uplinks)
-    .serve(endpoints::DRAIN_UPLINK, sites::rest_uplink)
-    .serve(endpoints::TEST_UPLINKS, sites::test_uplinks)
-    .serve(endpoints::REMAINS, nodes::remains)
-    .serve(endpoints::CERTIFICATES, crate::certificates::list)
-    .serve(endpoints::RENEW_CERTIFICATES, crate::certificates::renew)
-    .serve(endpoints::SEARCH_STATUS, crate::search::status)
-    .serve(endpoints::REBUILD_SEARCH, crate::search::rebuild)
-    .serve(endpoints::STORAGE, crate::storage::status)
-    .serve(endpoints::SET_STORAGE, crate::storage::set)
-    .serve(endpoints::APPLY_STORAGE, crate::storage::apply)
-    .serve(endpoints::CLASSIFIER, crate::classifier::show)
-    .serve(endpoints::TRAIN_CLASSIFIER, crate::classifier::train)
-    .serve(endpoints::RESET_CLASSIFIER, crate::classifier::reset)
-    .serve(endpoints::SETTINGS, settings::list)
-    .serve(endpoints::SET_SETTING, settings::set)
-    .serve(endpoints::SEARCH_QUEUE, queues::search)
-    .serve(endpoints::CONTROL_QUEUE, queues::control)
-    .serve(endpoints::TRACE, trace::search)
-    .serve(endpoints::SEND_TEST_MESSAGE, crate::test_message::send)
-    .serve(endpoints::REPORTS, crate::reports::search)
-    .serve(endpoints::SEND_REPORTS, crate::reports::send)
-    .serve(endpoints::ROUTES, routes::list)
-    .serve(endpoints::SET_ROUTE, routes::set)
-    .serve(endpoints::TEST_ROUTE, routes::test)
-    .serve(endpoints::REMOVE_ROUTE, routes::remove)
-    .0
-    .merge(system_routes())
-    .fallback(handlers::not_found)
-    .method_not_allowed_fallback(handlers::wrong_method)
-    .with_state(context)
+    Router::new()
+        .merge(account_routes())
+        .merge(backup_routes())
+        .merge(change_routes())
+        .merge(cluster_routes())
+        .merge(delivery_routes())
+        .merge(domain_routes())
+        .merge(filtering_routes())
+        .merge(job_routes())
+        .merge(login_routes())
+        .merge(retention_routes())
+        .merge(setting_routes())
+        .merge(tenant_routes())
+        .merge(system_routes())
+        .merge(backup::transfer::binary_routes())
+        .fallback(not_found)
+        .method_not_allowed_fallback(wrong_method)
+        .with_state(context)
 }
 
-fn node_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::ADD_NODE, handlers::add_node)
-        .serve(endpoints::DEPARTURE, nodes::departure)
-        .serve(endpoints::DRAIN_NODE, nodes::drain)
-        .serve(endpoints::REMOVE_NODE, nodes::remove)
-        .serve(endpoints::NODE_PROCESS, crate::restart::show)
-        .serve(endpoints::RESTART_NODE, crate::restart::restart)
-        .serve(endpoints::GROUPS, nodes::list_groups)
-        .serve(endpoints::ADD_GROUPS, crate::new_groups::add)
-        .serve(endpoints::PLAN_REBALANCE, crate::rebalance::plan)
-        .serve(endpoints::REBALANCE_ACCOUNT, crate::rebalance::start)
-        .serve(endpoints::MOVE_VOTER, nodes::move_voter)
-        .serve(endpoints::PIN_GROUP, nodes::pin)
-        .serve(endpoints::RECOVER_GROUP, nodes::recover)
-        .serve(endpoints::SEARCH_AUDIT, crate::auditing::search)
-        .serve(endpoints::OBJECT_VERSION, crate::auditing::versions::show)
-        .serve(endpoints::CONFIRM_RECOVERY, nodes::confirm_recovery)
-        .serve(endpoints::TOKENS, crate::tokens::list)
-        .serve(endpoints::ADD_TOKEN, crate::tokens::add)
-        .serve(endpoints::REMOVE_TOKEN, crate::tokens::remove)
-        .serve(endpoints::BACKUPS, crate::backups::list)
-        .serve(endpoints::RECORD_BACKUP, crate::backups::record)
+pub(crate) async fn not_found() -> AdminError {
+    AdminError::new(
+        Kind::NoSuchObject,
+        "unknown request; the node may be running an older version than this command",
+    )
 }
 
+pub(crate) async fn wrong_method() -> AdminError {
+    AdminError::new(Kind::Usage, "method not allowed for this resource")
+}
+
+fn account_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::SET_CATCH_ALL, accounts::addresses::set_catch_all)
+        .serve(endpoints::SET_FORWARDING, accounts::addresses::set_forwarding)
+        .serve(endpoints::ADDRESS, accounts::addresses::references)
+        .serve(endpoints::LISTS, accounts::addresses::list_lists)
+        .serve(endpoints::ADD_LIST, accounts::addresses::add_list)
+        .serve(endpoints::CHANGE_LIST, accounts::addresses::change_list)
+        .serve(endpoints::REMOVE_LIST, accounts::addresses::remove_list)
+        .serve(endpoints::ALIASES, accounts::aliases::list_aliases)
+        .serve(endpoints::SET_ALIAS, accounts::aliases::set_alias)
+        .serve(endpoints::REMOVE_ALIAS, accounts::aliases::remove_alias)
+        .serve(endpoints::ADD_ACCOUNT, accounts::creation::add)
+        .serve(endpoints::IMPORT_ACCOUNT, accounts::creation::import)
+        .serve(endpoints::LDAP_SOURCES, accounts::ldap::list)
+        .serve(endpoints::SET_LDAP_SOURCE, accounts::ldap::set)
+        .serve(endpoints::TEST_LDAP_SOURCE, accounts::ldap::test)
+        .serve(endpoints::PREVIEW_LDAP_SYNC, accounts::ldap::preview)
+        .serve(endpoints::SYNC_LDAP_SOURCE, accounts::ldap::sync)
+        .serve(endpoints::REMOVE_LDAP_SOURCE, accounts::ldap::remove)
+        .serve(endpoints::LINK_LDAP_ACCOUNT, accounts::ldap::link)
+        .serve(endpoints::ACCOUNTS, accounts::listing::list_accounts)
+        .serve(endpoints::SEARCH_ACCOUNTS, accounts::listing::search)
+        .serve(endpoints::ACCOUNT, accounts::listing::show)
+        .serve(endpoints::REMOVE_ACCOUNT, accounts::removal::remove_account)
+        .serve(endpoints::ABANDON_ACCOUNT, accounts::removal::abandon_account)
+        .serve(endpoints::SHARES, accounts::shares::list)
+        .serve(endpoints::ADD_SHARE, accounts::shares::add)
+        .serve(endpoints::REMOVE_SHARE, accounts::shares::remove)
+        .serve(endpoints::SET_PASSWORD, accounts::update::set_password)
+        .serve(endpoints::SET_QUOTA, accounts::update::set_quota)
+        .0
+}
+
+fn backup_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::BACKUPS, backup::history::list)
+        .serve(endpoints::RECORD_BACKUP, backup::history::record)
+        .serve(endpoints::ACCOUNT_CONTENTS, backup::transfer::contents)
+        .serve(endpoints::LIST_MESSAGES, backup::transfer::list)
+        .serve(endpoints::BEGIN_LOAD, backup::transfer::begin)
+        .serve(endpoints::FINISH_LOAD, backup::transfer::finish)
+        .serve(endpoints::SUBSCRIBE, backup::transfer::subscribe)
+        .0
+}
+
+fn change_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::SEARCH_AUDIT, changes::audit_log::search)
+        .serve(endpoints::OBJECT_VERSION, changes::versions::show)
+        .0
+}
+
+fn cluster_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::CERTIFICATES, cluster::certificates::list)
+        .serve(endpoints::RENEW_CERTIFICATES, cluster::certificates::renew)
+        .serve(endpoints::FAIL_BACK, cluster::mirrors::fail_back)
+        .serve(endpoints::MIRRORS, cluster::mirrors::list)
+        .serve(endpoints::CHANGE_MIRRORS, cluster::mirrors::set)
+        .serve(endpoints::FAIL_OVER, cluster::mirrors::fail_over)
+        .serve(endpoints::ADD_GROUPS, cluster::new_groups::add)
+        .serve(endpoints::STATUS, cluster::nodes::status)
+        .serve(endpoints::CHECK, cluster::nodes::check)
+        .serve(endpoints::WORKERS, cluster::nodes::workers)
+        .serve(endpoints::REMAINS, cluster::nodes::remains)
+        .serve(endpoints::ADD_NODE, cluster::nodes::add_node)
+        .serve(endpoints::DEPARTURE, cluster::nodes::departure)
+        .serve(endpoints::DRAIN_NODE, cluster::nodes::drain)
+        .serve(endpoints::REMOVE_NODE, cluster::nodes::remove)
+        .serve(endpoints::GROUPS, cluster::nodes::list_groups)
+        .serve(endpoints::MOVE_VOTER, cluster::nodes::move_voter)
+        .serve(endpoints::PIN_GROUP, cluster::nodes::pin)
+        .serve(endpoints::RECOVER_GROUP, cluster::nodes::recover)
+        .serve(endpoints::CONFIRM_RECOVERY, cluster::nodes::confirm_recovery)
+        .serve(endpoints::PLAN_REBALANCE, cluster::rebalance::plan)
+        .serve(endpoints::REBALANCE_ACCOUNT, cluster::rebalance::start)
+        .serve(endpoints::ACCOUNT_MOVE, cluster::relocations::show)
+        .serve(endpoints::START_ACCOUNT_MOVE, cluster::relocations::begin)
+        .serve(endpoints::STOP_ACCOUNT_MOVE, cluster::relocations::stop)
+        .serve(endpoints::NODE_PROCESS, cluster::restart::show)
+        .serve(endpoints::RESTART_NODE, cluster::restart::restart)
+        .serve(endpoints::SEARCH_STATUS, cluster::search::status)
+        .serve(endpoints::REBUILD_SEARCH, cluster::search::rebuild)
+        .serve(endpoints::SET_DOMAIN_SITE, cluster::sites::set_domain_home)
+        .serve(endpoints::SITES, cluster::sites::list)
+        .serve(endpoints::ADD_SITE, cluster::sites::add)
+        .serve(endpoints::REMOVE_SITE, cluster::sites::remove)
+        .serve(endpoints::CLOSE_SITE, cluster::sites::close)
+        .serve(endpoints::PING_SITE, cluster::sites::ping)
+        .serve(endpoints::ROTATE_SEAL_KEY, cluster::sites::rotate_key)
+        .serve(endpoints::UPLINKS, cluster::sites::uplinks)
+        .serve(endpoints::DRAIN_UPLINK, cluster::sites::rest_uplink)
+        .serve(endpoints::TEST_UPLINKS, cluster::sites::test_uplinks)
+        .serve(endpoints::RESOURCES, cluster::statistics::resources)
+        .serve(endpoints::HISTORY, cluster::statistics::history)
+        .serve(endpoints::STORAGE, cluster::storage::status)
+        .serve(endpoints::SET_STORAGE, cluster::storage::set)
+        .serve(endpoints::APPLY_STORAGE, cluster::storage::apply)
+        .serve(endpoints::VERSIONS, cluster::upgrade::versions)
+        .serve(endpoints::UPGRADE, cluster::upgrade::upgrade)
+        .0
+}
+
+fn delivery_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::SEARCH_QUEUE, delivery::queues::search)
+        .serve(endpoints::CONTROL_QUEUE, delivery::queues::control)
+        .serve(endpoints::REPORTS, delivery::reports::search)
+        .serve(endpoints::SEND_REPORTS, delivery::reports::send)
+        .serve(endpoints::ROUTES, delivery::routes::list)
+        .serve(endpoints::SET_ROUTE, delivery::routes::set)
+        .serve(endpoints::TEST_ROUTE, delivery::routes::test)
+        .serve(endpoints::REMOVE_ROUTE, delivery::routes::remove)
+        .serve(endpoints::SEND_TEST_MESSAGE, delivery::test_message::send)
+        .serve(endpoints::TRACE, delivery::trace::search)
+        .0
+}
+
+fn domain_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::ALL_DKIM_KEYS, domains::dkim::list_all)
+        .serve(endpoints::DKIM_KEYS, domains::dkim::list)
+        .serve(endpoints::ROTATE_DKIM_KEYS, domains::dkim::rotate)
+        .serve(endpoints::DNS_RECORDS, domains::dns::records)
+        .serve(endpoints::ZONE_FILE, domains::dns::zone_file)
+        .serve(endpoints::CHECK_DNS, domains::dns::check)
+        .serve(endpoints::DELEGATION, domains::dns::delegation)
+        .serve(endpoints::SET_SUB_ZONE, domains::dns::set_sub_zone)
+        .serve(endpoints::OWN_RECORDS, domains::dns::own_records)
+        .serve(endpoints::ADD_OWN_RECORD, domains::dns::add_record)
+        .serve(endpoints::REMOVE_OWN_RECORDS, domains::dns::remove_records)
+        .serve(endpoints::SET_UPDATE_SERVER, domains::dns::set_update_server)
+        .serve(endpoints::STOP_UPDATES, domains::dns::stop_updates)
+        .serve(endpoints::DOMAINS, domains::hosted::list_domains)
+        .serve(endpoints::ADD_DOMAIN, domains::hosted::add_domain)
+        .serve(endpoints::REMOVE_DOMAIN, domains::hosted::remove_domain)
+        .serve(endpoints::SET_DOMAIN_TENANT, domains::ownership::assign)
+        .0
+}
+
+fn filtering_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::CLASSIFIER, filtering::classifier::show)
+        .serve(endpoints::TRAIN_CLASSIFIER, filtering::classifier::train)
+        .serve(endpoints::RESET_CLASSIFIER, filtering::classifier::reset)
+        .serve(endpoints::SEARCH_HELD, filtering::hold::search)
+        .serve(endpoints::SHOW_HELD, filtering::hold::show)
+        .serve(endpoints::CONTROL_HELD, filtering::hold::control)
+        .serve(endpoints::SHOW_DAILY_REPORT, filtering::hold::show_report)
+        .serve(endpoints::SEND_DAILY_REPORT, filtering::hold::send_report)
+        .serve(endpoints::SHOW_FILTER, filtering::policy::show)
+        .serve(endpoints::CHANGE_FILTER, filtering::policy::change)
+        .serve(endpoints::RESUME_ACCOUNT, filtering::policy::resume)
+        .serve(endpoints::SCANNERS, filtering::scanners::list)
+        .serve(endpoints::ADD_SCANNER, filtering::scanners::add)
+        .serve(endpoints::TEST_SCANNER, filtering::scanners::test)
+        .serve(endpoints::REMOVE_SCANNER, filtering::scanners::remove)
+        .serve(endpoints::SENDERS, filtering::senders::list)
+        .serve(endpoints::CHANGE_SENDERS, filtering::senders::change)
+        .serve(endpoints::SIEVE_SCRIPTS, filtering::sieve::list)
+        .serve(endpoints::SIEVE_SCRIPT, filtering::sieve::show)
+        .serve(endpoints::CHANGE_SIEVE_SCRIPT, filtering::sieve::change)
+        .serve(endpoints::REMOVE_SIEVE_SCRIPT, filtering::sieve::remove)
+        .serve(endpoints::VACATION, filtering::sieve::vacation)
+        .serve(endpoints::SET_VACATION, filtering::sieve::set_vacation)
+        .serve(endpoints::END_VACATION, filtering::sieve::end_vacation)
+        .0
+}
+
+fn job_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::JOBS, jobs::list)
+        .serve(endpoints::START_JOB, jobs::start)
+        .serve(endpoints::JOB, jobs::show)
+        .serve(endpoints::CANCEL_JOB, jobs::cancel)
+        .serve(endpoints::SEARCH_BACKUPS, jobs::backups)
+        .serve(endpoints::TARGETS, jobs::targets::list)
+        .serve(endpoints::SET_TARGET, jobs::targets::set)
+        .serve(endpoints::REMOVE_TARGET, jobs::targets::remove)
+        .0
+}
+
+fn login_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::ACCESS, logins::access::show)
+        .serve(endpoints::CHANGE_ACCESS, logins::access::change)
+        .serve(endpoints::CHANGE_SEND_AS, logins::access::change_send_as)
+        .serve(endpoints::BANS, logins::access::list_bans)
+        .serve(endpoints::CLEAR_BANS, logins::access::clear_bans)
+        .serve(endpoints::ADMINISTRATORS, logins::administrators::list)
+        .serve(endpoints::ADD_ADMINISTRATOR, logins::administrators::add)
+        .serve(endpoints::ADMINISTRATOR, logins::administrators::show)
+        .serve(endpoints::CHANGE_ADMINISTRATOR, logins::administrators::change)
+        .serve(endpoints::RESET_ADMINISTRATOR, logins::administrators::reset)
+        .serve(endpoints::REMOVE_ADMINISTRATOR, logins::administrators::remove)
+        .serve(endpoints::SECOND_FACTORS, logins::administrators::show_factors)
+        .serve(endpoints::RESET_SECOND_FACTORS, logins::administrators::reset_factors)
+        .serve(endpoints::APP_PASSWORDS, logins::app_passwords::list)
+        .serve(endpoints::ADD_APP_PASSWORD, logins::app_passwords::add)
+        .serve(endpoints::REVOKE_APP_PASSWORDS, logins::app_passwords::revoke)
+        .serve(endpoints::APPLICATIONS, logins::applications::list)
+        .serve(endpoints::SET_APPLICATION, logins::applications::set)
+        .serve(endpoints::REMOVE_APPLICATION, logins::applications::remove)
+        .serve(endpoints::ROTATE_ID_TOKEN_KEY, logins::applications::rotate_key)
+        .serve(endpoints::OIDC_PROVIDERS, logins::oidc_providers::list)
+        .serve(endpoints::SET_OIDC_PROVIDER, logins::oidc_providers::set)
+        .serve(endpoints::TEST_OIDC_PROVIDER, logins::oidc_providers::test)
+        .serve(endpoints::REMOVE_OIDC_PROVIDER, logins::oidc_providers::remove)
+        .serve(endpoints::WITHOUT_VERIFIER, logins::scram::list_missing)
+        .serve(endpoints::TOKENS, logins::tokens::list)
+        .serve(endpoints::ADD_TOKEN, logins::tokens::add)
+        .serve(endpoints::REMOVE_TOKEN, logins::tokens::remove)
+        .0
+}
+
+fn retention_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::SEARCH_DELETED, retention::search)
+        .serve(endpoints::UNDELETE, retention::undelete)
+        .serve(endpoints::PURGE, retention::purge)
+        .serve(endpoints::PURGE_STATUS, retention::purge_status)
+        .serve(endpoints::LEGAL_HOLDS, retention::list_holds)
+        .serve(endpoints::ADD_LEGAL_HOLD, retention::add_hold)
+        .serve(endpoints::REMOVE_LEGAL_HOLD, retention::remove_hold)
+        .0
+}
+
+fn setting_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::SETTINGS, settings::list)
+        .serve(endpoints::SET_SETTING, settings::set)
+        .0
+}
+
+fn tenant_routes() -> Router<Context> {
+    Routes(Router::new())
+        .serve(endpoints::TENANTS, tenants::tree::list)
+        .serve(endpoints::ADD_TENANT, tenants::tree::add)
+        .serve(endpoints::TENANT, tenants::tree::show)
+        .serve(endpoints::REMOVE_TENANT, tenants::tree::remove)
+        .serve(endpoints::SET_TENANT_QUOTA, tenants::tree::set_quota)
+        .serve(endpoints::BRANDING, tenants::tree::branding)
+        .serve(endpoints::SET_BRANDING, tenants::tree::set_branding)
+        .serve(endpoints::USAGE, tenants::usage::report)
+        .0
+}
+
+/// The backup endpoints that take large JSON bodies.
 fn system_routes() -> Router<Context> {
     Routes(Router::new())
-        .serve(endpoints::SYSTEM_DIRECTORY, crate::system_state::directory)
-        .serve(endpoints::SYSTEM_QUEUE, crate::system_state::queue)
-        .serve(endpoints::QUEUED_MESSAGE, crate::system_state::queued_message)
-        .serve(endpoints::ACCOUNT_RECORDS, crate::system_state::account_records)
-        .serve(endpoints::READ_GROUPWARE, crate::collections::read)
-        .serve(endpoints::LOAD_GROUPWARE, crate::collections::load)
-        .serve(endpoints::RESTORE, crate::restore::step)
+        .serve(endpoints::SYSTEM_DIRECTORY, backup::system_state::directory)
+        .serve(endpoints::SYSTEM_QUEUE, backup::system_state::queue)
+        .serve(endpoints::QUEUED_MESSAGE, backup::system_state::queued_message)
+        .serve(endpoints::ACCOUNT_RECORDS, backup::system_state::account_records)
+        .serve(endpoints::READ_GROUPWARE, backup::collections::read)
+        .serve(endpoints::LOAD_GROUPWARE, backup::collections::load)
+        .serve(endpoints::RESTORE, backup::restore::step)
         .0
-        .layer(crate::restore::BODY_LIMIT)
-}
-
-fn tenant_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::TENANTS, crate::tenants::list)
-        .serve(endpoints::ADD_TENANT, crate::tenants::add)
-        .serve(endpoints::TENANT, crate::tenants::show)
-        .serve(endpoints::REMOVE_TENANT, crate::tenants::remove)
-        .serve(endpoints::SET_TENANT_QUOTA, crate::tenants::set_quota)
-        .serve(endpoints::SET_DOMAIN_TENANT, crate::tenants::domains::assign)
-        .serve(endpoints::BRANDING, crate::tenants::branding)
-        .serve(endpoints::SET_BRANDING, crate::tenants::set_branding)
-        .serve(endpoints::USAGE, crate::tenants::usage::report)
-        .serve(endpoints::SEARCH_ACCOUNTS, crate::account_search::search)
-        .serve(endpoints::ACCOUNT, crate::account_search::show)
-}
-
-fn dns_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::DNS_RECORDS, dns::records)
-        .serve(endpoints::ZONE_FILE, dns::zone_file)
-        .serve(endpoints::CHECK_DNS, dns::check)
-        .serve(endpoints::DELEGATION, dns::delegation)
-        .serve(endpoints::SET_SUB_ZONE, dns::set_sub_zone)
-        .serve(endpoints::OWN_RECORDS, dns::own_records)
-        .serve(endpoints::ADD_OWN_RECORD, dns::add_record)
-        .serve(endpoints::REMOVE_OWN_RECORDS, dns::remove_records)
-        .serve(endpoints::SET_UPDATE_SERVER, dns::set_update_server)
-        .serve(endpoints::STOP_UPDATES, dns::stop_updates)
-}
-
-fn transfer_routes() -> Routes {
-    Routes(crate::transfer::binary_routes())
-        .serve(endpoints::ACCOUNT_CONTENTS, crate::transfer::contents)
-        .serve(endpoints::LIST_MESSAGES, crate::transfer::list)
-        .serve(endpoints::BEGIN_LOAD, crate::transfer::begin)
-        .serve(endpoints::FINISH_LOAD, crate::transfer::finish)
-        .serve(endpoints::SUBSCRIBE, crate::transfer::subscribe)
-}
-
-fn hold_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::SEARCH_HELD, crate::hold::search)
-        .serve(endpoints::SHOW_HELD, crate::hold::show)
-        .serve(endpoints::CONTROL_HELD, crate::hold::control)
-        .serve(endpoints::SEARCH_DELETED, crate::retention::search)
-        .serve(endpoints::UNDELETE, crate::retention::undelete)
-        .serve(endpoints::PURGE, crate::retention::purge)
-        .serve(endpoints::PURGE_STATUS, crate::retention::purge_status)
-        .serve(endpoints::LEGAL_HOLDS, crate::retention::list_holds)
-        .serve(endpoints::ADD_LEGAL_HOLD, crate::retention::add_hold)
-        .serve(endpoints::REMOVE_LEGAL_HOLD, crate::retention::remove_hold)
-        .serve(endpoints::SHOW_DAILY_REPORT, crate::hold::show_report)
-        .serve(endpoints::SEND_DAILY_REPORT, crate::hold::send_report)
-}
-
-fn ldap_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::LDAP_SOURCES, crate::ldap::list)
-        .serve(endpoints::SET_LDAP_SOURCE, crate::ldap::set)
-        .serve(endpoints::TEST_LDAP_SOURCE, crate::ldap::test)
-        .serve(endpoints::PREVIEW_LDAP_SYNC, crate::ldap::preview)
-        .serve(endpoints::SYNC_LDAP_SOURCE, crate::ldap::sync)
-        .serve(endpoints::REMOVE_LDAP_SOURCE, crate::ldap::remove)
-        .serve(endpoints::LINK_LDAP_ACCOUNT, crate::ldap::link)
-}
-
-fn credential_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::APP_PASSWORDS, crate::app_passwords::list)
-        .serve(endpoints::ADD_APP_PASSWORD, crate::app_passwords::add)
-        .serve(endpoints::REVOKE_APP_PASSWORDS, crate::app_passwords::revoke)
-        .serve(endpoints::OIDC_PROVIDERS, crate::oidc_providers::list)
-        .serve(endpoints::SET_OIDC_PROVIDER, crate::oidc_providers::set)
-        .serve(endpoints::TEST_OIDC_PROVIDER, crate::oidc_providers::test)
-        .serve(endpoints::REMOVE_OIDC_PROVIDER, crate::oidc_providers::remove)
-        .serve(endpoints::APPLICATIONS, crate::applications::list)
-        .serve(endpoints::SET_APPLICATION, crate::applications::set)
-        .serve(endpoints::REMOVE_APPLICATION, crate::applications::remove)
-        .serve(endpoints::ROTATE_ID_TOKEN_KEY, crate::applications::rotate_key)
-}
-
-fn scanner_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::SCANNERS, crate::scanners::list)
-        .serve(endpoints::ADD_SCANNER, crate::scanners::add)
-        .serve(endpoints::TEST_SCANNER, crate::scanners::test)
-        .serve(endpoints::REMOVE_SCANNER, crate::scanners::remove)
-}
-
-fn job_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::RESOURCES, crate::operations::resources)
-        .serve(endpoints::HISTORY, crate::operations::history)
-        .serve(endpoints::JOBS, crate::jobs::list)
-        .serve(endpoints::START_JOB, crate::jobs::start)
-        .serve(endpoints::JOB, crate::jobs::show)
-        .serve(endpoints::CANCEL_JOB, crate::jobs::cancel)
-        .serve(endpoints::SEARCH_BACKUPS, crate::jobs::backups)
-        .serve(endpoints::TARGETS, crate::jobs::targets::list)
-        .serve(endpoints::SET_TARGET, crate::jobs::targets::set)
-        .serve(endpoints::REMOVE_TARGET, crate::jobs::targets::remove)
-}
-
-fn administrator_routes(routes: Routes) -> Routes {
-    use crate::administrators;
-    routes
-        .serve(endpoints::ADMINISTRATORS, administrators::list)
-        .serve(endpoints::ADD_ADMINISTRATOR, administrators::add)
-        .serve(endpoints::ADMINISTRATOR, administrators::show)
-        .serve(endpoints::CHANGE_ADMINISTRATOR, administrators::change)
-        .serve(endpoints::RESET_ADMINISTRATOR, administrators::reset)
-        .serve(endpoints::REMOVE_ADMINISTRATOR, administrators::remove)
-        .serve(endpoints::SECOND_FACTORS, administrators::show_factors)
-        .serve(endpoints::RESET_SECOND_FACTORS, administrators::reset_factors)
-}
-
-fn sieve_routes(routes: Routes) -> Routes {
-    routes
-        .serve(endpoints::SIEVE_SCRIPTS, crate::sieve::list)
-        .serve(endpoints::SIEVE_SCRIPT, crate::sieve::show)
-        .serve(endpoints::CHANGE_SIEVE_SCRIPT, crate::sieve::change)
-        .serve(endpoints::REMOVE_SIEVE_SCRIPT, crate::sieve::remove)
-        .serve(endpoints::VACATION, crate::sieve::vacation)
-        .serve(endpoints::SET_VACATION, crate::sieve::set_vacation)
-        .serve(endpoints::END_VACATION, crate::sieve::end_vacation)
-}
-
-/// A router that checks the types of each handler against its endpoint.
-struct Routes(Router<Context>);
-
-impl Routes {
-    /// Compiled once for each endpoint, so it only erases the handler's type.
-    fn serve<P: ?Sized, Q, R: Serialize + 'static, Arguments, H: Serves<P, Q, R, Arguments>>(
-        self,
-        endpoint: Endpoint<P, Q, R>,
-        handler: H,
-    ) -> Self {
-        let handler = BoxHandler {
-            has_parameter: H::HAS_PARAMETER,
-            has_body: H::HAS_BODY,
-            start: Box::new(move |input| respond(handler.start(input))),
-        };
-        self.route(endpoint.method, &endpoint.path, handler)
-    }
-
-    fn route(self, method: Method, path: &str, handler: BoxHandler) -> Self {
-        let handler = Arc::new(handler);
-        let handler = move |State(context): State<Context>, request: Request| handler.call(context, request);
-        let method = match method {
-            Method::Get => MethodFilter::GET,
-            Method::Post => MethodFilter::POST,
-            Method::Put => MethodFilter::PUT,
-            Method::Delete => MethodFilter::DELETE,
-        };
-        Self(self.0.route(path, on(method, handler)))
-    }
-}
-
-/// A handler without its types.
-struct BoxHandler {
-    has_parameter: bool,
-    has_body: bool,
-    start: Box<dyn Fn(Input) -> BoxFuture<'static, Response> + Send + Sync>,
-}
-
-impl BoxHandler {
-    async fn call(self: Arc<Self>, context: Context, request: Request) -> Response {
-        let (mut head, body) = request.into_parts();
-        let mut input = Input {
-            // A request that came through `Api` brings a context with its caller.
-            context: head.extensions.remove::<Context>().unwrap_or(context),
-            parameter: String::new(),
-            body: Bytes::new(),
-        };
-        if self.has_parameter {
-            match Path::<String>::from_request_parts(&mut head, &()).await {
-                Ok(Path(parameter)) => input.parameter = parameter,
-                Err(rejection) => return rejection.into_response(),
-            }
-        }
-        if self.has_body {
-            match Bytes::from_request(Request::from_parts(head, body), &()).await {
-                Ok(bytes) => input.body = bytes,
-                Err(rejection) => return rejection.into_response(),
-            }
-        }
-        (self.start)(input).await
-    }
-}
-
-/// The arguments of a handler. Those that it does not take are empty.
-struct Input {
-    context: Context,
-    parameter: String,
-    body: Bytes,
-}
-
-/// The future of a handler, or the reason why its request body is invalid.
-type Started<R> = Result<BoxFuture<'static, Answer<R>>, AdminError>;
-
-fn respond<R: Serialize + 'static>(started: Started<R>) -> BoxFuture<'static, Response> {
-    Box::pin(async move {
-        match started {
-            Ok(answer) => answer.await.into_response(),
-            Err(error) => error.into_response(),
-        }
-    })
-}
-
-/// A handler for an `Endpoint<P, Q, R>`. `Arguments` only keeps the four implementations apart.
-#[diagnostic::on_unimplemented(
-    message = "this handler does not fit `Endpoint<{P}, {Q}, {R}>`",
-    note = "it takes `State`, then `Path<String>` and `Body` if the endpoint has them, and returns `Answer<{R}>`"
-)]
-trait Serves<P: ?Sized, Q, R, Arguments>: Send + Sync + 'static {
-    const HAS_PARAMETER: bool = false;
-    const HAS_BODY: bool = false;
-
-    fn start(&self, input: Input) -> Started<R>;
-}
-
-impl<H, F, R> Serves<(), (), R, ()> for H
-where
-    H: Fn(State<Context>) -> F + Send + Sync + 'static,
-    F: Future<Output = Answer<R>> + Send + 'static,
-{
-    fn start(&self, input: Input) -> Started<R> {
-        Ok(Box::pin(self(State(input.context))))
-    }
-}
-
-impl<H, F, P: ?Sized + Display, R> Serves<P, (), R, Path<()>> for H
-where
-    H: Fn(State<Context>, Path<String>) -> F + Send + Sync + 'static,
-    F: Future<Output = Answer<R>> + Send + 'static,
-{
-    const HAS_PARAMETER: bool = true;
-
-    fn start(&self, input: Input) -> Started<R> {
-        Ok(Box::pin(self(State(input.context), Path(input.parameter))))
-    }
-}
-
-impl<H, F, Q: DeserializeOwned, R> Serves<(), Q, R, Body<()>> for H
-where
-    H: Fn(State<Context>, Body<Q>) -> F + Send + Sync + 'static,
-    F: Future<Output = Answer<R>> + Send + 'static,
-{
-    const HAS_BODY: bool = true;
-
-    fn start(&self, input: Input) -> Started<R> {
-        let body = Body::parse(&input.body)?;
-        Ok(Box::pin(self(State(input.context), body)))
-    }
-}
-
-impl<H, F, P: ?Sized + Display, Q: DeserializeOwned, R> Serves<P, Q, R, (Path<()>, Body<()>)> for H
-where
-    H: Fn(State<Context>, Path<String>, Body<Q>) -> F + Send + Sync + 'static,
-    F: Future<Output = Answer<R>> + Send + 'static,
-{
-    const HAS_PARAMETER: bool = true;
-    const HAS_BODY: bool = true;
-
-    fn start(&self, input: Input) -> Started<R> {
-        let body = Body::parse(&input.body)?;
-        Ok(Box::pin(self(State(input.context), Path(input.parameter), body)))
-    }
-}
-
-/// A JSON request body. Unlike axum's `Json`, it ignores the content type and fails with an [`AdminError`].
-pub(crate) struct Body<T>(pub(crate) T);
-
-impl<T: DeserializeOwned> Body<T> {
-    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, AdminError> {
-        serde_json::from_slice(bytes)
-            .map(Self)
-            .map_err(crate::transfer::invalid)
-    }
-}
-
-impl<T: DeserializeOwned> FromRequest<Context> for Body<T> {
-    type Rejection = Response;
-
-    async fn from_request(request: Request, context: &Context) -> Result<Self, Response> {
-        let bytes = Bytes::from_request(request, context)
-            .await
-            .map_err(IntoResponse::into_response)?;
-        Self::parse(&bytes).map_err(IntoResponse::into_response)
-    }
+        .layer(backup::restore::BODY_LIMIT)
 }
 
 #[cfg(test)]
@@ -466,10 +330,7 @@ mod tests {
             stream.read_to_string(&mut response).await.unwrap();
             response
         };
-        let (unknown, wrong) = (
-            handlers::not_found().await.message,
-            handlers::wrong_method().await.message,
-        );
+        let (unknown, wrong) = (not_found().await.message, wrong_method().await.message);
         assert!(request("GET", "/v1/nothing").await.contains(&unknown));
         assert!(request("PUT", "/v1/status").await.contains(&wrong));
         for endpoint in endpoints::ALL {

@@ -3,6 +3,7 @@
 use admin_api as api;
 use admin_api::settings::{self, Definition, NEVER, OFF, ON, Scope, ValueType};
 use admin_api::values::{clean_address, parse_duration, parse_retention, trim};
+use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
 use core_types::{Address, Domain};
@@ -11,13 +12,14 @@ use filter::screening::normalize_dns_lists;
 use queue::{ALL_DOMAINS, format_route, parse_route};
 use state::DirectoryOp;
 
-use crate::handlers::{Answer, change, parse_domain};
-use crate::router::Body;
-use crate::server::Context;
-use crate::{AdminError, Kind};
-
-/// Shown in place of a value that can hold a secret.
-pub(crate) const HIDDEN: &str = "***";
+use crate::cluster::certificates;
+use crate::delivery::routes;
+use crate::logins::{access, scram};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body, HIDDEN};
+use crate::request::names::parse_domain;
+use crate::request::proposal::change;
+use crate::retention;
 
 /// Older nodes would ignore these, so that a client's luck depends on the node that it reaches.
 const ENFORCED_BY_EVERY_NODE: [&str; 4] = [
@@ -61,19 +63,19 @@ pub(crate) async fn set(
         }
     }
     if value.is_some() && ENFORCED_BY_EVERY_NODE.contains(&name.as_str()) {
-        crate::access::check_level(&context).await?;
+        access::check_level(&context).await?;
     }
     // A leader of an older version would prune after the default time.
     if value.is_some() && name == api::retention::KEEP_DELETED.name {
-        crate::retention::check_level(&context.store).await?;
+        retention::level::check_level(&context.store).await?;
     }
-    crate::routes::check_level(&context, &name, value.as_deref()).await?;
+    routes::check_level(&context, &name, value.as_deref()).await?;
     let op = DirectoryOp::SetSetting {
         name: name.clone(),
         value: value.clone(),
     };
     let Json(()) = change(&context, op).await?;
-    crate::scram::follow_setting(&context, &name, value.as_deref()).await
+    scram::follow_setting(&context, &name, value.as_deref()).await
 }
 
 /// The one spelling of a value that nodes of every version read.
@@ -151,7 +153,7 @@ fn validate(name: &str, value: Option<&str>) -> Result<(), AdminError> {
         (Some(text), ValueType::Count(_)) => must_be(matches!(text.parse::<u32>(), Ok(1..))),
         (Some(text), ValueType::OneOf(words)) => must_be(words.contains(&text)),
         (Some(text), ValueType::Text(_)) => must_be(api::backup::is_valid(setting, text)),
-        (Some(text), ValueType::HttpsUrl) => must_be(crate::certificates::is_https_url(text)),
+        (Some(text), ValueType::HttpsUrl) => must_be(certificates::is_https_url(text)),
         (Some(text), ValueType::HostNames) => must_be(acme::parse_names(text).is_some()),
         (Some(text), ValueType::Address) => Address::parse(text).err().map(|error| format!("{name}: {error}")),
         (Some(text), ValueType::Route) => parse_route(text).err().map(|error| format!("{name}: {error}")),

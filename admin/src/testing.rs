@@ -4,14 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api as api;
+use admin_error::{AdminError, Kind};
 use async_trait::async_trait;
 use core_types::{Domain, GroupId, SiteId};
 use mailstore::testing::TestStore;
 use queue::testing::{FakeRelay, refused, sent};
 use relay::Relay;
 
-use crate::server::Context;
-use crate::{AdminError, Kind, Node};
+use crate::backend::Node;
+use crate::request::context::Context;
 
 /// A node that has only a relay client.
 struct OnlyRelay(Arc<FakeRelay>);

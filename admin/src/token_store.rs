@@ -119,8 +119,9 @@ pub async fn remove(directory: &Directory, ids: &[String]) -> Result<(), RecordE
     Ok(())
 }
 
+/// An API token as it is stored.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Stored {
+pub struct Stored {
     hash: String,
     name: String,
     administrator: String,

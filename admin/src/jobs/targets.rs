@@ -4,6 +4,7 @@ use admin_api::backup;
 use admin_api::jobs::{JobTarget, Location, LocationKind};
 use admin_api::tenants::contains;
 use admin_api::values::trim;
+use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
 use core_types::NodeId;
@@ -13,16 +14,14 @@ use state::Refusal;
 use state::records::{MergePolicy, Scope};
 use state::rows::NodeDuty;
 
-use super::{check_size, usage};
-use crate::handlers::Answer;
-use crate::operations::operations;
-use crate::router::Body;
-use crate::server::Context;
-use crate::{AdminError, Kind};
+use crate::jobs::validation::{check_size, usage};
+use crate::request::context::{Context, operations};
+use crate::request::json::{Answer, Body};
+use crate::request::tenant;
 
 /// All targets, ordered by name.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Targets {
+pub struct Targets {
     targets: Vec<JobTarget>,
 }
 
@@ -65,7 +64,7 @@ pub(crate) async fn set(State(context): State<Context>, Body(mut target): Body<J
     for name in std::mem::take(&mut target.tenants) {
         target
             .tenants
-            .extend(crate::tenants::choose(&context, Some(name.as_str())).await?);
+            .extend(tenant::choose(&context, Some(name.as_str())).await?);
     }
     let replace = |targets: &mut Vec<JobTarget>| {
         targets.retain(|other| other.name != target.name);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use admin_api::retention::{BATCH_MESSAGES, BatchDone, DeletedMessage, DeletedPage, DeletedSearch, Purge, Undelete};
 use admin_api::values::trim;
+use admin_error::{AdminError, Kind};
 use core_types::{AccountId, Address, BlobId, GroupId, KvRead, MailboxGuid, MailboxName, MessageGuid, Uid, UnixMillis};
 use mailstore::retention::{PurgeJob, RemovedAccount, subject_of};
 use mailstore::{HeaderKeys, MailStore, StoreError};
@@ -13,8 +14,10 @@ use state::retention::{self, Found, Location, Retention};
 use state::rows::{DeletedMailboxRow, DirectoryAccountRow, MailboxRow};
 use state::{DirectoryOp, MailboxOp, ReadError};
 
-use crate::handlers::{login_of, parse_address, settle};
-use crate::{AdminError, Kind};
+use crate::request::account::login_of;
+use crate::request::names::parse_address;
+use crate::request::proposal::settle;
+use crate::retention::rights;
 
 const SYNC_TIMEOUT: Duration = Duration::from_secs(14);
 /// The rows of one read. The group applies nothing meanwhile.
@@ -279,7 +282,7 @@ impl<'a> Mail<'a> {
         }
         if let Some(removed) = removed.filter(|_| batch.finish) {
             self.store.restore_directory_records(&removed).await?;
-            Box::pin(super::rights::revoke_foreign(self.store, &login_of(&removed.row))).await?;
+            Box::pin(rights::revoke_foreign(self.store, &login_of(&removed.row))).await?;
             let forwarding = removed.forwarding.clone();
             self.change_directory(DirectoryOp::SetForwarding { account, forwarding })
                 .await?;

@@ -4,12 +4,13 @@
 
 use admin_api::retention::{BATCH_MESSAGES, BatchDone, DeletedMessage, DeletedPage, DeletedSearch, OBJECT_PREFIX};
 use admin_api::values::trim;
+use admin_error::{AdminError, Kind};
 use groupware::{Deleted, Home};
 use mailstore::retention::PurgeJob;
 
-use super::mail::Owner;
-use crate::server::Context;
-use crate::{AdminError, Kind};
+use crate::request::context::Context;
+use crate::retention::level;
+use crate::retention::mail::Owner;
 
 /// Whether a folder's name may be that of collections.
 pub(super) fn is_folder(name: &str) -> bool {
@@ -90,7 +91,7 @@ pub(super) async fn purge(context: &Context, home: &Home, ids: &[String]) -> Res
 }
 
 pub(super) async fn open(context: &Context, address: &str, account_id: &str) -> Result<Home, AdminError> {
-    super::check_level(&context.store).await?;
+    level::check_level(&context.store).await?;
     let Owner { id, address, group, .. } = Owner::find(&context.store, address, Some(account_id)).await?;
     Ok(context
         .groupware

@@ -1,5 +1,6 @@
 //! Keeps an undeleted account within its tenant. A domain may have changed hands since the account was removed.
 
+use admin_error::AdminError;
 use core_types::limits::RECORDS_PER_PAGE_MAX;
 use core_types::{AccountId, Domain};
 use directory::{Account, Directory, SendAs};
@@ -8,8 +9,7 @@ use mailstore::MailStore;
 use mailstore::acl::Grantee;
 use state::records::Scope;
 
-use crate::AdminError;
-use crate::handlers::login_of;
+use crate::request::account::login_of;
 
 /// Ends the account's send-as rights in other tenants' domains, and the shares between it and their accounts.
 pub(super) async fn revoke_foreign(store: &MailStore, account: &Account) -> Result<(), AdminError> {

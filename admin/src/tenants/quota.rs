@@ -2,67 +2,32 @@
 //!
 //! Storage is limited by allocation: the accounts' quotas, which delivery enforces, may add up to the tenant's.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use admin_api::account_import::ImportedAccount;
-use admin_api::retention::Undelete;
 use admin_api::tenants::{TenantQuota, ancestors, contains};
-use admin_api::values::trim;
-use admin_api::{NewAccount, NewQuota, endpoints};
+use admin_error::{AdminError, Kind};
 use core_types::Domain;
 use identity::tenants as stored;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio::sync::OwnedMutexGuard;
 
-use super::usage;
-use crate::account_search::for_each_account;
-use crate::authorize::{body, former_accounts, replace_body};
-use crate::handlers::{find_account, login_of, parse_address, stored_address};
-use crate::pipeline::Call;
-use crate::server::Context;
-use crate::{AdminError, Kind};
-
-/// A lock for each top-level tenant.
-pub(super) type Turns = Mutex<BTreeMap<String, Arc<Mutex<()>>>>;
+use crate::request::account::{find_account, for_each_account, login_of, stored_address};
+use crate::request::context::Context;
+use crate::request::names::parse_address;
+use crate::tenants::usage;
 
 /// Held from a check until its change is made, so that this node does not give out the same room twice.
 pub(crate) type Turn = Option<OwnedMutexGuard<()>>;
 
 /// What a request adds.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Growth {
-    pub(super) domains: u64,
-    pub(super) accounts: u64,
-    pub(super) bytes: u64,
-    pub(super) unlimited_accounts: u64,
+pub(crate) struct Growth {
+    pub(crate) domains: u64,
+    pub(crate) accounts: u64,
+    pub(crate) bytes: u64,
+    pub(crate) unlimited_accounts: u64,
 }
 
-/// Checks a request that adds an account or raises its quota. A new account without a quota gets its tenant's default.
-pub(crate) async fn admit(call: &mut Call) -> Result<Turn, AdminError> {
-    let (context, mut turn) = (&call.context, None);
-    if call.endpoint.is(&endpoints::ADD_ACCOUNT) {
-        let mut account: NewAccount = body(call)?;
-        turn = admit_account(context, &account.address, &mut account.quota_bytes, true).await?;
-        replace_body(call, &account)?;
-    } else if call.endpoint.is(&endpoints::IMPORT_ACCOUNT) {
-        let mut account: ImportedAccount = body(call)?;
-        turn = admit_account(context, &account.address, &mut account.quota_bytes, true).await?;
-        replace_body(call, &account)?;
-    } else if call.endpoint.is(&endpoints::UNDELETE) {
-        let batch: Undelete = body(call)?;
-        let mut former = former_accounts(context, &batch.address).await?;
-        former.retain(|row| row.account.to_string() == trim(&batch.account_id));
-        if let Some(mut row) = former.pop() {
-            turn = admit_account(context, &batch.address, &mut row.quota_bytes, false).await?;
-        }
-    } else if call.endpoint.is(&endpoints::SET_QUOTA) {
-        let new = body::<NewQuota>(call)?.quota_bytes;
-        turn = admit_quota(context, call.parameter.as_deref().unwrap_or_default(), new).await?;
-    }
-    Ok(turn)
-}
-
-/// The same for one account, unless it exists.
+/// Checks that an account fits the quotas, unless it exists.
 pub(crate) async fn admit_account(
     context: &Context,
     address: &str,
@@ -95,7 +60,7 @@ pub(crate) async fn admit_account(
     Ok(turn)
 }
 
-async fn admit_quota(context: &Context, address: &str, new: Option<u64>) -> Result<Turn, AdminError> {
+pub(crate) async fn admit_quota(context: &Context, address: &str, new: Option<u64>) -> Result<Turn, AdminError> {
     context.store.directory().confirm().await?;
     let address = stored_address(context, address).await?;
     let tenant = stored::of_domain(context.store.directory(), &address.domain).await?;
@@ -121,14 +86,14 @@ async fn admit_quota(context: &Context, address: &str, new: Option<u64>) -> Resu
     Ok(turn)
 }
 
-pub(super) async fn turn(context: &Context, tenant: Option<&str>) -> Turn {
+pub(crate) async fn turn(context: &Context, tenant: Option<&str>) -> Turn {
     let top = tenant?.split('/').next()?.to_owned();
     let lock = Arc::clone(context.tenancy.turns.lock().await.entry(top).or_default());
     Some(lock.lock_owned().await)
 }
 
 /// The quotas of a tenant and of those above it, the nearest first.
-pub(super) async fn chain(context: &Context, tenant: Option<&str>) -> Result<Vec<(String, TenantQuota)>, AdminError> {
+pub(crate) async fn chain(context: &Context, tenant: Option<&str>) -> Result<Vec<(String, TenantQuota)>, AdminError> {
     let names: Vec<String> = tenant.into_iter().flat_map(ancestors).map(str::to_owned).collect();
     let mut quotas = Vec::new();
     for name in names {
@@ -139,7 +104,7 @@ pub(super) async fn chain(context: &Context, tenant: Option<&str>) -> Result<Vec
 }
 
 /// Refuses growth that does not fit. What comes `from` another tenant is no growth for those above both.
-pub(super) async fn check(
+pub(crate) async fn check(
     context: &Context,
     tenant: Option<&str>,
     from: Option<&str>,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use admin_api::tenants::{TenantChoice, Usage, UsageReport, ancestors};
+use admin_error::AdminError;
 use axum::Json;
 use axum::extract::State;
 use core_types::{AccountId, Domain};
@@ -12,24 +13,16 @@ use futures_util::future::join_all;
 use identity::tenants as stored;
 use mailstore::{MailStore, StoreError};
 use state::mailbox::Quota;
-use tokio::sync::Mutex;
 
-use crate::AdminError;
-use crate::account_search::for_each_account;
-use crate::handlers::{Answer, login_of};
-use crate::router::Body;
-use crate::server::Context;
-
-/// The last measurement of each domain, for large reports. Quotas are never checked against it.
-#[derive(Default)]
-pub(super) struct Cache {
-    domains: Mutex<BTreeMap<Domain, (u64, Usage)>>,
-    refreshing: Arc<Mutex<()>>,
-}
+use crate::cluster::account_sizes;
+use crate::request::account::{for_each_account, login_of};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::{group_requests, tenant};
 
 pub(crate) async fn report(State(context): State<Context>, Body(choice): Body<TenantChoice>) -> Answer<UsageReport> {
     let (top, directory) = (
-        super::choose(&context, choice.tenant.as_deref()).await?,
+        tenant::choose(&context, choice.tenant.as_deref()).await?,
         context.store.directory(),
     );
     let domains = stored::domains(directory, top.as_deref()).await?;
@@ -105,7 +98,7 @@ async fn refresh(context: &Context, domains: &BTreeMap<Domain, stored::Ownership
 }
 
 /// What domains use now, including changes that other nodes have just made.
-pub(super) async fn total(context: &Context, domains: Vec<Domain>) -> Result<Usage, AdminError> {
+pub(crate) async fn total(context: &Context, domains: Vec<Domain>) -> Result<Usage, AdminError> {
     let groups = context.store.groups();
     let barriers = groups
         .groups_at_home()
@@ -156,9 +149,9 @@ async fn measure(context: &Context, domains: Vec<Domain>) -> Result<Usage, Admin
     };
     let mut accounts: BTreeMap<AccountId, usize> = accounts.into_iter().collect();
     if accounts.len() > FEW_ACCOUNTS {
-        let groups = crate::site_groups(store).await?;
+        let groups = group_requests::site_groups(store).await?;
         // What a group cannot show is asked for below.
-        for (account, size) in crate::account_sizes::of_available(context, groups)
+        for (account, size) in account_sizes::of_available(context, groups)
             .await
             .into_values()
             .flatten()

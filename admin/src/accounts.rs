@@ -1,0 +1,11 @@
+//! Accounts, their addresses and shares, and their LDAP sources.
+
+pub(crate) mod addresses;
+pub(crate) mod aliases;
+pub(crate) mod creation;
+pub(crate) mod ldap;
+pub(crate) mod listing;
+mod lost_group;
+pub(crate) mod removal;
+pub(crate) mod shares;
+pub(crate) mod update;

@@ -1,0 +1,210 @@
+//! Requests about who gets mail: forwarding, distribution lists, catch-all addresses.
+//!
+//! A local address that receives no mail is refused, because delivery would skip it silently. Not here: `aliases`.
+
+#[cfg(test)]
+mod tests;
+
+use admin_api as api;
+use admin_error::{AdminError, Kind};
+use axum::Json;
+use axum::extract::{Path, State};
+use core_types::Address;
+use directory::Recipient;
+use state::DirectoryOp;
+use state::command::ListChange;
+use state::directory::Resolution;
+use state::rows::{Forwarding, ListRow, Posting};
+
+use crate::request::account::{find_account, stored_address};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::names::{parse_address, parse_domain};
+use crate::request::proposal::change;
+
+pub(crate) async fn set_forwarding(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<api::Forwarding>,
+) -> Answer<()> {
+    context.store.directory().confirm().await?;
+    let account = find_account(&context, &stored_address(&context, &address).await?)
+        .await?
+        .account;
+    let targets = reachable(&context, &request.to).await?;
+    let forwarding = (!targets.is_empty()).then_some(Forwarding {
+        targets,
+        keep_copy: request.keep_copy,
+    });
+    change(&context, DirectoryOp::SetForwarding { account, forwarding }).await
+}
+
+pub(crate) async fn set_catch_all(
+    State(context): State<Context>,
+    Path(domain): Path<String>,
+    Body(request): Body<api::CatchAll>,
+) -> Answer<()> {
+    let domain = parse_domain(&domain)?;
+    let target = reachable(&context, request.address.as_slice()).await?.pop();
+    change(&context, DirectoryOp::SetCatchAll { domain, target }).await
+}
+
+pub(crate) async fn list_lists(State(context): State<Context>) -> Answer<Vec<api::List>> {
+    let mut rows = context.store.directory().query(|reader| reader.lists()).await?;
+    rows.retain(|row| context.reach.owns(&row.address.domain));
+    let list = |row: ListRow| api::List {
+        address: row.address.to_string(),
+        owner: row.owner.to_string(),
+        posting: match row.posting {
+            Posting::Anyone => api::Posting::Anyone,
+            Posting::Members => api::Posting::Members,
+            Posting::Domains => api::Posting::Domains,
+        },
+        members: row.members.iter().map(ToString::to_string).collect(),
+    };
+    Ok(Json(rows.into_iter().map(list).collect()))
+}
+
+pub(crate) async fn add_list(State(context): State<Context>, Body(request): Body<api::List>) -> Answer<()> {
+    let list = ListRow {
+        address: parse_address(&request.address)?,
+        owner: owner(&context, &request.owner).await?,
+        posting: posting(request.posting),
+        members: reachable(&context, &request.members).await?,
+    };
+    change(&context, DirectoryOp::AddList(list)).await
+}
+
+pub(crate) async fn change_list(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<api::ListChange>,
+) -> Answer<()> {
+    let address = stored_address(&context, &address).await?;
+    let list = context.store.directory().query(|reader| reader.list(&address)).await?;
+    let members = list.map(|list| list.members).unwrap_or_default();
+    // A member that is stored with invisible characters is found by its exact address.
+    let remove = request.remove.iter().map(|text| match Address::parse(text) {
+        Ok(exact) if members.contains(&exact) => Ok(exact),
+        _ => parse_address(text),
+    });
+    let list_change = ListChange {
+        owner: match &request.owner {
+            Some(text) => Some(owner(&context, text).await?),
+            None => None,
+        },
+        posting: request.posting.map(posting),
+        add: reachable(&context, &request.add).await?,
+        remove: remove.collect::<Result<_, _>>()?,
+    };
+    let op = DirectoryOp::ChangeList {
+        address,
+        change: list_change,
+    };
+    change(&context, op).await
+}
+
+pub(crate) async fn remove_list(State(context): State<Context>, Path(address): Path<String>) -> Answer<()> {
+    let address = stored_address(&context, &address).await?;
+    change(&context, DirectoryOp::RemoveList { address }).await
+}
+
+pub(crate) async fn references(State(context): State<Context>, Path(address): Path<String>) -> Answer<api::References> {
+    let address = stored_address(&context, &address).await?.folded();
+    let is_meant = |other: &Address| {
+        let other = other.folded();
+        let detail = other.local_part.as_str().strip_prefix(address.local_part.as_str());
+        other.domain == address.domain && detail.is_some_and(|detail| detail.is_empty() || detail.starts_with('+'))
+    };
+    let read = context.store.directory().query(|reader| {
+        let mut found = api::References {
+            unknown: matches!(reader.resolve(&address)?, Resolution::Unknown | Resolution::Unattended),
+            ..api::References::default()
+        };
+        for row in reader.aliases()? {
+            if row.targets.iter().any(is_meant) {
+                found.aliases.push(row.address.to_string());
+            }
+        }
+        for row in reader.lists()? {
+            if is_meant(&row.owner) || row.members.iter().any(is_meant) {
+                found.lists.push(row.address.to_string());
+            }
+        }
+        for row in reader.accounts(None, usize::MAX)? {
+            if reader
+                .forwarding(row.account)?
+                .is_some_and(|to| to.targets.iter().any(is_meant))
+            {
+                found.forwarded_from.push(row.address.to_string());
+            }
+        }
+        for row in reader.domains()? {
+            if reader.catch_all(&row.domain)?.as_ref().is_some_and(is_meant) {
+                found.catch_all_of.push(row.domain.to_string());
+            }
+        }
+        for (name, value) in reader.settings()? {
+            if Address::parse(&value).as_ref().is_ok_and(is_meant) {
+                found.settings.push(name);
+            }
+        }
+        Ok(found)
+    });
+    let (mut found, reach) = (read.await?, &context.reach);
+    for addresses in [&mut found.aliases, &mut found.lists, &mut found.forwarded_from] {
+        addresses.retain(|address| reach.has_address(address));
+    }
+    found.catch_all_of.retain(|domain| reach.has_domain(domain));
+    found.settings.retain(|_| reach.is_cluster());
+    Ok(Json(found))
+}
+
+fn posting(posting: api::Posting) -> Posting {
+    match posting {
+        api::Posting::Anyone => Posting::Anyone,
+        api::Posting::Members => Posting::Members,
+        api::Posting::Domains => Posting::Domains,
+    }
+}
+
+/// Addresses elsewhere, or here with somebody behind them.
+async fn reachable(context: &Context, texts: &[String]) -> Result<Vec<Address>, AdminError> {
+    let mut addresses = Vec::with_capacity(texts.len());
+    for text in texts {
+        let address = parse_address(text)?;
+        let found = context.store.directory().recipient(&address).await?;
+        if context.reach.knows(&address.domain) && matches!(found, Recipient::Unknown | Recipient::Unattended) {
+            return Err(nobody(&address));
+        }
+        addresses.push(address);
+    }
+    Ok(addresses)
+}
+
+/// A list's owner: somebody who gets reports, which lists do not.
+async fn owner(context: &Context, text: &str) -> Result<Address, AdminError> {
+    let address = parse_address(text)?;
+    match context.store.directory().recipient(&address).await? {
+        Recipient::Known { accounts, foreign, .. } if !(accounts.is_empty() && foreign.is_empty()) => Ok(address),
+        Recipient::NotLocal => Err(AdminError::new(
+            Kind::Usage,
+            format!("{address} is not in a local domain: a list's owner is the envelope sender of its mail"),
+        )),
+        _ => Err(nobody(&address)),
+    }
+}
+
+fn nobody(address: &Address) -> AdminError {
+    AdminError::new(
+        Kind::NoSuchObject,
+        format!("no account, alias or list receives mail for {address}: check the spelling, or create it first"),
+    )
+}
+
+/// The names of [`Posting`] in a backup.
+pub(crate) const POSTINGS: [(Posting, &str); 3] = [
+    (Posting::Anyone, "anyone"),
+    (Posting::Members, "members"),
+    (Posting::Domains, "domains"),
+];

@@ -1,0 +1,119 @@
+//! The handlers of LDAP sources, and of the accounts that are linked to their entries.
+
+use admin_api::ldap::{LdapLink, LdapReport, LdapServerTest, LdapStatus, LdapSync, NewLdapSource};
+use admin_error::{AdminError, Kind};
+use axum::Json;
+use axum::extract::{Path, State};
+use ldap::{Link, sources};
+use state::DirectoryOp;
+use state::records::Scope;
+use state::rows::{Credential, DirectoryAccountRow};
+
+use crate::accounts::creation;
+use crate::logins::app_passwords;
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::proposal::change;
+use crate::tenants::quota;
+
+pub(crate) async fn list(State(context): State<Context>) -> Answer<Vec<LdapStatus>> {
+    Ok(Json(sources::list(context.store.directory()).await?))
+}
+
+pub(crate) async fn set(State(context): State<Context>, Body(request): Body<NewLdapSource>) -> Answer<LdapReport> {
+    Ok(Json(sources::set(context.store.directory(), request).await?))
+}
+
+pub(crate) async fn test(State(context): State<Context>, Path(name): Path<String>) -> Answer<Vec<LdapServerTest>> {
+    Ok(Json(sources::test(context.store.directory(), &name).await?))
+}
+
+pub(crate) async fn preview(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Body(options): Body<LdapSync>,
+) -> Answer<LdapReport> {
+    Ok(Json(sources::preview(context.store.directory(), &name, options).await?))
+}
+
+pub(crate) async fn sync(
+    State(context): State<Context>,
+    Path(name): Path<String>,
+    Body(options): Body<LdapSync>,
+) -> Answer<()> {
+    sources::request_sync(context.store.directory(), &name, options).await?;
+    Ok(Json(()))
+}
+
+pub(crate) async fn remove(State(context): State<Context>, Path(name): Path<String>) -> Answer<()> {
+    sources::remove(context.store.directory(), &name).await?;
+    Ok(Json(()))
+}
+
+pub(crate) async fn link(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(link): Body<LdapLink>,
+) -> Answer<()> {
+    let (address, directory) = (creation::new_address(&address)?, context.store.directory());
+    if sources::supplier(directory, &address.domain).await?.is_none() {
+        let text = format!("no LDAP source supplies {}: see `everpost ldap list`", address.domain);
+        return Err(AdminError::new(Kind::NoSuchObject, text));
+    }
+    let credential = Credential::Password(directory.external_credential());
+    let row = match directory.account(&address).await? {
+        Some(row) if row.active => row,
+        _ => {
+            let mut bytes = link.quota_bytes;
+            let _turn = quota::admit_account(&context, &address.to_string(), &mut bytes, true).await?;
+            creation::begin(&context, &address, credential.clone(), bytes, None).await?
+        }
+    };
+    let scope = Scope::Account(row.account);
+    let mut record = directory.load::<Link>(&scope, "").await?;
+    let Link(old) = &record.value;
+    let is_current = directory::is_external(&row.credential)
+        && old.id == link.id
+        && old.credential_changed == link.credential_changed;
+    if row.active && !is_current {
+        // A new credential ends the sessions and invalidates the cached password.
+        let Json(()) = change(
+            &context,
+            DirectoryOp::SetCredential {
+                account: row.account,
+                credential,
+            },
+        )
+        .await?;
+        directory.forget_imported_hash(&row).await?;
+    }
+    if !old.id.is_empty() && old.id != link.id {
+        // Another entry may be another person.
+        app_passwords::revoke_all(&context, &row).await?;
+    }
+    record.value = Link(link);
+    directory.save(&scope, record).await?;
+    if row.active {
+        Ok(Json(()))
+    } else {
+        creation::finish(&context, &row).await
+    }
+}
+
+/// Refuses a local password for an account that LDAP still vouches for.
+pub(crate) async fn check_local_password(context: &Context, row: &DirectoryAccountRow) -> Result<(), AdminError> {
+    let directory = context.store.directory();
+    if directory::is_external(&row.credential)
+        && sources::supplier(directory, &row.address.domain).await?.is_some()
+        && !directory
+            .load::<Link>(&Scope::Account(row.account), "")
+            .await?
+            .value
+            .0
+            .disabled
+    {
+        let text = format!("the password of {} is kept in LDAP: change it there", row.address);
+        return Err(AdminError::new(Kind::NotAllowed, text));
+    }
+    Ok(())
+}

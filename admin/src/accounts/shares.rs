@@ -1,0 +1,292 @@
+//! Requests about shared mailboxes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use admin_api::shares::{self as api, NewShare, ShareRemoval, ShareSearch, SharesChanged};
+use admin_api::values::trim;
+use admin_error::{AdminError, Kind};
+use axum::Json;
+use axum::extract::{Path, State};
+use core_types::{MailboxGuid, MailboxName};
+use directory::{Access, Account};
+use futures_util::future::join_all;
+use mailstore::acl::{Grantee, Share};
+use mailstore::{AccountMail, Rights, StoreError};
+use state::records::Scope;
+use state::rows::MailboxRow;
+
+use crate::request::account::{find_account, login_of, stored_address};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::replica;
+
+pub(crate) async fn list(State(context): State<Context>, Body(search): Body<ShareSearch>) -> Answer<Vec<api::Share>> {
+    let directory = context.store.directory();
+    // Without a quorum, this node's replica is still worth showing.
+    replica::catch_up(&context.store).await;
+    let user = match &search.user {
+        Some(user) => Some(account(&context, user).await?),
+        None => None,
+    };
+    if let Some(owner) = &search.owner {
+        let owner = account(&context, owner).await?;
+        return describe(&context, &[owner], user.as_ref()).await.map(Json);
+    }
+    let mut owners: Vec<Account> = Vec::new();
+    loop {
+        let after = owners.last().map(|owner| owner.id);
+        let page = directory.query(|reader| reader.accounts(after, PAGE)).await?;
+        owners.extend(page.iter().map(login_of));
+        if page.len() < PAGE {
+            break;
+        }
+    }
+    owners.retain(|owner| context.reach.owns(&owner.address.domain));
+    owners.sort_by(|one, other| one.address.cmp(&other.address));
+    describe(&context, &owners, user.as_ref()).await.map(Json)
+}
+
+pub(crate) async fn add(
+    State(context): State<Context>,
+    Path(owner): Path<String>,
+    Body(request): Body<NewShare>,
+) -> Answer<SharesChanged> {
+    let Some(rights) = Rights::parse(trim(&request.rights)).filter(|rights| *rights != Rights::NONE) else {
+        let text = format!("{:?} are not rights: give letters of {}", request.rights, Rights::ALL);
+        return Err(AdminError::new(Kind::Usage, text));
+    };
+    let (mail, grantees, mailbox) = find(&context, &owner, &request.users, request.mailbox.as_deref()).await?;
+    for grantee in &grantees {
+        mail.share(grantee, mailbox, rights).await?;
+        let (owner, user) = (mail.account().address.to_string(), grantee.identifier());
+        tracing::info!(owner, user, %rights, mailbox = request.mailbox.as_deref(), "share added");
+    }
+    let subscriptions = grantees.iter().map(|grantee| async {
+        let Grantee::User(user) = grantee else { return None };
+        let user = context.store.account(user);
+        let subscribed = tokio::time::timeout(SUBSCRIBE_TIMEOUT, subscribe(&user, mail.account(), mailbox)).await;
+        (!matches!(subscribed, Ok(Ok(())))).then(|| grantee.identifier())
+    });
+    let not_subscribed = join_all(subscriptions).await.into_iter().flatten().collect();
+    let shares = describe(&context, std::slice::from_ref(mail.account()), None).await?;
+    Ok(Json(SharesChanged { shares, not_subscribed }))
+}
+
+pub(crate) async fn remove(
+    State(context): State<Context>,
+    Path(owner): Path<String>,
+    Body(request): Body<ShareRemoval>,
+) -> Answer<SharesChanged> {
+    let (mail, grantees, mailbox) = find(&context, &owner, &request.users, request.mailbox.as_deref()).await?;
+    let (owner, shares) = (mail.account().address.to_string(), mail.shares().await?);
+    let has_it = |share: &Share| mailbox.is_none_or(|mailbox| share.mailboxes().any(|(guid, _)| guid == mailbox));
+    for user in grantees.iter().map(Grantee::identifier) {
+        if !shares
+            .iter()
+            .any(|(known, share)| known.identifier() == user && has_it(share))
+        {
+            let text = format!("{user} has no such share in {owner}: see `everpost share list {owner}`");
+            return Err(AdminError::new(Kind::NoSuchObject, text));
+        }
+    }
+    for grantee in &grantees {
+        match mailbox {
+            Some(_) => mail.share(grantee, mailbox, Rights::NONE).await?,
+            None => mail.unshare(grantee).await?,
+        }
+        let user = grantee.identifier();
+        tracing::info!(owner, user, mailbox = request.mailbox.as_deref(), "share removed");
+    }
+    Ok(Json(SharesChanged {
+        shares: describe(&context, std::slice::from_ref(mail.account()), None).await?,
+        not_subscribed: Vec::new(),
+    }))
+}
+
+/// All that a change names, before any of it is made. Without a mailbox the owner's group is not needed.
+async fn find(
+    context: &Context,
+    owner: &str,
+    users: &[String],
+    mailbox: Option<&str>,
+) -> Result<(AccountMail, Vec<Grantee>, Option<MailboxGuid>), AdminError> {
+    context.store.directory().confirm().await?;
+    let mail = context.store.account(&account(context, owner).await?);
+    let owner = &mail.account().address;
+    let mut grantees = Vec::new();
+    for user in users {
+        let grantee = match trim(user).eq_ignore_ascii_case("anyone") {
+            true => Grantee::Anyone,
+            false => Grantee::User(account(context, user).await?),
+        };
+        if grantee.is(mail.account()) {
+            let text = format!("{owner} always has all rights in its own account: name other users");
+            return Err(AdminError::new(Kind::Usage, text));
+        }
+        grantees.push(grantee);
+    }
+    let Some(text) = mailbox else {
+        return Ok((mail, grantees, None));
+    };
+    let name = MailboxName::parse(text).map_err(|error| AdminError::new(Kind::Usage, format!("{text:?}: {error}")))?;
+    mail.sync().await?;
+    let Some(row) = mail.mailbox_by_name(&name).await? else {
+        let text = format!("{owner} has no mailbox {text:?}: mind the case, and separate levels with /");
+        return Err(AdminError::new(Kind::NoSuchObject, text));
+    };
+    Ok((mail, grantees, Some(row.guid)))
+}
+
+async fn account(context: &Context, address: &str) -> Result<Account, AdminError> {
+    let address = stored_address(context, address).await?;
+    Ok(login_of(&find_account(context, &address).await?))
+}
+
+/// Many clients show only the mailboxes that are subscribed to.
+async fn subscribe(user: &AccountMail, owner: &Account, mailbox: Option<MailboxGuid>) -> Result<(), StoreError> {
+    let mounts = user.mounts().await?;
+    let Some(mount) = mounts.iter().find(|mount| mount.owner.id == owner.id) else {
+        return Ok(());
+    };
+    let shared = user.acting_on(owner);
+    shared.sync().await?;
+    let rows = shared.mailboxes().await?;
+    let named = |row: &&MailboxRow| mailbox.is_none_or(|mailbox| mailbox == row.guid);
+    let names: Vec<_> = rows
+        .iter()
+        .filter(named)
+        .filter_map(|row| mount.outer_name(&row.name))
+        .collect();
+    for name in names {
+        user.subscribe(name, true).await?;
+    }
+    Ok(())
+}
+
+/// The shares of these accounts, or those of them that `user` can use.
+async fn describe(
+    context: &Context,
+    owners: &[Account],
+    user: Option<&Account>,
+) -> Result<Vec<api::Share>, AdminError> {
+    let (mut accounts, mut granted) = (Vec::new(), Vec::new());
+    for owner in owners {
+        let mail = context.store.account(owner);
+        let mut shares = mail.shares().await?;
+        if let Some(user) = user {
+            let is_colleague = user.id != owner.id && user.address.domain == owner.address.domain;
+            shares.retain(|(grantee, _)| grantee.is(user) || (*grantee == Grantee::Anyone && is_colleague));
+        }
+        if !shares.is_empty() {
+            accounts.push(mail);
+            granted.push(shares);
+        }
+        tokio::task::consume_budget().await;
+    }
+    let (listings, mut described) = (AccountMail::list_all(&accounts).await, Vec::new());
+    for ((mail, shares), listing) in accounts.iter().zip(granted).zip(listings) {
+        let scope = Scope::Account(mail.account().id);
+        let suspended = context
+            .store
+            .directory()
+            .load::<Access>(&scope, "")
+            .await?
+            .value
+            .disabled;
+        let names: Option<BTreeMap<MailboxGuid, String>> = listing.map(|listing| {
+            let rows = listing.mailboxes.into_iter();
+            rows.map(|(row, _)| (row.guid, row.name.to_string())).collect()
+        });
+        for (grantee, share) in shares {
+            let entry = |mailbox: Option<MailboxGuid>, rights: Rights| api::Share {
+                owner: mail.account().address.to_string(),
+                mailbox: mailbox.and_then(|mailbox| names.as_ref()?.get(&mailbox).cloned()),
+                mailbox_id: mailbox.map(|mailbox| mailbox.to_string()),
+                user: grantee.identifier(),
+                rights: rights.to_string(),
+                suspended,
+            };
+            described.extend((share.all != Rights::NONE).then(|| entry(None, share.all)));
+            let mut singles: Vec<_> = share
+                .mailboxes()
+                .map(|(guid, rights)| entry(Some(guid), rights))
+                .collect();
+            // The others were deleted.
+            singles.retain(|single| single.mailbox.is_some() || names.is_none());
+            singles.sort_by(|one, other| one.mailbox.cmp(&other.mailbox));
+            described.extend(singles);
+        }
+    }
+    Ok(described)
+}
+
+/// Accounts that are read at once.
+const PAGE: usize = 1000;
+/// How long a new share waits for its users' subscriptions.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::site;
+
+    fn lines(shares: &[api::Share]) -> Vec<String> {
+        let line = |it: &api::Share| format!("{} {} {}", it.user, it.mailbox.as_deref().unwrap_or("*"), it.rights);
+        shares.iter().map(line).collect()
+    }
+
+    #[tokio::test]
+    async fn shares_are_added_listed_and_removed() {
+        let (test, context, _) = site().await;
+        let ann = test.add_account("ann@example.test", None).await;
+        let owner = || Path("User1@example.test".to_owned());
+        let words = |text: &str| text.split(' ').map(str::to_owned).collect::<Vec<_>>();
+        let grant = async |users: &str, mailbox: Option<&str>, rights: &str| {
+            let (users, mailbox, rights) = (words(users), mailbox.map(str::to_owned), rights.to_owned());
+            let added = add(
+                State(context.clone()),
+                owner(),
+                Body(NewShare { users, mailbox, rights }),
+            )
+            .await;
+            added.map(|changed| lines(&changed.shares)).map_err(|error| error.kind)
+        };
+        let revoke = async |users: &str, mailbox: Option<&str>| {
+            let (users, mailbox) = (words(users), mailbox.map(str::to_owned));
+            let removed = remove(State(context.clone()), owner(), Body(ShareRemoval { users, mailbox })).await;
+            removed
+                .map(|changed| lines(&changed.shares))
+                .map_err(|error| error.kind)
+        };
+        assert_eq!(
+            grant("ann@example.test no@example.test", None, "lr").await,
+            Err(Kind::NoSuchObject)
+        );
+        assert_eq!(
+            grant("ann@example.test", Some("Missing"), "lr").await,
+            Err(Kind::NoSuchObject)
+        );
+        assert_eq!(grant("ann@example.test", None, "lq").await, Err(Kind::Usage));
+        assert_eq!(grant("user1@example.test", None, "lr").await, Err(Kind::Usage));
+        assert_eq!(grant("Anyone", Some("Sent"), "rl").await.unwrap(), ["anyone Sent lr"]);
+        let both = ["ann@example.test * lrs", "anyone Sent lr"];
+        assert_eq!(grant("ann@example.test", None, "lrs").await.unwrap(), both);
+        let subscribed = test.store.account(&ann).subscriptions().await.unwrap();
+        assert!(
+            subscribed
+                .iter()
+                .any(|name| name.as_str() == "Shared/user1@example.test/INBOX")
+        );
+        for (user, expected) in [("ann@example.test", &both[..]), ("user1@example.test", &[])] {
+            let user = Some(user.to_owned());
+            let found = list(State(context.clone()), Body(ShareSearch { owner: None, user })).await;
+            assert_eq!(lines(&found.unwrap()), expected);
+        }
+        assert_eq!(revoke("ann@example.test", Some("Sent")).await, Err(Kind::NoSuchObject));
+        assert_eq!(revoke("anyone", Some("Sent")).await.unwrap(), both[..1]);
+        // Revoking does not need the owner's group.
+        test.set_available(test.accounts[0].group, false);
+        assert!(revoke("ann@example.test", None).await.unwrap().is_empty());
+    }
+}

@@ -1,0 +1,49 @@
+//! Sets an account's password and quota.
+
+use admin_api as api;
+use admin_api::values::clean_password;
+use axum::Json;
+use axum::extract::{Path, State};
+use state::DirectoryOp;
+use state::rows::Credential;
+
+use crate::logins::{app_passwords, scram};
+use crate::request::account::{find_account, login_of, stored_address};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::proposal::change;
+
+pub(crate) async fn set_password(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<api::NewPassword>,
+) -> Answer<()> {
+    let directory = context.store.directory();
+    let phc = directory
+        .hash_password(clean_password(&request.password).as_bytes())
+        .await?;
+    directory.confirm().await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
+    crate::accounts::ldap::check_local_password(&context, &row).await?;
+    let op = DirectoryOp::SetCredential {
+        account: row.account,
+        credential: Credential::Password(phc.clone()),
+    };
+    let Json(()) = change(&context, op).await?;
+    // Whoever knew the old password could generate them.
+    app_passwords::revoke_all(&context, &row).await?;
+    directory.forget_imported_hash(&row).await?;
+    scram::store(&context, &row, phc, &request.password).await.map(Json)
+}
+
+pub(crate) async fn set_quota(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(request): Body<api::NewQuota>,
+) -> Answer<()> {
+    context.store.directory().confirm().await?;
+    let row = find_account(&context, &stored_address(&context, &address).await?).await?;
+    let account = context.store.account(&login_of(&row));
+    account.set_quota(request.quota_bytes).await?;
+    Ok(Json(()))
+}

@@ -1,0 +1,51 @@
+//! The interface to the DNS records of the local domains.
+
+use admin_api::dns as api;
+use admin_error::AdminError;
+use async_trait::async_trait;
+use core_types::Domain;
+
+/// The DNS records of the local domains. Every method fails with `NoSuchObject` for another domain.
+#[async_trait]
+pub trait DomainDns: Send + Sync {
+    /// The records that a domain needs.
+    async fn records(&self, domain: &Domain) -> Result<api::DnsRecords, AdminError>;
+
+    /// The same as a zone file.
+    async fn zone_file(&self, domain: &Domain) -> Result<api::ZoneFile, AdminError>;
+
+    /// Compares them with DNS.
+    async fn check(&self, domain: &Domain) -> Result<api::DnsCheck, AdminError>;
+
+    /// What the parent zone needs. Makes the DNSSEC key if there is none yet.
+    async fn delegation(&self, domain: &Domain) -> Result<api::Delegation, AdminError>;
+
+    /// The records that the administrator added.
+    async fn own_records(&self, domain: &Domain) -> Result<Vec<api::OwnRecord>, AdminError>;
+
+    /// Adds one, and returns it as it is stored.
+    async fn add_record(&self, domain: &Domain, record: api::OwnRecord) -> Result<api::OwnRecord, AdminError>;
+
+    /// Removes some, and returns them.
+    async fn remove_records(
+        &self,
+        domain: &Domain,
+        removal: api::RecordRemoval,
+    ) -> Result<Vec<api::OwnRecord>, AdminError>;
+
+    /// Sets which part of the domain the cluster serves.
+    async fn set_sub_zone(&self, domain: &Domain, request: api::SubZone) -> Result<(), AdminError>;
+
+    /// Tests and sets the server that gets updates by RFC 2136.
+    async fn set_update_server(
+        &self,
+        domain: &Domain,
+        request: api::UpdateServer,
+    ) -> Result<api::UpdatePlan, AdminError>;
+
+    /// Fails if other domains' records would break without this domain. It accepts a domain that is not local.
+    async fn check_removal(&self, domain: &Domain) -> Result<(), AdminError>;
+
+    /// Ends the updates by RFC 2136.
+    async fn stop_updates(&self, domain: &Domain) -> Result<(), AdminError>;
+}

@@ -1,0 +1,50 @@
+//! The interface to the jobs and statistics of the cluster's members.
+
+use admin_api::Caller;
+use admin_api::jobs::{Job, Jobs, Location, NewJob, StoredBackup};
+use admin_api::statistics::{History, NodeResources};
+use admin_error::AdminError;
+use async_trait::async_trait;
+use core_types::NodeId;
+use serde::{Deserialize, Serialize};
+
+/// The jobs and statistics of all members. It does not check the caller's rights.
+#[async_trait]
+pub trait Operations: Send + Sync {
+    /// This node.
+    fn node(&self) -> NodeId;
+
+    /// The CPU, memory and disk of every member.
+    async fn resources(&self) -> Result<Vec<NodeResources>, AdminError>;
+
+    /// The sum of the members' histories.
+    async fn history(&self) -> Result<History, AdminError>;
+
+    /// The jobs of every member.
+    async fn jobs(&self) -> Result<Jobs, AdminError>;
+
+    /// One job of a member.
+    async fn job(&self, node: NodeId, id: String) -> Result<Option<Job>, AdminError>;
+
+    /// Starts a job on a member.
+    async fn start(&self, node: NodeId, job: ApprovedJob) -> Result<Job, AdminError>;
+
+    /// Cancels a job of a member, unless it has ended.
+    async fn cancel(&self, node: NodeId, id: String) -> Result<(), AdminError>;
+
+    /// The newest backups that a member finds in a location.
+    async fn backups(&self, node: NodeId, location: Location) -> Result<Vec<StoredBackup>, AdminError>;
+}
+
+/// A job that its caller may start. It is sent between nodes as JSON.
+#[derive(Serialize, Deserialize)]
+pub struct ApprovedJob {
+    /// What was asked for.
+    pub request: NewJob,
+    /// The location that the request gives or names. It is empty for maintenance.
+    pub location: Location,
+    /// Who asked.
+    pub caller: Caller,
+    /// That person's tenant.
+    pub tenant: Option<String>,
+}

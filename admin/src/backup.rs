@@ -1,0 +1,8 @@
+//! The server side of backup, restore, import and export.
+
+pub(crate) mod collections;
+mod failure;
+pub(crate) mod history;
+pub(crate) mod restore;
+pub(crate) mod system_state;
+pub(crate) mod transfer;

@@ -1,0 +1,150 @@
+//! Protection against stale writes. An object's version is a hash of its value, so any writer changes it.
+//!
+//! A change with a version holds a lease on its object from the comparison to the write, which orders it with such
+//! changes on other nodes. Without a directory quorum there is no lease, and only this node's changes are ordered.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use admin_api::audit_rule::Owner;
+use admin_api::objects::{ObjectName, ObjectVersion};
+use admin_error::{AdminError, Kind};
+use axum::Json;
+use axum::extract::State;
+use directory::{Directory, RecordError};
+use parking_lot::Mutex;
+use serde_json::Value;
+use state::Refusal;
+use state::records::{self, DirectoryChange, Expected, RecordKey, Scope, Version};
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::changes::objects::{self, Object};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+
+/// The kind of the cluster's records that are leases. The value is the time at which one was taken.
+pub(crate) const LEASE_KIND: &str = "edit-lease";
+
+pub(crate) async fn show(State(context): State<Context>, Body(request): Body<ObjectName>) -> Answer<ObjectVersion> {
+    let owner = Owner::of(request.kind);
+    let (kind, name) = (request.kind, objects::normalize(&context, owner, &request.name));
+    if !objects::is_visible(&context, owner, &name).await {
+        return Err(AdminError::new(Kind::NoSuchObject, "there is no such object"));
+    }
+    let version = of(&Object { kind, name }.read(&context).await?);
+    Ok(Json(ObjectVersion { version }))
+}
+
+/// Refuses unless the value has this version.
+pub(crate) fn check(value: &Value, version: &str) -> Result<(), AdminError> {
+    if version == of(value) || version == "*" && !value.is_null() {
+        return Ok(());
+    }
+    let text = "someone else has changed this since you loaded it, so nothing was saved: load it again";
+    Err(AdminError::new(Kind::Conflict, text))
+}
+
+fn of(value: &Value) -> String {
+    let hash = blake3::hash(value.to_string().as_bytes());
+    hash.to_hex().chars().take(32).collect()
+}
+
+/// This node's lock for each object that is being changed.
+#[derive(Clone, Default)]
+pub(crate) struct Locks(Arc<Mutex<BTreeMap<String, Weak<AsyncMutex<()>>>>>);
+
+impl Locks {
+    /// Waits for the changes of this object that are under way, but not for one that hangs.
+    pub(crate) async fn lock(&self, object: &Object) -> Option<OwnedMutexGuard<()>> {
+        let lock = {
+            let mut locks = self.0.lock();
+            locks.retain(|_, lock| lock.strong_count() > 0);
+            let slot = locks.entry(key_of(object)).or_default();
+            let lock = slot.upgrade().unwrap_or_default();
+            *slot = Arc::downgrade(&lock);
+            lock
+        };
+        timeout(WAIT_TIME, lock.lock_owned()).await.ok()
+    }
+}
+
+/// The cluster's lock for an object.
+pub(crate) struct Lease {
+    key: RecordKey,
+    version: Version,
+}
+
+impl Lease {
+    /// Takes the lease. `None` if the directory cannot be written.
+    pub(crate) async fn take(context: &Context, object: &Object) -> Result<Option<Self>, AdminError> {
+        let (directory, deadline) = (context.store.directory(), Instant::now() + WAIT_TIME);
+        let key = RecordKey::new(LEASE_KIND, &key_of(object));
+        while Instant::now() < deadline {
+            if !object.is_in_mailbox_group() {
+                directory.confirm().await?;
+            } else if !objects::catch_up(context).await {
+                return Ok(None);
+            }
+            let now = context.store.clock().now().0;
+            let expected = match directory.record(&Scope::Cluster, &key).await? {
+                None => Expected::Absent,
+                Some(held) if taken_at(&held.value).abs_diff(now) > LEASE_MILLIS => Expected::Version(held.version),
+                Some(_) => {
+                    sleep(POLL_TIME).await;
+                    continue;
+                }
+            };
+            match write(directory, key.clone(), expected, Some(now.to_string().into())).await {
+                Err(RecordError::Refused(Refusal::RecordConflict(_))) => {}
+                Err(RecordError::Refused(Refusal::NeedsLevel(_))) => return Ok(None),
+                written => return Ok(written?.map(|version| Self { key, version })),
+            }
+        }
+        Err(busy())
+    }
+
+    /// If this fails, the lease expires.
+    pub(crate) async fn release(self, directory: &Directory) {
+        let _ = write(directory, self.key, Expected::Version(self.version), None).await;
+    }
+}
+
+pub(crate) fn busy() -> AdminError {
+    let text = "someone else is changing this right now, so nothing was saved: load it again in a minute";
+    AdminError::new(Kind::Conflict, text)
+}
+
+async fn write(
+    directory: &Directory,
+    key: RecordKey,
+    expected: Expected,
+    value: Option<Vec<u8>>,
+) -> Result<Option<Version>, RecordError> {
+    let scope = Scope::Cluster;
+    let change = DirectoryChange {
+        scope,
+        key,
+        expected,
+        value,
+    };
+    Ok(directory.change_records(vec![change]).await?.pop().flatten())
+}
+
+fn taken_at(value: &records::Value) -> u64 {
+    match value {
+        records::Value::Bytes(bytes) => serde_json::from_slice(bytes).unwrap_or_default(),
+        records::Value::Blob { .. } => 0,
+    }
+}
+
+fn key_of(object: &Object) -> String {
+    of(&serde_json::json!([object.kind, object.name]))
+}
+
+/// How long a change waits for another of the same object.
+const WAIT_TIME: Duration = Duration::from_secs(5);
+const POLL_TIME: Duration = Duration::from_millis(50);
+/// The age at which the lease of a node that has crashed is taken over.
+const LEASE_MILLIS: u64 = 60_000;

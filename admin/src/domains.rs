@@ -1,0 +1,7 @@
+//! Hosted domains, their tenants, DKIM keys and DNS records.
+
+pub(crate) mod dkim;
+pub(crate) mod dns;
+pub(crate) mod hosted;
+mod login_sources;
+pub(crate) mod ownership;

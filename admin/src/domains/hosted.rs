@@ -1,0 +1,64 @@
+//! Lists, adds and removes domains.
+
+use admin_api as api;
+use axum::Json;
+use axum::extract::{Path, State};
+use state::DirectoryOp;
+
+use crate::domains::{dkim, login_sources, ownership};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::names::parse_domain;
+use crate::request::proposal::change;
+
+pub(crate) async fn list_domains(State(context): State<Context>) -> Answer<Vec<api::Domain>> {
+    let owners = identity::tenants::domains(context.store.directory(), context.reach.tenant()).await?;
+    let read = context.store.directory().query(|reader| {
+        let sites = reader.sites()?;
+        let domain = |row: state::rows::DomainRow| {
+            let home = reader.domain_home(&row.domain)?;
+            Ok(api::Domain {
+                domain: row.domain.to_string(),
+                addresses: row.address_count,
+                tenant: owners.get(&row.domain).and_then(|owner| owner.tenant.clone()),
+                catch_all: reader.catch_all(&row.domain)?.as_ref().map(ToString::to_string),
+                site: sites
+                    .iter()
+                    .find(|row| Some(row.site) == home)
+                    .map(|row| row.name.clone()),
+            })
+        };
+        let rows = reader.domains()?.into_iter();
+        rows.filter(|row| owners.contains_key(&row.domain))
+            .map(domain)
+            .collect()
+    });
+    Ok(Json(read.await?))
+}
+
+pub(crate) async fn add_domain(State(context): State<Context>, Body(request): Body<api::NewDomain>) -> Answer<()> {
+    let domain = parse_domain(&request.domain)?;
+    if let Some(tenant) = context.reach.tenant() {
+        return ownership::add(&context, domain, tenant).await;
+    }
+    let added = change(&context, DirectoryOp::AddDomain { domain: domain.clone() }).await?;
+    if !directory::is_reserved_name(domain.as_str()) {
+        // Before another domain is added. If it fails, the directory's leader does it later.
+        let _ = context.store.directory().pin_host_name().await;
+    }
+    dkim::provide(&context, &domain).await;
+    Ok(added)
+}
+
+pub(crate) async fn remove_domain(State(context): State<Context>, Path(domain): Path<String>) -> Answer<()> {
+    let domain = parse_domain(&domain)?;
+    if let Some(dns) = context.node.dns() {
+        dns.check_removal(&domain).await?;
+    }
+    login_sources::check_unused(&context, &domain).await?;
+    let tenant = identity::tenants::of_domain(context.store.directory(), &domain).await?;
+    let Json(()) = change(&context, DirectoryOp::RemoveDomain { domain: domain.clone() }).await?;
+    ownership::revoke_rights(&context, &domain, tenant.as_deref(), None)
+        .await
+        .map(Json)
+}

@@ -1,0 +1,196 @@
+//! Requests about an account's access and send-as rights, and about bans.
+
+use admin_api::access::{self as api, AccessChange, Bans, ClearBans, Restrictions, SendAsChange};
+use admin_api::values::trim;
+use admin_error::{AdminError, Kind};
+use axum::Json;
+use axum::extract::{Path, State};
+use core_types::GroupId;
+use directory::{Access, RecordError, RecordType, SendAs};
+use state::Refusal;
+use state::records::Scope;
+use state::rows::DirectoryAccountRow;
+
+use crate::request::account::{find_account, stored_address};
+use crate::request::context::Context;
+use crate::request::json::{Answer, Body};
+use crate::request::names::{parse_address, parse_domain};
+use crate::request::replica;
+
+pub(crate) async fn show(State(context): State<Context>, Path(address): Path<String>) -> Answer<api::Access> {
+    let directory = context.store.directory();
+    // Without a quorum, this node's replica is still worth showing.
+    replica::catch_up(&context.store).await;
+    let scope = scope_of(&context, &address).await?;
+    let access = directory.load::<Access>(&scope, "").await?.value;
+    let send_as = directory.load::<SendAs>(&scope, "").await?.value;
+    Ok(Json(api::Access {
+        disabled: access.disabled,
+        restrictions: Restrictions {
+            read_only: access.read_only,
+            no_send: access.no_send,
+            no_delete: access.no_delete,
+        },
+        send_as: send_as.addresses.into_iter().collect(),
+    }))
+}
+
+/// The state that `account list` shows.
+pub(crate) async fn state_of(context: &Context, row: &DirectoryAccountRow) -> &'static str {
+    let scope = Scope::Account(row.account);
+    match context.store.directory().load::<Access>(&scope, "").await {
+        _ if !row.active => "pending",
+        Ok(access) if access.value.disabled => "disabled",
+        _ => "active",
+    }
+}
+
+pub(crate) async fn change(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(change): Body<AccessChange>,
+) -> Answer<()> {
+    let edit = move |access: &mut Access| {
+        access.disabled = change.disabled.unwrap_or(access.disabled);
+        if let Some(new) = change.restrictions {
+            (access.read_only, access.no_send, access.no_delete) = (new.read_only, new.no_send, new.no_delete);
+        }
+        Ok(())
+    };
+    update(&context, &address, edit).await?;
+    tracing::info!(address, ?change, "account access changed");
+    Ok(Json(()))
+}
+
+pub(crate) async fn change_send_as(
+    State(context): State<Context>,
+    Path(address): Path<String>,
+    Body(change): Body<SendAsChange>,
+) -> Answer<()> {
+    let parse = |texts: &[String]| texts.iter().map(|text| sender(text)).collect::<Result<Vec<_>, _>>();
+    let (grant, revoke) = (parse(&change.grant)?, parse(&change.revoke)?);
+    let edit = |rights: &mut SendAs| {
+        if let Some(missing) = revoke.iter().find(|sender| !rights.addresses.contains(*sender)) {
+            let text = format!("{address} was not granted {missing}: see `everpost account send-as {address}`");
+            return Err(AdminError::new(Kind::NoSuchObject, text));
+        }
+        rights.addresses.extend(grant.iter().cloned());
+        rights.addresses.retain(|sender| !revoke.contains(sender));
+        if rights.addresses.len() > SEND_AS_MAX {
+            let text = format!("{address} can be granted at most {SEND_AS_MAX} addresses: grant @DOMAIN instead");
+            return Err(AdminError::new(Kind::Usage, text));
+        }
+        Ok(())
+    };
+    update(&context, &address, edit).await.map(Json)
+}
+
+pub(crate) async fn list_bans(State(context): State<Context>) -> Answer<Bans> {
+    context.node.bans().await.map(Json)
+}
+
+pub(crate) async fn clear_bans(State(context): State<Context>, Body(request): Body<ClearBans>) -> Answer<Bans> {
+    let network = request.network.map(|text| trim(&text).parse()).transpose();
+    let network = network.map_err(|error: String| AdminError::new(Kind::Usage, error))?;
+    context.node.clear_bans(network).await.map(Json)
+}
+
+/// An address or `@DOMAIN`, as [`SendAs`] holds it.
+pub(crate) fn sender(text: &str) -> Result<String, AdminError> {
+    let whole_domain = trim(text).strip_prefix('*').unwrap_or_else(|| trim(text));
+    match whole_domain.strip_prefix('@') {
+        Some(domain) => Ok(format!("@{}", parse_domain(domain)?)),
+        None => Ok(parse_address(text)?.folded().to_string()),
+    }
+}
+
+async fn scope_of(context: &Context, address: &str) -> Result<Scope, AdminError> {
+    let row = find_account(context, &stored_address(context, address).await?).await?;
+    Ok(Scope::Account(row.account))
+}
+
+/// Edits a record of an account, again if another command wrote it in between.
+async fn update<T: RecordType>(
+    context: &Context,
+    address: &str,
+    edit: impl Fn(&mut T) -> Result<(), AdminError>,
+) -> Result<(), AdminError> {
+    let directory = context.store.directory();
+    let mut attempts_left = ATTEMPTS;
+    loop {
+        directory.confirm().await?;
+        let scope = scope_of(context, address).await?;
+        check_level(context).await?;
+        let mut record = directory.load::<T>(&scope, "").await?;
+        edit(&mut record.value)?;
+        attempts_left -= 1;
+        match directory.save(&scope, record).await {
+            Err(RecordError::Refused(Refusal::RecordConflict(_))) if attempts_left > 0 => {}
+            result => return Ok(result?),
+        }
+    }
+}
+
+/// Refuses while the cluster may have nodes that do not enforce access rules.
+pub(crate) async fn check_level(context: &Context) -> Result<(), AdminError> {
+    let level = context.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+    let refusal = level.map_err(consensus::ProposeError::from)?;
+    refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
+}
+
+/// The feature level from which every node enforces these records. An older node would let a disabled account in.
+const LEVEL: u32 = 3;
+/// Writes of one request.
+const ATTEMPTS: u32 = 5;
+/// Send-as rights of one account. They are read for each of its messages.
+const SEND_AS_MAX: usize = 1000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::site;
+
+    fn user() -> Path<String> {
+        Path("User1@example.test".to_owned())
+    }
+
+    #[tokio::test]
+    async fn a_change_keeps_what_it_does_not_name_and_waits_for_the_upgrade() {
+        let (test, context, _) = site().await;
+        let send = async |disabled, restrictions| {
+            let request = Body(AccessChange { disabled, restrictions });
+            change(State(context.clone()), user(), request).await.map(drop)
+        };
+        test.groups.set_level(2);
+        let refused = send(Some(true), None).await.unwrap_err();
+        assert!(refused.message.contains("cluster upgrade"), "{refused}");
+        test.groups.set_level(3);
+        let restrictions = Restrictions {
+            no_send: true,
+            ..Restrictions::default()
+        };
+        let (one, other) = tokio::join!(send(Some(true), None), send(None, Some(restrictions)));
+        assert_eq!((one, other, send(None, None).await), (Ok(()), Ok(()), Ok(())));
+        let shown = show(State(context.clone()), user()).await.unwrap().0;
+        assert_eq!((shown.disabled, shown.restrictions), (true, restrictions));
+    }
+
+    #[tokio::test]
+    async fn send_as_rights_are_granted_and_revoked_in_any_spelling() {
+        let (_test, context, _) = site().await;
+        let send = async |grant: &str, revoke: &str| {
+            let list = |text: &str| text.split_whitespace().map(str::to_owned).collect();
+            let (grant, revoke) = (list(grant), list(revoke));
+            let changed = change_send_as(State(context.clone()), user(), Body(SendAsChange { grant, revoke })).await;
+            changed.map(drop).map_err(|error| error.kind)
+        };
+        assert_eq!(send("Boss@Example.test *@B.example a@c.example", "").await, Ok(()));
+        assert_eq!(send("", "A@c.example").await, Ok(()));
+        assert_eq!(send("x@c.example", "a@c.example").await, Err(Kind::NoSuchObject));
+        assert_eq!(send("boss", "").await, Err(Kind::Usage));
+        let many: String = (0..SEND_AS_MAX).map(|number| format!("{number}@c.example ")).collect();
+        assert_eq!(send(&many, "").await, Err(Kind::Usage));
+        let shown = show(State(context.clone()), user()).await.unwrap().0;
+        assert_eq!(shown.send_as, ["@b.example", "boss@example.test"]);
+    }
+}

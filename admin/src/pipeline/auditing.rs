@@ -1,0 +1,233 @@
+//! The audit step of the pipeline: checks an object's version, runs the handler, and records the act before its
+//! response leaves. Responses are never recorded.
+
+mod listings;
+#[cfg(test)]
+mod tests;
+
+use admin_api::audit_rule::{AuditClass, AuditRule, Owner};
+use admin_api::hold::HeldContent;
+use admin_api::local::Response;
+use admin_api::tenants::contains;
+use admin_api::{Authority, Failure, Source, endpoints};
+use admin_error::{AdminError, Kind};
+use audit::Event;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use self::listings::READ_TIME;
+use crate::changes::objects::{self, Object};
+use crate::changes::values;
+use crate::changes::versions::{self, Lease};
+use crate::pipeline::call::{Call, error_response, is_success};
+use crate::request::context::Context;
+
+/// Records a request that the caller has no right to.
+pub(crate) async fn refused(call: &Call, error: &AdminError) {
+    let Some(log) = call.context.node.audit() else { return };
+    let event = match Act::new(call) {
+        Some(act) => act.event(),
+        None => {
+            let action = format!("read.{}", call.endpoint.name.to_lowercase().replace('_', "-"));
+            Event::by(&call.context.caller, &action).object(call.parameter.as_deref().unwrap_or_default())
+        }
+    };
+    let event = event.tenant(caller_tenant(&call.context).await);
+    let _ = log.record(event.denied(&values::redact_error(&error.message))).await;
+}
+
+/// Carries out an authorized request.
+pub(crate) async fn run(call: &Call) -> Response {
+    let Some(mut act) = Act::new(call).filter(|act| !act.is_dry_run()) else {
+        let response = call.run().await;
+        if is_denial(&call.context, &response) {
+            refused(call, &AdminError::new(Kind::NotAllowed, error_of(&response))).await;
+        }
+        return response;
+    };
+    let tenant_before = objects::tenant_of(&call.context, act.rule.owner, &act.name).await;
+    let response = act.carry_out().await.unwrap_or_else(error_response);
+    let Some(log) = call.context.node.audit() else {
+        return response;
+    };
+    match log.record(act.finish(tenant_before, &response).await).await {
+        Err(error) if is_success(&response) => {
+            let text = format!("the request was carried out, but is missing from the audit log: {error}");
+            error_response(AdminError::new(Kind::Failed, text))
+        }
+        _ => response,
+    }
+}
+
+/// A request that gets an entry.
+struct Act<'a> {
+    call: &'a Call,
+    rule: AuditRule,
+    request: Value,
+    /// The object's name.
+    name: String,
+    /// The object's old and new value.
+    values: Option<(Value, Value)>,
+}
+
+impl<'a> Act<'a> {
+    fn new(call: &'a Call) -> Option<Self> {
+        let rule = call.endpoint.audit;
+        if rule.class == AuditClass::Read {
+            return None;
+        }
+        let parsed = (rule.class != AuditClass::Step).then(|| serde_json::from_slice(&call.body));
+        let fields = (call.endpoint.request_fields)();
+        // What the handler reads, and under its names: serde ignores other fields, and takes an array for a struct.
+        let request: Value = match parsed {
+            Some(Ok(Value::Object(given))) => given.into_iter().filter(|it| fields.contains(&it.0.as_str())).collect(),
+            Some(Ok(Value::Array(given))) => fields.iter().copied().zip(given).collect(),
+            _ => Value::Null,
+        };
+        let in_request = || rule.names.iter().find_map(|pointer| request.pointer(pointer)?.as_str());
+        let name = call.parameter.as_deref().or_else(in_request).unwrap_or_default();
+        let name = objects::normalize(&call.context, rule.owner, name);
+        Some(Self {
+            call,
+            rule,
+            request,
+            name,
+            values: None,
+        })
+    }
+
+    fn is_dry_run(&self) -> bool {
+        self.request.get("dry_run") == Some(&Value::Bool(true))
+    }
+
+    async fn carry_out(&mut self) -> Result<Response, AdminError> {
+        let (call, name) = (self.call, self.name.clone());
+        let (context, version) = (&call.context, call.version.as_deref());
+        let Some(kind) = self.rule.kind else {
+            return match version {
+                Some(_) => Err(AdminError::new(Kind::Usage, "this request takes no If-Match")),
+                None => Ok(self.edit_unversioned().await),
+            };
+        };
+        // The handler refuses a foreign object, and a conflict would tell something about it.
+        if !objects::is_visible(context, Owner::of(kind), &name).await {
+            return Ok(call.run().await);
+        }
+        let object = Object { kind, name };
+        let lock = call.locks.lock(&object).await;
+        let lease = match version {
+            Some(_) if lock.is_none() => return Err(versions::busy()),
+            Some(_) => Lease::take(context, &object).await?,
+            None => None,
+        };
+        let response = self.edit(&object, version).await;
+        if let Some(lease) = lease {
+            lease.release(context.store.directory()).await;
+        }
+        response
+    }
+
+    async fn edit(&mut self, object: &Object, version: Option<&str>) -> Result<Response, AdminError> {
+        let context = &self.call.context;
+        let old = match version {
+            None => try_read(context, object).await,
+            Some(version) => {
+                let value = object.read(context).await?;
+                versions::check(&value, version)?;
+                Some(value)
+            }
+        };
+        let response = self.call.run().await;
+        if is_success(&response) {
+            self.values = old.zip(try_read(context, object).await);
+        }
+        Ok(response)
+    }
+
+    async fn edit_unversioned(&mut self) -> Response {
+        let old = listings::read(self.call, self.rule.action, &self.name).await;
+        let response = self.call.run().await;
+        if old.is_some() && is_success(&response) {
+            objects::catch_up(&self.call.context).await;
+            let new = listings::read(self.call, self.rule.action, &self.name).await;
+            self.values = old.zip(new).filter(|(old, new)| old != new);
+        }
+        response
+    }
+
+    fn event(&self) -> Event {
+        let (caller, action) = (&self.call.context.caller, self.rule.action);
+        let verb = self.request.get("action").and_then(Value::as_str);
+        let verb = verb.filter(|verb| action.ends_with('.') && VERBS.contains(verb));
+        let action = format!("{action}{}", verb.unwrap_or_default());
+        let event = Event::by(caller, action.trim_end_matches('.')).object(&values::without_login(&self.name));
+        match matches!(self.rule.class, AuditClass::Bulk | AuditClass::Step) || caller.source == Source::System {
+            true => event.bulk(),
+            false => event,
+        }
+    }
+
+    async fn finish(mut self, tenant_before: Option<String>, response: &Response) -> Event {
+        let context = &self.call.context;
+        if self.call.endpoint.is(&endpoints::SHOW_HELD)
+            && let Ok(content) = serde_json::from_slice::<HeldContent>(&response.body)
+            && let Some(recipient) = content.messages.iter().flat_map(|it| &it.recipients).next()
+        {
+            self.request = serde_json::json!({ "id": self.name });
+            self.name.clone_from(recipient);
+        }
+        let tenant = match (
+            tenant_before,
+            objects::tenant_of(context, self.rule.owner, &self.name).await,
+        ) {
+            // Neither tenant may learn of the other.
+            (Some(before), Some(after)) if before != after => None,
+            (before, after) => before.or(after),
+        };
+        let own = caller_tenant(context).await;
+        // The error that someone above gets may name objects outside the tenant.
+        let tenant = tenant.filter(|name| is_success(response) && contains(own.as_deref(), Some(name)));
+        let event = self.event().tenant(tenant.or(own));
+        if is_denial(context, response) {
+            return event.denied(&error_of(response));
+        }
+        if !is_success(response) {
+            let event = event.failed(&error_of(response));
+            // A client's error has changed nothing, so repeats need no entries of their own.
+            return if response.status < 500 { event.bulk() } else { event };
+        }
+        let (mut old, mut new) = match self.values {
+            Some((old, new)) if old == new => (old, new),
+            Some((old, new)) => values::difference(old, new),
+            None => (Value::Null, self.request),
+        };
+        values::redact(&mut old);
+        values::redact(&mut new);
+        event.values(old, new)
+    }
+}
+
+/// An object's value, unless reading it would hold up the act.
+async fn try_read(context: &Context, object: &Object) -> Option<Value> {
+    timeout(READ_TIME, object.read(context)).await.ok()?.ok()
+}
+
+async fn caller_tenant(context: &Context) -> Option<String> {
+    match &context.caller.authority {
+        Authority::Administrator { tenant, .. } => tenant.clone(),
+        Authority::User => objects::tenant_of(context, Owner::Domain, &context.caller.name).await,
+    }
+}
+
+/// Whether a handler has refused. The cluster's owner lacks no right, and gets 403 only for an object's state.
+fn is_denial(context: &Context, response: &Response) -> bool {
+    response.status == 403 && context.caller.authority != Authority::CLUSTER_OWNER
+}
+
+fn error_of(response: &Response) -> String {
+    let failure = serde_json::from_slice::<Failure>(&response.body);
+    values::redact_error(&failure.map(|it| it.error.message).unwrap_or_default())
+}
+
+/// What can be done with queued and held mail.
+const VERBS: [&str; 5] = ["retry", "hold", "release", "drop", "delete"];

@@ -1,0 +1,108 @@
+//! Checks the ids in requests about stored mail. The store finds mailboxes, blobs and removed accounts by id alone.
+
+use std::collections::BTreeSet;
+
+use admin_api::values::trim;
+use admin_api::{endpoints, policy};
+use admin_error::{AdminError, Kind};
+use core_types::{BlobId, MailboxGuid, Uid};
+use mailstore::AccountMail;
+
+use crate::error::denied;
+use crate::pipeline::authorize::bodies::request;
+use crate::pipeline::call::{Call, replace_body};
+use crate::request::account::{self, former_accounts};
+use crate::request::context::Context;
+use crate::request::names::parse_address;
+
+pub(super) async fn check(call: &mut Call) -> Result<(), AdminError> {
+    if let Some(mut search) = request(call, &endpoints::SEARCH_DELETED)? {
+        let (id, _) = find(&call.context, &search.address, search.account_id.as_deref()).await?;
+        search.account_id = Some(id);
+        search.headers &= call.context.reach.reads_mail();
+        return replace_body(call, &search);
+    }
+    let context = &call.context;
+    if let Some(batch) = request(call, &endpoints::UNDELETE)? {
+        let (_, is_active) = find(context, &batch.address, Some(&batch.account_id)).await?;
+        if !is_active && !policy::allows(&context.caller.authority, &endpoints::ADD_ACCOUNT) {
+            return Err(denied("your role cannot bring back a removed account"));
+        }
+    }
+    if let Some(batch) = request(call, &endpoints::PURGE)? {
+        find(context, &batch.address, Some(&batch.account_id)).await?;
+    }
+    if let Some(list) = request(call, &endpoints::LIST_MESSAGES)? {
+        let (guid, mailboxes) = (
+            MailboxGuid::parse_hex(&list.mailbox),
+            open(call).await?.mailboxes().await?,
+        );
+        if !mailboxes.iter().any(|row| Some(row.guid) == guid) {
+            return Err(state::Refusal::NoSuchMailbox.into());
+        }
+    }
+    if let Some(mut mailbox) = request(call, &endpoints::BEGIN_LOAD)?
+        && !context.reach.is_cluster()
+    {
+        // A group cannot tell that another group has a GUID, and views and watchers go by GUID alone.
+        mailbox.guid = None;
+        return replace_body(call, &mailbox);
+    }
+    if let Some(mut read) = request(call, &endpoints::READ_MESSAGES)?
+        && !context.reach.is_cluster()
+    {
+        let wanted: BTreeSet<_> = read
+            .blobs
+            .iter()
+            .filter_map(|(blob, _)| BlobId::parse_hex(blob))
+            .collect();
+        let foreign = missing_from(&open(call).await?, wanted).await?;
+        // Reported as unreadable, like a message that was deleted during an export.
+        for (blob, _) in &mut read.blobs {
+            if BlobId::parse_hex(blob).is_some_and(|blob| foreign.contains(&blob)) {
+                *blob = BlobId([0; 32]).to_string();
+            }
+        }
+        replace_body(call, &read)?;
+    }
+    Ok(())
+}
+
+/// The id of the present or former account that is meant, and whether it is in use.
+async fn find(context: &Context, address: &str, id: Option<&str>) -> Result<(String, bool), AdminError> {
+    context.store.directory().confirm().await?;
+    let current = context.store.directory().account(&parse_address(address)?).await?;
+    let former = former_accounts(context, address).await?;
+    let former = former.iter().map(|row| (row.account.to_string(), false));
+    let mut accounts = current
+        .iter()
+        .map(|row| (row.account.to_string(), row.active))
+        .chain(former);
+    let found = accounts.find(|(account, _)| id.is_none_or(|id| account == trim(id)));
+    let text = "there is no such account, and none was removed within the retention time";
+    found.ok_or_else(|| AdminError::new(Kind::NoSuchObject, text))
+}
+
+async fn open(call: &Call) -> Result<AccountMail, AdminError> {
+    let mail = account::mail_of(&call.context, call.parameter.as_deref().unwrap_or_default()).await?;
+    mail.sync().await?;
+    Ok(mail)
+}
+
+/// The blobs that no message of the account has.
+async fn missing_from(mail: &AccountMail, mut blobs: BTreeSet<BlobId>) -> Result<BTreeSet<BlobId>, AdminError> {
+    for mailbox in mail.mailboxes().await? {
+        let mut next = Some(1);
+        while let Some(from) = next.filter(|_| !blobs.is_empty()) {
+            let rows = mail.messages(mailbox.guid, Uid(from), READ_ROWS).await?;
+            for row in &rows {
+                blobs.remove(&row.blob);
+            }
+            next = rows.last().and_then(|row| row.uid.0.checked_add(1));
+        }
+    }
+    Ok(blobs)
+}
+
+/// The rows of one read. The group applies nothing meanwhile.
+const READ_ROWS: usize = 1000;

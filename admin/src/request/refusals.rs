@@ -1,0 +1,76 @@
+//! Turns the directory's refusals, whose texts are replicated state, into errors that name the object and the cure.
+
+use admin_error::AdminError;
+use core_types::limits::ALIAS_RECIPIENTS_MAX;
+use state::rows::ListRow;
+use state::{DirectoryOp, Refusal};
+
+use crate::request::context::Context;
+
+pub(crate) async fn explain(context: &Context, op: &DirectoryOp, refusal: Refusal) -> AdminError {
+    let message = match &refusal {
+        Refusal::AlreadyExists => already_exists(context, op).await,
+        Refusal::NoSuchObject(object) => Some(no_such_object(object)),
+        Refusal::InUse(reason) => in_use(op, reason),
+        Refusal::Limit(name) if name == "ALIAS_RECIPIENTS_MAX" => Some(format!(
+            "an alias, list or forwarding can have at most {ALIAS_RECIPIENTS_MAX} addresses: split it"
+        )),
+        Refusal::Invalid(reason) => Some(reason.clone()),
+        _ => None,
+    };
+    let error = AdminError::from(refusal);
+    AdminError::new(error.kind, message.unwrap_or(error.message))
+}
+
+async fn already_exists(context: &Context, op: &DirectoryOp) -> Option<String> {
+    Some(match op {
+        DirectoryOp::AddAccount { address, .. }
+        | DirectoryOp::SetAlias { address, .. }
+        | DirectoryOp::AddList(ListRow { address, .. }) => {
+            let read = context.store.directory().query(|reader| {
+                Ok(match (reader.alias(address)?, reader.list(address)?) {
+                    (Some(_), _) => format!("an alias: remove it with `everpost alias remove {address}`"),
+                    (_, Some(_)) => format!("a list: change it with `everpost list members {address}`"),
+                    _ => {
+                        format!("an account: redirect its mail with `everpost account forward {address} --to ADDRESS`")
+                    }
+                })
+            });
+            let holder = read.await.ok()?;
+            format!("{address} already exists as {holder}, or choose another address")
+        }
+        DirectoryOp::AddDomain { domain } => format!("domain {domain} already exists: see `everpost domain list`"),
+        DirectoryOp::AddSite { name, .. } => {
+            format!("site {name} already exists: add a node to it with `everpost site token {name} NODE`")
+        }
+        DirectoryOp::AddJoinToken { name, .. } => format!(
+            "node {name} already exists: choose another name. If that node is lost and you are rebuilding it, first \
+             free the name with `everpost node remove {name} --force`"
+        ),
+        DirectoryOp::MoveVoter { group, to, .. } => {
+            format!("a voter of group {group} already exists on node {to}: choose another node for --to")
+        }
+        _ => return None,
+    })
+}
+
+fn no_such_object(object: &str) -> String {
+    let cure = match object.split_once(' ') {
+        Some(("domain", domain)) => format!(": check the spelling, or add it with `everpost domain add {domain}`"),
+        Some((kind @ ("account" | "alias" | "list" | "node" | "site" | "group"), _)) => {
+            format!(": see `everpost {kind} list`")
+        }
+        Some(("voter" | "mailbox", _)) => ": see `everpost group list`".to_owned(),
+        _ => String::new(),
+    };
+    format!("there is no {object}{cure}")
+}
+
+fn in_use(op: &DirectoryOp, reason: &str) -> Option<String> {
+    match op {
+        DirectoryOp::RemoveDomain { domain } => Some(format!(
+            "domain {domain} is in use: {reason}; remove its accounts, aliases and lists first"
+        )),
+        _ => None,
+    }
+}

@@ -1,0 +1,60 @@
+//! Answers the requests about a mailbox group that other nodes forward.
+
+use std::sync::Weak;
+
+use admin_error::{AdminError, Kind};
+use core_types::{GroupId, NodeId};
+use mailstore::MailStore;
+use transport::{Handler, Protocol, Refused, ServiceId};
+
+use crate::backend::Node;
+use crate::backup::system_state::ExportQueue;
+use crate::cluster::account_sizes::ListSizes;
+use crate::cluster::new_groups::CheckFormed;
+use crate::delivery::queues::{ControlQueue, SearchQueue};
+use crate::request::context::Context;
+use crate::request::group_requests::{GroupProtocol, GroupRequest, Summarize, invalid};
+
+/// Answers the requests that other nodes forward.
+pub struct GroupService {
+    /// This node's mail store.
+    pub store: MailStore,
+    /// Weak, because the node holds the transport.
+    pub node: Weak<dyn Node>,
+}
+
+impl GroupService {
+    /// The id to register it under.
+    pub const ID: ServiceId = GroupProtocol::SERVICE;
+
+    async fn answer<R: GroupRequest>(&self, group: GroupId, json: &str) -> Result<String, AdminError> {
+        let can_serve = group != GroupId::DIRECTORY && self.store.groups().can_serve(group);
+        let node = self.node.upgrade().filter(|_| can_serve);
+        let node = node.ok_or_else(|| AdminError::new(Kind::Unreachable, "it has no usable replica"))?;
+        let request: R = serde_json::from_str(json).map_err(invalid)?;
+        let response = request.answer(&Context::new(self.store.clone(), node), group).await?;
+        serde_json::to_string(&response).map_err(invalid)
+    }
+}
+
+impl Handler<GroupProtocol> for GroupService {
+    async fn handle(
+        &self,
+        _: NodeId,
+        (group, name, json): (u32, String, String),
+    ) -> Result<Result<String, String>, Refused> {
+        let group = GroupId(group);
+        let answer = match name.as_str() {
+            Summarize::NAME => self.answer::<Summarize>(group, &json).await,
+            SearchQueue::NAME => self.answer::<SearchQueue>(group, &json).await,
+            ControlQueue::NAME => self.answer::<ControlQueue>(group, &json).await,
+            ExportQueue::NAME => self.answer::<ExportQueue>(group, &json).await,
+            ListSizes::NAME => self.answer::<ListSizes>(group, &json).await,
+            CheckFormed::NAME => self.answer::<CheckFormed>(group, &json).await,
+            _ => return Err(Refused(format!("its version does not know the request {name:?}"))),
+        };
+        Ok(answer.map_err(|error| error.message))
+    }
+}
+
+transport::impl_service!(GroupService, GroupProtocol);
