@@ -4,6 +4,7 @@ use admin_api::test_message::TestMessage;
 use axum::Json;
 use axum::extract::{Path, State};
 use mailstore::{DeliverTo, Delivered, EnvelopeFrom};
+use mime::compose::{Body, Composer};
 
 use crate::request::account::{find_account, login_of};
 use crate::request::context::Context;
@@ -14,15 +15,19 @@ pub(crate) async fn send(State(context): State<Context>, Path(address): Path<Str
     let store = &context.store;
     let account = login_of(&find_account(&context, &parse_address(&address)?).await?);
     let address = account.address.clone();
-    let (domain, date) = (&address.domain, mime::format_date(store.clock().now()));
+    let domain = &address.domain;
     let message_id = format!("{:032x}@{domain}", u128::from_be_bytes(store.entropy().bytes()));
-    let text = format!(
-        "Return-Path: <>\r\nFrom: postmaster@{domain}\r\nTo: {address}\r\nSubject: Test message\r\nDate: {date}\r\n\
-         Message-ID: <{message_id}>\r\nAuto-Submitted: auto-generated\r\n\r\n\
-         Your administrator sent this message to test your mailbox. It works.\r\n"
-    );
+    let text = "Your administrator sent this message to test your mailbox. It works.\r\n";
+    let bytes = Composer::with_return_path(None)
+        .from("", &format!("postmaster@{domain}"))
+        .to(&address.to_string())
+        .subject("Test message")
+        .date(store.clock().now())
+        .message_id(&message_id)
+        .field("Auto-Submitted", "auto-generated")
+        .finish(Body::text(text));
     let mut ingest = store.ingest();
-    ingest.write(text.as_bytes()).await?;
+    ingest.write(&bytes).await?;
     let message = store.finish_ingest(ingest).await?;
     let from = EnvelopeFrom {
         smtputf8: !address.is_ascii(),
