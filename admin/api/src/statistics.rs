@@ -10,7 +10,7 @@ pub struct NodeResources {
     pub node: u64,
     /// Its name.
     pub name: String,
-    /// `null` if the node did not answer, or runs a version before 0.8.
+    /// `null` if the node did not answer, or runs version 0.1.
     pub resources: Option<Resources>,
 }
 

@@ -7,7 +7,7 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
 use core_types::limits::ACCOUNT_LOCAL_PART_BYTES_MAX;
-use core_types::{AccountId, Address, GroupId};
+use core_types::{AccountId, Address, GroupId, feature_level};
 use directory::ForeignHash;
 use mailstore::StoreError;
 use state::DirectoryOp;
@@ -21,9 +21,6 @@ use crate::request::json::{Answer, Body};
 use crate::request::names::parse_address;
 use crate::request::proposal::{change, settle};
 use crate::request::site;
-
-/// The feature level from which every node verifies imported hashes.
-const IMPORTED_HASH_LEVEL: u32 = 5;
 
 pub(crate) async fn add(State(context): State<Context>, Body(request): Body<api::NewAccount>) -> Answer<()> {
     let address = requested_address(&context, &request.address)?;
@@ -119,7 +116,7 @@ async fn check(
     let refusal = context
         .store
         .groups()
-        .check_level(GroupId::DIRECTORY, IMPORTED_HASH_LEVEL)
+        .check_level(GroupId::DIRECTORY, feature_level::IMPORTED_HASHES)
         .await;
     refusal
         .map_err(StoreError::from)?

@@ -12,7 +12,7 @@ use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
-use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId};
+use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId, feature_level};
 use directory::RecordType;
 use identity::administrators::Administrator;
 use identity::factors::Factors;
@@ -38,7 +38,12 @@ pub(crate) const BODY_LIMIT: DefaultBodyLimit = DefaultBodyLimit::max(BODY_BYTES
 
 pub(crate) async fn step(State(context): State<Context>, Body(step): Body<RestoreStep>) -> Answer<Option<String>> {
     let context = &context;
-    let level = context.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+    // Checked first, so that a restore that cannot load mail does not begin.
+    let level = context
+        .store
+        .groups()
+        .check_level(GroupId::DIRECTORY, feature_level::BULK_LOAD)
+        .await;
     if let Some(refusal) = level.map_err(StoreError::from)? {
         return Err(refusal.into());
     }
@@ -319,7 +324,5 @@ fn malformed(what: &str) -> AdminError {
     AdminError::new(Kind::Usage, format!("{what} is malformed in the backup"))
 }
 
-/// The feature level that loading mail needs. A restore that cannot finish does not begin.
-const LEVEL: u32 = 5;
 /// Why a restored queue entry is held: it may have been delivered after the backup.
 const HELD: &str = "restored from a backup";

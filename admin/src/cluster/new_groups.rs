@@ -6,14 +6,14 @@ use admin_api::rebalance::NewGroups;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::State;
-use core_types::{GroupId, NodeId};
+use core_types::{GroupId, NodeId, feature_level};
 use mailstore::StoreError;
 use serde::{Deserialize, Serialize};
 use state::rows::{GroupRow, NodeDuty};
 use state::{DirectoryOp, SiteOp};
 
 use crate::request::context::Context;
-use crate::request::group_requests::{GroupRequest, LEVEL, ask};
+use crate::request::group_requests::{GroupRequest, ask};
 use crate::request::json::{Answer, Body};
 use crate::request::proposal::change;
 use crate::request::site;
@@ -36,7 +36,11 @@ pub(crate) async fn add(State(context): State<Context>, Body(request): Body<NewG
 }
 
 pub(crate) async fn check_level(context: &Context) -> Result<(), AdminError> {
-    let refusal = context.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+    let refusal = context
+        .store
+        .groups()
+        .check_level(GroupId::DIRECTORY, feature_level::LARGE_SITES)
+        .await;
     refusal
         .map_err(StoreError::from)?
         .map_or(Ok(()), |refusal| Err(refusal.into()))

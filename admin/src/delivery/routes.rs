@@ -9,7 +9,7 @@ use admin_api as api;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::GroupId;
+use core_types::{GroupId, feature_level};
 use mailstore::StoreError;
 use queue::{ALL_DOMAINS, Probe, ROUTE_PREFIX, Routes, SavedRoute, format_route, parse_route};
 use relay::{Route, SmartHost};
@@ -40,7 +40,11 @@ pub(crate) async fn check_level(context: &Context, name: &str, value: Option<&st
     let Some(Ok(Route::SmartHost(SmartHost { pin: Some(_), .. }))) = route else {
         return Ok(());
     };
-    let refusal = context.store.groups().check_level(GroupId::DIRECTORY, PIN_LEVEL).await;
+    let refusal = context
+        .store
+        .groups()
+        .check_level(GroupId::DIRECTORY, feature_level::PINNED_CERTIFICATES)
+        .await;
     refusal
         .map_err(StoreError::from)?
         .map_or(Ok(()), |refusal| Err(refusal.into()))
@@ -99,8 +103,6 @@ pub(crate) fn setting_of(domain: &str) -> Result<String, AdminError> {
     Ok(format!("{ROUTE_PREFIX}{}", parse_domain(domain)?))
 }
 
-/// The feature level of pinned certificates.
-const PIN_LEVEL: u32 = 3;
 /// How long a test may take: less than the command line waits.
 const TEST_TIME: Duration = Duration::from_secs(50);
 

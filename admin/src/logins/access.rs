@@ -5,7 +5,7 @@ use admin_api::values::trim;
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::GroupId;
+use core_types::{GroupId, feature_level};
 use directory::{Access, RecordError, RecordType, SendAs};
 use state::Refusal;
 use state::records::Scope;
@@ -133,13 +133,15 @@ async fn update<T: RecordType>(
 
 /// Refuses while the cluster may have nodes that do not enforce access rules.
 pub(crate) async fn check_level(context: &Context) -> Result<(), AdminError> {
-    let level = context.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+    let level = context
+        .store
+        .groups()
+        .check_level(GroupId::DIRECTORY, feature_level::ACCESS_RULES)
+        .await;
     let refusal = level.map_err(consensus::ProposeError::from)?;
     refusal.map_or(Ok(()), |refusal| Err(refusal.into()))
 }
 
-/// The feature level from which every node enforces these records. An older node would let a disabled account in.
-const LEVEL: u32 = 3;
 /// Writes of one request.
 const ATTEMPTS: u32 = 5;
 /// Send-as rights of one account. They are read for each of its messages.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use admin_error::{AdminError, Kind};
-use core_types::{BoxFuture, GroupId, NodeId};
+use core_types::{BoxFuture, GroupId, NodeId, feature_level};
 use mailstore::{MailStore, StoreError};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -38,7 +38,7 @@ pub(crate) trait GroupRequest: Serialize + DeserializeOwned + Send + Sync {
 pub fn site_groups(store: &MailStore) -> BoxFuture<'_, Result<Vec<GroupId>, AdminError>> {
     Box::pin(async move {
         let mut groups = store.groups().groups_at_home();
-        if store.groups().level().await.map_err(StoreError::from)? >= LEVEL
+        if store.groups().level().await.map_err(StoreError::from)? >= feature_level::LARGE_SITES
             && let Some(site) = store.own_site().await?
         {
             let read = store
@@ -69,7 +69,13 @@ pub(crate) async fn ask<R: GroupRequest>(
     request: &R,
 ) -> Result<R::Response, AdminError> {
     let groups = context.store.groups();
-    if !groups.can_serve(group) && groups.level().await.is_ok_and(|level| level >= LEVEL) {
+    // Below this level every node has every group of its site, and may lack the service.
+    if !groups.can_serve(group)
+        && groups
+            .level()
+            .await
+            .is_ok_and(|level| level >= feature_level::LARGE_SITES)
+    {
         let answer = forward(&context.store, group, request).await;
         if answer.is_ok() || !groups.groups_at_home().contains(&group) {
             return answer;
@@ -169,7 +175,5 @@ pub(crate) fn invalid(error: serde_json::Error) -> AdminError {
     AdminError::new(Kind::Failed, format!("invalid message between nodes: {error}"))
 }
 
-/// Below this feature level every node has every group of its site, and may lack the service.
-pub(crate) const LEVEL: u32 = 6;
 /// Half a frame.
 const ITEMS_BYTES_MAX: usize = 4 << 20;

@@ -219,7 +219,7 @@ impl Wait {
     }
 }
 
-const TOO_OLD: &str = "this node runs a version before 0.7, which cannot be restarted on request: run \
+const TOO_OLD: &str = "this node runs version 0.1, which cannot be restarted on request: run \
      `systemctl restart everpost` on one node at a time, waiting until `everpost check` passes";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
