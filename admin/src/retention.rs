@@ -11,7 +11,7 @@ use admin_api::retention::{self as api, BatchDone, DeletedPage, DeletedSearch, N
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::{GroupId, NodeId};
+use core_types::{GroupId, NodeId, feature_level};
 use mailstore::MailStore;
 use mailstore::retention::LegalHold;
 use serde::de::DeserializeOwned;
@@ -313,11 +313,11 @@ mod tests {
             let (name, value) = (api::KEEP_DELETED.name.to_owned(), value.map(str::to_owned));
             crate::settings::set(State(context.clone()), Body(admin_api::Setting { name, value }))
         };
-        test.groups.set_level(Retention::LEVEL - 1);
+        test.groups.set_level(feature_level::RETENTION - 1);
         let refused = set(Some("90d")).await.unwrap_err();
         assert!(refused.message.contains("everpost cluster upgrade"), "{refused}");
         assert!(set(None).await.is_ok());
-        test.groups.set_level(Retention::LEVEL);
+        test.groups.set_level(feature_level::RETENTION);
         assert!(set(Some("90d")).await.is_ok());
     }
 }

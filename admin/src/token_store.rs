@@ -3,7 +3,7 @@
 use admin_api::tokens::{IssuedToken, Token, TokenState};
 use admin_api::{Authority, Role, policy};
 use core_types::limits::RECORDS_PER_PAGE_MAX;
-use core_types::{Entropy, UnixMillis};
+use core_types::{Entropy, UnixMillis, hex};
 use directory::{Directory, RecordError, RecordType, Typed};
 use identity::administrators::{self, Administrator};
 use serde::{Deserialize, Serialize};
@@ -37,7 +37,7 @@ pub async fn issue(
     }
     token.id = format!("{:016x}", u64::from_be_bytes(entropy.bytes()));
     let random: [u8; 32] = entropy.bytes();
-    let random = random.map(|byte| format!("{byte:02x}")).concat();
+    let random = hex::encode(&random);
     let secret = format!("{PREFIX}{}_{random}", token.id);
     let mut record = Typed::<Stored>::decode(&token.id, None)?;
     record.value = Stored {

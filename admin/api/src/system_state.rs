@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use core_types::hex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -193,9 +194,9 @@ impl RecordValue {
     pub fn new(bytes: Vec<u8>) -> Self {
         // JSON would write each of these as six characters.
         if bytes.iter().any(|byte| *byte < b' ' && !b"\t\r\n".contains(byte)) {
-            return Self::Hex(to_hex(&bytes));
+            return Self::Hex(hex::encode(&bytes));
         }
-        String::from_utf8(bytes).map_or_else(|error| Self::Hex(to_hex(error.as_bytes())), Self::Text)
+        String::from_utf8(bytes).map_or_else(|error| Self::Hex(hex::encode(error.as_bytes())), Self::Text)
     }
 
     /// Its bytes. `None` if the hexadecimal text is malformed.
@@ -203,7 +204,7 @@ impl RecordValue {
     pub fn bytes(&self) -> Option<Vec<u8>> {
         match self {
             Self::Text(text) => Some(text.as_bytes().to_vec()),
-            Self::Hex(text) => from_hex(text),
+            Self::Hex(text) => hex::decode(text),
         }
     }
 
@@ -213,23 +214,6 @@ impl RecordValue {
         let (Self::Text(text) | Self::Hex(text)) = self;
         text.len()
     }
-}
-
-/// Bytes as lower-case hexadecimal text.
-#[must_use]
-pub fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .filter_map(|digit| char::from_digit(u32::from(digit), 16))
-        .collect()
-}
-
-/// The bytes of hexadecimal text.
-#[must_use]
-pub fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let byte = |pair: &[u8]| u8::try_from(digit(pair.first()?)? * 16 + digit(pair.get(1)?)?).ok();
-    text.as_bytes().chunks(2).map(byte).collect()
 }
 
 /// The records in an account's mailbox group: Sieve scripts, METADATA, its spam model.
@@ -324,6 +308,6 @@ mod tests {
             RecordValue::new(b"\0\xaf".to_vec()),
             RecordValue::Hex("00af".to_owned())
         );
-        assert_eq!((from_hex("abc"), from_hex("zz")), (None, None));
+        assert_eq!((hex::decode("abc"), hex::decode("zz")), (None, None));
     }
 }

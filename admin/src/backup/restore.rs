@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use admin_api::system_state::{
-    AccountState, ListState, QueuedMessage, RecordOwner, RecordValue, RestoreStep, StoredRecord, from_hex,
+    AccountState, ListState, QueuedMessage, RecordOwner, RecordValue, RestoreStep, StoredRecord,
 };
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{DefaultBodyLimit, Path, State};
 use core_types::limits::RECORD_INLINE_BYTES_MAX;
-use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId, feature_level};
+use core_types::{AccountId, Address, GroupId, MailboxGuid, SiteId, feature_level, hex};
 use directory::RecordType;
 use identity::administrators::Administrator;
 use identity::factors::Factors;
@@ -277,7 +277,7 @@ async fn add_list(context: &Context, list: &ListState) -> Result<(), AdminError>
 
 async fn enqueue(context: &Context, message: &QueuedMessage, bytes: &RecordValue) -> Result<(), AdminError> {
     let corrupt = || malformed(&format!("queue entry {:?}", message.id));
-    let entry = from_hex(&message.entry).and_then(|row| QueueEntry::from_row(&[], &row).ok());
+    let entry = hex::decode(&message.entry).and_then(|row| QueueEntry::from_row(&[], &row).ok());
     let (entry, bytes) = entry.zip(bytes.bytes()).ok_or_else(corrupt)?;
     let store = &context.store;
     store.check_room(entry.size).await?;

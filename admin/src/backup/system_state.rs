@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use admin_api::system_state::{
     AccountRecords, AccountState, AliasState, DomainState, ListState, QueuedMessage, RecordValue, StoredRecord,
-    SystemCursor, SystemPage, SystemState, to_hex,
+    SystemCursor, SystemPage, SystemState,
 };
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::{AccountId, BlobId, GroupId, QueueId};
+use core_types::{AccountId, BlobId, GroupId, QueueId, hex};
 use futures_util::future::join_all;
 use groupware::records::{COLLECTION, LOCK, OBJECT};
 use mailstore::StoreError;
@@ -213,7 +213,7 @@ fn queued(entry: &QueueEntry) -> Result<QueuedMessage, AdminError> {
         size: entry.size,
         from: entry.reverse_path.as_ref().map(ToString::to_string).unwrap_or_default(),
         to: waiting.map(|recipient| recipient.address.to_string()).collect(),
-        entry: to_hex(&entry.to_row().map_err(failed)?),
+        entry: hex::encode(&entry.to_row().map_err(failed)?),
     })
 }
 

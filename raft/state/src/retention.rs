@@ -61,9 +61,6 @@ pub enum Retention {
 }
 
 impl Retention {
-    /// The feature level of the op.
-    pub const LEVEL: u32 = 5;
-
     /// Whether it frees space.
     #[must_use]
     pub const fn frees_space(&self) -> bool {
