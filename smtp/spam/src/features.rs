@@ -6,10 +6,9 @@
 
 use mime::Kind;
 
-use crate::Rule;
 use crate::content::{Content, file_name};
-use crate::links::site;
 use crate::message::{Message, decode};
+use crate::{Rule, Suffixes, registered_domain};
 
 /// How many bits a feature has.
 pub(crate) const FEATURE_BITS: u32 = 24;
@@ -24,6 +23,8 @@ const ITEMS_MAX: usize = 30;
 /// A longer word is encoded data or noise, and counts only as being long.
 const WORD_CHARS_MAX: usize = 24;
 
+/// Stored models know a hosting provider as one site. Its customers are told apart by the host and the author.
+const SITE_SUFFIXES: Suffixes = Suffixes::Icann;
 /// Fields whose words count. Those that a mailing list adds are left out: spam sent through it would pass for ham.
 const WORD_FIELDS: [&str; 4] = ["from", "x-mailer", "user-agent", "x-priority"];
 /// Fields whose presence counts.
@@ -46,7 +47,7 @@ impl Features {
         out.text("body", body);
         for link in message.content.links.iter().take(ITEMS_MAX) {
             out.value("host", &link.host);
-            out.value("site", site(&link.host));
+            out.value("site", registered_domain(&link.host, SITE_SUFFIXES));
             out.value("top", link.host.rsplit('.').next().unwrap_or_default());
             out.words("path", &link.path);
         }
@@ -139,7 +140,7 @@ impl Collector {
         }
         if let Some(author) = &message.author {
             self.value("author", &author.address);
-            self.value("author site", site(author.domain()));
+            self.value("author site", registered_domain(author.domain(), SITE_SUFFIXES));
         }
         for (name, value) in [
             ("date", &message.envelope.date),
@@ -233,4 +234,27 @@ fn words(text: &str) -> impl Iterator<Item = Hash> {
             _ => Some(Hash::EMPTY),
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use core_types::UnixMillis;
+
+    use super::Collector;
+
+    #[test]
+    fn sites_have_the_names_that_stored_models_know() {
+        for site in ["blogspot.com", "github.io", "mofa.go.jp", "shop.co.uk"] {
+            let message = format!("From: a@ann.{site}\r\n\r\nhttps://www.ann.{site}/\r\n");
+            let hashes = crate::analyze(message.as_bytes(), UnixMillis(0)).features.hashes;
+            let mut stored = Collector(Vec::new());
+            stored.value("site", site);
+            stored.value("author site", site);
+            assert_eq!(
+                stored.0.iter().filter(|hash| hashes.contains(hash)).count(),
+                2,
+                "{site}"
+            );
+        }
+    }
 }

@@ -12,6 +12,7 @@ mod links;
 mod message;
 mod model;
 mod phrases;
+mod public_suffix;
 mod rules;
 mod script;
 mod sketch;
@@ -22,6 +23,7 @@ use core_types::UnixMillis;
 
 pub use crate::features::Features;
 pub use crate::model::{Class, Model, classify};
+pub use crate::public_suffix::{Suffixes, registered_domain};
 
 use crate::message::Message;
 

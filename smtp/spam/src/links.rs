@@ -6,7 +6,7 @@ use memchr::memmem;
 
 use crate::html::{split_at_first, starts_with};
 use crate::message::{Mailbox, Message};
-use crate::{Rule, matching, script};
+use crate::{Rule, Suffixes, matching, registered_domain, script};
 
 /// How many links of a message are examined.
 pub(crate) const LINKS_MAX: usize = 1000;
@@ -16,8 +16,6 @@ const HOSTS_MAX: usize = 64;
 const HOST_BYTES_MAX: usize = 253;
 /// How much of a link's path and query is kept.
 const PATH_BYTES_MAX: usize = 512;
-/// Labels under which a country registers names, as in `co.uk`.
-const SECOND_LEVELS: [&str; 11] = ["ac", "co", "com", "edu", "go", "gov", "gv", "ne", "net", "or", "org"];
 /// Endings that make a link's text a host name even without `www.`. Others are often file types.
 const PLAIN_ENDINGS: [&str; 9] = [".com", ".org", ".gov", ".edu", ".de", ".fr", ".uk", ".nl", ".jp"];
 
@@ -147,16 +145,9 @@ fn parse_ipv4(name: &str) -> Option<Ipv4Addr> {
     Some(address.into())
 }
 
-/// The registered domain of a host, guessed without the public suffix list. An address is its own site.
+/// The site of a host as a browser sees it: two customers of one hosting provider are two sites.
 pub(crate) fn site(host: &str) -> &str {
-    let mut labels = host.rsplit('.');
-    let (top, second) = (labels.next().unwrap_or_default(), labels.next().unwrap_or_default());
-    if top.bytes().all(|byte| byte.is_ascii_digit()) {
-        return host;
-    }
-    let dots = 1 + usize::from(top.len() == 2 && SECOND_LEVELS.contains(&second));
-    let start = host.rmatch_indices('.').nth(dots).map_or(0, |(at, _)| at + 1);
-    host.get(start..).unwrap_or(host)
+    registered_domain(host, Suffixes::All)
 }
 
 /// Adds the URLs that a mail client would make clickable in a text.

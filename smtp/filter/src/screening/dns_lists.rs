@@ -16,13 +16,12 @@ use futures_util::future::join_all;
 use mailauth::is_private;
 use parking_lot::Mutex;
 use smtp_proto::{Enhanced, Reply};
-use spam::Rule;
+use spam::{Rule, Suffixes, registered_domain};
 use tokio::time::{Instant, timeout};
 use worker::Worker;
 
 use super::Refusal;
 use super::dns_list_syntax::{List, ListKind, parse, public_name};
-use super::identity::ancestors;
 use super::memo::Memo;
 use super::soft_state::id_of;
 
@@ -269,21 +268,29 @@ fn reversed(address: IpAddr) -> String {
 }
 
 /// The registered domains first, so that many hosts of one domain cannot hide another. IP addresses are left out.
+///
+/// Lists such as SURBL hold the domain that a registrar sold, and sometimes a hosting provider's customer below it.
 fn link_names(hosts: &[String]) -> Vec<&str> {
     let is_name = |host: &&str| host.contains('.') && !host.contains(':') && host.parse::<IpAddr>().is_err();
     let hosts = hosts.iter().map(|host| host.trim_end_matches('.')).filter(is_name);
     let mut seen = BTreeSet::new();
-    let names = hosts.clone().map(registered_domain).chain(hosts);
+    let domains = |suffixes| hosts.clone().map(move |host| registered_domain(host, suffixes));
+    let names = domains(Suffixes::Icann).chain(domains(Suffixes::All)).chain(hosts);
     names.filter(|name| seen.insert(*name)).take(LINK_NAMES_MAX).collect()
 }
 
-/// The last two labels, or three below the usual second levels of countries, such as `co.uk`.
-fn registered_domain(host: &str) -> &str {
-    const SECOND_LEVELS: [&str; 9] = ["ac", "co", "com", "edu", "gov", "ne", "net", "or", "org"];
-    let mut labels = host.rsplit('.');
-    let is_country = labels.next().is_some_and(|top| top.len() == 2);
-    let has_second_level = is_country && labels.next().is_some_and(|label| SECOND_LEVELS.contains(&label));
-    let dots = if has_second_level { 2 } else { 1 };
-    let mut names = ancestors(host);
-    names.find(|name| name.matches('.').count() <= dots).unwrap_or(host)
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn registered_domains_are_queried_before_hosted_sites_and_hosts() {
+        let hosts = ["www.ann.github.io", "192.0.2.7", "www.mofa.go.jp."].map(str::to_owned);
+        let expected = [
+            "github.io",
+            "mofa.go.jp",
+            "ann.github.io",
+            "www.ann.github.io",
+            "www.mofa.go.jp",
+        ];
+        assert_eq!(super::link_names(&hosts), expected);
+    }
 }
