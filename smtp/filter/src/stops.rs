@@ -13,6 +13,7 @@ use core_types::{AccountId, Address, BoxFuture};
 use directory::{Account, LookupError, Recipient, RecordError, RecordType};
 use identity::tenants::cluster_domains;
 use mailstore::{DeliverTo, EnvelopeFrom, MailStore, StoreError};
+use mime::compose::{Body, Composer};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
@@ -60,7 +61,7 @@ struct Pending {
 /// A record of the cluster, named by the account's id, so that one listing finds them all.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
-struct StopRecord(StoppedAccount);
+pub struct StopRecord(StoppedAccount);
 
 impl RecordType for StopRecord {
     const KIND: &'static str = "filter-stop";
@@ -216,21 +217,24 @@ impl Stops {
         };
         let StoppedAccount { address, reason, .. } = &pending.stop;
         let (recipient, domain, id) = (&to.address, &to.address.domain, self.store.new_message_guid());
-        let date = mime::format_date(self.store.clock().now());
         let text = format!(
-            "Return-Path: <>\r\nFrom: Everpost <MAILER-DAEMON@{domain}>\r\nTo: {recipient}\r\nDate: {date}\r\n\
-             Message-ID: <{id}@{domain}>\r\nSubject: An account was stopped for sending spam\r\n\
-             Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\nContent-Type: text/plain; charset=utf-8\r\n\
-             Content-Transfer-Encoding: 8bit\r\n\r\n\
-             {address} may not send mail any more:\r\n{reason}.\r\n\
+            "{address} may not send mail any more:\r\n{reason}.\r\n\
              Its password may have been stolen. It still receives mail.\r\n\r\n\
              1. See what it sent:    everpost trace --from {address}\r\n\
              2. Check the queue:     everpost queue list --sender {address}\r\n\
              3. Change its password: everpost account passwd {address}\r\n\
              4. Let it send again:   everpost filter resume {address}\r\n"
         );
+        let bytes = Composer::with_return_path(None)
+            .from("Everpost", &format!("MAILER-DAEMON@{domain}"))
+            .to(&recipient.to_string())
+            .date(self.store.clock().now())
+            .message_id(&format!("{id}@{domain}"))
+            .subject("An account was stopped for sending spam")
+            .field("Auto-Submitted", "auto-generated")
+            .finish(Body::text(&text));
         let mut ingest = self.store.ingest();
-        ingest.write(text.as_bytes()).await?;
+        ingest.write(&bytes).await?;
         let message = self.store.finish_ingest(ingest).await?;
         let results = self
             .store

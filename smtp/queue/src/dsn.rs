@@ -5,6 +5,7 @@
 //! one that the returned message cannot know. Not here: when a report is due, and to whom it goes.
 
 use core_types::{Address, BlobId, UnixMillis};
+use mime::compose::{Body, Composer};
 use relay::Status;
 use state::rows::QueueEntry;
 
@@ -124,24 +125,16 @@ impl StatusReport<'_> {
     /// The report as a message, with the null reverse-path in front.
     #[must_use]
     pub fn to_message(&self) -> Vec<u8> {
-        let boundary = format!("report-{}", self.id);
         let mut text = String::new();
         self.human_readable_part(&mut text);
-        let mut out = format!(
-            "--{boundary}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: {}\r\n\r\n{text}",
-            encoding(text.as_bytes())
-        );
         let mut status = String::new();
         self.machine_readable_part(&mut status);
         // RFC 6533 3: what is not ASCII needs the newer type.
         let status_type = if status.is_ascii() {
             "message/delivery-status"
         } else {
-            "message/global-delivery-status\r\nContent-Transfer-Encoding: 8bit"
+            "message/global-delivery-status"
         };
-        out.push_str(&format!(
-            "\r\n--{boundary}\r\nContent-Type: {status_type}\r\n\r\n{status}"
-        ));
         // RFC 6533 5: what came with SMTPUTF8 and uses it has types of its own.
         let is_global = |bytes: &[u8]| self.origin.smtputf8 && !bytes.is_ascii() && std::str::from_utf8(bytes).is_ok();
         let (kind, bytes) = match self.returned {
@@ -150,23 +143,16 @@ impl StatusReport<'_> {
             Returned::Header(bytes) if is_global(bytes) => ("message/global-headers", bytes),
             Returned::Header(bytes) => ("text/rfc822-headers", bytes),
         };
-        out.push_str(&format!(
-            "\r\n--{boundary}\r\nContent-Type: {kind}\r\nContent-Transfer-Encoding: {}\r\n\r\n",
-            encoding(bytes)
-        ));
-        // RFC 2045 6.4: the whole is what its parts are.
-        let whole = encoding(out.as_bytes()).max(encoding(bytes));
-        let header = self.header(&boundary, whole);
-        [
-            header.as_bytes(),
-            out.as_bytes(),
-            bytes,
-            format!("\r\n--{boundary}--\r\n").as_bytes(),
-        ]
-        .concat()
+        let parts = vec![
+            Body::text(&text),
+            Body::unencoded(status_type, status.as_bytes()),
+            Body::unencoded(kind, bytes),
+        ];
+        let boundary = format!("report-{}", self.id);
+        self.header().finish(Body::report("delivery-status", &boundary, parts))
     }
 
-    fn header(&self, boundary: &str, encoding: &str) -> String {
+    fn header(&self) -> Composer {
         let Self {
             hostname,
             id,
@@ -185,15 +171,14 @@ impl StatusReport<'_> {
         } else {
             "Your message was delivered"
         };
-        // RFC 3834 5: so that no program answers this answer.
-        format!(
-            "Return-Path: <>\r\nFrom: Mail delivery <MAILER-DAEMON@{hostname}>\r\nTo: <{}>\r\nSubject: {subject}\r\n\
-             Date: {}\r\nMessage-ID: <{id}@{hostname}>\r\nAuto-Submitted: auto-replied\r\nMIME-Version: 1.0\r\n\
-             Content-Type: multipart/report; report-type=delivery-status;\r\n\tboundary=\"{boundary}\"\r\n\
-             Content-Transfer-Encoding: {encoding}\r\n\r\n",
-            line(&to),
-            mime::format_date(*now),
-        )
+        Composer::with_return_path(None)
+            .from("Mail delivery", &format!("MAILER-DAEMON@{hostname}"))
+            .to(&to)
+            .subject(subject)
+            .date(*now)
+            .message_id(&format!("{id}@{hostname}"))
+            // RFC 3834 5: so that no program replies to the report.
+            .field("Auto-Submitted", "auto-replied")
     }
 
     fn human_readable_part(&self, out: &mut String) {
@@ -288,11 +273,6 @@ fn line(text: &str) -> String {
 /// Characters of one value; four octets each at most leave room for the field's name.
 const LINE_CHARS_MAX: usize = 200;
 
-/// How octets are labelled (RFC 2045 6.2).
-fn encoding(bytes: &[u8]) -> &'static str {
-    if bytes.is_ascii() { "7bit" } else { "8bit" }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -338,16 +318,15 @@ mod tests {
         );
         assert_eq!(
             text,
-            "Return-Path: <>\r\nFrom: Mail delivery <MAILER-DAEMON@mx.example.test>\r\nTo: <sender@example.org>\r\n\
+            "Return-Path: <>\r\nFrom: \"Mail delivery\" <MAILER-DAEMON@mx.example.test>\r\nTo: <sender@example.org>\r\n\
              Subject: Your message could not be delivered\r\nDate: Sun, 9 Sep 2001 01:56:40 +0000\r\n\
              Message-ID: <0123@mx.example.test>\r\nAuto-Submitted: auto-replied\r\nMIME-Version: 1.0\r\n\
-             Content-Type: multipart/report; report-type=delivery-status;\r\n\tboundary=\"report-0123\"\r\n\
-             Content-Transfer-Encoding: 7bit\r\n\r\n\
+             Content-Type: multipart/report; report-type=delivery-status;\r\n boundary=report-0123\r\n\r\n\
              --report-0123\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: 7bit\r\n\r\n\
              This is the mail server mx.example.test.\r\n\r\n\
              Your message to <user@example.test> could not be delivered:\r\n    expired???Action: delivered\r\n\r\n\
              The header of the message is below.\r\n\
-             \r\n--report-0123\r\nContent-Type: message/delivery-status\r\n\r\n\
+             \r\n--report-0123\r\nContent-Type: message/delivery-status\r\nContent-Transfer-Encoding: 7bit\r\n\r\n\
              Original-Envelope-Id: env??X: 1\r\nReporting-MTA: dns; mx.example.test\r\n\
              Arrival-Date: Sun, 9 Sep 2001 01:46:40 +0000\r\n\r\n\
              Original-Recipient: rfc822;list@example.test\r\nFinal-Recipient: rfc822; user@example.test\r\n\
@@ -358,7 +337,7 @@ mod tests {
         );
     }
 
-    fn told(reported: Reported<'_>, smtputf8: bool, header: &str) -> String {
+    fn report_for(reported: Reported<'_>, smtputf8: bool, header: &str) -> String {
         let report = StatusReport {
             hostname: "mx.example.test",
             id: "0123",
@@ -390,7 +369,7 @@ mod tests {
             retry_until: Some(UnixMillis(1_000_400_000_000)),
             ..Reported::delivered(&address, None)
         };
-        let text = told(delayed, false, "");
+        let text = report_for(delayed, false, "");
         assert!(
             text.contains(
                 "\r\nFinal-Recipient: rfc822; user@other.example\r\nAction: delayed\r\nStatus: 4.2.2\r\n\
@@ -408,7 +387,7 @@ mod tests {
             action: Action::Relayed,
             ..Reported::delivered(&address, None)
         };
-        assert!(told(relayed, false, "").contains("Action: relayed\r\nStatus: 2.0.0\r\nLast-Attempt-Date"));
+        assert!(report_for(relayed, false, "").contains("Action: relayed\r\nStatus: 2.0.0\r\nLast-Attempt-Date"));
     }
 
     #[test]
@@ -421,7 +400,7 @@ mod tests {
             remote: Some("mx.other.example [192.0.2.1]:25"),
             ..Reported::delivered(&address, None)
         };
-        assert!(told(refused, false, "").contains(
+        assert!(report_for(refused, false, "").contains(
             "Remote-MTA: dns; mx.other.example\r\nDiagnostic-Code: x-everpost; the message is larger than the server takes\r\n"
         ));
     }
@@ -430,7 +409,7 @@ mod tests {
     fn an_original_address_that_is_not_ascii_has_the_types_of_rfc_6533() {
         let address = Address::parse("user@other.example").unwrap();
         for original in ["rfc822;jörg@example.test", "utf-8;jörg@example.test"] {
-            let text = told(Reported::delivered(&address, Some(original)), false, "");
+            let text = report_for(Reported::delivered(&address, Some(original)), false, "");
             for expected in [
                 "Content-Type: message/global-delivery-status\r\n",
                 "Original-Recipient: utf-8;jörg@example.test\r\nFinal-Recipient: rfc822; user@other.example\r\n",
@@ -443,7 +422,7 @@ mod tests {
     #[test]
     fn what_is_not_ascii_has_the_types_of_rfc_6533() {
         let address = Address::parse("jörg@other.example").unwrap();
-        let text = told(Reported::delivered(&address, None), true, "Subject: ü\r\n");
+        let text = report_for(Reported::delivered(&address, None), true, "Subject: ü\r\n");
         for expected in [
             "Content-Type: message/global-delivery-status\r\n",
             "Final-Recipient: utf-8; jörg@other.example\r\n",

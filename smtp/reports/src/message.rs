@@ -1,9 +1,8 @@
 //! The message that carries a report (RFC 7489 7.2.1.1, RFC 8460 5.3).
 
 use admin_types::reports::ReportKind;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use core_types::{Address, UnixMillis};
+use mime::compose::{Body, Composer};
 
 /// What a report says about itself.
 pub(crate) struct Heading {
@@ -24,41 +23,35 @@ impl Heading {
         format!("{}@{}", self.id, self.from.domain)
     }
 
-    pub(crate) fn message(&self, to: &[Address], gzipped: &[u8], now: UnixMillis) -> String {
+    pub(crate) fn message(&self, to: &[Address], gzipped: &[u8], now: UnixMillis) -> Vec<u8> {
         let Self { domain, from, id, .. } = self;
         let (submitter, report_id) = (&from.domain, self.report_id());
-        let (title, subject_id, head, media_type, extension) = match self.kind {
-            ReportKind::Dmarc => (
-                "a DMARC aggregate report",
-                id,
-                "Content-Type: multipart/mixed".to_owned(),
-                "application/gzip",
-                "xml",
-            ),
-            ReportKind::Tls => (
-                "an SMTP TLS report",
-                &report_id,
-                format!(
-                    "TLS-Report-Domain: {domain}\r\nTLS-Report-Submitter: {submitter}\r\nTLS-Required: No\r\n\
-                     Content-Type: multipart/report; report-type=\"tlsrpt\""
-                ),
-                "application/tlsrpt+gzip",
-                "json",
-            ),
+        let (title, subject_id, media_type, extension) = match self.kind {
+            ReportKind::Dmarc => ("a DMARC aggregate report", id, "application/gzip", "xml"),
+            ReportKind::Tls => ("an SMTP TLS report", &report_id, "application/tlsrpt+gzip", "json"),
         };
-        let to: Vec<String> = to.iter().map(Address::to_string).collect();
-        let lines: Vec<String> = gzipped.chunks(57).map(|line| STANDARD.encode(line)).collect();
-        let (to, content, date) = (to.join(",\r\n "), lines.join("\r\n"), mime::format_date(now));
+        let subject = format!("Report Domain: {domain} Submitter: {submitter} Report-ID: <{subject_id}>");
+        let header = Composer::with_return_path(Some(from))
+            .from("", &from.to_string())
+            .addresses("To", to)
+            .date(now)
+            .message_id(&report_id)
+            .subject(&subject)
+            .field("Auto-Submitted", "auto-generated");
         let (begin, end) = (self.begin / 1000, self.end / 1000);
-        format!(
-            "Return-Path: <{from}>\r\nFrom: {from}\r\nTo: {to}\r\nDate: {date}\r\nMessage-ID: <{report_id}>\r\n\
-             Subject: Report Domain: {domain}\r\n Submitter: {submitter}\r\n Report-ID: <{subject_id}>\r\n\
-             Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n{head};\r\n boundary=\"=_{id}\"\r\n\r\n\
-             --=_{id}\r\nContent-Type: text/plain; charset=us-ascii\r\n\r\n\
-             This is {title} for {domain} from {submitter}.\r\n\r\n\
-             --=_{id}\r\nContent-Type: {media_type}\r\nContent-Transfer-Encoding: base64\r\n\
-             Content-Disposition: attachment;\r\n filename=\"{submitter}!{domain}!{begin}!{end}!{id}.{extension}.gz\"\r\n\
-             \r\n{content}\r\n--=_{id}--\r\n"
-        )
+        let file_name = format!("{submitter}!{domain}!{begin}!{end}!{id}.{extension}.gz");
+        let parts = vec![
+            Body::text(&format!("This is {title} for {domain} from {submitter}.\n")),
+            Body::attachment(media_type, &file_name, gzipped),
+        ];
+        let boundary = format!("=_{id}");
+        match self.kind {
+            ReportKind::Dmarc => header.finish(Body::multipart("mixed", &boundary, parts)),
+            ReportKind::Tls => header
+                .field("TLS-Report-Domain", domain)
+                .field("TLS-Report-Submitter", submitter.as_str())
+                .field("TLS-Required", "No")
+                .finish(Body::report("tlsrpt", &boundary, parts)),
+        }
     }
 }

@@ -252,7 +252,7 @@ impl Reports {
         }
         let mut ingest = store.ingest();
         ingest
-            .write(heading.message(addresses, gzipped, store.clock().now()).as_bytes())
+            .write(&heading.message(addresses, gzipped, store.clock().now()))
             .await?;
         let message = store.finish_ingest(ingest).await?;
         let from = EnvelopeFrom {

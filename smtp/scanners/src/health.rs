@@ -8,6 +8,7 @@ use admin_types::scanners::{OnFailure, Protocol};
 use admin_types::{Check, HealthCode};
 use core_types::{Address, BoxFuture};
 use futures_util::future::join_all;
+use mime::compose::{Body, Composer};
 use tokio::time::{Instant, sleep};
 use worker::Worker;
 
@@ -22,12 +23,9 @@ const FAILURE_MEMORY: Duration = Duration::from_secs(300);
 /// The time for a test. It stays below the command line's timeout.
 pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(40);
 /// The EICAR test file in base64, which keeps virus scanners from flagging this program.
-const EICAR: &str = "Content-Type: application/octet-stream; name=eicar.txt\r\n\
-    Content-Transfer-Encoding: base64\r\n\r\n\
-    WDVPIVAlQEFQWzRcUFpYNTQoUF4pN0NDKTd9JEVJQ0FSLVNUQU5EQVJE\r\nLUFOVElWSVJVUy1URVNULUZJTEUhJEgrSCo=\r\n";
-const GTUBE: &str = "Content-Type: text/plain\r\n\r\n\
-    XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n";
-const HARMLESS: &str = "Content-Type: text/plain\r\n\r\nEverpost tests a scanner with this message.\r\n";
+const EICAR: &[u8] = b"WDVPIVAlQEFQWzRcUFpYNTQoUF4pN0NDKTd9JEVJQ0FSLVNUQU5EQVJELUFOVElWSVJVUy1URVNULUZJTEUhJEgrSCo=";
+const GTUBE: &str = "XJS*C4JDBQADN1.NSBN3*2IDNEN*GTUBE-STANDARD-ANTI-UBE-TEST-EMAIL*C.34X\r\n";
+const HARMLESS: &str = "Everpost tests a scanner with this message.\r\n";
 
 /// What went wrong last.
 #[derive(Default)]
@@ -116,10 +114,14 @@ impl Scanners {
             let scanned = within(time, self.scan_sample(definition, content, time)).await;
             scanned.map_err(|failure| format!("{failure}{}", advice(&failure)))
         };
-        let harmless = scan(HARMLESS).await?;
+        let harmless = scan(Body::text(HARMLESS)).await?;
         let (sample, name) = match definition.scanner.protocol {
-            Protocol::Clamd => (EICAR, "EICAR test virus"),
-            Protocol::Rspamd | Protocol::Spamd => (GTUBE, "GTUBE test spam"),
+            Protocol::Clamd => {
+                let file = mime::decode_transfer(EICAR, &mime::Encoding::Base64).bytes;
+                let sample = Body::attachment("application/octet-stream", "eicar.txt", &file);
+                (sample, "EICAR test virus")
+            }
+            Protocol::Rspamd | Protocol::Spamd => (Body::text(GTUBE), "GTUBE test spam"),
             // These may quarantine a sample or report it to someone.
             Protocol::Milter => return Ok(describe(&harmless.verdict)),
             Protocol::Smtp | Protocol::Lmtp if harmless.replacement.is_some() => {
@@ -142,20 +144,21 @@ impl Scanners {
         Ok(format!("{}, and {detects} the {name}", describe(&harmless.verdict)))
     }
 
-    async fn scan_sample(&self, definition: &Definition, content: &str, time: Duration) -> Result<Scanned, Failure> {
+    async fn scan_sample(&self, definition: &Definition, content: Body, time: Duration) -> Result<Scanned, Failure> {
         let (store, hostname) = (&self.0.store, self.0.hostname.as_str());
-        let (id, date) = (
-            store.new_message_guid().to_string(),
-            mime::format_date(store.clock().now()),
-        );
-        let postmaster = format!("postmaster@{hostname}");
-        let text = format!(
-            "Received: from {hostname} ([127.0.0.1])\r\n\tby {hostname} with ESMTP id {id};\r\n\t{date}\r\n\
-             From: {postmaster}\r\nTo: {postmaster}\r\nSubject: Scanner test\r\nDate: {date}\r\n\
-             Message-ID: <{id}@{hostname}>\r\nMIME-Version: 1.0\r\n{content}"
-        );
+        let (id, now) = (store.new_message_guid().to_string(), store.clock().now());
+        let (postmaster, date) = (format!("postmaster@{hostname}"), mime::format_date(now));
+        let received = format!("from {hostname} ([127.0.0.1]) by {hostname} with ESMTP id {id}; {date}");
+        let bytes = Composer::new()
+            .field("Received", &received)
+            .from("", &postmaster)
+            .to(&postmaster)
+            .subject("Scanner test")
+            .date(now)
+            .message_id(&format!("{id}@{hostname}"))
+            .finish(content);
         let mut ingest = store.ingest();
-        ingest.write(text.as_bytes()).await?;
+        ingest.write(&bytes).await?;
         let message = store.finish_ingest(ingest).await?;
         let address = Address::parse(&postmaster).or_else(|_| Address::parse("postmaster@localhost"));
         let recipients = Vec::from_iter(address);

@@ -1,8 +1,7 @@
 //! The mail around an iTIP message (RFC 6047 2), and the report of a failure. No I/O.
 
 use core_types::UnixMillis;
-use jmap_message::{Draft, Piece};
-use serde_json::{Value, json};
+use mime::compose::{Body, Composer};
 use vobject::chrono::{NaiveDateTime, TimeDelta};
 use vobject::{Component, Time};
 
@@ -43,42 +42,33 @@ impl Letter {
             .map(|it| describe(it, purpose))
             .collect();
         let text = format!("{who} {verb}: {}\n\n{}", title(&event), details.join("\n"));
-        let copied = format!("header:{COPIED}:asText");
-        self.compose(json!({
-            "from": [{"name": (!name.is_empty()).then_some(name), "email": self.from}],
-            "subject": format!("{topic}: {}", title(&event)),
-            copied: is_copied.then_some("yes"),
-            "bodyValues": {"text": {"value": text}, "calendar": {"value": calendar}},
-            "bodyStructure": {"type": "multipart/alternative", "subParts": [
-                {"partId": "text"},
-                {"partId": "calendar", "type": format!("text/calendar; method={}", event.method())},
-            ]},
-        }))
+        let mut header = self.header(Composer::new(), name, &format!("{topic}: {}", title(&event)));
+        if is_copied {
+            header = header.field(COPIED, "yes");
+        }
+        let parts = vec![
+            Body::text(&text),
+            Body::typed_text("text/calendar", &[("method", &event.method())], calendar),
+        ];
+        let boundary = format!("=_{:032x}", self.random);
+        Ok(header.finish(Body::multipart("alternative", &boundary, parts)))
     }
 
-    pub(crate) fn failure_report(&self, event: &Series, failures: &[String]) -> Result<Vec<u8>, Error> {
+    pub(crate) fn failure_report(&self, event: &Series, failures: &[String]) -> Vec<u8> {
         let (title, failures) = (title(event), failures.join("\n"));
         let text = format!("Your calendar's message about \"{title}\" did not reach:\n\n{failures}\n");
-        let message = self.compose(json!({
-            "from": [{"email": self.from}],
-            "subject": format!("Not delivered: {title}"),
-            "header:Auto-Submitted:asText": "auto-generated",
-            "bodyValues": {"text": {"value": text}},
-            "bodyStructure": {"partId": "text"},
-        }))?;
-        Ok([b"Return-Path: <>\r\n".to_vec(), message].concat())
+        self.header(Composer::with_return_path(None), "", &format!("Not delivered: {title}"))
+            .field("Auto-Submitted", "auto-generated")
+            .finish(Body::text(&text))
     }
 
-    fn compose(&self, mut email: Value) -> Result<Vec<u8>, Error> {
-        let mut email = email.as_object_mut().map(std::mem::take).unwrap_or_default();
-        email.insert("to".to_owned(), json!([{"email": self.to}]));
-        let draft = Draft::compose(email, self.now, self.random, &self.domain);
-        let draft = draft.map_err(|_| vobject::Error::Invalid("the event cannot be written as a mail".to_owned()))?;
-        let bytes = draft.pieces.into_iter().flat_map(|piece| match piece {
-            Piece::Bytes(bytes) => bytes,
-            Piece::Blob(_) => Vec::new(),
-        });
-        Ok(bytes.collect())
+    fn header(&self, start: Composer, name: &str, subject: &str) -> Composer {
+        start
+            .from(name, &self.from)
+            .to(&self.to)
+            .subject(subject)
+            .date(self.now)
+            .message_id(&format!("{:032x}@{}", self.random, self.domain))
     }
 }
 

@@ -320,7 +320,7 @@ impl Scheduling {
             address.to_string(),
         );
         let event = self.parse(message.calendar.clone().into()).await?;
-        let report = self.ingest(&letter.failure_report(&event, failures)?).await?;
+        let report = self.ingest(&letter.failure_report(&event, failures)).await?;
         let to = [DeliverTo {
             address,
             accounts: vec![account.clone()],

@@ -7,6 +7,8 @@
 //! Every input is accepted. Whatever passes a limit of `core_types::limits` becomes one opaque leaf or is left out;
 //! time is linear in the message, memory does not depend on its bodies, and nothing recurses.
 //!
+//! [`compose`] writes messages.
+//!
 //! Not here: IO, what a client is told, unpacking of archives (never done).
 
 mod address_list;
@@ -14,6 +16,7 @@ mod binary;
 mod cache;
 mod charset;
 mod collate;
+pub mod compose;
 mod content;
 mod date;
 mod decode;

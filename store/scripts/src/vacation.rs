@@ -1,10 +1,9 @@
 //! The vacation setting: an automatic reply for users who write no script.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use core_types::UnixMillis;
+use core_types::{BoxFuture, UnixMillis};
 use directory::RecordType;
 use mailstore::{AccountMail, StoreError};
+use mime::compose::Body;
 use serde::{Deserialize, Serialize};
 use state::records::{Expected, MergePolicy, RecordChange, RecordKey};
 
@@ -64,16 +63,15 @@ impl Vacation {
     }
 }
 
-/// A `multipart/alternative` entity. Base64 cannot contain its boundary.
+/// A `multipart/alternative` entity. Its octets are part of the stored id that limits replies to one per period
+/// (RFC 5230 4.2), so a change sends each sender another reply.
 fn alternatives(text: &str, html: &str) -> String {
-    let mut entity = "Content-Type: multipart/alternative; boundary=reply\r\n\r\n".to_owned();
-    for (subtype, body) in [("plain", text), ("html", html)] {
-        entity.extend(["--reply\r\nContent-Type: text/", subtype, "; charset=utf-8\r\n"]);
-        entity.push_str("Content-Transfer-Encoding: base64\r\n\r\n");
+    let parts = [("text/plain", text), ("text/html", html)].map(|(media_type, body)| {
         let body = body.lines().collect::<Vec<_>>().join("\r\n");
-        entity.extend(body.as_bytes().chunks(57).map(|line| STANDARD.encode(line) + "\r\n"));
-    }
-    entity + "--reply--\r\n"
+        Body::base64_part(media_type, &[("charset", "utf-8")], body.as_bytes())
+    });
+    let entity = Body::multipart("alternative", "reply", parts.into());
+    String::from_utf8_lossy(&entity.into_bytes()).into_owned()
 }
 
 impl Scripts {
@@ -84,29 +82,47 @@ impl Scripts {
     }
 
     /// Replaces the vacation setting, or switches it off.
-    pub async fn set_vacation(&self, vacation: Option<Vacation>) -> Result<(), ScriptError> {
-        if let Some(vacation) = vacation {
-            let size = vacation.text.len() + vacation.subject.as_ref().map_or(0, String::len);
-            if size as u64 > VACATION_BYTES_MAX {
-                return Err(ScriptError::TooLarge(VACATION_BYTES_MAX));
+    pub fn set_vacation(&self, vacation: Option<Vacation>) -> BoxFuture<'_, Result<(), ScriptError>> {
+        Box::pin(async move {
+            if let Some(vacation) = vacation {
+                let size = vacation.text.len() + vacation.subject.as_ref().map_or(0, String::len);
+                if size as u64 > VACATION_BYTES_MAX {
+                    return Err(ScriptError::TooLarge(VACATION_BYTES_MAX));
+                }
+                if vacation
+                    .html
+                    .as_ref()
+                    .is_some_and(|html| html.len() as u64 > HTML_BYTES_MAX)
+                {
+                    return Err(ScriptError::TooLarge(HTML_BYTES_MAX));
+                }
+                self.check(vacation.to_script().as_bytes()).await?;
+                self.mail.sync().await?;
+                let mut record = self.mail.load::<Vacation>(VACATION).await?;
+                record.value = vacation;
+                self.mail.save(record).await?;
+            } else {
+                let delete =
+                    RecordChange::delete(RecordKey::new(STATE_KIND, VACATION), Expected::Any, Vacation::POLICY);
+                self.mail.change_records(vec![delete]).await?;
             }
-            if vacation
-                .html
-                .as_ref()
-                .is_some_and(|html| html.len() as u64 > HTML_BYTES_MAX)
-            {
-                return Err(ScriptError::TooLarge(HTML_BYTES_MAX));
-            }
-            self.check(vacation.to_script().as_bytes()).await?;
-            self.mail.sync().await?;
-            let mut record = self.mail.load::<Vacation>(VACATION).await?;
-            record.value = vacation;
-            self.mail.save(record).await?;
-        } else {
-            let delete = RecordChange::delete(RecordKey::new(STATE_KIND, VACATION), Expected::Any, Vacation::POLICY);
-            self.mail.change_records(vec![delete]).await?;
-        }
-        marker::update(&self.mail).await;
-        Ok(())
+            marker::update(&self.mail).await;
+            Ok(())
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_html_reply_keeps_the_octets_that_identify_it() {
+        let fields = "charset=utf-8\r\nContent-Transfer-Encoding: base64\r\n\r\n";
+        let expected = format!(
+            "Content-Type: multipart/alternative; boundary=reply\r\n\r\n\
+             --reply\r\nContent-Type: text/plain; {fields}\
+             --reply\r\nContent-Type: text/html; {fields}{}\r\nPHA+\r\n--reply--\r\n",
+            "PHA+".repeat(19)
+        );
+        assert_eq!(super::alternatives("", &"<p>".repeat(20)), expected);
     }
 }

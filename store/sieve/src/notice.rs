@@ -1,9 +1,9 @@
 //! The message that tells a sender of a `reject` or `ereject` which could not be given in the SMTP session (RFC 5429).
 
 use core_types::Address;
+use mime::compose::Body;
 
-use crate::compose::Draft;
-use crate::{Environment, Outgoing};
+use crate::{Environment, Outgoing, compose};
 
 /// How much of the rejected message's header is returned. Its body never is, because the sender may be forged.
 const HEADER_BYTES_MAX: usize = 4096;
@@ -19,10 +19,9 @@ pub fn rejection_notice(
     extended: bool,
 ) -> Option<Outgoing> {
     let (recipients, rejecter) = (vec![environment.sender.clone()?], &environment.recipient);
-    let mut draft = Draft::new(environment, usize::MAX, "", author, "Your message was rejected");
-    draft.addresses("To", &recipients);
-    draft.field("Auto-Submitted", "auto-replied");
-    draft.field("MIME-Version", "1.0");
+    let notice = compose::header(environment, usize::MAX, "", author, "Your message was rejected")
+        .addresses("To", &recipients)
+        .field("Auto-Submitted", "auto-replied");
     let address_type = if rejecter.is_ascii() { "rfc822" } else { "utf-8" };
     let recipient = format!("Final-Recipient: {address_type}; {rejecter}\r\n");
     let (report_type, report) = if extended {
@@ -37,19 +36,17 @@ pub fn rejection_notice(
         ("disposition-notification", report)
     };
     // Neither the sender nor the script can know it.
-    let boundary = format!("=_{}", environment.guid);
-    let content_type = format!("multipart/report; report-type={report_type};\r\n boundary=\"{boundary}\"");
-    draft.field("Content-Type", &content_type);
-    let parts = [
-        Draft::text_part(&format!("Your message to {rejecter} was rejected:\n\n{reason}")),
-        format!("Content-Type: message/{report_type}\r\n\r\n{report}"),
-        format!("Content-Type: text/rfc822-headers\r\n\r\n{}", returned_fields(header)),
+    let boundary = format!("report-{}", environment.guid);
+    let parts = vec![
+        compose::text(&format!("Your message to {rejecter} was rejected:\n\n{reason}")),
+        Body::unencoded(&format!("message/{report_type}"), report.as_bytes()),
+        Body::unencoded("text/rfc822-headers", returned_fields(header).as_bytes()),
     ];
     Some(Outgoing {
         sender: None,
         author: author.clone(),
         recipients,
-        message: draft.with_parts(&boundary, &parts),
+        message: compose::finish(notice, Body::report(report_type, &boundary, parts)),
     })
 }
 

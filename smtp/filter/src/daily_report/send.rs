@@ -12,6 +12,7 @@ use admin_types::settings::ON;
 use core_types::{Address, BlobId, BoxFuture, GroupId};
 use directory::{Account, RecordType, Typed};
 use mailstore::{DeliverTo, EnvelopeFrom};
+use mime::compose::{Body, Composer};
 use serde::{Deserialize, Serialize};
 use state::ReadError;
 use state::directory::{Reader, Resolution};
@@ -24,7 +25,7 @@ use crate::hold::Error;
 
 /// The latest scheduled report.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Schedule {
+pub struct Schedule {
     /// In days since 1970; 0 before the first report.
     day: u64,
     /// The group whose queue is to get it, until it is there.
@@ -153,15 +154,16 @@ impl DailyReport {
             .iter()
             .max_by_key(|row| (row.domain == to.address.domain, row.address_count));
         let domain = own.map_or(&to.address.domain, |row| &row.domain);
-        let (date, id) = (mime::format_date(store.clock().now()), u128::from_be_bytes(name));
-        let text = format!(
-            "Return-Path: <>\nFrom: Everpost <postmaster@{domain}>\nTo: {}\nSubject: {}\nDate: {date}\n\
-             Message-ID: <{id:032x}@{domain}>\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
-             Content-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: 8bit\n\n{}",
-            to.address, report.subject, report.text
-        );
+        let bytes = Composer::with_return_path(None)
+            .from("Everpost", &format!("postmaster@{domain}"))
+            .to(&to.address.to_string())
+            .subject(&report.subject)
+            .date(store.clock().now())
+            .message_id(&format!("{:032x}@{domain}", u128::from_be_bytes(name)))
+            .field("Auto-Submitted", "auto-generated")
+            .finish(Body::text(&report.text));
         let mut ingest = store.ingest();
-        ingest.write(text.replace('\n', "\r\n").as_bytes()).await?;
+        ingest.write(&bytes).await?;
         let message = store.finish_ingest(ingest).await?;
         let from = EnvelopeFrom {
             smtputf8: !to.address.is_ascii(),

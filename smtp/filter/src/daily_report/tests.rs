@@ -203,7 +203,7 @@ async fn a_report_adds_up_the_nodes_survives_a_restart_and_says_what_changed() {
     site.after(1).await;
     let sent = site.sent().await;
     for (report, expected) in [
-        (0, "To: postmaster@example.test\r\n"),
+        (0, "To: <postmaster@example.test>\r\n"),
         (0, "Subject: Mail report for 2023-11-15: 1 problem needs attention\r\n"),
         (0, "  Messages received: 7 (day before: 3)\r\n"),
         (0, "Refused\r\n  Virus: 1 (day before: 0)\r\n\r\n"),

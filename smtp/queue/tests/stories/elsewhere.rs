@@ -256,7 +256,8 @@ async fn a_sender_elsewhere_hears_of_what_cannot_be_refused_any_more_and_of_noth
         "{text}"
     );
     assert!(
-        String::from_utf8_lossy(&report.bytes).starts_with("From: Mail delivery <MAILER-DAEMON@mx.example.test>\r\n")
+        String::from_utf8_lossy(&report.bytes)
+            .starts_with("From: \"Mail delivery\" <MAILER-DAEMON@mx.example.test>\r\n")
     );
 }
 

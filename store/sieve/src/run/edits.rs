@@ -20,7 +20,7 @@ impl Run {
         if is_protected(&name) {
             return Ok(());
         }
-        let value = compose::unstructured(truncated(arguments.text("value"), FIELD_BYTES_MAX));
+        let value = compose::field_value(&name, truncated(arguments.text("value"), FIELD_BYTES_MAX));
         let field = Field {
             name: name.clone(),
             value: mime::unfold(value.as_bytes()),

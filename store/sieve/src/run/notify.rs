@@ -4,9 +4,8 @@ use core_types::Address;
 
 use super::{Halt, Run};
 use crate::arguments::Arguments;
-use crate::compose::Draft;
 use crate::limits::NOTIFY_RECIPIENTS_MAX;
-use crate::{Action, Outgoing, mailto, quote};
+use crate::{Action, Outgoing, compose, mailto, quote};
 
 impl Run {
     pub(super) fn notify(&mut self, arguments: &Arguments<'_>) -> Result<(), Halt> {
@@ -27,18 +26,18 @@ impl Run {
             .optional("message")
             .or(uri.subject.as_deref())
             .unwrap_or(&original);
-        let mut draft = Draft::new(&self.environment, self.outcome.actions.len(), &name, &author, subject);
-        draft.addresses("To", &uri.to);
-        draft.addresses("Cc", &uri.cc);
         let owner = quote(&self.environment.recipient.to_string());
-        draft.field("Auto-Submitted", &format!("auto-notified; owner-email={owner}"));
-        match arguments.text("importance") {
-            "1" => draft.field("Importance", "high"),
-            "3" => draft.field("Importance", "low"),
-            _ => {}
-        }
+        let header = compose::header(&self.environment, self.outcome.actions.len(), &name, &author, subject)
+            .addresses("To", &uri.to)
+            .addresses("Cc", &uri.cc)
+            .field("Auto-Submitted", &format!("auto-notified; owner-email={owner}"));
+        let header = match arguments.text("importance") {
+            "1" => header.field("Importance", "high"),
+            "3" => header.field("Importance", "low"),
+            _ => header,
+        };
         let summary = || format!("A message has arrived.\n\nFrom: {from:.500}\nSubject: {original:.500}\n");
-        let message = draft.with_text(&uri.body.unwrap_or_else(summary));
+        let message = compose::finish(header, compose::text(&uri.body.unwrap_or_else(summary)));
         let sender = self.environment.sender.as_ref().map(|_| author.clone());
         self.push_action(Action::Notify(Outgoing {
             sender,

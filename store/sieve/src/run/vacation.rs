@@ -7,9 +7,8 @@ use core_types::Address;
 use super::{Halt, Run};
 use crate::address::{Parts, parse_mailbox};
 use crate::arguments::Arguments;
-use crate::compose::Draft;
 use crate::limits::{DAY_SECONDS, VACATION_SECONDS_MAX};
-use crate::{Action, Outgoing, Question, TrackingId, Virus};
+use crate::{Action, Outgoing, Question, TrackingId, Virus, compose};
 
 /// RFC 2369, RFC 2919.
 const LIST_FIELDS: &[&str] = &[
@@ -171,29 +170,29 @@ impl Run {
         };
         let (id, references, parent) = (field("Message-ID")?, field("References")?, field("In-Reply-To")?);
         let recipients = vec![to];
-        let mut draft = Draft::new(&self.environment, self.outcome.actions.len(), &name, &author, &subject);
-        draft.addresses("To", &recipients);
+        let mut header = compose::header(&self.environment, self.outcome.actions.len(), &name, &author, &subject)
+            .addresses("To", &recipients);
         if let Some(id) = message_ids(&id).next() {
             // RFC 5322 3.6.4
             let mut ids: Vec<&str> = message_ids(if references.is_empty() { &parent } else { &references }).collect();
             ids.push(id);
             ids.drain(..ids.len().saturating_sub(REFERENCES_MAX));
-            draft.field("In-Reply-To", id);
-            draft.field("References", &ids.join("\r\n "));
+            header = header.field("In-Reply-To", id).field("References", &ids.join(" "));
         }
-        draft.field("Auto-Submitted", "auto-replied");
-        draft.field("X-Auto-Response-Suppress", "All");
+        let header = header
+            .field("Auto-Submitted", "auto-replied")
+            .field("X-Auto-Response-Suppress", "All");
         let reason = arguments.text("reason");
-        let message = if arguments.has("mime") {
-            draft.with_entity(reason)?
+        let body = if arguments.has("mime") {
+            compose::entity(reason)?
         } else {
-            draft.with_text(reason)
+            compose::text(reason)
         };
         Ok(Outgoing {
             sender: None,
             author,
             recipients,
-            message,
+            message: compose::finish(header, body),
         })
     }
 }

@@ -74,6 +74,14 @@ fn a_reply_is_encoded_and_comes_from_the_user() {
 }
 
 #[test]
+fn encoded_words_from_a_script_keep_their_meaning() {
+    let script = r#"vacation :from "=?utf-8?q?J=C3=B6rg?= <alias@example.org>" :subject "=?utf-8?q?=C3=A9?=" "a";"#;
+    let (reply, _) = sent(&mut Delivery::new(), script);
+    assert_eq!(field(&reply, "From"), "Jörg <alias@example.org>");
+    assert_eq!(field(&reply, "Subject"), "é");
+}
+
+#[test]
 fn periods_and_handles() {
     let tracked = |script: &str| sent(&mut Delivery::new(), script).1;
     let seconds = |tags| tracked(&format!("vacation {tags} \"a\";")).map(|it| it.expires.0 / 1000 - 1_000_000_000);

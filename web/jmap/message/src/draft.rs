@@ -1,7 +1,6 @@
 //! Composes a message from the Email object of a creation (RFC 8621 4.6).
 //!
-//! `mail_builder` encodes fields and bodies. Its message builder is not used, because it reads the clock, makes its own
-//! boundaries and holds every attachment in memory.
+//! [`mime::compose`] encodes fields and bodies. The content of blobs is left out, so that the caller can stream it.
 
 mod fields;
 mod part;
@@ -11,7 +10,7 @@ use std::collections::BTreeMap;
 
 use core_types::UnixMillis;
 use jmap_proto::{Date, Object, SetError};
-use mail_builder::encoders::base64::Base64Encoder;
+use mime::compose::transfer::{end_of_header, has_valid_lines, identity};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -37,7 +36,7 @@ pub enum Piece {
     Blob(BlobPart),
 }
 
-/// It is written as [`Self::embed`] returns it, or else as `header` and the blob in [`base64`].
+/// It is written as [`Self::embed`] returns it, or else as `header` and the blob in base64.
 pub struct BlobPart {
     /// The blob.
     pub id: String,
@@ -52,18 +51,10 @@ impl BlobPart {
     #[must_use]
     pub fn embed(&self, file: &[u8]) -> Option<Vec<u8>> {
         let message = crate::FileConverter::default().push(file.get(crate::message_start(file)?..)?, true);
-        let encoding = end_of_header(if message.is_ascii() { "7bit" } else { "8bit" });
+        let encoding = end_of_header(identity(&message));
         let fields = self.message_fields.as_deref().filter(|_| has_valid_lines(&message))?;
         Some([fields, &encoding, &message].concat())
     }
-}
-
-/// Lines of base64. Each piece of a body but the last must have a multiple of 57 octets.
-#[must_use]
-pub fn base64(piece: &[u8]) -> Vec<u8> {
-    let mut lines = Vec::new();
-    Base64Encoder::new().wrap_lines().encode_into(piece, &mut lines);
-    lines
 }
 
 #[derive(Deserialize)]
@@ -143,18 +134,6 @@ fn root_part(email: &mut Object) -> Result<Part, SetError> {
 pub fn take<T: DeserializeOwned>(object: &mut Object, name: &str) -> Result<Option<T>, SetError> {
     serde_json::from_value(object.remove(name).unwrap_or(Value::Null))
         .map_err(|why| SetError::invalid_property(name, why))
-}
-
-fn end_of_header(encoding: &str) -> Vec<u8> {
-    format!("Content-Transfer-Encoding: {encoding}\r\n\r\n").into_bytes()
-}
-
-/// RFC 2045 2.8: lines of at most 998 octets, without NUL, and with CR and LF only as their ends.
-fn has_valid_lines(text: &[u8]) -> bool {
-    text.split_inclusive(|byte| *byte == b'\n').all(|line| {
-        let line = line.strip_suffix(b"\r\n").unwrap_or(line);
-        line.len() <= 998 && !b"\0\r\n".iter().any(|byte| line.contains(byte))
-    })
 }
 
 const MIME_VERSION: &str = "header:MIME-Version";

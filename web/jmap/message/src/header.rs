@@ -3,6 +3,7 @@
 use core_types::limits::{HEADER_FIELD_INDEXED_BYTES_MAX, MIME_ADDRESSES_MAX};
 use jmap_proto::Date;
 use mime::Address;
+use mime::compose::field::quote;
 use serde_json::{Value, json};
 use unicode_normalization::UnicodeNormalization;
 
@@ -181,11 +182,6 @@ fn address(item: &Address, charset: Option<&[u8]>) -> Option<Value> {
     };
     let name = name.as_ref().map(|name| text(name, charset));
     Some(json!({"name": name.as_deref().map(str::trim).filter(|name| !name.is_empty()), "email": email}))
-}
-
-/// RFC 5322 3.2.4.
-pub(crate) fn quote(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 
 fn groups(list: &[Address], charset: Option<&[u8]>) -> Value {

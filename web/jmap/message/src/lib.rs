@@ -11,7 +11,7 @@ mod reader;
 mod selection;
 
 pub use body::has_attachment;
-pub use draft::{BlobPart, Draft, Piece, base64, take};
+pub use draft::{BlobPart, Draft, Piece, take};
 pub use file::{FileConverter, message_start};
 pub use reader::Reader;
 pub use selection::Selection;

@@ -89,7 +89,7 @@ async fn attach(context: &Context, ingest: &mut Ingest, mut part: BlobPart, blob
         write(
             context,
             ingest,
-            &context.blocking(move || jmap_message::base64(&piece)).await,
+            &context.blocking(move || mime::compose::transfer::base64(&piece)).await,
         )
         .await?;
     }

@@ -2,18 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use core_types::{Domain, UnixMillis};
+use core_types::UnixMillis;
 use jmap_proto::Date;
-use mail_builder::headers::Header;
-use mail_builder::headers::address::Address;
-use mail_builder::headers::content_type::ContentType;
-use mail_builder::headers::raw::Raw;
-use mail_builder::headers::text::Text;
+use mime::compose::field::{self, Mailbox, is_token};
+use mime::compose::transfer::has_valid_lines;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{base64, has_valid_lines};
-use crate::header::{Form, HeaderProperty, quote};
+use crate::header::{Form, HeaderProperty};
 
 /// A header without its blank line. Errors are descriptions.
 #[derive(Clone, Default)]
@@ -71,12 +67,12 @@ impl Fields {
         if !tokens.all(is_token) {
             return Err(format!("is not valid in {name}"));
         }
-        let mut value = ContentType::new(head);
-        for (key, text) in parameters {
-            value = value.attribute(key, one_line(text));
-        }
+        let parameters: Vec<_> = parameters
+            .iter()
+            .map(|(key, text)| (key.as_str(), text.as_str()))
+            .collect();
         self.claim(name)?;
-        self.push(&field(name, &value))
+        self.push(&field::with_parameters(name, head, &parameters))
     }
 
     pub(super) fn append(&mut self, other: &Self) -> Result<(), String> {
@@ -103,27 +99,21 @@ impl Fields {
     }
 }
 
-/// RFC 2045 5.1.
-pub(super) fn is_token(text: &str) -> bool {
-    !text.is_empty()
-        && text
-            .chars()
-            .all(|char| char.is_ascii_graphic() && !"()<>@,;:\\\"/[]?=".contains(char))
-}
-
 fn encode(name: &str, form: Form, value: &Value) -> Result<Vec<u8>, String> {
     Ok(match form {
         Form::Raw => format!("{name}:{}\r\n", typed::<&str>(value)?).into_bytes(),
-        Form::Text => text(name, &one_line(typed(value)?)),
-        Form::Addresses => field(name, &Address::new_list(addresses(typed(value)?)?)),
+        Form::Text => field::text(name, typed(value)?),
+        Form::Addresses => field::addresses(name, &mailboxes(&typed::<Vec<_>>(value)?)?),
         Form::GroupedAddresses => {
-            let group = |group: Group| Ok(Address::new_group(phrase(group.name), addresses(group.addresses)?));
-            let groups: Result<_, String> = typed::<Vec<_>>(value)?.into_iter().map(group).collect();
-            field(name, &Address::new_list(groups?))
+            let given: Vec<Group> = typed(value)?;
+            let groups = given
+                .iter()
+                .map(|it| Ok((it.name.as_deref().unwrap_or_default(), mailboxes(&it.addresses)?)));
+            field::groups(name, &groups.collect::<Result<Vec<_>, String>>()?)
         }
-        Form::MessageIds => field(name, &Raw::new(bracketed(value)?.join(" "))),
-        Form::Urls => field(name, &Raw::new(bracketed(value)?.join(", "))),
-        Form::Date => field(name, &Raw::new(date(typed(value)?)?)),
+        Form::MessageIds => field::structured(name, &bracketed(value)?.join(" ")),
+        Form::Urls => field::structured(name, &bracketed(value)?.join(", ")),
+        Form::Date => field::structured(name, &date(typed(value)?)?),
     })
 }
 
@@ -131,65 +121,16 @@ pub(super) fn typed<'a, T: Deserialize<'a>>(value: &'a Value) -> Result<T, Strin
     T::deserialize(value).map_err(|error| error.to_string())
 }
 
-fn field(name: &str, value: &impl Header) -> Vec<u8> {
-    let mut bytes = format!("{name}: ").into_bytes();
-    value.write_header(&mut bytes, name.len() + 2);
-    bytes
-}
-
-/// ASCII needs encoded words too if it looks like one, or has a word that is too long for a line.
-fn text(name: &str, mut rest: &str) -> Vec<u8> {
-    if !rest.contains("=?") && rest.split(' ').all(|word| name.len() + word.len() < 900) {
-        return field(name, &Text::new(rest));
-    }
-    let mut bytes = format!("{name}:").into_bytes();
-    while !rest.is_empty() {
-        let word;
-        (word, rest) = rest.split_at(rest.floor_char_boundary(39));
-        bytes.extend([b" =?utf-8?B?", base64(word.as_bytes()).trim_ascii(), b"?=\r\n"].concat());
-    }
-    bytes
-}
-
-fn one_line(text: &str) -> String {
-    text.replace("\r\n", " ")
-        .replace(|char: char| char.is_control() && char != '\t', " ")
-}
-
-fn phrase(name: Option<String>) -> Option<String> {
-    name.as_deref().map(one_line).filter(|name| !name.trim().is_empty())
-}
-
-fn addresses(list: Vec<EmailAddress>) -> Result<Vec<Address<'static>>, String> {
-    list.into_iter()
-        .map(|it| Ok(Address::new_address(phrase(it.name), addr_spec(it.email.trim())?)))
-        .collect()
-}
-
-/// A draft may have an unfinished address. It is quoted so that it stays one address.
-fn addr_spec(email: &str) -> Result<String, String> {
-    if email.contains(char::is_control) {
+/// A draft may have an unfinished address, but none with a control character.
+fn mailboxes(list: &[EmailAddress]) -> Result<Vec<Mailbox<'_>>, String> {
+    if list.iter().any(|it| it.email.trim().contains(char::is_control)) {
         return Err("an address has a control character".to_owned());
     }
-    let is_plain = |text: &str| !text.contains(|char| " \"(),:;<>@[\\]".contains(char));
-    let word = |text: &str| {
-        let inner = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-        let is_quoted = inner.is_some_and(|inner| !inner.replace("\\\\", "").replace("\\\"", "").contains(['"', '\\']));
-        if is_quoted || is_plain(text) {
-            text.to_owned()
-        } else {
-            quote(text)
-        }
-    };
-    let Some((local, domain)) = email.rsplit_once('@') else {
-        return Ok(word(email));
-    };
-    Ok(match Domain::parse(domain) {
-        // With A-labels the message needs no SMTPUTF8.
-        Ok(ascii) if !domain.is_ascii() => format!("{}@{}", word(local), ascii.as_str()),
-        Err(_) if !is_plain(domain) => quote(email),
-        _ => format!("{}@{domain}", word(local)),
-    })
+    let mailboxes = list.iter().map(|it| Mailbox {
+        name: it.name.as_deref().unwrap_or_default(),
+        address: &it.email,
+    });
+    Ok(mailboxes.collect())
 }
 
 fn bracketed(list: &Value) -> Result<Vec<String>, String> {

@@ -1,9 +1,10 @@
 //! The EmailBodyPart objects of a creation, and their constraints (RFC 8621 4.6).
 
 use jmap_proto::{Object, SetError};
+use mime::compose::field::is_token;
 use serde_json::{Value, json};
 
-use super::fields::{Fields, is_token, typed};
+use super::fields::{Fields, typed};
 use crate::header::{Form, HeaderProperty};
 
 #[derive(Default)]

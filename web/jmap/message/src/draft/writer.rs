@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use core_types::limits::MESSAGE_BYTES_MAX;
 use jmap_proto::SetError;
-use mail_builder::encoders::quoted_printable::QuotedPrintableEncoder;
+use mime::compose::transfer::{encode_text, end_of_header};
+use mime::compose::{close_delimiter, delimiter};
 
 use super::fields::Fields;
 use super::part::{OPAQUE, Part, Source};
-use super::{BlobPart, BodyValue, Piece, base64, end_of_header, has_valid_lines};
+use super::{BlobPart, BodyValue, Piece};
 
 pub(super) struct Writer<'a> {
     values: &'a BTreeMap<String, BodyValue>,
@@ -76,10 +77,10 @@ impl<'a> Writer<'a> {
         }
         self.push(header(&mut part, fields, kind)?);
         for child in children {
-            self.push(format!("\r\n--{boundary}\r\n").into_bytes());
+            self.push(delimiter(&boundary));
             self.write(child, Fields::default())?;
         }
-        self.push(format!("\r\n--{boundary}--\r\n").into_bytes());
+        self.push(close_delimiter(&boundary));
         Ok(())
     }
 
@@ -120,23 +121,6 @@ fn header(part: &mut Part, mut fields: Fields, kind: &str) -> Result<Vec<u8>, Se
         set.map_err(|why| part.invalid("disposition", why))?;
     }
     Ok(fields.bytes)
-}
-
-/// The transfer encoding and the body. Text is 7-bit, so that no relay converts it and breaks its signature.
-fn encode_text(text: &str, is_message: bool) -> (&'static str, Vec<u8>) {
-    let text = text.replace("\r\n", "\n").replace(['\r', '\n'], "\r\n").into_bytes();
-    match text.iter().filter(|byte| !byte.is_ascii()).count() {
-        0 if has_valid_lines(&text) => ("7bit", text),
-        _ if is_message && has_valid_lines(&text) => ("8bit", text),
-        escapes if escapes > text.len() / 6 || text.contains(&0) => ("base64", base64(&text)),
-        _ => {
-            let mut encoded = Vec::new();
-            QuotedPrintableEncoder::new()
-                .preserve_line_breaks()
-                .encode_into(&text, &mut encoded);
-            ("quoted-printable", encoded)
-        }
-    }
 }
 
 /// Cost: each can open a blob.

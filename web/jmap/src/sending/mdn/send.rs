@@ -106,9 +106,9 @@ async fn send_one(call: &Call, mail: &AccountMail, identity: &Identity, object: 
         .get_or_insert_with(|| format!("Your message to {from} was {}.\n", mdn.disposition.r#type));
     let store = mail.store();
     let boundary = store.new_message_guid().to_string();
-    let head = compose::head(&mdn, &identity.name, &from, &to, &boundary);
+    let (start, end) = compose::message(&mdn, &identity.name, &from, &to, &boundary);
     let original = mdn.include_original_message.then_some(&source);
-    let message = assemble(store, &head, original, &boundary).await.map_err(set_error)?;
+    let message = assemble(store, &start, original, &end).await.map_err(set_error)?;
     // RFC 8098 3: the null sender, so that no report answers it.
     let envelope = plain_envelope(String::new(), to);
     let transaction = Transaction {
@@ -240,20 +240,16 @@ async fn final_recipient(call: &Call, source: &Source, identity: &Identity, mdn:
 
 async fn assemble(
     store: &MailStore,
-    head: &str,
+    start: &[u8],
     original: Option<&Source>,
-    boundary: &str,
+    end: &[u8],
 ) -> Result<Ingested, StoreError> {
     let mut ingest = store.ingest();
-    ingest.write(head.as_bytes()).await?;
+    ingest.write(start).await?;
     if let Some(original) = original {
-        let header = "Content-Type: message/rfc822\r\nContent-Transfer-Encoding: 8bit";
-        ingest
-            .write(format!("\r\n--{boundary}\r\n{header}\r\n\r\n").as_bytes())
-            .await?;
         ingest.copy_from(&original.bytes, original.blob, 0).await?;
     }
-    ingest.write(format!("\r\n--{boundary}--\r\n").as_bytes()).await?;
+    ingest.write(end).await?;
     store.finish_ingest(ingest).await
 }
 
