@@ -11,7 +11,7 @@ use admin_api::retention::{self as api, BatchDone, DeletedPage, DeletedSearch, N
 use admin_error::{AdminError, Kind};
 use axum::Json;
 use axum::extract::{Path, State};
-use core_types::{GroupId, NodeId, feature_level};
+use core_types::{GroupId, NodeId};
 use mailstore::MailStore;
 use mailstore::retention::LegalHold;
 use serde::de::DeserializeOwned;
@@ -284,6 +284,8 @@ fn failed(error: serde_json::Error) -> AdminError {
 
 #[cfg(test)]
 mod tests {
+    use core_types::feature_level;
+
     use super::*;
 
     #[test]

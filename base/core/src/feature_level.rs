@@ -38,8 +38,8 @@ pub const REMOTE_RESTART: u32 = 5;
 /// The cold tier. Older nodes cannot read stubs and do not answer claims.
 pub const COLD_TIER: u32 = 5;
 
-/// Strict storage policies. Older nodes would accept mail with fewer copies.
-pub const STRICT_COPIES: u32 = 6;
+/// Strict durability in a storage policy. Older nodes would accept mail with fewer copies.
+pub const STRICT_DURABILITY: u32 = 6;
 /// Mailbox groups can be added to a site, and a node need not hold all of them.
 pub const LARGE_SITES: u32 = 6;
 /// Border nodes relay for their sites.
