@@ -1,6 +1,6 @@
 """The binary starts on data directories of a released format version, and everything in them is there.
 
-The fixture, node/fixtures/vN/data.tar.xz, is written by released_data_write.py. Node 3 holds an island that is not
+The fixture, node/fixtures/*/data.tar.xz, is written by released_data_write.py. Node 3 holds an island that is not
 merged, and node 1 holds a spooled message. Queue entries expire and old spooled mail is held, so the nodes run under
 libfaketime, one hour after the fixture's time.
 """
@@ -36,11 +36,13 @@ DIRECTORY = {
 class FixtureCluster(Cluster):
     """A cluster at the fixture's addresses. A second one waits until the first has ended."""
 
+    fixed_port = CLUSTER_PORT
+
     def __init__(self, binary):
-        self.port_lock = open(Path(tempfile.gettempdir()) / f"everpost-e2e-{CLUSTER_PORT}.lock", "w")
+        self.port_lock = open(Path(tempfile.gettempdir()) / f"everpost-e2e-{self.fixed_port}.lock", "w")
         fcntl.flock(self.port_lock, fcntl.LOCK_EX)
         super().__init__(binary)
-        self.cluster_port = CLUSTER_PORT
+        self.cluster_port = self.fixed_port
 
     def set_clock(self, seconds):
         """Nodes that start from now on have a wall clock that shows this time now."""
@@ -180,17 +182,21 @@ def alias_takes_mail(cluster, expected):
 
 
 def nothing_was_repaired(cluster):
-    """A file that cannot be decoded is quarantined and rebuilt from other nodes, which would hide a format change."""
     cluster.wait_clean()
     for node in NODES:
-        quarantined = [
-            path for name in ("quarantine/*", "**/*.damaged", "**/*.repair") for path in cluster.files(node, name)
-        ]
-        assert not quarantined, quarantined
-        errors = [check for check in cluster.status(node)["checks"] if check["severity"] == "error"]
-        assert not errors, errors
-        logged = [line for line in cluster.log_since(node, 0).splitlines() if " ERROR " in line]
-        assert not logged, logged
+        assert_no_repairs(cluster, node)
+
+
+def assert_no_repairs(cluster, node):
+    """A file that cannot be decoded is quarantined and rebuilt, which would hide a format change."""
+    quarantined = [
+        path for name in ("quarantine/*", "**/*.damaged", "**/*.repair") for path in cluster.files(node, name)
+    ]
+    assert not quarantined, quarantined
+    errors = [check for check in cluster.status(node)["checks"] if check["severity"] == "error"]
+    assert not errors, errors
+    logged = [line for line in cluster.log_since(node, 0).splitlines() if " ERROR " in line]
+    assert not logged, logged
 
 
 def upgrade(cluster, expected):

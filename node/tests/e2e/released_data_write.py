@@ -177,13 +177,17 @@ def write_spool(cluster, expected):
     cluster.end(1, signal.SIGTERM)
 
 
-def write_files(cluster, expected, out):
-    for path in cluster.dir.glob("node-?/**/*"):
+def archive(cluster, file, *folders):
+    for path in (path for folder in folders for path in (cluster.dir / folder).rglob("*")):
         assert not path.is_file() or str(cluster.dir).encode() not in path.read_bytes(), f"{path} holds a local path"
     # The POSIX format keeps the exact modification times, by which node 1 knows that its index was closed in order.
     options = ["--format=posix", "--owner=0", "--group=0", "--numeric-owner", "--sort=name", "--exclude=admin.sock"]
     options.append("--exclude=survivor.reserve")  # Filler that does not compress; a node creates it again.
-    run_program("tar", "-C", cluster.dir, *options, "-cJf", out.resolve() / "data.tar.xz", "node-1", "node-2", "node-3")
+    run_program("tar", "-C", cluster.dir, *options, "-cJf", file.resolve(), *folders)
+
+
+def write_files(cluster, expected, out):
+    archive(cluster, out / "data.tar.xz", "node-1", "node-2", "node-3")
     (out / "data.json").write_text(json.dumps(expected, indent=1, sort_keys=True) + "\n")
 
 

@@ -1,25 +1,25 @@
-"""What scripts and monitoring use of the released version is still there: additions pass, removals and renames fail.
+"""What scripts and monitoring use of the released versions is still there: additions pass, removals and renames fail.
 
-The lists in node/fixtures/v1/interface/ hold one fact a line: commands and flags, exit codes, `--json` keys, admin
+The lists in node/fixtures/*/interface/ hold one fact a line: commands and flags, exit codes, `--json` keys, admin
 routes, metrics and health codes. No wording of help or messages is compared. `--write` adds what the binary shows to
-the lists; routes.txt, health.txt and everpost.toml come from the sources.
+the newest lists; routes.txt, health.txt and everpost.toml come from the sources. released_services.py checks the rest.
 """
 
 import http.client
 import json
 import os
 import re
-import shlex
 import signal
-import socket
 import string
 import subprocess
 import tempfile
 from pathlib import Path
 
 from cluster import FIXTURES, Cluster, run_steps
-from testsite import DOMAIN, Run, Site, message, wait_for
+from released_lists import Lists, admin_request, request
+from testsite import DOMAIN, Run, Site, message, run_program, wait_for
 
+RELEASES = [FIXTURES, FIXTURES.with_name("0.11")]
 # Each is run with `--json` on a healthy cluster, in this order. The words before `|` name the command in the lists.
 COMMANDS = """
 domain add | other.test
@@ -84,6 +84,9 @@ node drain | 3 --dry-run
 node drain | 99 --dry-run
 node replace | 3
 node remove | 3 --dry-run
+cluster upgrade | --dry-run
+cluster restart | --dry-run
+group rebalance | --site site-1 --dry-run
 group list |
 group pin | --group 1
 group unpin | --group 1
@@ -106,19 +109,7 @@ uplink drain | --node 1 wan --undo
 """
 # Objects that do not exist, so that a request changes nothing.
 PLACEHOLDERS = {"domain": "none.test", "address": "none@none.test", "site": "none", "group": "99", "node": "99"}
-
-
-def key_paths(value, path=""):
-    """The path of every key in a JSON value; the elements of an array share `[]`."""
-    if isinstance(value, dict):
-        for key, member in value.items():
-            # The names of sites are data, not keys of the interface.
-            if not key.startswith("site-"):
-                yield f"{path}.{key}"
-                yield from key_paths(member, f"{path}.{key}")
-    elif isinstance(value, list):
-        for element in value:
-            yield from key_paths(element, f"{path}[]")
+PLACEHOLDERS |= dict.fromkeys(("id", "name", "tenant", "blob"), "none")
 
 
 def options_in(text):
@@ -131,32 +122,7 @@ def options_in(text):
         yield from (f"{name}={choice}" for choice in choices)
 
 
-def request(connection, method, path):
-    try:
-        connection.request(method, path)
-        response = connection.getresponse()
-        return response.status, response.read()
-    finally:
-        connection.close()
-
-
-class Interface:
-    def __init__(self, cluster, lists, write):
-        self.cluster, self.lists, self.write = cluster, lists, write
-        self.seen = {name: set() for name in ("commands", "exits", "json", "metrics", "routes", "health")}
-
-    def pinned(self, name):
-        return set((self.lists / f"{name}.txt").read_text().splitlines())
-
-    def compare(self, name):
-        if self.write and name not in ("routes", "health"):
-            (self.lists / f"{name}.txt").touch()
-            lines = sorted(self.pinned(name) | self.seen[name])
-            (self.lists / f"{name}.txt").write_text("".join(f"{line}\n" for line in lines))
-        assert self.pinned(name), f"{name}.txt is empty"
-        missing = sorted(self.pinned(name) - self.seen[name])
-        assert not missing, "released, and not there any more:\n  " + "\n  ".join(missing)
-
+class Interface(Lists):
     def commands(self):
         """Reads the help of every released command; with `--write`, of every command that a help text lists."""
         released = [[]] if self.write else [line.split()[1:] for line in self.pinned("commands") if " -" not in line]
@@ -170,13 +136,15 @@ class Interface:
                 released += [[*words, verb] for verb in re.findall(r"(?m)^  (\S+)", listed[1]) if verb != "help"]
         self.compare("commands")
 
-    def configuration(self):
-        template = string.Template((self.lists / "everpost.toml").read_text())
+    def configuration(self, folder):
+        template = string.Template((folder / "everpost.toml").read_text())
         text = template.substitute(dns_port=self.cluster.dns_port, relay_port=self.cluster.relay_port)
 
         def init(text, **environment):
             with tempfile.TemporaryDirectory() as directory:
                 Path(directory, "everpost.toml").write_text(text)
+                if "data.key" in text:
+                    run_program(self.cluster.binary, "key", "generate", "data.key", cwd=directory)
                 command = [self.cluster.binary, "cluster", "init", "--config", "everpost.toml"]
                 environment = {**os.environ, **environment}
                 return subprocess.run(command, cwd=directory, env=environment, capture_output=True, timeout=30)
@@ -187,25 +155,6 @@ class Interface:
         # A key or a variable that is merely ignored would pass above.
         assert init(f"no_such_key = 1\n{text}").returncode == 78
         assert init(text, EVERPOST_PASSWORD__PASSES="0").returncode == 78
-
-    def run(self, line, node=1, state="", **values):
-        """Runs a line of `COMMANDS`, and notes its exit code and its keys."""
-        name, arguments = (part.strip() for part in line.split("|"))
-        words = shlex.split(string.Template(f"{name} {arguments}").substitute(values))
-        code, out, err = self.cluster.ask(node, "--json", *words, check=False, timeout=60)
-        label = f"{state}{name} {arguments}".strip()
-        if any(known.startswith(f"{label}: ") for known in self.seen["exits"]):
-            label += " (again)"
-        self.seen["exits"].add(f"{label}: {code}")
-        self.note(f"{name} --dry-run" if "--dry-run" in words else name, out if out.strip() else err)
-
-    def note(self, name, printed):
-        """Notes the keys of all JSON documents that a command printed."""
-        decoder = json.JSONDecoder()
-        while (printed := printed.lstrip())[:1] in ("{", "["):
-            value, end = decoder.raw_decode(printed)
-            self.seen["json"] |= {f"{name}: {path}" for path in key_paths(value)}
-            printed = printed[end:]
 
     def scrape(self, node):
         """Notes the metrics of a node: the type of each, and each of its labels."""
@@ -253,12 +202,15 @@ class Interface:
         )
         cluster.everpost("mirror", "remove", "--site", "site-1", "--force", "--yes")
 
-    def admin(self, method, path):
-        connection = http.client.HTTPConnection("localhost")
-        connection.sock = socket.socket(socket.AF_UNIX)
-        connection.sock.settimeout(60)
-        connection.sock.connect(f"{self.cluster.node(1)['dir']}/admin.sock")
-        return request(connection, method, path)
+    def blocked_sender(self):
+        cluster = self.cluster
+        cluster.everpost("sender", "block", "world.test")
+        cluster.everpost("setting", "clear", "checks.exempt_networks")
+        with cluster.smtp(1) as client:
+            client.mail("somebody@world.test")
+            assert client.rcpt(cluster.user(1))[0] >= 500
+        cluster.everpost("setting", "set", "checks.exempt_networks", "127.0.0.0/8")
+        wait_for("a counted refusal", lambda: "everpost_filter_refusals_total{stage}" in self.scrape(1), 30, 0.2)
 
     def routes(self):
         """A route is there if its answer is not what the router says to an unknown path or method."""
@@ -268,9 +220,9 @@ class Interface:
             unknown = [
                 (status, body.replace(other.encode(), method.encode()).replace(where.encode(), path.encode()))
                 for other, where in ((method, "/v1/no-such-path"), ("TRACE", path))
-                for status, body in [self.admin(other, where)]
+                for status, body in [admin_request(self.cluster, other, where)]
             ]
-            answer = self.admin(method, path)
+            answer = admin_request(self.cluster, method, path)
             if answer[0] != 405 and answer not in unknown:
                 self.seen["routes"].add(route)
         self.compare("routes")
@@ -288,12 +240,14 @@ class Interface:
         self.run("status |", node=3, state="survivor: ")
         self.run("cluster recover | --dry-run", node=3, state="survivor: ")
         self.run("group recover | --all --dry-run", node=3, state="survivor: ")
+        self.scrape(3)
         codes = {check["code"] for check in cluster.status(3)["checks"]}
         assert {"GROUP_ALONE", "NODE_UNREACHABLE"} <= codes, codes
         cluster.start(1)
         cluster.start(2)
         cluster.wait_status(3, "the merge", lambda status: "merged" in status["groups"][1])
         self.note("status", cluster.ask(3, "--json", "status", check=False)[1])
+        self.scrape(3)
         cluster.end(3, signal.SIGTERM)
         self.run("recover mail | --from-blobs $data --to $out", data=cluster.node(3)["dir"], out=cluster.dir / "mail")
 
@@ -319,14 +273,15 @@ class Interface:
 
 def main():
     run = Run(__doc__)
-    run.parser.add_argument("--fixtures", type=Path, default=FIXTURES, help="the directory with interface/")
+    run.parser.add_argument("--fixtures", type=Path, nargs="+", default=RELEASES, help="directories with interface/")
     run.parser.add_argument("--write", action="store_true", help="add what the binary shows to the lists")
     args = run.parse()
     with run.site(Cluster) as cluster:
-        interface = Interface(cluster, args.fixtures / "interface", args.write)
+        interface = Interface(cluster, [release / "interface" for release in args.fixtures], args.write)
         steps = [
             ("two sites start", interface.set_up),
             ("commands run on a healthy cluster", interface.healthy),
+            ("the filter refuses a sender", interface.blocked_sender),
             ("admin routes", interface.routes),
             ("commands run on a degraded cluster", interface.degraded),
             ("a quickstart runs", interface.quickstart),
@@ -336,7 +291,8 @@ def main():
             for name, title in (("exits", "exit codes"), ("json", "JSON keys"), ("metrics", "metrics")):
                 run.case(title, interface.compare, name)
         run.case("commands and flags", interface.commands)
-        run.case("configuration keys", interface.configuration)
+        for folder in interface.folders:
+            run.case(f"configuration keys of {folder.parent.name}", interface.configuration, folder)
         run.case("health codes", interface.health)
     run.finish()
 
