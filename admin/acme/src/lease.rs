@@ -15,7 +15,7 @@ use crate::records::{Certificate, put};
 
 /// The cluster's one lease.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct LeaseRecord {
+pub struct LeaseRecord {
     pub(crate) holder: Option<Holder>,
     /// When the orders of the last hour began.
     orders: Vec<u64>,

@@ -23,6 +23,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::lease::LeaseRecord;
+    pub use crate::records::{Account, Certificate, Report};
+}
+
 /// A certificate authority.
 #[async_trait]
 pub trait Authority: Send + Sync {

@@ -15,7 +15,7 @@ use crate::{DAY, HOUR, MINUTE};
 
 /// The certificate of the host that names the record.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Certificate {
+pub struct Certificate {
     /// PEM; empty until the first is issued.
     pub(crate) chain: String,
     pub(crate) not_before: u64,
@@ -61,7 +61,7 @@ pub(crate) struct Key {
 
 /// The account at the authority whose directory URL names the record.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Account {
+pub struct Account {
     /// As `instant_acme` serializes them, with the key; empty without an account.
     pub(crate) credentials: String,
     pub(crate) contact: Option<String>,
@@ -74,7 +74,7 @@ impl RecordType for Account {
 
 /// What the node whose id names the record serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Report {
+pub struct Report {
     pub(crate) is_front: bool,
     pub(crate) has_http: bool,
     pub(crate) has_https: bool,

@@ -26,6 +26,12 @@ pub use crate::event::Event;
 use crate::journal::Journal;
 use crate::segment::Stream;
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::segment::Header;
+}
+
 /// The kind of the cluster's records that hold the log.
 pub const RECORD_KIND: &str = "audit";
 

@@ -45,7 +45,7 @@ impl Stream {
 /// What lets a search skip a segment without decompressing it.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Header {
+pub struct Header {
     /// The length of the lines.
     pub(crate) bytes: usize,
     /// The lowest and the highest id.

@@ -10,3 +10,9 @@ pub mod repository;
 pub mod restore;
 pub mod schedule;
 pub mod verify;
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::restore::directory::Progress;
+}

@@ -3,7 +3,7 @@
 //! Nothing is changed before all that is needed was read once from the backup. Every change can be repeated, so the
 //! same command goes on after an interruption.
 
-mod directory;
+pub(crate) mod directory;
 mod mail;
 mod missing;
 mod numbers;

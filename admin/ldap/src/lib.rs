@@ -22,6 +22,12 @@ pub use sync::Synchronizer;
 use admin_error::{AdminError, Kind};
 use directory::{JsonError, LookupError, RecordError};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::records::{CachedPassword, Link, Managed, Progress, Source};
+}
+
 /// Why an operation on a source failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -11,7 +11,7 @@ use crate::Error;
 
 /// A source, under its name in the cluster's scope.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Source {
+pub struct Source {
     pub(crate) config: LdapSource,
     pub(crate) bind_password: String,
 }
@@ -23,7 +23,7 @@ impl RecordType for Source {
 
 /// The syncs of a source, under the same name.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// Counts the requests for a sync.
     pub(crate) requested: u64,
     /// That count when the last finished sync began.
@@ -75,7 +75,7 @@ impl RecordType for Link {
 
 /// The hash of the last password that LDAP accepted for an account.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct CachedPassword {
+pub struct CachedPassword {
     /// The credential for which the hash is valid.
     pub(crate) credential: String,
     pub(crate) hash: String,
@@ -88,7 +88,7 @@ impl RecordType for CachedPassword {
 
 /// Marks an alias or list as the sync's, under its folded address in its domain's scope.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Managed {}
+pub struct Managed {}
 
 impl RecordType for Managed {
     const KIND: &'static str = "ldap-address";

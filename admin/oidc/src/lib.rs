@@ -20,6 +20,12 @@ use core_types::{Clock, Entropy};
 use directory::{Directory, LookupError, RecordError};
 use outbound::https;
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::providers::Stored;
+}
+
 /// The cluster's providers as this node uses them. Clones share their caches.
 #[derive(Clone)]
 pub struct Oidc {

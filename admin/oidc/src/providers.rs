@@ -10,9 +10,10 @@ use state::records::{DirectoryChange, Expected, MergePolicy, RecordKey, Scope, V
 use crate::client::{DISCOVERY_PATH, https_url};
 use crate::{Error, Oidc, excerpt, require};
 
+/// A provider as it is stored.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
-struct Stored(OidcProvider);
+pub struct Stored(OidcProvider);
 
 impl RecordType for Stored {
     const KIND: &'static str = "oidc-provider";

@@ -47,6 +47,12 @@ use crate::membership::members::Members;
 pub use error::StartError;
 pub use open::ShutdownGuard;
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::membership::profile::NodeProfile;
+}
+
 /// This node as a member of its cluster: the state that the control plane's tasks share.
 pub struct Cluster {
     /// The node's configuration.

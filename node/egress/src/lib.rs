@@ -39,6 +39,12 @@ use self::tunnel::{Through, Tunnels};
 use cluster::uplinks;
 use cluster::{Cluster, StartError};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::policy::StoredPolicy;
+}
+
 /// Routes each outbound message through the best uplink that connects.
 pub struct Egress {
     cluster: Arc<Cluster>,

@@ -32,9 +32,10 @@ pub(super) struct DirectoryHost {
     pub(super) counters: Arc<reports::Counters>,
 }
 
+/// The cached MTA-STS policy of another domain.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
-struct StoredPolicy(CachedPolicy);
+pub struct StoredPolicy(CachedPolicy);
 
 impl RecordType for StoredPolicy {
     const KIND: &'static str = "mta-sts-cache";

@@ -7,6 +7,7 @@ mod collection;
 mod disk;
 mod load;
 mod power_loss;
+mod released_records;
 mod service;
 mod site;
 mod spool;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// Where a node is reached from the Internet. It is stored, so that a node that is down stays in the SPF record.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct NodeAddresses {
+pub struct NodeAddresses {
     pub(crate) hostname: String,
     /// The port of each service, by its key in `[listen]`.
     pub(crate) ports: BTreeMap<String, u16>,

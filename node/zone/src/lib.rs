@@ -42,6 +42,13 @@ use crate::peers::Report;
 use crate::plan::Plan;
 use crate::stored::{Published, Snapshot};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::addresses::NodeAddresses;
+    pub use crate::stored::{OwnRecords, ParentServers, Published, ZoneSettings};
+}
+
 /// This node's part in publishing the cluster's DNS records.
 pub struct Zones {
     cluster: Arc<Cluster>,

@@ -7,7 +7,7 @@
 
 mod days;
 mod gather;
-mod send;
+pub(crate) mod send;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -5,7 +5,7 @@
 
 mod content;
 mod control;
-mod expiry;
+pub(crate) mod expiry;
 mod peers;
 mod search;
 mod selection;

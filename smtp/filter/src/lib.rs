@@ -22,3 +22,15 @@ pub mod training;
 pub use pipeline::{Accepted, Filter, Rejected, Source, Transaction};
 pub use stages::{Parts, Sender, Stages};
 pub use stops::Stops;
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::daily_report::send::Schedule;
+    pub use crate::hold::expiry::HoldClock;
+    pub use crate::policy::PolicyRecord;
+    pub use crate::screening::lists::Summary;
+    pub use crate::stops::StopRecord;
+    pub use crate::training::lessons::History;
+    pub use crate::training::shared::Ledger;
+}

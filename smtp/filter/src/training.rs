@@ -9,8 +9,8 @@ mod account;
 mod background;
 mod cache;
 mod commands;
-mod lessons;
-mod shared;
+pub(crate) mod lessons;
+pub(crate) mod shared;
 mod stored;
 #[cfg(test)]
 mod tests;

@@ -35,3 +35,10 @@ pub use results::{Dkim, Dmarc, DmarcRecord, Observer, Policy, Results, Spf, Verd
 pub use scan::Scan;
 pub use sign::Signer;
 pub use verify::{Authors, DnsVerifier, Request, Verifier, is_private};
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::keys::Keys;
+    pub use crate::srs::Secret;
+}

@@ -23,8 +23,9 @@ const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 /// 40 bits. Each guess costs a RCPT command.
 const HASH_CHARS: usize = 8;
 
+/// The SRS secret of a domain.
 #[derive(Default, Serialize, Deserialize)]
-struct Secret {
+pub struct Secret {
     key: String,
 }
 

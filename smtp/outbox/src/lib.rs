@@ -23,6 +23,14 @@ pub use records::{ITIP, list as list_records};
 pub use smtp_proto::{Enhanced, Reply};
 pub use submitter::{Envelope, EnvelopeAddress, Rejection, Submitter, Transaction};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::deposit::Part;
+    pub use crate::history::{Status, Submission};
+    pub use crate::records::Progress;
+}
+
 /// The outboxes of all accounts, as this node sees them. Clones share everything.
 #[derive(Clone)]
 pub struct Outbox {

@@ -23,7 +23,7 @@ const ENTRIES_BYTES_MAX: u64 = ENTRY_BYTES_MAX - 2 * RECORD_INLINE_BYTES_MAX as 
 
 /// How far a message is.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Progress {
+pub struct Progress {
     pub(crate) send_at: UnixMillis,
     pub(crate) stage: Stage,
 }

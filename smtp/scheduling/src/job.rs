@@ -16,8 +16,9 @@ use crate::series::Series;
 /// Begins the name of a large job's blob until its change commits. The time follows.
 pub(crate) const STAGED: &str = "~staged/";
 
+/// The invitations that one change has yet to send.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Job {
+pub struct Job {
     pub(crate) uid: String,
     pub(crate) created: UnixMillis,
     /// Until then, a node is working on it.

@@ -6,8 +6,9 @@ use state::records::{MergePolicy, Scope};
 
 use crate::{Directory, RecordError, RecordType};
 
+/// The display name of an account.
 #[derive(Default, Serialize, Deserialize)]
-struct DisplayName {
+pub struct DisplayName {
     name: String,
 }
 

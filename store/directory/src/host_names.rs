@@ -50,7 +50,7 @@ impl HostNames {
 /// The ports in a node's record of its public addresses. The crate `zone` writes it.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct NodePorts {
+pub struct NodePorts {
     ports: BTreeMap<String, u16>,
 }
 
@@ -61,7 +61,7 @@ impl RecordType for NodePorts {
 
 /// The domain that gave the cluster its name. It is stored so that adding another domain does not rename the cluster.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct FirstDomain {
+pub struct FirstDomain {
     domain: String,
 }
 

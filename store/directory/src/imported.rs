@@ -14,8 +14,9 @@ use crate::{Directory, ForeignHash, RecordError, RecordType, Typed, records};
 /// The start of a credential whose hash is in a record.
 const MARKER: &str = "$imported$";
 
+/// The password hash of an imported account.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Imported {
+pub struct Imported {
     /// The credential for which the hash is valid.
     marker: String,
     hash: String,

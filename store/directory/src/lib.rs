@@ -52,6 +52,17 @@ use consensus::Consensus;
 use core_types::{BlockingPool, Clock, Entropy, GroupId};
 use state::{Command, DirectoryOp, Op, Outcome};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::access::{Access, SendAs};
+    pub use crate::app_passwords::AppPassword;
+    pub use crate::display_name::DisplayName;
+    pub use crate::host_names::{FirstDomain, NodePorts};
+    pub use crate::imported::Imported;
+    pub use crate::scram::Stored;
+}
+
 /// The directory group's face on this node. Clones share everything.
 #[derive(Clone)]
 pub struct Directory {

@@ -24,7 +24,7 @@ pub const SCRAM_SETTING: &str = "login.scram";
 
 /// The record of an account.
 #[derive(Default, Serialize, Deserialize)]
-struct Stored {
+pub struct Stored {
     /// See [`Slot::binding`].
     binding: [u8; 32],
     stored_key: [u8; 32],

@@ -40,7 +40,7 @@ pub struct Collection {
 
 /// The properties that a user has set on a collection of someone else.
 #[derive(Default, Serialize, Deserialize)]
-struct View {
+pub struct View {
     display_name: Option<String>,
     color: Option<String>,
     order: Option<String>,

@@ -37,6 +37,13 @@ pub use self::records::{Kind, Properties, Rights, object_name};
 pub use self::sync::Changes;
 pub use self::write::{Condition, ScheduleTag, Written};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::collection::View;
+    pub use crate::records::{Header, Properties, Sharing};
+}
+
 /// The name of the calendar, address book and scheduling inbox that every account has.
 pub const DEFAULT: &str = "default";
 /// The name of the global address book in every user's home.

@@ -9,3 +9,14 @@ pub mod secrets;
 pub mod sessions;
 pub mod tenants;
 pub mod webauthn;
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::administrators::Administrator;
+    pub use crate::applications::ApplicationRecord;
+    pub use crate::factors::Factors;
+    pub use crate::id_token_keys::IdTokenKeys;
+    pub use crate::tenants::{Ownership, TenantRecord};
+    pub use crate::tenants::branding::BrandingRecord;
+}

@@ -1,6 +1,6 @@
 //! The tenant tree and the tenant of each domain, as directory records. Reads use the local replica.
 
-mod branding;
+pub(crate) mod branding;
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@
 //! does not know is refused to all but the owner. Methods that take a message's row or a view do not check again.
 //! Rights are not cached: each check for another user reads the local directory replica, and the owner's reads nothing.
 
-mod grants;
+pub(crate) mod grants;
 mod mounts;
 mod rights;
 mod transfer;

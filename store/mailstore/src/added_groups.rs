@@ -10,7 +10,7 @@ use crate::{MailStore, StoreError};
 
 /// Stored under a site's number.
 #[derive(Default, Serialize, Deserialize)]
-struct AddedGroups {
+pub struct AddedGroups {
     /// The last group that the site was created with.
     after: Option<u32>,
 }

@@ -16,7 +16,7 @@ use crate::{AccountMail, DeliverTo, EnvelopeFrom, Ingested, MailStore, StoreErro
 
 /// The field of a domain's storage policy that delivery needs. The crate `tier` writes the record.
 #[derive(Default, Serialize, Deserialize)]
-struct Policy {
+pub struct Policy {
     durability: String,
 }
 

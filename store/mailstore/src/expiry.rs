@@ -37,7 +37,7 @@ pub struct Expiry {
 
 /// A group's checkpoints of the last lifetime, oldest first. The record's name is the group's number.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct ExpiryClock {
+pub struct ExpiryClock {
     checkpoints: Vec<Checkpoint>,
 }
 

@@ -79,6 +79,17 @@ use state::{Command, Effect, GroupOp, MailboxOp, Op, Outcome, Refusal};
 use tokio::sync::broadcast::error::RecvError;
 use transport::Rpc;
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::acl::grants::Share;
+    pub use crate::added_groups::AddedGroups;
+    pub use crate::durability::Policy;
+    pub use crate::expiry::ExpiryClock;
+    pub use crate::plan::tracking::Bucket;
+    pub use crate::retention::records::{LegalHold, PurgeJob, PurgeProgress, RemovedAccount};
+}
+
 /// The mail store as this node sees it. Clones share everything.
 #[derive(Clone)]
 pub struct MailStore {

@@ -3,7 +3,7 @@
 //! Not here: the commands that restore and purge mail (`admin`), and erasing a node's files (`cluster`).
 
 mod objects;
-mod records;
+pub(crate) mod records;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -51,7 +51,7 @@ pub struct GlobalScript {
 
 /// The names of a scope's scripts that run for every message.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Stages {
+pub struct Stages {
     before: BTreeSet<String>,
     after: BTreeSet<String>,
 }

@@ -18,3 +18,10 @@ pub use marker::sweep_markers;
 pub use planner::SievePlanner;
 pub use storage::{CAPABILITIES, Capabilities, ScriptError, ScriptInfo, Scripts};
 pub use vacation::Vacation;
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::global::Stages;
+    pub use crate::vacation::Vacation;
+}

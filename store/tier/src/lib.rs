@@ -33,6 +33,12 @@ use crate::pass::{Pass, Slice};
 use crate::policy::Policies;
 use crate::site::{ClaimService, Site};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::policy::PolicyRecord;
+}
+
 /// The storage policies of a node.
 pub struct Tier {
     store: MailStore,

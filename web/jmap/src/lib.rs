@@ -45,6 +45,16 @@ use call::Call;
 use error::{Error, Problem, Reply, set_error};
 use user::{User, account_id};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::mailbox::tree::Settings;
+    pub use crate::push::record::Subscriptions;
+    pub use crate::sending::identity::Identity;
+    pub use crate::sending::sieve_script::ScriptIds;
+    pub use crate::sending::vacation::Response;
+}
+
 /// The routes of JMAP.
 pub fn router(context: Context) -> Router {
     Router::new()

@@ -3,7 +3,7 @@
 mod changes;
 mod query;
 mod set;
-mod tree;
+pub(crate) mod tree;
 
 pub(crate) use changes::{changes, state};
 pub(crate) use query::{query, query_changes};

@@ -6,7 +6,7 @@
 mod encryption;
 pub(crate) mod event_source;
 mod feed;
-mod record;
+pub(crate) mod record;
 mod sender;
 pub(crate) mod subscription;
 pub(crate) mod supervisor;

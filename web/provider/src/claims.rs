@@ -24,7 +24,7 @@ pub(crate) struct Hint {
 
 /// The first id of an account that a restore has created again under another. Crate `backup` writes it.
 #[derive(Default, Serialize, Deserialize)]
-struct RestoredSubject {
+pub struct RestoredSubject {
     sub: Option<String>,
 }
 

@@ -26,6 +26,13 @@ use axum::routing::{get, post};
 use login::Login;
 use mailstore::MailStore;
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::claims::RestoredSubject;
+    pub use crate::spent::SpentCodes;
+}
+
 /// The discovery document, and the endpoints below `/oidc`.
 pub fn router(login: Login, store: MailStore) -> Router {
     let provider = Provider { login, store };

@@ -13,8 +13,9 @@ use state::records::MergePolicy;
 use crate::failure::Failure;
 use crate::grant::Grant;
 
+/// The authorization codes that were used last.
 #[derive(Default, Serialize, Deserialize)]
-struct SpentCodes {
+pub struct SpentCodes {
     /// The time of issue and the id of the newest codes. Once it is full, all older codes count as used.
     codes: BTreeSet<(u64, String)>,
 }

@@ -22,6 +22,12 @@ use axum::{Extension, Router};
 use login::Login;
 use ui::{Cx, Error, NavGroup, NavItem};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::rules::script::Rules;
+}
+
 /// The pages under `/account`, with their login.
 pub fn router(login: Login, context: web::Context) -> Router {
     let pages = login::security_routes()

@@ -1,6 +1,6 @@
 //! Simple filter rules, which are stored as one Sieve script of the account.
 
-mod script;
+pub(crate) mod script;
 
 use admin_api::endpoints;
 use admin_api::objects::ObjectKind;

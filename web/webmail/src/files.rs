@@ -2,7 +2,7 @@
 //!
 //! A request names an application and a path below that folder, never a URL.
 
-mod credentials;
+pub(crate) mod credentials;
 mod listing;
 mod webdav;
 

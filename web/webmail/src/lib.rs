@@ -29,6 +29,12 @@ use scheduling::Scheduling;
 use serde_json::{Value, json};
 use ui::{Cx, Error, Html, Page, Reply};
 
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::files::credentials::{Credentials, Encrypted};
+}
+
 /// The paths that [`router`] serves.
 pub const PATHS: [&str; 4] = ["/", "/mail/{*path}", "/assets/{name}", "/preferences"];
 

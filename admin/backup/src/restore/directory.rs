@@ -19,7 +19,7 @@ pub(super) type Identities = BTreeMap<String, Identity>;
 
 /// The cluster's record of one whole restore. Its name is the backup's id.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Progress {
+pub struct Progress {
     pub(super) backup: String,
     /// The domain or address that the backup is restricted to.
     pub(super) scope: Option<String>,

@@ -20,7 +20,7 @@ use super::{Error, Holds};
 
 /// The checkpoints of the last lifetime, oldest first. There are about [`CHECKPOINTS_PER_LIFETIME`] of them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct HoldClock {
+pub struct HoldClock {
     checkpoints: Vec<Checkpoint>,
 }
 

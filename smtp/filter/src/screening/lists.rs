@@ -65,7 +65,7 @@ pub enum ChangeError {
 /// A scope's switches, and what its entries need. It is written with every change of an entry.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Summary {
+pub struct Summary {
     greylist: Option<bool>,
     dns_lists: Option<bool>,
     entry_count: usize,
@@ -80,6 +80,7 @@ impl RecordType for Summary {
     const POLICY: MergePolicy = MergePolicy::NeedsQuorum;
 }
 
+/// An allow or block entry.
 #[derive(Deserialize)]
 struct StoredEntry {
     action: Action,

@@ -34,7 +34,7 @@ pub(super) struct Example {
 /// The messages that a model learned last, oldest first, and whether as spam. Clients often both tag and move a
 /// message, and a write may be repeated.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct History(Vec<(u64, bool)>);
+pub struct History(Vec<(u64, bool)>);
 
 impl History {
     fn is_spam(&self, id: u64) -> Option<bool> {

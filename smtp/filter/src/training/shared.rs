@@ -23,7 +23,7 @@ pub(super) type Offers = BTreeMap<AccountId, Vec<Example>>;
 
 /// Who has taught the shared model.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Ledger {
+pub struct Ledger {
     accounts: BTreeMap<AccountId, Contribution>,
     /// All messages, with those that the administrator chose.
     total: u32,

@@ -25,8 +25,9 @@ const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Ids = BTreeMap<String, Entry>;
 
+/// The recorded ids of duplicates and vacation replies.
 #[derive(Default, Serialize, Deserialize)]
-struct Bucket {
+pub struct Bucket {
     duplicates: Ids,
     replies: Ids,
 }

@@ -43,7 +43,7 @@ pub(super) struct Mailbox {
 
 /// A user's settings for the mailboxes of one account, under that account's id.
 #[derive(Default, Serialize, Deserialize)]
-struct Settings {
+pub struct Settings {
     sort_orders: BTreeMap<String, u32>,
 }
 

@@ -11,8 +11,9 @@ use state::records::MergePolicy;
 use super::encryption::Keys;
 use crate::{Context, Error, User};
 
+/// The push subscriptions of an account.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Subscriptions {
+pub struct Subscriptions {
     pub(super) by_id: BTreeMap<String, Subscription>,
     /// When those of the last hour were created, in seconds since 1970.
     pub(super) created: Vec<i64>,

@@ -37,9 +37,10 @@ const DEFAULTS_MAX: usize = 800;
 const IDENTITY_BYTES_MAX: usize = 256 * 1024;
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// A sending identity.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Identity {
+pub struct Identity {
     pub(super) name: String,
     /// An address, or `*@DOMAIN`.
     pub(super) email: String,

@@ -24,8 +24,9 @@ pub(crate) use set::set;
 const PROPERTIES: &[&str] = &["id", "name", "blobId", "isActive"];
 const IDS_RECORD: &str = "sieve-ids";
 
+/// The ids of renamed scripts.
 #[derive(Default, Serialize, Deserialize)]
-struct ScriptIds {
+pub struct ScriptIds {
     by_name: BTreeMap<String, String>,
 }
 

@@ -33,8 +33,9 @@ const TEXT_DEFAULT: &str = "I am away, and will read your message when I am back
 /// The size of a response that is switched off. The setting has limits of its own.
 const RESPONSE_BYTES_MAX: usize = 32 * 1024;
 
+/// The vacation response as a client wrote it.
 #[derive(Default, Serialize, Deserialize)]
-struct Response {
+pub struct Response {
     from: Option<UnixMillis>,
     until: Option<UnixMillis>,
     subject: Option<String>,

@@ -7,8 +7,9 @@ use serde::{Deserialize, Serialize};
 
 const MARKER: &str = "# everpost-rules-1 ";
 
+/// The filter rules of an account.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Rules {
+pub struct Rules {
     pub(super) rules: Vec<Rule>,
     /// The user's own script, which runs after the rules.
     pub(super) include: Option<String>,

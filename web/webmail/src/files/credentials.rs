@@ -16,15 +16,16 @@ use state::records::{Expected, MergePolicy, RecordChange, RecordKey};
 use crate::Context;
 use crate::api::Problem;
 
+/// The login at a WebDAV server.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Credentials {
+pub struct Credentials {
     pub(super) user: String,
     password: String,
 }
 
 /// Stored under the application's name.
 #[derive(Default, Serialize, Deserialize)]
-struct Encrypted {
+pub struct Encrypted {
     salt: String,
     /// The JSON of [`Credentials`] under ChaCha20-Poly1305, in base64.
     ciphertext: String,

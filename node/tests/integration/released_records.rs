@@ -1,0 +1,198 @@
+//! Every type that is stored in a record, checked against the samples in `node/fixtures/v6/records/`.
+//!
+//! A renamed kind, field or enum variant fails, and so does a changed merge policy. For a new type, export it from its
+//! crate's `record_types` and list it here. `EVERPOST_ADD_FIXTURES=1` adds the samples of new types and fields.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+use directory::{RecordType, Typed};
+use fixtures::{Fixtures, json_samples};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use state::records::Version;
+
+#[test]
+fn every_record_type_reads_its_released_samples() {
+    let mut records = Records::default();
+    check_typed(&mut records);
+    check_untyped(&mut records);
+
+    for file in fs::read_dir(Path::new(FIXTURES.0).join("records")).unwrap() {
+        let name = format!("records/{}", file.unwrap().path().file_stem().unwrap().display());
+        assert!(records.fixtures.contains(&name), "no type reads the fixture {name}");
+    }
+
+    let mut unchecked = implementors(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap());
+    for name in records.types {
+        let index = unchecked.iter().position(|found| found == name);
+        unchecked.swap_remove(index.unwrap_or_else(|| panic!("the search of the sources misses {name}")));
+    }
+    assert!(unchecked.is_empty(), "record types without a sample: {unchecked:?}");
+}
+
+/// The types that implement [`RecordType`].
+fn check_typed(records: &mut Records) {
+    records.typed::<acme::record_types::Account>();
+    records.typed::<acme::record_types::Certificate>();
+    records.typed::<acme::record_types::LeaseRecord>();
+    records.typed::<acme::record_types::Report>();
+    records.typed::<admin::record_types::History>();
+    records.typed::<admin::record_types::Stored>();
+    records.typed::<admin::record_types::Targets>();
+    records.typed::<cluster::record_types::NodeProfile>();
+    records.typed::<directory::record_types::Access>();
+    records.typed::<directory::record_types::AppPassword>();
+    records.typed::<directory::record_types::DisplayName>();
+    records.typed::<directory::record_types::FirstDomain>();
+    records.typed::<directory::record_types::Imported>();
+    records.typed_part::<directory::record_types::NodePorts>("ports");
+    records.typed::<directory::record_types::SendAs>();
+    records.typed::<directory::record_types::Stored>();
+    records.typed::<egress::record_types::StoredPolicy>();
+    records.typed::<filter::record_types::HoldClock>();
+    records.typed::<filter::record_types::PolicyRecord>();
+    records.typed::<filter::record_types::Schedule>();
+    records.typed::<filter::record_types::StopRecord>();
+    records.typed::<filter::record_types::Summary>();
+    records.typed::<groupware::record_types::Properties>();
+    records.typed::<groupware::record_types::Sharing>();
+    records.typed::<groupware::record_types::View>();
+    records.typed::<identity::record_types::Administrator>();
+    records.typed::<identity::record_types::ApplicationRecord>();
+    records.typed::<identity::record_types::BrandingRecord>();
+    records.typed::<identity::record_types::Factors>();
+    records.typed::<identity::record_types::IdTokenKeys>();
+    records.typed::<identity::record_types::Ownership>();
+    records.typed::<identity::record_types::TenantRecord>();
+    records.typed::<jmap::record_types::Identity>();
+    records.typed_part::<jmap::record_types::Response>("vacation");
+    records.typed_part::<jmap::record_types::ScriptIds>("script-ids");
+    records.typed::<jmap::record_types::Settings>();
+    records.typed::<jmap::record_types::Subscriptions>();
+    records.typed::<ldap::record_types::CachedPassword>();
+    records.typed::<ldap::record_types::Link>();
+    records.typed::<ldap::record_types::Managed>();
+    records.typed::<ldap::record_types::Progress>();
+    records.typed::<ldap::record_types::Source>();
+    records.typed::<mailauth::record_types::Keys>();
+    records.typed::<mailauth::record_types::Secret>();
+    records.typed::<mailstore::record_types::AddedGroups>();
+    records.typed::<mailstore::record_types::Bucket>();
+    records.typed::<mailstore::record_types::ExpiryClock>();
+    records.typed_part::<mailstore::record_types::Policy>("durability");
+    records.typed::<mailstore::record_types::Share>();
+    records.typed::<oidc::record_types::Stored>();
+    records.typed::<oidc_provider::record_types::RestoredSubject>();
+    records.typed::<oidc_provider::record_types::SpentCodes>();
+    records.typed::<scripts::record_types::Stages>();
+    records.typed::<scripts::record_types::Vacation>();
+    records.typed::<tier::record_types::PolicyRecord>();
+    records.typed::<webmail::record_types::Encrypted>();
+    records.typed::<zone::record_types::NodeAddresses>();
+    records.typed::<zone::record_types::OwnRecords>();
+    records.typed::<zone::record_types::ParentServers>();
+    records.typed::<zone::record_types::Published>();
+    records.typed::<zone::record_types::ZoneSettings>();
+}
+
+/// The types that their crates encode themselves.
+fn check_untyped(records: &mut Records) {
+    records.json::<admin_types::audit::AuditEntry>("audit.entry");
+    records.json::<admin_types::scanners::Scanner>("scanner");
+    records.json::<audit::record_types::Header>("audit.header");
+    records.json::<backup::record_types::Progress>("restore");
+    records.binary::<filter::record_types::History>("spam-model.history");
+    records.binary::<filter::record_types::Ledger>("spam-shared.ledger");
+    records.json::<groupware::record_types::Header>("groupware-object.header");
+    records.json::<mailstore::record_types::LegalHold>("legal-hold");
+    records.json::<mailstore::record_types::PurgeJob>("purge");
+    records.json::<mailstore::record_types::PurgeProgress>("purge-progress");
+    records.json::<mailstore::record_types::RemovedAccount>("removed-account");
+    records.binary::<outbox::record_types::Part>("outbox-entries.part");
+    records.json::<outbox::record_types::Progress>("outbox");
+    records.json::<outbox::record_types::Status>("outbox-history.status");
+    records.json::<outbox::record_types::Submission>("outbox-history.submission");
+    records.json::<scheduling::record_types::Job>("outbox-itip");
+    records.json::<selfservice::record_types::Rules>("sieve-script.rules");
+    records.json::<webmail::record_types::Credentials>("webdav-login.plaintext");
+}
+
+/// The fixtures and the implementors of [`RecordType`] that have been checked.
+#[derive(Default)]
+struct Records {
+    fixtures: BTreeSet<String>,
+    types: Vec<&'static str>,
+}
+
+impl Records {
+    fn typed<T: RecordType>(&mut self) {
+        self.typed_as::<T>(T::KIND);
+    }
+
+    /// Checks a type that shares its kind with another.
+    fn typed_part<T: RecordType>(&mut self, part: &str) {
+        self.typed_as::<T>(&format!("{}.{part}", T::KIND));
+    }
+
+    fn typed_as<T: RecordType>(&mut self, name: &str) {
+        self.types.extend(std::any::type_name::<T>().rsplit("::").next());
+        let mut samples = json_samples::<T>();
+        samples.push(("default".to_owned(), json!(T::default())));
+        for (_, value) in &mut samples {
+            *value = with_policy::<T>(value);
+        }
+        FIXTURES.check_json(&self.register(name), &samples, |stored| {
+            let text = stored["value"].to_string();
+            let record = Typed::<T>::decode("", Some((Version::default(), text.as_bytes())));
+            // Not `Typed::encode`, which keeps unknown keys and would hide a rename.
+            let value = record.map_err(|error| error.to_string())?.value;
+            Ok(with_policy::<T>(&json!(value)))
+        });
+    }
+
+    fn json<T: Serialize + DeserializeOwned>(&mut self, name: &str) {
+        FIXTURES.check_json(&self.register(name), &json_samples::<T>(), |stored| {
+            Ok(json!(T::deserialize(stored).map_err(|error| error.to_string())?))
+        });
+    }
+
+    fn binary<T: Serialize + DeserializeOwned>(&mut self, name: &str) {
+        FIXTURES.check::<T>(&self.register(name), 1);
+    }
+
+    fn register(&mut self, name: &str) -> String {
+        let name = format!("records/{name}");
+        assert!(self.fixtures.insert(name.clone()), "two types use the fixture {name}");
+        name
+    }
+}
+
+fn with_policy<T: RecordType>(value: &Value) -> Value {
+    json!({"policy": T::POLICY, "enforce_quota": T::ENFORCE_QUOTA, "value": value})
+}
+
+/// The names of the types that implement [`RecordType`] in the sources below `folder`, outside tests.
+fn implementors(folder: &Path) -> Vec<String> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
+        let file = entry.file_name().to_string_lossy().into_owned();
+        if file.starts_with('.') || ["target", "tests", "tests.rs"].contains(&file.as_str()) {
+            continue;
+        }
+        if entry.file_type().unwrap().is_dir() {
+            names.extend(implementors(&entry.path()));
+        } else if file.ends_with(".rs") {
+            let source = fs::read_to_string(entry.path()).unwrap();
+            let lines = source.lines().take_while(|line| *line != "mod tests {");
+            let headers = lines.filter(|line| line.trim_start().starts_with("impl"));
+            let types = headers.filter_map(|line| line.split_once("RecordType for "));
+            names.extend(types.map(|(_, name)| name.trim_end_matches(" {").to_owned()));
+        }
+    }
+    names
+}
+
+const FIXTURES: Fixtures = fixtures::v6!();
