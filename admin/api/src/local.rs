@@ -1,9 +1,9 @@
 //! Calls the admin API within a node, with the same authorization and audit as a request from outside.
 
 use std::borrow::Cow;
-use std::pin::Pin;
 use std::sync::Arc;
 
+use core_types::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -35,11 +35,11 @@ pub struct Response {
 /// The server of the admin API.
 pub trait Service: Send + Sync + 'static {
     /// Authorizes a request, carries it out and records it in the audit log.
-    fn handle(&self, caller: Caller, request: Request) -> Pin<Box<dyn Future<Output = Response> + Send + '_>>;
+    fn handle(&self, caller: Caller, request: Request) -> BoxFuture<'_, Response>;
 }
 
 /// The future of a call.
-pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, FailureDetail>> + Send + 'a>>;
+pub type Pending<'a, T> = BoxFuture<'a, Result<T, FailureDetail>>;
 
 /// The admin API as one caller sees it.
 #[derive(Clone)]

@@ -19,7 +19,7 @@ use crate::{domains, may};
 pub(crate) fn routes() -> Router {
     Router::new()
         .route("/accounts/import", get_post(upload, preview))
-        .route("/accounts/import/template", get(template))
+        .route("/accounts/import/template", get(|_: Cx| template()))
         .route("/accounts/import/run", post(run))
 }
 

@@ -17,6 +17,8 @@ pub mod transfer;
 mod commands;
 mod password;
 
+use core_types::BoxFuture;
+
 pub use cli::{Cli, Local};
 pub use commands::confirmed;
 pub use commands::drills::check_uplink_drain;

@@ -83,7 +83,7 @@ fn parse_cursor(text: &str) -> Result<(&str, &str), AdminError> {
     position.ok_or_else(|| AdminError::new(Kind::Usage, format!("{text:?} is not a valid page cursor")))
 }
 
-pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<api::Account>> {
+pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<Account>> {
     let described = describe_accounts(&context, |reader| {
         let mut rows = reader.accounts(None, usize::MAX)?;
         rows.retain(|row| context.reach.owns(&row.address.domain));
@@ -98,7 +98,7 @@ pub(crate) async fn list_accounts(State(context): State<Context>) -> Answer<Vec<
 pub(crate) async fn describe_accounts(
     context: &Context,
     select: impl FnOnce(&state::directory::Reader<'_>) -> Result<Vec<DirectoryAccountRow>, ReadError> + Send,
-) -> Result<Vec<api::Account>, AdminError> {
+) -> Result<Vec<Account>, AdminError> {
     let read = context.store.directory().query(|reader| {
         let rows = select(reader)?.into_iter();
         let rows = rows.map(|row| Ok((reader.forwarding(row.account)?, row)));
@@ -138,7 +138,7 @@ pub(crate) async fn describe_accounts(
     let quotas: Vec<_> = stream::iter(quotas).buffered(ASKED_TOGETHER).collect().await;
     let mut accounts = Vec::with_capacity(rows.len());
     for ((forwarding, row), quota) in rows.into_iter().zip(quotas) {
-        accounts.push(api::Account {
+        accounts.push(Account {
             address: row.address.to_string(),
             id: row.account.to_string(),
             group: row.group.0,

@@ -2,7 +2,6 @@
 
 use admin_api::system_state::{RecordValue, StoredRecord, SystemCursor};
 use admin_api::transfer::{GroupwarePage, LoadGroupware};
-use admin_error::AdminError;
 use axum::Json;
 use axum::extract::{Path, State};
 use groupware::records::{COLLECTION, OBJECT, hash};

@@ -34,7 +34,7 @@ async fn admin_stale_write() {
     let version = anna.version(ObjectKind::Quota, "User1@Example.test").await.unwrap();
     set_quota(&anna, &version, 1000).await.unwrap();
     assert_eq!(set_quota(&boris, &version, 2000).await.unwrap_err(), "conflict");
-    assert_eq!(Response::from(versions::busy()).status, 409);
+    assert_eq!(error_response(versions::busy()).status, 409);
     assert_eq!(
         anna.call(endpoints::ACCOUNT.at(USER)).await.unwrap().quota_bytes,
         Some(1000)
