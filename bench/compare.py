@@ -104,12 +104,12 @@ def run_in_turns(workload: Workload, bench: Bench, servers: list[Server], rounds
                     shown = ", ".join(f"{figures[row.key]:.2f} {row.unit}" for row in workload.rows)
                     resident = f"; node of {memory(server):.0f} MB" if isinstance(server, Everpost) else ""
                     note(f"{workload.name}, round {turn}, {server.label}: {shown}{resident}")
+                bench.settle(server)
             except Failure as failure:
                 note(f"{workload.name} FAILED on {server.label}: {failure}")
                 servers.remove(server)
                 for row in workload.rows:
                     row.errors[server.label] = str(failure)
-            bench.settle(server)
 
 
 def report(args: argparse.Namespace, servers: list[Server], rows: list[table.Row], seconds: float) -> None:

@@ -50,7 +50,7 @@ class Server:
 
 
 class Everpost(Server):
-    """A quickstart of one site."""
+    """A quickstart of one site, with the full-text index, the filter and mail authentication of a new cluster."""
 
     def __init__(self, label: str, binary: Path, directory: Path, users: int, base_port: int, nodes: int) -> None:
         self.directory = directory
@@ -59,37 +59,14 @@ class Everpost(Server):
         os.environ["EVERPOST_RELAY__DNS"] = f'["127.0.0.1:{DNS_PORT}"]'
         os.environ["EVERPOST_RELAY__PORT"] = str(SINK_PORT)
         os.environ["EVERPOST_RELAY__ALLOW_PRIVATE"] = "true"
-        # The peers have no full-text index, and neither have versions before 0.6.
-        self.has_index = "\n  search " in run(binary, "--help")
-        self.has_defaults = False
         options = ["--users", users, "--domain", DOMAIN, "--password", PASSWORD, "--base-port", base_port]
-        run(*self.quickstart(), *options, "--nodes", nodes, "--detach")
+        run(*self.command, "quickstart", *options, "--nodes", nodes, "--detach")
         run(*self.command, "setting", "set", "submission.recipients_per_5min", 1_000_000_000)
-        # The peers run no filter. Versions before 0.5 have none either, and do not know the setting.
-        if "filter.enforce" in run(*self.command, "setting", "list"):
-            run(*self.command, "setting", "set", "filter.builtin", "off")
+        # The quickstart exempts loopback clients from mail authentication.
+        run(*self.command, "setting", "clear", "checks.exempt_networks")
         services = ("imap", "pop3", "lmtp", "smtp", "submission")
         addresses = {service: self.of_nodes(service) for service in services}
         super().__init__(label, run(binary, "--version").strip(), addresses, list(map(int, self.of_nodes("pid"))))
-
-    def quickstart(self) -> list[object]:
-        """The start of a command that starts nodes."""
-        index = ["EVERPOST_SEARCH_INDEX=false"] if self.has_index and not self.has_defaults else []
-        return ["env", *index, *self.command, "quickstart"]
-
-    def switch_defaults_on(self) -> None:
-        """Restarts the nodes with the index, the filter and mail authentication, as a new cluster has them."""
-        if self.has_defaults:
-            return
-        self.has_defaults = True
-        run(*self.command, "setting", "clear", "filter.builtin")
-        run(*self.command, "setting", "clear", "checks.exempt_networks")
-        for pid in self.store_pids:
-            os.kill(pid, signal.SIGTERM)
-        for pid in self.store_pids:
-            os.waitpid(pid, 0)
-        run(*self.quickstart(), "--detach")
-        self.store_pids = list(map(int, self.of_nodes("pid")))
 
     def wait_for_index(self) -> None:
         def is_complete(directory: str) -> bool:
@@ -98,7 +75,7 @@ class Everpost(Server):
                 raise Failure(f"the index of {directory} is in the state {status['state']}")
             return bool(status["state"] == "ready" and status["pending"] == 0)
 
-        wait_for("indexing", lambda: all(map(is_complete, self.of_nodes("dir"))), 3600, 1)
+        wait_for("indexing", lambda: all(map(is_complete, self.of_nodes("dir"))), 3600, 0.3)
 
     def of_nodes(self, key: str) -> list[str]:
         return [str(node[key]) for node in json.loads((self.directory / "quickstart.json").read_text())["nodes"]]
@@ -109,7 +86,7 @@ class Everpost(Server):
 
     def start_first_node(self) -> None:
         """Returns as soon as the process exists."""
-        start(self.directory / "restart.log", *self.quickstart(), "start", "--node", 1)
+        start(self.directory / "restart.log", *self.command, "quickstart", "start", "--node", 1)
         wait_for("the start of node 1", lambda: int(self.of_nodes("pid")[0]) != self.store_pids[0], 60, 0.005)
         self.store_pids = list(map(int, self.of_nodes("pid")))
 

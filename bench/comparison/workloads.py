@@ -111,7 +111,7 @@ class Bench:
                 self.folder(large, BIG_FOLDER_STEPS),
                 self.memory("memory-100k", "Memory of a node after that", 256),
             ]
-        # The last two switch Everpost's defaults on, and leave them on.
+        # The last one installs Sieve scripts, and leaves them active.
         return [*workloads, self.qresync(folders), self.restart(3), self.search_text(folders[-1]), self.smtp_defaults()]
 
     def large(self) -> list[Workload]:
@@ -258,21 +258,12 @@ class Bench:
         return Workload("qresync", rows, measure, lambda server: self.fill_folders(server, *folders), with_cyrus=True)
 
     def search_text(self, folder: Folder) -> Workload:
-        def prepare(server: Server) -> None:
-            self.fill_folders(server, folder)
-            if isinstance(server, Everpost):
-                server.switch_defaults_on()
-                begin = time.monotonic()
-                server.wait_for_index()
-                note(f"search-text: {server.label} has indexed its mail in {time.monotonic() - begin:.0f} s")
-
         def measure(server: Server, _: int) -> Figures:
             return self.steps(server, folder, "search-text")
 
         title = f"{folder.count:,} messages: SEARCH TEXT for a rare word, with Everpost's index"
-        return Workload(
-            "search-text", [Row("search-text", title, "ms", 100 if folder.is_big else None)], measure, prepare
-        )
+        row = Row("search-text", title, "ms", 100 if folder.is_big else None)
+        return Workload("search-text", [row], measure, lambda server: self.fill_folders(server, folder))
 
     def smtp_defaults(self) -> Workload:
         """The peer gets the same signed mail, and does nothing with it but store it."""
@@ -280,10 +271,8 @@ class Bench:
 
         def prepare(server: Server) -> None:
             if isinstance(server, Everpost):
-                server.switch_defaults_on()
                 for address in addresses:
                     filing.install_script(server, address)
-                server.wait_for_index()
 
         def measure(server: Server, turn: int) -> Figures:
             assert self.next_hop
@@ -292,10 +281,9 @@ class Bench:
             rate = self.load(server, "smtp", self.recipients, self.scaled(1500), *options)["smtp"]
             if isinstance(server, Everpost):
                 filing.verify(server, addresses)
-                server.wait_for_index()
             return {"smtp-defaults": rate}
 
-        title = "SMTP until visible in IMAP, 8 connections, all defaults on"
+        title = "SMTP until visible in IMAP, 8 connections, signed mail and Sieve"
         return Workload("smtp-defaults", [Row("smtp-defaults", title, "/s", 1.5)], measure, prepare)
 
     def fill_folders(self, server: Server, *folders: Folder) -> None:
@@ -374,6 +362,8 @@ class Bench:
 
     def settle(self, server: Server) -> None:
         """Waits until a server's background work is done, so that it does not fall into another server's turn."""
+        if isinstance(server, Everpost):
+            server.wait_for_index()
         pids = server.store_pids + server.mta_pids
         deadline = time.monotonic() + 10 * self.scale
         used = cpu_seconds(pids)
