@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use core_types::BlobId;
 use core_types::limits::BLOB_FRAME_BYTES;
-use core_types::{BlobId, BoxFuture};
 use futures_util::Stream;
 use parking_lot::Mutex;
 
@@ -152,33 +152,31 @@ impl RangeReader {
     ///
     /// # Errors
     /// [`BlobError::Corrupt`]; [`BlobError::Unavailable`] for a blob read from peers; errors of the disk.
-    pub fn next(&mut self) -> BoxFuture<'_, Option<Result<Bytes, BlobError>>> {
-        Box::pin(async move {
-            if self.range.start >= self.range.end {
-                return None;
-            }
-            let frame_bytes = BLOB_FRAME_BYTES as u64;
-            let index = self.range.start / frame_bytes;
-            let frame = match self.reader.frame(usize::try_from(index).unwrap_or(usize::MAX)).await {
-                Ok(frame) => frame,
-                Err(error) => {
-                    self.range.start = self.range.end;
-                    return Some(Err(error));
-                }
-            };
-            let within = |position: u64| {
-                usize::try_from(position - index * frame_bytes)
-                    .unwrap_or(usize::MAX)
-                    .min(frame.len())
-            };
-            let chunk = frame.slice(within(self.range.start)..within(self.range.end));
-            if chunk.is_empty() {
+    pub async fn next(&mut self) -> Option<Result<Bytes, BlobError>> {
+        if self.range.start >= self.range.end {
+            return None;
+        }
+        let frame_bytes = BLOB_FRAME_BYTES as u64;
+        let index = self.range.start / frame_bytes;
+        let frame = match self.reader.frame(usize::try_from(index).unwrap_or(usize::MAX)).await {
+            Ok(frame) => frame,
+            Err(error) => {
                 self.range.start = self.range.end;
-                return Some(Err(BlobError::Corrupt(self.reader.id)));
+                return Some(Err(error));
             }
-            self.range.start += chunk.len() as u64;
-            Some(Ok(chunk))
-        })
+        };
+        let within = |position: u64| {
+            usize::try_from(position - index * frame_bytes)
+                .unwrap_or(usize::MAX)
+                .min(frame.len())
+        };
+        let chunk = frame.slice(within(self.range.start)..within(self.range.end));
+        if chunk.is_empty() {
+            self.range.start = self.range.end;
+            return Some(Err(BlobError::Corrupt(self.reader.id)));
+        }
+        self.range.start += chunk.len() as u64;
+        Some(Ok(chunk))
     }
 
     /// The chunks as a stream.

@@ -41,34 +41,28 @@ pub type Measure = Box<dyn FnMut() -> Resources + Send>;
 
 impl Operations {
     /// Reads the node's files and registers the service. Returns the worker, which saves them and ends at shutdown.
-    pub fn open(
-        backend: Arc<Backend>,
-        api: Arc<dyn Service>,
-        measure: Measure,
-    ) -> BoxFuture<'static, BoxFuture<'static, ()>> {
+    pub async fn open(backend: Arc<Backend>, api: Arc<dyn Service>, measure: Measure) -> BoxFuture<'static, ()> {
+        let (node, file) = (backend.cluster.identity.node(), File::new(&backend, "history"));
+        let (hours, jobs) = (
+            file.load().await,
+            JobList::open(File::new(&backend, "jobs"), node).await,
+        );
+        let operations = Arc::new(Self {
+            node,
+            backend: Arc::downgrade(&backend),
+            api: Arc::downgrade(&api),
+            resources: Mutex::default(),
+            hours: Mutex::new(hours),
+            jobs: Arc::new(jobs),
+        });
+        backend
+            .cluster
+            .transport
+            .register(OperationsProtocol::SERVICE, Arc::<Self>::clone(&operations));
+        backend.operations.get_or_init(|| Arc::clone(&operations));
         Box::pin(async move {
-            let (node, file) = (backend.cluster.identity.node(), File::new(&backend, "history"));
-            let (hours, jobs) = (
-                file.load().await,
-                JobList::open(File::new(&backend, "jobs"), node).await,
-            );
-            let operations = Arc::new(Self {
-                node,
-                backend: Arc::downgrade(&backend),
-                api: Arc::downgrade(&api),
-                resources: Mutex::default(),
-                hours: Mutex::new(hours),
-                jobs: Arc::new(jobs),
-            });
-            backend
-                .cluster
-                .transport
-                .register(OperationsProtocol::SERVICE, Arc::<Self>::clone(&operations));
-            backend.operations.get_or_init(|| Arc::clone(&operations));
-            Box::pin(async move {
-                operations.run(&backend, &file, measure).await;
-                drop(api);
-            })
+            operations.run(&backend, &file, measure).await;
+            drop(api);
         })
     }
 

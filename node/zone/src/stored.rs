@@ -17,12 +17,9 @@ use crate::addresses::NodeAddresses;
 use crate::record::parse_name;
 use crate::tsig::UpdateServer;
 
-/// The feature level of records.
-pub(crate) const LEVEL: u32 = 2;
-
 /// How a domain's records are published.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ZoneSettings {
+pub struct ZoneSettings {
     /// The zone that the cluster serves, if it is not the whole domain.
     pub(crate) sub_zone: Option<String>,
     /// The DNSSEC key: ECDSA P-256, as PKCS #8 in base64.
@@ -32,19 +29,19 @@ pub(crate) struct ZoneSettings {
 
 /// The records that the administrator added to a domain.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct OwnRecords {
+pub struct OwnRecords {
     pub(crate) records: Vec<OwnRecord>,
 }
 
 /// The records that were last sent to a domain's update server. They are deleted there when they are no longer needed.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Published {
+pub struct Published {
     pub(crate) records: BTreeSet<DnsRecord>,
 }
 
 /// The name servers of the parent zone. They are stored because the resolver may be behind the uplink that fails.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(crate) struct ParentServers {
+pub struct ParentServers {
     pub(crate) servers: Vec<SocketAddr>,
 }
 

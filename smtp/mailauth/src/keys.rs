@@ -12,7 +12,7 @@ use std::time::Duration;
 use admin_types::dkim::{DkimKey as ListedKey, DkimState};
 use admin_types::settings::DKIM_ROTATE_AFTER;
 use async_trait::async_trait;
-use core_types::{BlockingPool, Domain, GroupId};
+use core_types::{BlockingPool, BoxFuture, Domain, GroupId, feature_level};
 use directory::{Directory, LookupError, RecordError, RecordType, Typed};
 use dns::{Dns, RecordSource, RecordType as DnsType, ZoneRecord};
 use mail_auth::common::crypto::DkimKey;
@@ -33,8 +33,6 @@ const OVERLAP_TIME: Duration = Duration::from_secs(14 * 24 * 3600);
 const RETIRED_MAX: usize = 8;
 /// How long the lookups of pending keys may take.
 const LOOKUP_TIME: Duration = Duration::from_secs(5);
-/// The feature level of records.
-const LEVEL: u32 = 2;
 
 /// Private keys with their selectors.
 pub(crate) type SigningKeys = Arc<[(String, DkimKey)]>;
@@ -66,8 +64,9 @@ impl From<LookupError> for KeyError {
     }
 }
 
+/// The DKIM keys of a domain.
 #[derive(Clone, Default, Serialize, Deserialize)]
-struct Keys {
+pub struct Keys {
     active: Option<Pair>,
     pending: Option<Pair>,
     /// The oldest is first.
@@ -82,52 +81,56 @@ impl RecordType for Keys {
 impl Keyring {
     /// Does what is due for a domain: makes its first keys and its SRS secret, begins or completes a rotation, and
     /// withdraws old keys. It does nothing while the cluster's feature level has no records.
-    pub async fn maintain(&self, domain: &Domain) -> Result<(), KeyError> {
-        if domain.is_literal() || self.level_refusal().await?.is_some() {
-            return Ok(());
-        }
-        let directory = self.store.directory();
-        unless_overtaken(srs::make_secret(directory, self.store.entropy().as_ref(), domain).await)?;
-        if !sign::is_enabled(directory).await? {
-            return Ok(());
-        }
-        let setting = directory.query(|reader| reader.setting(DKIM_ROTATE_AFTER.name)).await?;
-        let lifetime = DKIM_ROTATE_AFTER.duration(setting.as_deref());
-        let mut record = load(directory, domain).await?;
-        let (keys, now) = (&mut record.value, self.now());
-        let has_passed = |since: u64, time: Duration| Duration::from_millis(now.saturating_sub(since)) >= time;
-        let retired_count = keys.retired.len();
-        keys.retired.retain(|pair| !has_passed(pair.since, OVERLAP_TIME));
-        let is_due = |pair: &Pair| lifetime.is_some_and(|lifetime| has_passed(pair.since, lifetime));
-        if let Some(pending) = &mut keys.pending {
-            match (self.is_shown(domain, pending).await, pending.shown_since) {
-                (true, None) => pending.shown_since = Some(now),
-                (true, Some(since)) if has_passed(since, SETTLE_TIME) => keys.activate(now),
-                (false, Some(_)) => pending.shown_since = None,
-                _ if keys.retired.len() == retired_count => return Ok(()),
-                _ => {}
+    pub fn maintain<'a>(&'a self, domain: &'a Domain) -> BoxFuture<'a, Result<(), KeyError>> {
+        Box::pin(async move {
+            if domain.is_literal() || self.level_refusal().await?.is_some() {
+                return Ok(());
             }
-        } else if keys.active.as_ref().is_none_or(is_due) {
-            keys.add(self.generate(domain).await?);
-        } else if keys.retired.len() == retired_count {
-            return Ok(());
-        }
-        Ok(unless_overtaken(self.save(domain, record).await)?)
+            let directory = self.store.directory();
+            unless_overtaken(srs::make_secret(directory, self.store.entropy().as_ref(), domain).await)?;
+            if !sign::is_enabled(directory).await? {
+                return Ok(());
+            }
+            let setting = directory.query(|reader| reader.setting(DKIM_ROTATE_AFTER.name)).await?;
+            let lifetime = DKIM_ROTATE_AFTER.duration(setting.as_deref());
+            let mut record = load(directory, domain).await?;
+            let (keys, now) = (&mut record.value, self.now());
+            let has_passed = |since: u64, time: Duration| Duration::from_millis(now.saturating_sub(since)) >= time;
+            let retired_count = keys.retired.len();
+            keys.retired.retain(|pair| !has_passed(pair.since, OVERLAP_TIME));
+            let is_due = |pair: &Pair| lifetime.is_some_and(|lifetime| has_passed(pair.since, lifetime));
+            if let Some(pending) = &mut keys.pending {
+                match (self.is_shown(domain, pending).await, pending.shown_since) {
+                    (true, None) => pending.shown_since = Some(now),
+                    (true, Some(since)) if has_passed(since, SETTLE_TIME) => keys.activate(now),
+                    (false, Some(_)) => pending.shown_since = None,
+                    _ if keys.retired.len() == retired_count => return Ok(()),
+                    _ => {}
+                }
+            } else if keys.active.as_ref().is_none_or(is_due) {
+                keys.add(self.generate(domain).await?);
+            } else if keys.retired.len() == retired_count {
+                return Ok(());
+            }
+            Ok(unless_overtaken(self.save(domain, record).await)?)
+        })
     }
 
     /// Takes the next step of a rotation now: makes pending keys, or activates them if DNS shows them.
-    pub async fn rotate(&self, domain: &Domain) -> Result<(), KeyError> {
-        if let Some(refusal) = self.level_refusal().await? {
-            return Err(RecordError::from(refusal).into());
-        }
-        let mut record = load(self.store.directory(), domain).await?;
-        let keys = &mut record.value;
-        match &keys.pending {
-            None => keys.add(self.generate(domain).await?),
-            Some(pending) if self.is_shown(domain, pending).await => keys.activate(self.now()),
-            Some(_) => return Ok(()),
-        }
-        Ok(self.save(domain, record).await?)
+    pub fn rotate<'a>(&'a self, domain: &'a Domain) -> BoxFuture<'a, Result<(), KeyError>> {
+        Box::pin(async move {
+            if let Some(refusal) = self.level_refusal().await? {
+                return Err(RecordError::from(refusal).into());
+            }
+            let mut record = load(self.store.directory(), domain).await?;
+            let keys = &mut record.value;
+            match &keys.pending {
+                None => keys.add(self.generate(domain).await?),
+                Some(pending) if self.is_shown(domain, pending).await => keys.activate(self.now()),
+                Some(_) => return Ok(()),
+            }
+            Ok(self.save(domain, record).await?)
+        })
     }
 
     /// The public keys of a domain: active, then pending, then retired.
@@ -192,7 +195,11 @@ impl Keyring {
     }
 
     async fn level_refusal(&self) -> Result<Option<Refusal>, LookupError> {
-        let refusal = self.store.groups().check_level(GroupId::DIRECTORY, LEVEL).await;
+        let refusal = self
+            .store
+            .groups()
+            .check_level(GroupId::DIRECTORY, feature_level::RECORDS)
+            .await;
         refusal.map_err(|error| LookupError(error.to_string()))
     }
 

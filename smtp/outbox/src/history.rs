@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use core_types::{BoxFuture, UnixMillis};
+use core_types::UnixMillis;
 use directory::Account;
 use mailstore::{AccountMail, MailStore, StoreError};
 use serde::{Deserialize, Serialize};
@@ -100,13 +100,13 @@ impl History {
     }
 
     /// All submissions by id.
-    pub fn all(&self) -> BoxFuture<'_, Result<BTreeMap<String, (Submission, Status)>, StoreError>> {
-        Box::pin(async move { self.with_prefix("").await })
+    pub async fn all(&self) -> Result<BTreeMap<String, (Submission, Status)>, StoreError> {
+        self.with_prefix("").await
     }
 
     /// One submission.
-    pub fn find<'a>(&'a self, id: &'a str) -> BoxFuture<'a, Result<Option<(Submission, Status)>, StoreError>> {
-        Box::pin(async move { Ok(self.with_prefix(id).await?.remove(id)) })
+    pub async fn find(&self, id: &str) -> Result<Option<(Submission, Status)>, StoreError> {
+        Ok(self.with_prefix(id).await?.remove(id))
     }
 
     /// At most `limit` changes. `None` if `since` is too old or unknown.

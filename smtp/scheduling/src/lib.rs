@@ -20,7 +20,7 @@ mod write;
 
 use std::sync::Arc;
 
-use core_types::GroupId;
+use core_types::{BoxFuture, Leads};
 use groupware::Groupware;
 use mailstore::{AccountMail, MailStore};
 use outbox::Outbox;
@@ -33,6 +33,12 @@ pub use invitation::{CalendarMail, Invitation};
 pub use write::{Response, Stored};
 
 use crate::series::Series;
+
+/// The types of stored records, for the test of released formats.
+#[doc(hidden)]
+pub mod record_types {
+    pub use crate::job::Job;
+}
 
 /// Scheduling for all accounts, as this node sees it. Clones share everything.
 #[derive(Clone)]
@@ -76,13 +82,15 @@ impl Scheduling {
 
     /// Sends the waiting messages and applies incoming mail. `leads` tells whether this node leads a group. It needs
     /// [`Outbox::run`], and never returns.
-    pub async fn run(self, leads: impl Fn(GroupId) -> bool + Send + Sync, worker: Worker) {
-        let worker = Arc::new(worker);
-        let pass = |mail: AccountMail, is_first: bool| {
-            let (scheduling, worker) = (self.clone(), Arc::clone(&worker));
-            async move { scheduling.pass(&mail, is_first, &worker).await }
-        };
-        tokio::join!(self.follow_mail(&worker), self.outbox.run_itip(leads, pass));
+    pub fn run(self, leads: Leads, worker: Worker) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let worker = Arc::new(worker);
+            let pass = |mail: AccountMail, is_first: bool| {
+                let (scheduling, worker) = (self.clone(), Arc::clone(&worker));
+                async move { scheduling.pass(&mail, is_first, &worker).await }
+            };
+            tokio::join!(self.follow_mail(&worker), self.outbox.run_itip(leads, pass));
+        })
     }
 
     fn store(&self) -> &MailStore {

@@ -17,6 +17,6 @@ pub mod record_types {
     pub use crate::applications::ApplicationRecord;
     pub use crate::factors::Factors;
     pub use crate::id_token_keys::IdTokenKeys;
-    pub use crate::tenants::{Ownership, TenantRecord};
     pub use crate::tenants::branding::BrandingRecord;
+    pub use crate::tenants::{Ownership, TenantRecord};
 }

@@ -657,7 +657,7 @@ impl Mover<'_> {
         self.store.propose(group, MailboxOp::Relocate(Box::new(step))).await
     }
 
-    async fn ask<T: DeserializeOwned>(&self, question: RelocationRequest) -> Result<T, StoreError> {
+    async fn ask<T: DeserializeOwned + Send>(&self, question: RelocationRequest) -> Result<T, StoreError> {
         self.store.call_relocation(self.from, question).await
     }
 

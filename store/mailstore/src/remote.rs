@@ -177,7 +177,7 @@ impl MailStore {
     }
 
     /// Asks a group, here or elsewhere, of an account that moves.
-    pub(crate) async fn call_relocation<T: DeserializeOwned>(
+    pub(crate) async fn call_relocation<T: DeserializeOwned + Send>(
         &self,
         group: GroupId,
         question: RelocationRequest,
@@ -207,7 +207,7 @@ impl MailStore {
 
     /// Asks one node after the other that has a replica of the group, until one answers or the time is over. Once one of them may have done what it
     /// was asked for, every error of a change is [`StoreError::Unknown`].
-    pub(crate) async fn call_group<T: DeserializeOwned>(
+    pub(crate) async fn call_group<T: DeserializeOwned + Send>(
         &self,
         group: GroupId,
         ask: Operation,
@@ -222,7 +222,7 @@ impl MailStore {
         }
     }
 
-    async fn call_until<T: DeserializeOwned>(
+    async fn call_until<T: DeserializeOwned + Send>(
         &self,
         group: GroupId,
         ask: Operation,
@@ -372,7 +372,7 @@ impl AccountMail {
     }
 
     /// A look at an account whose group is elsewhere. Refused where the account has left that.
-    pub(crate) async fn query_remote<T: DeserializeOwned>(&self, look: Query) -> Result<T, StoreError> {
+    pub(crate) async fn query_remote<T: DeserializeOwned + Send>(&self, look: Query) -> Result<T, StoreError> {
         let Account { id, address, .. } = self.account().clone();
         let ask = Operation::Look {
             account: id,

@@ -58,7 +58,7 @@ impl Lookup {
     }
 
     /// Looks up the next messages of an account, on another node if this one has no replica of it.
-    pub fn page_of<'a>(&'a self, mail: &'a AccountMail, blobs: &'a [BlobId]) -> BoxFuture<'a, Page<'_>> {
+    pub fn page_of<'a>(&'a self, mail: &'a AccountMail, blobs: &'a [BlobId]) -> BoxFuture<'a, Page<'a>> {
         Box::pin(async move {
             let may_ask = !self.keys.is_empty() && !blobs.is_empty() && !self.has_remote_failed.load(Ordering::Relaxed);
             if !may_ask || !mail.is_indexed_remotely().await {

@@ -6,7 +6,7 @@ use std::path::Path;
 use admin_types::storage::{DomainStorage, Durability, StorageChange, StoragePolicy};
 use blobstore::BlobError;
 use core_types::limits::{BLOB_COPIES, TIER_AGE_MIN};
-use core_types::{Domain, GroupId};
+use core_types::{BoxFuture, Domain, GroupId, feature_level};
 use directory::{Directory, LookupError, RecordError, RecordType, Typed};
 use serde::{Deserialize, Serialize};
 use state::Refusal;
@@ -18,9 +18,10 @@ use crate::{Tier, failed};
 /// The domains that have a record.
 pub(crate) type Policies = BTreeMap<Domain, StoragePolicy>;
 
+/// The storage policy of a domain.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(transparent)]
-struct PolicyRecord(StoragePolicy);
+pub struct PolicyRecord(StoragePolicy);
 
 impl RecordType for PolicyRecord {
     const KIND: &'static str = "storage";
@@ -49,45 +50,51 @@ impl Tier {
     ///
     /// # Errors
     /// [`PolicyError`]. The policy stays as it was.
-    pub async fn set(&self, domain: Domain, change: StorageChange) -> Result<DomainStorage, PolicyError> {
-        let (directory, scope) = (self.store.directory(), Scope::Domain(domain.clone()));
-        directory.confirm().await?;
-        let is_strict = change.durability == Some(Durability::Strict);
-        let level = if is_strict { STRICT_LEVEL } else { LEVEL };
-        let level = self.store.groups().check_level(GroupId::DIRECTORY, level).await;
-        if let Some(refusal) = level.map_err(|error| PolicyError::Target(error.to_string()))? {
-            return Err(refusal.into());
-        }
-        if !directory.query(|reader| reader.is_local_domain(&domain)).await? {
-            return Err(Refusal::NoSuchObject(format!("domain {domain}")).into());
-        }
-        let groups = directory.query(|reader| reader.groups()).await?;
-        if is_strict
-            && !groups
-                .iter()
-                .any(|row| row.site.is_some() && row.voters.len() >= BLOB_COPIES)
-        {
-            return Err(PolicyError::Invalid(
-                "strict durability would refuse all mail: no site has three nodes that store mail".to_owned(),
-            ));
-        }
-        let mut record = directory.load::<PolicyRecord>(&scope, "").await?;
-        let policy = changed(record.value.0.clone(), &change).map_err(PolicyError::Invalid)?;
-        if let Some(target) = policy.tier.as_ref().filter(|_| change.tier.is_some()) {
-            let prepared = self.prepare(target).await;
-            prepared.map_err(|error| PolicyError::Target(error.to_string()))?;
-        }
-        record.value.0 = policy.clone();
-        directory.save(&scope, record).await?;
-        let domain = domain.to_string();
-        tracing::info!(
-            domain,
-            compression = policy.compression,
-            tier = policy.tier,
-            durability = ?policy.durability,
-            "storage policy changed"
-        );
-        Ok(DomainStorage { domain, policy })
+    pub fn set(&self, domain: Domain, change: StorageChange) -> BoxFuture<'_, Result<DomainStorage, PolicyError>> {
+        Box::pin(async move {
+            let (directory, scope) = (self.store.directory(), Scope::Domain(domain.clone()));
+            directory.confirm().await?;
+            let is_strict = change.durability == Some(Durability::Strict);
+            let level = if is_strict {
+                feature_level::STRICT_DURABILITY
+            } else {
+                feature_level::COLD_TIER
+            };
+            let level = self.store.groups().check_level(GroupId::DIRECTORY, level).await;
+            if let Some(refusal) = level.map_err(|error| PolicyError::Target(error.to_string()))? {
+                return Err(refusal.into());
+            }
+            if !directory.query(|reader| reader.is_local_domain(&domain)).await? {
+                return Err(Refusal::NoSuchObject(format!("domain {domain}")).into());
+            }
+            let groups = directory.query(|reader| reader.groups()).await?;
+            if is_strict
+                && !groups
+                    .iter()
+                    .any(|row| row.site.is_some() && row.voters.len() >= BLOB_COPIES)
+            {
+                return Err(PolicyError::Invalid(
+                    "strict durability would refuse all mail: no site has three nodes that store mail".to_owned(),
+                ));
+            }
+            let mut record = directory.load::<PolicyRecord>(&scope, "").await?;
+            let policy = changed(record.value.0.clone(), &change).map_err(PolicyError::Invalid)?;
+            if let Some(target) = policy.tier.as_ref().filter(|_| change.tier.is_some()) {
+                let prepared = self.prepare(target).await;
+                prepared.map_err(|error| PolicyError::Target(error.to_string()))?;
+            }
+            record.value.0 = policy.clone();
+            directory.save(&scope, record).await?;
+            let domain = domain.to_string();
+            tracing::info!(
+                domain,
+                compression = policy.compression,
+                tier = policy.tier,
+                durability = ?policy.durability,
+                "storage policy changed"
+            );
+            Ok(DomainStorage { domain, policy })
+        })
     }
 
     /// Tests and marks a target. One that is in use gets no new marker, which would make an empty mount point the tier.
@@ -189,10 +196,6 @@ pub(crate) async fn read_all(directory: &Directory) -> Result<Policies, LookupEr
         .await
 }
 
-/// Older nodes know no stubs, and answer no claims.
-const LEVEL: u32 = 5;
-/// Older nodes would accept mail with fewer copies.
-const STRICT_LEVEL: u32 = 6;
 /// A stub must fit into the 4 KiB that are read of it.
 const TARGET_BYTES_MAX: usize = 1024;
 const SAMPLE_BLOBS: usize = 2000;

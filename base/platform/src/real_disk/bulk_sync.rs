@@ -76,7 +76,7 @@ mod tests {
             synced.lock().push(index);
             Ok(())
         });
-        let mut synced = synced.into_inner().unwrap();
+        let mut synced = synced.into_inner();
         synced.sort_unstable();
         assert!(result.is_ok());
         assert_eq!(synced, (0..37).collect::<Vec<_>>());

@@ -514,7 +514,6 @@ async fn sites_with_borders() -> (Net, [Arc<Transport>; 4]) {
         net.directory
             .borders
             .write()
-            .unwrap()
             .insert(NodeId(node), [NodeId(border)].into());
         for other in others {
             let own = remote(&[("", false)], &[transport.local_addr().unwrap()]);

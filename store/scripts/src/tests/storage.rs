@@ -87,7 +87,7 @@ async fn a_script_activated_without_the_directory_runs_and_is_marked_later() {
     rig.test.set_available(GroupId::DIRECTORY, true);
     let sweep = crate::sweep_markers(
         store.clone(),
-        std::sync::Arc::new(|_| true),
+        Arc::new(|_| true),
         worker::Workers::default().register("sieve"),
     );
     assert!(tokio::time::timeout(Duration::from_secs(400), sweep).await.is_err());

@@ -47,10 +47,7 @@ fn reads(group: &mut Group, op: MailboxOp) -> (Vec<Vec<u8>>, (usize, usize)) {
         group.reader().digest().unwrap(),
         digest::recomputed(&group.engine).unwrap()
     );
-    (
-        recorder.gets.into_inner().unwrap(),
-        recorder.scanned.into_inner().unwrap(),
-    )
+    (recorder.gets.into_inner(), recorder.scanned.into_inner())
 }
 
 #[test]
