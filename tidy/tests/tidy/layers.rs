@@ -1,8 +1,25 @@
 //! Which crate may import which.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
-use crate::{none, packages};
+use crate::{metadata, none, packages};
+
+/// The top-level folders, lowest first. A crate imports only from its own folder and from lower ones.
+const FOLDERS: &[&str] = &[
+    "base",
+    "raft",
+    "blobstore",
+    "store",
+    "imap",
+    "smtp",
+    "admin",
+    "web",
+    "node",
+    "bench",
+    "simtests",
+    "tidy",
+];
 
 /// The layer of each crate; a crate imports lower layers only, and in its own layer what [`SIDEWAYS`] says.
 const LAYERS: &[(&str, u32)] = &[
@@ -17,7 +34,10 @@ const LAYERS: &[(&str, u32)] = &[
     ("listener", 1),
     ("dns", 1),
     ("worker", 1),
-    ("admin_api", 1),
+    ("admin_types", 1),
+    ("admin_api", 2),
+    ("outbound", 2),
+    ("admin_error", 5),
     ("sasl", 1),
     ("objects", 1),
     ("encryption", 1),
@@ -44,7 +64,7 @@ const LAYERS: &[(&str, u32)] = &[
     ("pop3", 5),
     ("managesieve", 5),
     ("smtp", 6),
-    ("admin", 5),
+    ("admin", 7),
     ("ctl", 5),
     ("config", 5),
     ("trace", 5),
@@ -54,13 +74,13 @@ const LAYERS: &[(&str, u32)] = &[
     ("cluster", 6),
     ("vip", 6),
     ("egress", 7),
-    ("zone", 7),
+    ("zone", 8),
     ("identity", 4),
-    ("ldap", 4),
-    ("oidc", 5),
+    ("ldap", 6),
+    ("oidc", 4),
     ("audit", 4),
-    ("admin_https", 7),
-    ("ui", 2),
+    ("admin_https", 8),
+    ("ui", 3),
     ("login", 6),
     ("selfservice", 7),
     ("console", 7),
@@ -75,13 +95,13 @@ const LAYERS: &[(&str, u32)] = &[
     ("scheduling", 6),
     ("dav", 7),
     ("oidc_provider", 7),
-    ("management", 8),
-    ("everpost", 9),
-    ("bench", 10),
-    ("oracle", 10),
-    ("model", 10),
-    ("simtests", 11),
-    ("tidy", 11),
+    ("management", 9),
+    ("everpost", 10),
+    ("bench", 11),
+    ("oracle", 11),
+    ("model", 11),
+    ("simtests", 12),
+    ("tidy", 12),
 ];
 
 /// Imports inside one layer.
@@ -90,11 +110,9 @@ const SIDEWAYS: &[(&str, &str)] = &[
     ("groupware", "identity"),
     ("queue", "relay"),
     ("queue", "mailauth"),
-    ("acme", "relay"),
     ("raft", "consensus"),
     ("smtp_proto", "sasl"),
-    ("admin", "filter"),
-    ("admin", "oidc"),
+    ("admin_error", "filter"),
 ];
 
 /// Crates that do no IO, read no clock and spawn nothing.
@@ -151,6 +169,29 @@ fn crates_import_lower_layers_only() {
                 if dependency.name == *face && !users.contains(&name.as_str()) {
                     problems.push(format!("{name} imports {face}, which only {users:?} may"));
                 }
+            }
+        }
+    }
+    none(&problems);
+}
+
+#[test]
+fn imports_between_folders_run_one_way() {
+    let metadata = metadata();
+    let root = metadata["workspace_root"].as_str().unwrap();
+    let rank = |path: &str| {
+        let path = Path::new(path).strip_prefix(root).unwrap();
+        FOLDERS.iter().position(|folder| path.starts_with(folder)).unwrap()
+    };
+    let mut problems = Vec::new();
+    for package in metadata["packages"].as_array().unwrap() {
+        let own = rank(package["manifest_path"].as_str().unwrap());
+        for dependency in package["dependencies"].as_array().unwrap() {
+            if dependency["kind"] != "dev" && dependency["path"].as_str().is_some_and(|path| rank(path) > own) {
+                problems.push(format!(
+                    "{} imports {} from a higher folder",
+                    package["name"], dependency["name"]
+                ));
             }
         }
     }

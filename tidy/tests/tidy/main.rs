@@ -45,6 +45,7 @@ const SYSTEM_ALLOWED: &[&str] = &[
     "base/platform/",
     // Only tests use it.
     "base/fixtures/",
+    "node/build.rs",
     "node/src/",
     "node/config/",
     "node/vip/",

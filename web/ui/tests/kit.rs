@@ -225,4 +225,4 @@ fn files(site: &str, folder: &str) -> Vec<String> {
     texts
 }
 
-const SITES: [&str; 2] = ["admin/console", "web/selfservice"];
+const SITES: [&str; 2] = ["web/console", "web/selfservice"];
