@@ -6,7 +6,8 @@
   .ci/full prepare [NAME...]   only build and install what the steps need
 
 Without a name, `default` is meant. A run skips a step that has passed on the same clean commit, unless the step itself
-is named. TIMEOUT_FACTOR multiplies every timeout. .ci/steps.py lists the variables that set test sizes.
+is named. A run exits with 0 if nothing that it started has failed; only `status` tells whether all steps have passed.
+TIMEOUT_FACTOR multiplies every timeout. .ci/steps.py lists the variables that set test sizes.
 """
 
 import argparse
@@ -65,13 +66,21 @@ def output_of(command: str) -> str:
     return subprocess.run(bash(command), stdout=subprocess.PIPE, text=True, process_group=0).stdout.strip()
 
 
-def take_snapshot() -> None:
+def take_snapshot() -> str:
+    """Returns the commit of the copy."""
+    commit = output_of("tree_commit")
     shutil.rmtree(SNAPSHOT, ignore_errors=True)
     for name in git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split("\0"):
         if Path(name).is_file():
             (SNAPSHOT / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(name, SNAPSHOT / name)
     (SNAPSHOT / "target").symlink_to(Path("target").resolve())
+    return output_of(f"tree_commit {commit}")
+
+
+def tested_commit(binaries: str, programs: str) -> str:
+    """The commit of the binaries, marked as dirty unless the test programs are of the same one."""
+    return binaries if binaries == programs else binaries.removesuffix(DIRTY) + DIRTY
 
 
 class Job:
@@ -118,8 +127,8 @@ class Job:
 class Runner:
     """Starts steps in the given order. A prerequisite is met when the first step needs it, while no step runs."""
 
-    def __init__(self, args: argparse.Namespace, declared: set[str]) -> None:
-        self.args, self.declared = args, declared
+    def __init__(self, args: argparse.Namespace, declared: set[str], snapshot: str) -> None:
+        self.args, self.declared, self.snapshot = args, declared, snapshot
         self.deadline = time.monotonic() + args.minutes * 60
         self.running: list[Job] = []
         self.met: dict[str, bool] = {}
@@ -142,12 +151,16 @@ class Runner:
             if unmet := self.prepare(step):
                 print(f"{time.strftime('%T')} blocked {step.name}: needs {unmet}", flush=True)
                 self.counts["blocked"] += 1
+                if unmet.startswith("build ") and not self.args.no_build:
+                    record(self.args.results, step.name, Result("FAILED", output_of("tree_commit"), 0), self.declared)
                 continue
             alike = all(job.step.load == step.load for job in self.running)
             self.wait(self.parallel_max(step) - 1 if alike else 0)
             if not self.may_start():
                 break
             commit = output_of(f"cat $OUT/{step.build}/commit" if step.build else "tree_commit")
+            if step.build:
+                commit = tested_commit(commit, self.snapshot)
             self.running.append(Job(step, commit, step.isolated and self.can_isolate))
         self.wait(0)
         counts = [f"{self.counts[kind]} {kind}" for kind in ("passed", "failed", "blocked", "stopped")]
@@ -218,12 +231,13 @@ def status(steps: list[Step], results: dict[str, Result]) -> int:
     return int(passed.total() < len(steps))
 
 
-def outdated(steps: list[Step], results: dict[str, Result], args: argparse.Namespace) -> list[Step]:
+def outdated(steps: list[Step], results: dict[str, Result], args: argparse.Namespace, snapshot: str) -> list[Step]:
     """The steps that were named, or have not passed on the clean commit that this run would test."""
     commits = {
         build: output_of(f"cat $BUILDS/{build}/commit 2>/dev/null" if build and args.no_build else "tree_commit")
         for build in {step.build for step in steps}
     }
+    commits = {build: tested_commit(commit, snapshot) for build, commit in commits.items()}
     clean = {name: it.commit for name, it in results.items() if it.passed and not it.commit.endswith(DIRTY)}
     return [step for step in steps if step.name in args.names or clean.get(step.name) != commits[step.build]]
 
@@ -269,10 +283,10 @@ def main(declared: list[Step]) -> int:
         except BlockingIOError:
             raise SystemExit(".ci/full is already running in this work tree; wait for it or interrupt it") from None
         os.environ["NO_BUILD"] = "1" if args.no_build else ""
-        take_snapshot()
-        runner = Runner(args, {step.name for step in declared})
+        snapshot = take_snapshot()
+        runner = Runner(args, {step.name for step in declared}, snapshot)
         if args.action == "prepare":
             return int(any([runner.prepare(step) for step in steps]) or not runner.may_start())
-        due = outdated(steps, results, args)
+        due = outdated(steps, results, args, snapshot)
         print(f"process {os.getpid()}: {len(due)} steps to run, {len(steps) - len(due)} have passed on this commit")
         return runner.run(due)

@@ -184,6 +184,21 @@ class Runs(unittest.TestCase):
         self.assertEqual(self.notes(), "build edited")
         self.assertEqual(self.results(), {"a": ("ok", f"{commit}-dirty")})
 
+    def test_edited_programs_run_again_on_reused_binaries_and_mark_the_commit(self):
+        commit = self.declare("'a', 1, 'true', 'fake'")
+        self.full()
+        self.write("source", "edited")
+        self.full("--no-build")
+        self.assertEqual(self.results(), {"a": ("ok", f"{commit}-dirty")})
+
+    def test_a_failed_build_replaces_an_earlier_pass(self):
+        self.declare("'a', 1, 'true', 'fake'")
+        self.full()
+        (self.root / "source").unlink()
+        commit = self.commit()
+        self.full(status=1)
+        self.assertEqual(self.results(), {"a": ("FAILED", commit)})
+
     def test_an_edit_during_a_check_of_the_work_tree_marks_the_commit(self):
         commit = self.declare("'a', 1, 'echo new >source'")
         self.full()
