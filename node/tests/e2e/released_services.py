@@ -52,19 +52,24 @@ class Services(Lists):
             for method, operation in operations.items():
                 bodies[f"{method.upper()} {path} request"] = operation.get("requestBody", {"content": {}})
                 bodies[f"{method.upper()} {path} response"] = operation["responses"]["200"]
-        facts = {}
+        facts, mandatory = {}, set()
         for name, body in bodies.items():
             # Clients depend on what a request may leave out, and on what a response always has.
             ignored = "required" if name.endswith("request") else "optional"
             for content in body["content"].values():
                 for path, fact in schema_facts(content["schema"], document["components"]["schemas"]):
                     facts.setdefault(name + path, set()).update({fact} - {ignored})
+                    if fact == ignored == "required":
+                        mandatory.add(name + path)
         self.seen["api"] = {" ".join([f"{key}:", *sorted(found)]) for key, found in facts.items()}
         for line in self.pinned("api"):
             key, pinned = line.split(":", 1)
             if key in facts and facts[key] >= set(pinned.split()):
                 self.seen["api"].add(line)
         self.compare("api")
+        keys = {line.split(":", 1)[0] for line in self.pinned("api")}
+        added = sorted(key for key in mandatory - keys if key.rpartition(".")[0] in keys)
+        assert not added, f"released clients do not send these required keys: {added}"
 
     def web(self):
         """A line of web.txt has a listener, a path, a method, and the status for a client that is not logged in."""
