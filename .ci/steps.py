@@ -216,7 +216,7 @@ DEFAULT = {
     "sieve": [Step("sieve-differential", 10, SIEVE, "debug", ("sieve",))],
     "deny": [Step("cargo-deny", 20, DENY, needs=("deny",))],
     "upgrade": [
-        *(e2e("released_data", 5, f"--fixtures node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5)),
+        *(e2e("released_data", 5, f"--fixtures node/fixtures/v{n}", variant=f"v{n}") for n in (2, 3, 4, 5, 6)),
         *(upgrade("upgrade", 15, commit) for commit in RELEASES),
         *(upgrade("upgrade", 20, commit, sites=True) for commit in RELEASES),
         # Only 0.1 creates clusters without the spam filter.

@@ -76,6 +76,25 @@ mod tests {
     }
 
     #[test]
+    fn the_gate_has_a_seed_of_every_family() {
+        let mut covered = [false; 8];
+        for seed in fixed(include_str!("../../seeds-core.txt")).unwrap() {
+            let family = match seed.family {
+                Family::Faults => 0,
+                Family::Outbound => 1,
+                Family::Survivors => 2,
+                Family::Sites => 3,
+                Family::Followers => 4,
+                Family::Wide(_) => 5,
+                Family::Mirrors => 6,
+                Family::Nodes(_) => 7,
+            };
+            covered[family] = true;
+        }
+        assert_eq!(covered, [true; 8]);
+    }
+
+    #[test]
     fn a_list_of_seeds_is_read_and_wrong_lines_are_named() {
         let kept = |seed, seconds, family| Fixed { seed, seconds, family };
         let text = "# why they are here\n\n6 30 # a disk put back\n103 60 survivors\n";
