@@ -1,7 +1,7 @@
 //! Everything that the nodes hold, row by row, and the counters of accounts beside what they count.
 
 use std::collections::BTreeMap;
-use std::fmt::{Debug, Write as _};
+use std::fmt::Debug;
 
 use core_types::{AccountId, GroupId, KvRead, Uid};
 use core_types::{codec, hex};
