@@ -275,15 +275,14 @@ class Bench:
                     filing.install_script(server, address)
 
         def measure(server: Server, turn: int) -> Figures:
-            assert self.next_hop
-            options = ["--connections", 8, "--seed", 100 + turn, "--dkim-key", self.next_hop.dkim_key]
+            options = ["--connections", 8, "--seed", 100 + turn]
             options += ["--filed-in", ",".join(filing.MAILBOXES)] if isinstance(server, Everpost) else []
             rate = self.load(server, "smtp", self.recipients, self.scaled(1500), *options)["smtp"]
             if isinstance(server, Everpost):
                 filing.verify(server, addresses)
             return {"smtp-defaults": rate}
 
-        title = "SMTP until visible in IMAP, 8 connections, signed mail and Sieve"
+        title = "SMTP until visible in IMAP, 8 connections, with Sieve scripts"
         return Workload("smtp-defaults", [Row("smtp-defaults", title, "/s", 1.5)], measure, prepare)
 
     def fill_folders(self, server: Server, *folders: Folder) -> None:
@@ -357,6 +356,10 @@ class Bench:
         command += [f"--{service}={address}" for service, each in addresses.items() for address in each]
         command += [f"--password={PASSWORD}", *(f"--user=user{user}@{DOMAIN}" for user in users)]
         command += ["workload", kind, "--count", count, "--pool", min(400, self.scaled(400)), *options]
+        if kind == "smtp":
+            # The senders' DMARC policy rejects unsigned mail.
+            assert self.next_hop
+            command += ["--dkim-key", self.next_hop.dkim_key]
         output = json.loads(run(*command, timeout=1800 + count / 20))
         return {figure["name"]: figure["value"] for figure in output["figures"]}
 
