@@ -16,7 +16,8 @@ class Seaweed(Program):
     """One bucket, with its data in a new `directory`. `WEED` names the program if it is not on the path."""
 
     def __init__(self, directory):
-        weed = need(os.environ.get("WEED", "weed"))
+        # SeaweedFS also reads its flags from the environment, and the CI scripts keep a path in DEBUG.
+        weed = ["env", "-u", "DEBUG", need(os.environ.get("WEED", "weed"))]
         directory.mkdir()
         key = {"accessKey": CREDENTIALS["AWS_ACCESS_KEY_ID"], "secretKey": CREDENTIALS["AWS_SECRET_ACCESS_KEY"]}
         identity = {"name": "tester", "credentials": [key], "actions": ["Admin", "Read", "Write", "List"]}
@@ -25,7 +26,7 @@ class Seaweed(Program):
         with contextlib.ExitStack() as stack:
             ports = {name: stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for name in names}
         self.port = ports["s3.port"]
-        command = [weed, "server", f"-dir={directory}", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
+        command = [*weed, "server", f"-dir={directory}", f"-ip={HOST}", f"-ip.bind={HOST}", "-master.telemetry=false"]
         command += ["-s3", f"-s3.config={directory}/s3.json", "-s3.port.iceberg=0", "-master.volumeSizeLimitMB=256"]
         command += ["-volume.max=32", "-volume.minFreeSpace=0", *(f"-{name}={port}" for name, port in ports.items())]
         super().__init__(command, directory / "log")
@@ -34,7 +35,7 @@ class Seaweed(Program):
             wait_for("SeaweedFS", lambda: self.child.poll() is not None or listens(HOST, self.port), 120, 0.2)
             assert self.child.poll() is None, self.log.read_text()[-2000:]
             create = f"s3.bucket.create -name {BUCKET}\n".encode()
-            run_program(weed, "shell", f"-master={master}", input=create)
+            run_program(*weed, "shell", f"-master={master}", input=create)
         except BaseException:
             self.stop()
             raise
