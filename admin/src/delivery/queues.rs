@@ -362,15 +362,21 @@ impl ControlQueue {
             let text = "it may be malware, so it stays in `everpost hold list`; raise hold.expire_after to keep it";
             return Err(AdminError::new(Kind::Usage, text));
         }
-        let result = store.propose(group, MailboxOp::QueueControl { entry, action }).await;
-        if let (Ok(_), Ok(Some(before))) = (&result, &read) {
+        let result = match &read {
+            Ok(Some(read)) => ::filter::hold::control_entry(store, group, read, action).await,
+            _ => store
+                .propose(group, MailboxOp::QueueControl { entry, action })
+                .await
+                .map(drop),
+        };
+        if let (Ok(()), Ok(Some(before))) = (&result, &read) {
             if let Some(reason) = why_no_effect(context, group, action, before).await {
                 return Ok(Applied::NoEffect(reason));
             }
             log_action(action, before);
         }
         match result {
-            Ok(_) => Ok(Applied::Done),
+            Ok(()) => Ok(Applied::Done),
             Err(StoreError::Refused(Refusal::NoSuchObject(_))) => Ok(Applied::Gone),
             Err(error) => Err(error.into()),
         }

@@ -43,9 +43,10 @@ pub(crate) async fn control(State(context): State<Context>, Body(batch): Body<Ho
     // A cursor is the id of anybody's entry, so a tenant gets none.
     while controlled.next.is_some() && !context.reach.is_cluster() {
         batch.after = controlled.next;
-        let done = controlled.done;
+        let (done, skipped) = (controlled.done, controlled.skipped_viruses);
         controlled = holds.control(&batch).await?;
         controlled.done += done;
+        controlled.skipped_viruses += skipped;
     }
     Ok(Json(controlled))
 }

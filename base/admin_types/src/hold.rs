@@ -123,7 +123,7 @@ pub enum HoldAction {
 pub struct HoldControl {
     /// What to do.
     pub action: HoldAction,
-    /// With which messages.
+    /// With which messages. A release skips viruses unless the filter has an id or the reason `virus`.
     pub filter: HoldFilter,
     /// [`HoldPage::now`] of the search. The filter's times count from it, and later mail is left alone unless the filter
     /// has an id.
@@ -140,6 +140,9 @@ pub struct HoldControl {
 pub struct HoldControlled {
     /// The messages that this request, and no other, released or deleted.
     pub done: u64,
+    /// The viruses that a release has skipped.
+    #[serde(default)]
+    pub skipped_viruses: u64,
     /// Why the batch ended early.
     pub error: Option<String>,
     /// The cursor of the next batch, if there is one.

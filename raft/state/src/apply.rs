@@ -264,7 +264,8 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         } => account::create(tx, *account, *inbox, mailboxes, *quota_bytes),
         MailboxOp::RemoveAccount { account } => account::remove(tx, *account),
         MailboxOp::SetQuota { account, quota_bytes } => account::set_quota(tx, *account, *quota_bytes),
-        MailboxOp::Deliver(delivery) => deliver::apply(tx, delivery),
+        MailboxOp::Deliver(delivery) => deliver::apply(tx, delivery, &[]),
+        MailboxOp::DeliverAddressed { delivery, addresses } => deliver::apply(tx, delivery, addresses),
         MailboxOp::Append(append) => append::apply(tx, append),
         MailboxOp::Load(load) => load::apply(tx, load),
         MailboxOp::StoreFlags {
@@ -351,6 +352,7 @@ fn apply_mailbox_op(tx: &mut Tx<'_>, op: &MailboxOp) -> Result<Outcome, Halt> {
         } => queue::renew_attempts(tx, *node, entries, *deadline),
         MailboxOp::DelayTold { entry } => queue::delay_told(tx, *entry),
         MailboxOp::QueueControl { entry, action } => queue::control(tx, *entry, *action),
+        MailboxOp::ControlHeld { entry, action, reason } => queue::control_held(tx, *entry, *action, reason),
         MailboxOp::Prune { limit } => prune::apply(tx, *limit),
         MailboxOp::Retention(op) => retention::apply(tx, op),
         MailboxOp::CountRecipients {

@@ -371,6 +371,23 @@ pub enum MailboxOp {
         /// Their new end, relative to the command's time.
         deadline: UnixMillis,
     },
+    /// As [`Self::QueueControl`], but refused unless the entry is still held for this reason.
+    ControlHeld {
+        /// The entry.
+        entry: QueueId,
+        /// What to do.
+        action: QueueAction,
+        /// The reason that the proposer has read.
+        reason: String,
+    },
+    /// [`MailboxOp::Deliver`] where each target gets its own [`crate::delivered_to`] field. A target whose account cannot
+    /// record the address is refused with [`crate::Refusal::RecordConflict`].
+    DeliverAddressed {
+        /// The message without the field.
+        delivery: Delivery,
+        /// The address of each target, unless it needs no field.
+        addresses: Vec<Option<String>>,
+    },
 }
 
 /// What to do with flags.

@@ -339,6 +339,11 @@ mod tests {
             },
             MailboxOp::DelayTold { entry: id },
             control(QueueAction::Hold),
+            MailboxOp::ControlHeld {
+                entry: id,
+                action: QueueAction::Release,
+                reason: "held by an administrator".to_owned(),
+            },
             control(QueueAction::Release),
             control(QueueAction::Retry),
             control(QueueAction::Drop),

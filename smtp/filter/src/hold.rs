@@ -1,7 +1,7 @@
 //! Mail that the filter holds: finding, reading, releasing, deleting and expiring it, at all sites.
 //!
-//! A held message is a held queue entry for each account or other domain. The queue's ops do not check that an
-//! entry is still held, so the leader of its group makes all decisions about it, one batch at a time (`control`).
+//! A held message is a held queue entry for each account or other domain. The leader of its group releases and
+//! deletes it, one batch at a time (`control`).
 
 mod content;
 mod control;
@@ -23,6 +23,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use transport::Rpc;
 
+pub use control::control_entry;
 pub use peers::SERVICE;
 pub use viewer::Viewer;
 

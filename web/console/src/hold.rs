@@ -90,7 +90,11 @@ fn all_matches(cx: &Cx, found: &HoldPage) -> Card {
         let button = button.hidden("groups", groups.join(","));
         button.confirm(cx.tf(question, &[("count", &count)]))
     };
-    let release = all("release", cx.t("hold.release_all"), "hold.confirm_release_all");
+    let question = match filter(cx).reason {
+        Some(reason) if admin_api::values::trim(&reason).eq_ignore_ascii_case("virus") => "hold.confirm_release_all",
+        _ => "hold.confirm_release_except_viruses",
+    };
+    let release = all("release", cx.t("hold.release_all"), question);
     let delete = all("delete", cx.t("hold.delete_all"), "hold.confirm_delete_all");
     Card::new(cx.tf("hold.all", &[("count", &count)]))
         .with(ui::inline(row![release, delete]))
@@ -159,7 +163,7 @@ async fn control(cx: &Cx, batches: Vec<(u32, HoldFilter)>) -> Reply {
         chosen::<HoldAction>(cx, "act")?,
         cx.number("as_of")?.unwrap_or_default(),
     );
-    let mut done = 0;
+    let (mut done, mut skipped) = (0, 0);
     for (group, filter) in batches {
         let mut request = HoldControl {
             action,
@@ -174,6 +178,7 @@ async fn control(cx: &Cx, batches: Vec<(u32, HoldFilter)>) -> Reply {
                 other => other?,
             };
             done += result.done;
+            skipped += result.skipped_viruses;
             match (result.error, result.next) {
                 (Some(error), _) => return Err(partly_done(cx, done, &error)),
                 (None, None) => break,
@@ -183,6 +188,8 @@ async fn control(cx: &Cx, batches: Vec<(u32, HoldFilter)>) -> Reply {
     }
     let search = ui::url("/hold", &FILTER_FIELDS.map(|name| (name, cx.value(name))));
     match action {
+        _ if skipped > 0 && done == 0 => Err(Error::new(cx.t("hold.only_viruses"))),
+        _ if skipped > 0 => cx.done(&search, "hold.released_except_viruses"),
         _ if done == 0 => Err(Error::new(cx.t("mail.gone"))),
         HoldAction::Release => cx.done(&search, "hold.released"),
         HoldAction::Delete => cx.done(&search, "hold.deleted"),

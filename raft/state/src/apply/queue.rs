@@ -231,6 +231,13 @@ pub(crate) fn delay_told(tx: &mut Tx<'_>, id: QueueId) -> Result<Outcome, Halt> 
     Ok(Outcome::Done)
 }
 
+pub(crate) fn control_held(tx: &mut Tx<'_>, id: QueueId, action: QueueAction, reason: &str) -> Result<Outcome, Halt> {
+    if entry(tx, id)?.held.as_deref() != Some(reason) {
+        return refuse(Refusal::NoSuchObject(format!("held queue entry {id}")));
+    }
+    control(tx, id, action)
+}
+
 pub(crate) fn control(tx: &mut Tx<'_>, id: QueueId, action: QueueAction) -> Result<Outcome, Halt> {
     let old = entry(tx, id)?;
     match action {

@@ -42,7 +42,12 @@ const PLAIN: Properties<'static> = Properties {
     receipts: &[],
 };
 
-impl Properties<'_> {
+impl<'a> Properties<'a> {
+    const fn with_blob(self, receipts: &'a Receipts) -> Self {
+        let receipts = slice::from_ref(receipts);
+        Self { receipts, ..self }
+    }
+
     const fn at_level(self, level: u32) -> Self {
         Self { level, ..self }
     }
@@ -145,6 +150,10 @@ impl MailboxOp {
             allowed_on_island: true,
             ..quorum
         };
+        let frees_space = Properties {
+            allowed_on_full_disk: true,
+            ..island
+        };
         match self {
             Self::CountRecipients { .. } | Self::StageIsland { .. } | Self::MergeQueue { .. } => quorum,
             Self::CreateAccount { mailboxes, .. } => Properties {
@@ -184,23 +193,18 @@ impl MailboxOp {
             | Self::Postpone { .. }
             | Self::DelayTold { .. }
             | Self::AbandonAttempts { .. }
-            | Self::QueueControl { .. } => Properties {
-                allowed_on_full_disk: true,
-                ..island
-            },
-            Self::RenewAttempts { .. } => Properties {
-                allowed_on_full_disk: true,
-                ..island.at_level(feature_level::QUEUE_LEASES)
-            },
+            | Self::QueueControl { .. } => frees_space,
+            Self::RenewAttempts { .. } => frees_space.at_level(feature_level::QUEUE_LEASES),
+            Self::ControlHeld { .. } => frees_space.at_level(feature_level::CONTROL_HELD),
             // IMAP marks messages before it expunges them.
             Self::StoreFlags { flags, .. } => Properties {
                 allowed_on_full_disk: flags.has(Flags::DELETED),
                 ..island
             },
-            Self::Deliver(delivery) => Properties {
-                receipts: slice::from_ref(&delivery.receipts),
-                ..island
-            },
+            Self::Deliver(delivery) => island.with_blob(&delivery.receipts),
+            Self::DeliverAddressed { delivery, .. } => island
+                .at_level(feature_level::DELIVERED_TO)
+                .with_blob(&delivery.receipts),
             Self::Load(load) => Properties {
                 receipts: match &load.step {
                     crate::load::Step::Add { receipts, .. } => receipts.as_slice(),
@@ -212,10 +216,7 @@ impl MailboxOp {
                 receipts: &append.receipts,
                 ..island.at_level(feature_level::BATCH_APPEND)
             },
-            Self::Enqueue(entry) => Properties {
-                receipts: slice::from_ref(&entry.receipts),
-                ..island
-            },
+            Self::Enqueue(entry) => island.with_blob(&entry.receipts),
             // All entries belong to one message.
             Self::EnqueueAll(entries) | Self::EnqueueShared(entries) => Properties {
                 level: entries.iter().map(QueueEntry::level).max().unwrap_or(1),

@@ -33,9 +33,14 @@ impl<'a> Reader<'a> {
         store::load(self.view, &keys::cluster())
     }
 
+    /// Whether the cluster has been upgraded to a feature level.
+    pub fn has_level(&self, level: u32) -> Result<bool, ReadError> {
+        Ok(crate::group::Reader::new(self.view).feature_level()? >= level)
+    }
+
     /// Whether the feature level allows large sites and front-only nodes.
     pub fn has_large_sites(&self) -> Result<bool, ReadError> {
-        Ok(crate::group::Reader::new(self.view).feature_level()? >= feature_level::LARGE_SITES)
+        self.has_level(feature_level::LARGE_SITES)
     }
 
     /// Whether a node lacks the role `store`.
@@ -323,6 +328,11 @@ impl<'a> Reader<'a> {
     /// Who gets a list's mail for one of its members. The catch-all does not.
     pub fn resolve_member(&self, member: &Address) -> Result<Resolution, ReadError> {
         resolve::resolve_member(self, member)
+    }
+
+    /// The remote addresses behind an address that accounts forward to, each with its account. Lists are followed too.
+    pub fn forwarders(&self, address: &Address) -> Result<resolve::Forwarders, ReadError> {
+        resolve::forwarders(self, address)
     }
 
     /// What a join token allows, by its public key.

@@ -1,16 +1,18 @@
-//! Releases and deletes held mail. The group's leader does it under a lock, so each message has one winner.
+//! Releases and deletes held mail. Each op applies only if the message is still held, so it has one winner.
+//!
+//! Until the cluster has the feature level of that op, only a lock at the group's leader keeps decisions apart.
 
 use admin_types::hold::{HoldAction, HoldControl, HoldControlled};
 use core_types::{BoxFuture, GroupId, QueueId};
 use futures_util::future::join_all;
-use mailstore::StoreError;
+use mailstore::{MailStore, StoreError};
 use state::command::QueueAction;
 use state::mailbox::Reader;
 use state::rows::QueueEntry;
 use state::{MailboxOp, ReadError, Refusal};
 
 use super::peers::{Request, Response};
-use super::selection::Selection;
+use super::selection::{Selection, reason_of};
 use super::{Error, Holds};
 
 /// What to do with the selected messages among the next [`BATCH_ENTRIES`] entries of a group's queue.
@@ -41,6 +43,41 @@ impl Batch {
             reason: "by an administrator",
         })
     }
+
+    /// Senders are forged, so a release by sender or time must not deliver a virus along with the wanted mail.
+    fn skips(&self, entry: &QueueEntry) -> bool {
+        self.action == HoldAction::Release
+            && !self.selection.has_id_or_reason()
+            && matches!(reason_of(entry), Some(("virus", _)))
+    }
+}
+
+/// Applies an action to a queue entry. One that the filter held when it was read must still be held.
+///
+/// # Errors
+/// [`StoreError`], with [`Refusal::NoSuchObject`] if somebody else was first.
+pub fn control_entry<'a>(
+    store: &'a MailStore,
+    group: GroupId,
+    read: &'a QueueEntry,
+    action: QueueAction,
+) -> BoxFuture<'a, Result<(), StoreError>> {
+    Box::pin(async move {
+        let entry = read.id;
+        if let Some(reason) = reason_of(read).and_then(|_| read.held.clone()) {
+            match store
+                .propose(group, MailboxOp::ControlHeld { entry, action, reason })
+                .await
+            {
+                Err(StoreError::Refused(Refusal::NeedsLevel(_))) => {}
+                result => return result.map(drop),
+            }
+        }
+        store
+            .propose(group, MailboxOp::QueueControl { entry, action })
+            .await
+            .map(drop)
+    })
 }
 
 impl Holds {
@@ -75,7 +112,10 @@ impl Holds {
         let read = (self.store.groups()).query(batch.group, |view| read_batch(&Reader::new(view), batch));
         let (mut entries, next) = read.await.map_err(StoreError::from)?;
         entries.retain(|entry| self.sees(entry));
-        let mut controlled = HoldControlled::default();
+        let mut controlled = HoldControlled {
+            skipped_viruses: entries.extract_if(.., |entry| batch.skips(entry)).count() as u64,
+            ..HoldControlled::default()
+        };
         for chunk in entries.chunks(OPS_AT_ONCE) {
             for result in join_all(chunk.iter().map(|entry| self.commit(batch, entry))).await {
                 match result {
@@ -97,11 +137,7 @@ impl Holds {
             HoldAction::Release => (QueueAction::Release, "released"),
             HoldAction::Delete => (QueueAction::Drop, "dropped"),
         };
-        let op = MailboxOp::QueueControl {
-            entry: entry.id,
-            action,
-        };
-        let result = self.store.propose(batch.group, op).await.map(drop);
+        let result = control_entry(&self.store, batch.group, entry, action).await;
         let reason = match &result {
             Ok(()) => batch.reason.to_owned(),
             Err(StoreError::Unknown) => format!("{}; not confirmed by the group", batch.reason),

@@ -59,6 +59,10 @@ impl Selection {
         })
     }
 
+    pub(super) fn has_id_or_reason(&self) -> bool {
+        self.ids != ALL_ENTRIES || self.reason.is_some()
+    }
+
     /// Whether the filter holds the entry, and it is selected.
     pub(super) fn matches(&self, entry: &QueueEntry) -> bool {
         let Some((reason, _)) = reason_of(entry) else {

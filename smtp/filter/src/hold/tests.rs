@@ -259,9 +259,51 @@ async fn each_message_has_one_winner_among_administrators_at_different_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_release_delivers_a_virus_only_by_its_id_or_reason() {
+    let (test, _, other) = site().await;
+    for sender in ["virus@a.example", "ann@a.example", "virus@a.example", "virus@a.example"] {
+        receive(&test, sender, 0).await;
+    }
+    let page = find(&other, json!({})).await.unwrap();
+    for (filter, released) in [
+        (json!({"sender": "virus@a.example"}), 0),
+        (json!({}), 1),
+        (json!({"id": page.messages[0].id}), 1),
+        (json!({"reason": "Virus"}), 2),
+    ] {
+        let filter = serde_json::from_value(filter).unwrap();
+        assert_eq!(
+            control(&other, HoldAction::Release, &filter, &page).await,
+            released,
+            "{filter:?}"
+        );
+    }
+}
+
+/// An old and a new leader have each read the entry under their own lock.
+#[tokio::test(start_paused = true)]
+async fn a_decision_on_an_outdated_view_loses() {
+    use QueueAction::{Drop, Hold, Release};
+    for (first, second) in [(Release, Drop), (Release, Release), (Drop, Release), (Hold, Drop)] {
+        let (test, ..) = site().await;
+        receive(&test, "ann@a.example", 0).await;
+        let (_, (group, read)) = entries(&test).await.pop_first().unwrap();
+        control_entry(&test.store, group, &read, first).await.unwrap();
+        let decided = entries(&test).await;
+        let late = control_entry(&test.store, group, &read, second).await;
+        assert!(
+            matches!(late, Err(StoreError::Refused(state::Refusal::NoSuchObject(_)))),
+            "{first:?}, {second:?}: {late:?}"
+        );
+        assert_eq!(entries(&test).await, decided);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_node_decides_itself_if_the_leader_is_too_old() {
     let (test, ..) = site().await;
     receive(&test, "ann@a.example", 0).await;
+    test.groups.set_level(core_types::feature_level::CONTROL_HELD - 1);
     let holds = node(&test, 2, &Arc::default());
     let page = find(&holds, json!({})).await.unwrap();
     assert_eq!(
