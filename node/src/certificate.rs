@@ -12,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use worker::Worker;
 
-use crate::tls::{CertificateError, read};
+use crate::tls::{CertificateError, Contents};
 use config::TlsFiles;
 
 /// What was found last.
@@ -29,8 +29,8 @@ pub(crate) struct Certificate {
 
 #[derive(Debug, Default)]
 struct Found {
-    /// From when on somebody should know that the one in use ends, and when that is; `None` for one that the node made for itself.
-    ends: Option<(UnixMillis, UnixMillis)>,
+    /// For each of the administrator's certificates: what to call it, when to start warning, and when it expires.
+    ends: Vec<(&'static str, (UnixMillis, UnixMillis))>,
     /// Why the files cannot be used.
     trouble: Option<String>,
 }
@@ -69,17 +69,17 @@ impl Certificate {
                 HealthCode::CertificateUnusable.check(format!("{trouble}. The previous certificate is still in use.")),
             );
         }
-        if let Some((_, ends)) = found.ends.filter(|(soon, _)| now >= *soon) {
+        for &(kind, (_, ends)) in found.ends.iter().filter(|(_, (soon, _))| now >= *soon) {
             let days = ends.0.saturating_sub(now.0) / millis(Duration::from_secs(24 * 3600));
             checks.push(if now < ends {
                 HealthCode::CertificateEnds
-                    .check(format!("the TLS certificate for mail clients expires in {days} days."))
+                    .check(format!("the {kind} certificate for mail clients expires in {days} days."))
             } else {
                 let message =
-                    "the TLS certificate for mail clients has expired: they will refuse to connect or show a warning.";
+                    format!("the {kind} certificate for mail clients has expired: they will refuse to connect or show a warning.");
                 Check {
                     severity: Health::Error,
-                    ..HealthCode::CertificateEnds.check(message.to_owned())
+                    ..HealthCode::CertificateEnds.check(message)
                 }
             });
         }
@@ -87,21 +87,19 @@ impl Certificate {
     }
 
     /// Reads the files, and uses what is new in them; `last` is what was read before.
-    async fn look(&self, files: &TlsFiles, tls: &ServerTls, last: &mut Option<(Vec<u8>, Vec<u8>)>) {
+    async fn look(&self, files: &TlsFiles, tls: &ServerTls, last: &mut Option<Contents>) {
         let paths = files.clone();
-        let Ok(read) = tokio::task::spawn_blocking(move || read(&paths)).await else {
+        let Ok(read) = tokio::task::spawn_blocking(move || Contents::read(&paths)).await else {
             // The node is stopping.
             return;
         };
-        let used = read.and_then(|(chain, key)| {
-            let is_new = last
-                .as_ref()
-                .is_none_or(|(old, of_old)| (old, of_old) != (&chain, &key));
-            if is_new {
-                tls.renew(&chain, &key)
-                    .map_err(|error| CertificateError::of(files, error))?;
-                self.lock().ends = Some(end_of(&tls.info()));
-                let is_renewed = last.replace((chain, key)).is_some();
+        let used = read.and_then(|contents| {
+            if last.as_ref() != Some(&contents) {
+                let own = contents.parse(files)?;
+                let rsa = own.rsa().map(|rsa| ("RSA", end_of(rsa.info())));
+                self.lock().ends = [("TLS", end_of(own.info()))].into_iter().chain(rsa).collect();
+                tls.renew(own);
+                let is_renewed = last.replace(contents).is_some();
                 if is_renewed {
                     tracing::info!("renewed TLS certificate loaded for mail clients");
                 }
@@ -173,6 +171,8 @@ mod tests {
         let files = TlsFiles {
             certificate: directory.path().join("chain.pem"),
             key: directory.path().join("key.pem"),
+            rsa_certificate: None,
+            rsa_key: None,
         };
         let (chain, key) = made();
         std::fs::write(&files.certificate, &chain).unwrap();
@@ -203,10 +203,10 @@ mod tests {
             message.contains("key.pem is not the key of the first certificate in /"),
             "{message}"
         );
-        assert_eq!(last.as_ref().unwrap().0, chain.as_bytes());
+        assert_eq!(last.as_ref().unwrap().main.0, chain.as_bytes());
         std::fs::write(&files.key, &its_key).unwrap();
         certificate.look(&files, &tls, &mut last).await;
         assert_eq!(codes(0), []);
-        assert_eq!(last.unwrap().0, renewed.as_bytes());
+        assert_eq!(last.unwrap().main.0, renewed.as_bytes());
     }
 }

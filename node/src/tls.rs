@@ -5,8 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use core_types::{Disk, DiskError};
-use listener::{LoadError, ServerTls};
+use listener::{LoadError, ServerCertificate, ServerTls};
+use mailauth::Keyring;
+use management::Backend;
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
+use rsa::pkcs1::DecodeRsaPrivateKey;
+use rsa::pkcs8::EncodePrivateKey;
 
 use cluster::files;
 use config::{Config, TlsFiles};
@@ -28,6 +32,9 @@ pub(crate) enum CertificateError {
         "the self-signed certificate is corrupt: delete {CERTIFICATE} and {KEY} in {0}, and the node creates a new one"
     )]
     SelfSigned(PathBuf),
+    /// Only one of the two RSA files is named.
+    #[error("tls.rsa_certificate and tls.rsa_key belong together: set both or neither")]
+    Incomplete,
     /// The node's own disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -36,45 +43,106 @@ pub(crate) enum CertificateError {
     Make(#[from] rcgen::Error),
 }
 
-impl CertificateError {
-    /// Names the file that is at fault.
-    pub(crate) fn of(files: &TlsFiles, error: LoadError) -> Self {
-        let TlsFiles { certificate, key } = files.clone();
-        match error {
-            LoadError::Chain(text) => Self::File(certificate, text),
-            LoadError::Key(text) => Self::File(key, text),
-            LoadError::Mismatch => Self::Mismatch(key, certificate),
+/// The contents of the administrator's files: each chain with its key.
+#[derive(PartialEq, Eq)]
+pub(crate) struct Contents {
+    pub(crate) main: (Vec<u8>, Vec<u8>),
+    rsa: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+impl Contents {
+    /// Makes system calls.
+    pub(crate) fn read(files: &TlsFiles) -> Result<Self, CertificateError> {
+        let main = (read_file(&files.certificate)?, read_file(&files.key)?);
+        let rsa = match (&files.rsa_certificate, &files.rsa_key) {
+            (Some(chain), Some(key)) => Some((read_file(chain)?, read_file(key)?)),
+            (None, None) => None,
+            _ => return Err(CertificateError::Incomplete),
+        };
+        Ok(Self { main, rsa })
+    }
+
+    /// An error names the file that is at fault.
+    pub(crate) fn parse(&self, files: &TlsFiles) -> Result<ServerCertificate, CertificateError> {
+        let parse = |bytes: &(Vec<u8>, Vec<u8>), chain: &Path, key: &Path| {
+            ServerCertificate::from_pem(&bytes.0, &bytes.1).map_err(|error| match error {
+                LoadError::Chain(text) => CertificateError::File(chain.to_owned(), text),
+                LoadError::Key(text) => CertificateError::File(key.to_owned(), text),
+                LoadError::Mismatch => CertificateError::Mismatch(key.to_owned(), chain.to_owned()),
+            })
+        };
+        let main = parse(&self.main, &files.certificate, &files.key)?;
+        let (Some(bytes), Some(chain), Some(key)) = (&self.rsa, &files.rsa_certificate, &files.rsa_key) else {
+            return Ok(main);
+        };
+        let rsa = parse(bytes, chain, key)?;
+        if !rsa.is_rsa() {
+            let text = "tls.rsa_key needs an RSA key: name other types in tls.certificate and tls.key";
+            return Err(CertificateError::File(key.clone(), text.to_owned()));
         }
+        Ok(main.with_rsa(Some(rsa)))
     }
 }
 
-/// The certificate that the configuration names, or a self-signed one, made once and kept in the data directory.
-pub(crate) fn server_tls(config: &Config, disk: &dyn Disk) -> Result<Arc<ServerTls>, CertificateError> {
-    if let Some(files) = &config.tls {
-        return load(files).map(Arc::new);
-    }
+/// The certificates that the configuration names, or self-signed ones, made once and kept in the data directory.
+pub(crate) fn server_tls(backend: &Backend) -> Result<Arc<ServerTls>, CertificateError> {
+    let (config, disk) = (&backend.cluster.config, Arc::clone(&backend.cluster.disk));
+    let tls = match &config.tls {
+        Some(files) => load(files)?,
+        None => generated(config, disk.as_ref())?,
+    };
+    let (hostname, keyring) = (config.hostname.clone(), Arc::clone(&backend.keyring));
+    // An RSA key takes up to a second, and most nodes never need one.
+    Ok(Arc::new(tls.with_fallback(Box::pin(async move {
+        let made = generated_rsa(&hostname, disk.as_ref(), keyring).await;
+        made.inspect_err(|error| tracing::warn!(%error, "no self-signed RSA certificate"))
+            .ok()
+    }))))
+}
+
+/// ECDSA P-256: some mail programs know no Ed25519 certificates.
+fn generated(config: &Config, disk: &dyn Disk) -> Result<ServerTls, CertificateError> {
     let (chain, key) = match (files::read(disk, CERTIFICATE)?, files::read(disk, KEY)?) {
         (Some(chain), Some(key)) => (chain, key),
         _ => {
-            let (chain, key) = self_signed(&config.hostname)?;
-            files::write(disk, KEY, key.as_bytes())?;
-            files::write(disk, CERTIFICATE, chain.as_bytes())?;
-            (chain.into_bytes(), key.into_bytes())
+            let (chain, key) = self_signed(&config.hostname, &KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?)?;
+            files::write(disk, KEY, &key)?;
+            files::write(disk, CERTIFICATE, &chain)?;
+            (chain, key)
         }
     };
-    let tls = ServerTls::from_pem(&chain, &key).map_err(|_| CertificateError::SelfSigned(config.data_dir.clone()))?;
-    Ok(Arc::new(tls))
+    ServerTls::from_pem(&chain, &key).map_err(|_| CertificateError::SelfSigned(config.data_dir.clone()))
+}
+
+/// A client is waiting, so corrupt files are replaced, and a full disk is no obstacle.
+async fn generated_rsa(
+    hostname: &str,
+    disk: &dyn Disk,
+    keyring: Arc<Keyring>,
+) -> Result<ServerCertificate, CertificateError> {
+    if let (Some(chain), Some(key)) = (files::read(disk, RSA_CERTIFICATE)?, files::read(disk, RSA_KEY)?) {
+        match ServerCertificate::from_pem(&chain, &key) {
+            Ok(stored) => return Ok(stored),
+            Err(_) => tracing::warn!("replacing the corrupt self-signed RSA certificate"),
+        }
+    }
+    let key = rsa_key(keyring).await.ok_or(rcgen::Error::KeyGenerationUnavailable)?;
+    let (chain, key) = self_signed(hostname, &key)?;
+    if let Err(error) = files::write(disk, RSA_KEY, &key).and_then(|()| files::write(disk, RSA_CERTIFICATE, &chain)) {
+        tracing::warn!(%error, "cannot store the self-signed RSA certificate");
+    }
+    ServerCertificate::from_pem(&chain, &key).map_err(|error| CertificateError::File(RSA_KEY.into(), error.to_string()))
+}
+
+/// Generates an RSA key on the blocking pool.
+pub(crate) async fn rsa_key(keyring: Arc<Keyring>) -> Option<KeyPair> {
+    let key = rsa::PrivateKey::from_pkcs1_der(&keyring.generate_rsa_key().await?).ok()?;
+    KeyPair::try_from(key.to_pkcs8_der().ok()?.as_bytes()).ok()
 }
 
 /// Loads the administrator's files. Makes system calls.
 pub(crate) fn load(files: &TlsFiles) -> Result<ServerTls, CertificateError> {
-    let (chain, key) = read(files)?;
-    ServerTls::from_pem(&chain, &key).map_err(|error| CertificateError::of(files, error))
-}
-
-/// The contents of the administrator's files: the chain and the key. Makes system calls.
-pub(crate) fn read(files: &TlsFiles) -> Result<(Vec<u8>, Vec<u8>), CertificateError> {
-    Ok((read_file(&files.certificate)?, read_file(&files.key)?))
+    Contents::read(files)?.parse(files).map(ServerTls::new)
 }
 
 /// The contents of a file of certificates or keys. Makes system calls.
@@ -90,11 +158,10 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, CertificateError> {
     Err(CertificateError::File(path.to_owned(), problem))
 }
 
-/// A self-signed certificate and its key, PEM. ECDSA P-256: some mail programs know no Ed25519 certificates.
-fn self_signed(hostname: &str) -> Result<(String, String), rcgen::Error> {
-    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+/// A self-signed certificate and its key, PEM.
+fn self_signed(hostname: &str, key: &KeyPair) -> Result<(Vec<u8>, Vec<u8>), rcgen::Error> {
     let params = CertificateParams::new(names(hostname))?;
-    Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
+    Ok((params.self_signed(key)?.pem().into(), key.serialize_pem().into()))
 }
 
 /// A private authority and a certificate of it that is valid on every node, PEM: authority, certificate, key.
@@ -133,5 +200,7 @@ fn names(hostname: &str) -> Vec<String> {
 
 const CERTIFICATE: &str = "mail.pem";
 const KEY: &str = "mail.key";
+const RSA_CERTIFICATE: &str = "mail-rsa.pem";
+const RSA_KEY: &str = "mail-rsa.key";
 /// Several times the size of a system's list of authorities.
 const FILE_BYTES_MAX: u64 = 4 << 20;

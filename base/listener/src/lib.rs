@@ -6,6 +6,7 @@
 
 mod binding;
 mod fingerprint;
+mod handshake;
 mod limiter;
 mod listener;
 mod output;

@@ -1,35 +1,40 @@
 //! TLS towards clients (rustls with ring; TLS 1.2 and 1.3). No session is resumed: tickets would have to be bound to
 //! their listener, and a full handshake is cheap for connections that live as long as mail's do.
+//!
+//! The server name selects a certificate. Only a client that cannot use its key gets the RSA certificate beside it, or
+//! else the node's fallback, so pins and TLSA records of the first keep matching.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use core_types::UnixMillis;
 use core_types::limits::TLS_HANDSHAKE_TIMEOUT;
-use parking_lot::{RwLock, RwLockWriteGuard};
+use core_types::{BoxFuture, UnixMillis};
+use parking_lot::RwLock;
 use rustls::crypto::ring::default_provider;
-use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
-use tokio_rustls::TlsAcceptor;
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
+use rustls::{ServerConfig, SignatureAlgorithm};
 use x509_parser::prelude::{GeneralName, X509Certificate, parse_x509_certificate};
 use x509_parser::public_key::PublicKey;
 use x509_parser::time::ASN1Time;
 
-use crate::binding::{Secured, end_point};
+use crate::binding::end_point;
+use crate::handshake::{Hello, Incompatible};
 use crate::{BoxStream, Fingerprint, pem};
 
 /// The certificates of a node, ready to accept. They may be replaced while connections come.
 pub struct ServerTls {
-    acceptor: TlsAcceptor,
-    certificates: Arc<Resolver>,
+    certificates: RwLock<Certificates>,
+    fallback: tokio::sync::Mutex<Fallback>,
 }
 
 /// A chain with its key. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ServerCertificate {
-    key: Arc<CertifiedKey>,
+    pub(crate) key: Arc<dyn SigningKey>,
+    pub(crate) config: Arc<ServerConfig>,
+    pub(crate) end_point: Option<Arc<[u8]>>,
     info: Arc<CertificateInfo>,
-    end_point: Option<Arc<[u8]>>,
+    rsa: Option<Arc<Self>>,
 }
 
 /// What a server's certificate says of itself.
@@ -78,6 +83,14 @@ pub enum TlsError {
     Timeout,
 }
 
+impl TlsError {
+    /// Whether [`ServerTls::accept`] failed because the client offers nothing that we support. A retry would fail too.
+    #[must_use]
+    pub fn is_incompatible(&self) -> bool {
+        matches!(self, Self::Handshake(error) if error.get_ref().is_some_and(|cause| cause.is::<Incompatible>()))
+    }
+}
+
 impl CertificateInfo {
     /// Whether it is for this host name, in lower case. A wildcard stands for one label (RFC 9525 6.3).
     #[must_use]
@@ -102,6 +115,25 @@ impl ServerCertificate {
     pub fn info(&self) -> &CertificateInfo {
         &self.info
     }
+
+    /// Whether its key is an RSA key.
+    #[must_use]
+    pub fn is_rsa(&self) -> bool {
+        self.key.algorithm() == SignatureAlgorithm::RSA
+    }
+
+    /// Adds a certificate for clients that cannot use this one.
+    #[must_use]
+    pub fn with_rsa(mut self, rsa: Option<Self>) -> Self {
+        self.rsa = rsa.map(Arc::new);
+        self
+    }
+
+    /// The certificate that [`Self::with_rsa`] added.
+    #[must_use]
+    pub fn rsa(&self) -> Option<&Self> {
+        self.rsa.as_deref()
+    }
 }
 
 impl ServerTls {
@@ -110,32 +142,32 @@ impl ServerTls {
     /// # Errors
     /// [`LoadError`].
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, LoadError> {
-        let certificates = Arc::new(Resolver(RwLock::new(Certificates {
-            own: load(chain, key)?,
-            by_name: BTreeMap::new(),
-            default: None,
-        })));
-        let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(|error| LoadError::Key(error.to_string()))?
-            .with_no_client_auth()
-            .with_cert_resolver(Arc::<Resolver>::clone(&certificates));
-        config.send_tls13_tickets = 0;
-        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
-        Ok(Self {
-            acceptor: TlsAcceptor::from(Arc::new(config)),
-            certificates,
-        })
+        load(chain, key).map(Self::new)
+    }
+
+    /// With the node's own certificate.
+    #[must_use]
+    pub fn new(own: ServerCertificate) -> Self {
+        Self {
+            certificates: RwLock::new(Certificates {
+                own,
+                by_name: BTreeMap::new(),
+                default: None,
+            }),
+            fallback: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Adds a certificate for clients that can use no other. The future is not polled until the first of them comes.
+    #[must_use]
+    pub fn with_fallback(mut self, certificate: BoxFuture<'static, Option<ServerCertificate>>) -> Self {
+        self.fallback.get_mut().pending = Some(certificate);
+        self
     }
 
     /// Replaces the node's own certificate. Open connections keep theirs.
-    ///
-    /// # Errors
-    /// [`LoadError`]; the old one stays.
-    pub fn renew(&self, chain: &[u8], key: &[u8]) -> Result<(), LoadError> {
-        let renewed = load(chain, key)?;
-        self.certificates.write().own = renewed;
-        Ok(())
+    pub fn renew(&self, own: ServerCertificate) {
+        self.certificates.write().own = own;
     }
 
     /// Replaces the certificates that clients choose by server name (RFC 6066 3). A client that asks for no name or for
@@ -154,54 +186,65 @@ impl ServerTls {
     /// Describes the certificate for clients that ask for this name.
     #[must_use]
     pub fn info_for(&self, name: Option<&str>) -> CertificateInfo {
-        CertificateInfo::clone(&self.certificates.choose(name).info)
+        CertificateInfo::clone(&self.certificate_for(name).info)
+    }
+
+    /// The certificate for clients that ask for this name, in lower case.
+    #[must_use]
+    pub fn certificate_for(&self, name: Option<&str>) -> ServerCertificate {
+        let all = self.certificates.read();
+        let named = name.and_then(|name| all.by_name.get(name.trim_end_matches('.')));
+        named.or(all.default.as_ref()).unwrap_or(&all.own).clone()
     }
 
     /// Shakes hands.
     ///
     /// # Errors
     /// [`TlsError`]; the connection is to be closed without another word.
-    pub async fn accept(&self, stream: BoxStream) -> Result<BoxStream, TlsError> {
-        // Not part of the session, which is much smaller.
-        let accepting = Box::pin(self.acceptor.accept(stream));
-        match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, accepting).await {
-            Ok(Ok(stream)) => {
-                let end_point = self.certificates.choose(stream.get_ref().1.server_name()).end_point;
-                Ok(Box::new(Secured { stream, end_point }))
-            }
-            Ok(Err(error)) => Err(error.into()),
-            Err(_) => Err(TlsError::Timeout),
+    pub fn accept(&self, stream: BoxStream) -> BoxFuture<'_, Result<BoxStream, TlsError>> {
+        Box::pin(async move {
+            let accepted = tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, self.handshake(stream)).await;
+            Ok(accepted.map_err(|_| TlsError::Timeout)??)
+        })
+    }
+
+    async fn handshake(&self, mut stream: BoxStream) -> std::io::Result<BoxStream> {
+        let hello = Hello::read(&mut stream).await?;
+        let certificate = self.certificate_for(hello.server_name());
+        let mut response = hello.respond(&certificate)?;
+        if response.needs_other_key() {
+            let other = match certificate.rsa() {
+                Some(rsa) => Some(rsa.clone()),
+                None if certificate.is_rsa() => None,
+                None => self.fallback().await,
+            };
+            let other = other.map(|other| hello.respond(&other)).transpose()?;
+            response = other.filter(|other| !other.needs_other_key()).unwrap_or(response);
         }
+        response.finish(stream).await
+    }
+
+    async fn fallback(&self) -> Option<ServerCertificate> {
+        let mut fallback = self.fallback.lock().await;
+        // Polled in place: if this handshake times out, the next one continues the work.
+        if let Some(pending) = &mut fallback.pending {
+            fallback.ready = pending.await;
+            fallback.pending = None;
+        }
+        fallback.ready.clone()
     }
 }
 
-#[derive(Debug)]
-struct Resolver(RwLock<Certificates>);
-
-#[derive(Debug)]
 struct Certificates {
     own: ServerCertificate,
     by_name: BTreeMap<String, ServerCertificate>,
     default: Option<ServerCertificate>,
 }
 
-impl Resolver {
-    fn choose(&self, name: Option<&str>) -> ServerCertificate {
-        let all = self.0.read();
-        let named = name.and_then(|name| all.by_name.get(name.trim_end_matches('.')));
-        named.or(all.default.as_ref()).unwrap_or(&all.own).clone()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, Certificates> {
-        self.0.write()
-    }
-}
-
-impl ResolvesServerCert for Resolver {
-    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        // rustls gives the name in lower case.
-        Some(self.choose(hello.server_name()).key)
-    }
+#[derive(Default)]
+struct Fallback {
+    pending: Option<BoxFuture<'static, Option<ServerCertificate>>>,
+    ready: Option<ServerCertificate>,
 }
 
 fn load(chain: &[u8], key: &[u8]) -> Result<ServerCertificate, LoadError> {
@@ -231,8 +274,18 @@ fn load(chain: &[u8], key: &[u8]) -> Result<ServerCertificate, LoadError> {
         is_self_signed: leaf.issuer().as_raw() == leaf.subject().as_raw(),
         names: dns_names(&leaf),
     };
+    let certified = CertifiedKey::new(chain.clone(), Arc::clone(&key));
+    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| LoadError::Key(error.to_string()))?
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
+    config.send_tls13_tickets = 0;
+    config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
     Ok(ServerCertificate {
-        key: Arc::new(CertifiedKey::new(chain.clone(), key)),
+        key,
+        config: Arc::new(config),
+        rsa: None,
         info: Arc::new(info),
         end_point: chain.first().and_then(|der| end_point(&leaf, der)),
     })

@@ -388,6 +388,8 @@ impl Layout {
             tls: Some(TlsFiles {
                 certificate: self.dir.join("tls").join("mail.pem"),
                 key: self.dir.join("tls").join("mail.key"),
+                rsa_certificate: None,
+                rsa_key: None,
             }),
             plain_login: PlainLogin::Loopback,
             log: Log::default(),

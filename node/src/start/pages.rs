@@ -44,7 +44,7 @@ async fn bind(node: &mut Node, api: &Arc<dyn Service>) -> Result<(), StartError>
     };
     let tls = match node.tls.clone() {
         Some(tls) => tls,
-        None => tls::server_tls(config, &*cluster.disk).map_err(|error| StartError::Certificate(error.to_string()))?,
+        None => tls::server_tls(&node.backend).map_err(|error| StartError::Certificate(error.to_string()))?,
     };
     let server = Arc::new(admin_https::Server {
         api: Arc::clone(api),
