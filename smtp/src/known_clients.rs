@@ -3,6 +3,8 @@
 //!
 //! The list is local to a node and lost at a restart. Memory: about 100 bytes for each of [`CLIENTS_MAX`] addresses.
 
+mod tls;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,22 +15,28 @@ use tokio::time::Instant;
 
 /// When each address last had a message accepted. Clones share the list.
 #[derive(Clone)]
-pub struct KnownClients(Arc<Mutex<LruCache<IpAddr, Instant>>>);
+pub struct KnownClients {
+    accepted: Arc<Mutex<LruCache<IpAddr, Instant>>>,
+    pub(crate) tls: Arc<Mutex<tls::TlsHistory>>,
+}
 
 impl Default for KnownClients {
     fn default() -> Self {
-        Self(Arc::new(Mutex::new(LruCache::new(CLIENTS_MAX))))
+        Self {
+            accepted: Arc::new(Mutex::new(LruCache::new(CLIENTS_MAX))),
+            tls: Arc::default(),
+        }
     }
 }
 
 impl KnownClients {
     pub(crate) fn contains(&self, client: IpAddr) -> bool {
-        let clients = self.0.lock();
+        let clients = self.accepted.lock();
         clients.peek(&client).is_some_and(|at| at.elapsed() < KNOWN_FOR)
     }
 
     pub(crate) fn insert(&self, client: IpAddr) {
-        let mut clients = self.0.lock();
+        let mut clients = self.accepted.lock();
         clients.insert(client, Instant::now(), 1);
     }
 }

@@ -24,6 +24,11 @@ pub(crate) fn logged_in(role: Role, peer: IpAddr, account: &Account) {
     tracing::info!(protocol, %client, outcome = "ok", user = account.address.to_string(), "login");
 }
 
+pub(crate) fn tls_failed(role: Role, peer: IpAddr, helo: &str, error: &str, starttls_hidden: bool) {
+    let (protocol, client) = (protocol(role), peer.to_canonical());
+    tracing::info!(protocol, %client, helo, error, starttls_hidden, "TLS failed");
+}
+
 /// `stage` is the stage of the filter that refused.
 pub(crate) fn refused(role: Role, peer: IpAddr, refused: &Refused, stage: Option<&str>) {
     let (protocol, client) = (protocol(role), peer.to_canonical());
@@ -98,6 +103,7 @@ impl<'a> MessageLog<'a> {
             dmarc = %results.dmarc.verdict,
             policy = %results.dmarc.requested,
             applied = %results.dmarc.applied,
+            reason = results.dmarc.overridden.as_ref().map(ToString::to_string),
             blob = %self.message.blob(),
             "message checked"
         );
@@ -192,9 +198,10 @@ pub(crate) fn members_bounced(message: &Ingested, from: &EnvelopeFrom, members: 
 }
 
 /// Links the tagged copy for other servers to the message in the trace.
-pub(crate) fn tagged(message: &Ingested, copy: &Ingested, from: &EnvelopeFrom) {
-    let (sender, parent, blob) = (sender(from), message.blob(), copy.blob());
-    tracing::info!(event = "tagged", sender, %parent, %blob, "message tagged for forwarding");
+pub(crate) fn tagged(message: &Ingested, copy: &Ingested, envelope: &Envelope) {
+    let list = envelope.list.as_ref().map(ToString::to_string);
+    let (sender, parent, blob) = (sender(&envelope.from), message.blob(), copy.blob());
+    tracing::info!(event = "tagged", sender, list, %parent, %blob, "message tagged for forwarding");
 }
 
 fn sender(from: &EnvelopeFrom) -> String {

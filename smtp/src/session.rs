@@ -58,6 +58,11 @@ pub fn serve(connection: Connection, context: Context) -> BoxFuture<'static, ()>
             // The client's doing, and nothing that an administrator could mend.
             Err(error) => tracing::debug!(%peer, %error, "connection ended"),
         }
+        // A sender that leaves without MAIL may insist on TLS, so it is offered STARTTLS again.
+        if session.machine.hides_start_tls() && !session.has_sent_mail {
+            let mut history = session.context.known_clients.tls.lock();
+            history.forget_failure(session.peer, session.machine.hello_name());
+        }
         session.hang_up().await;
     })
 }
@@ -86,6 +91,8 @@ struct Session {
     login: Option<Login>,
     /// The login of a SCRAM exchange that the client has yet to complete.
     proven: Option<Box<Login>>,
+    /// Whether the client has ever sent MAIL.
+    has_sent_mail: bool,
     /// The sender of the transaction.
     reverse_path: ReversePath,
     /// The accepted recipients of the transaction, in the order in which the machine has them.
@@ -144,6 +151,7 @@ impl Session {
             shutdown: Stopper::new().1,
             login: None,
             proven: None,
+            has_sent_mail: false,
             reverse_path: ReversePath::Null,
             recipients: Vec::new(),
             message: None,
@@ -159,6 +167,10 @@ impl Session {
         // MAIL asks again, and reports it if the directory cannot answer.
         if self.context.role == Role::Submission && policy::is_trusted(&self.context, self.peer).await != Ok(false) {
             self.machine.trust();
+        }
+        if self.context.role == Role::Relay {
+            let names = self.context.known_clients.tls.lock().incompatible_names(self.peer);
+            self.machine.hide_start_tls_from(names);
         }
         Box::pin(self.offer_mechanisms()).await;
         self.feed(first).await?;
@@ -282,6 +294,7 @@ impl Session {
             Action::CheckSender { reverse_path, size } => {
                 self.recipients.clear();
                 self.reverse_path = reverse_path;
+                self.has_sent_mail = true;
                 let verdict = self.check_sender(size).await;
                 self.verdict(verdict, todo);
             }
@@ -450,9 +463,24 @@ impl Session {
         self.login = None;
         self.recipients.clear();
         let clear: BoxStream = std::mem::replace(&mut self.stream, Box::new(tokio::io::empty()));
-        self.stream = tls.accept(clear).await?;
+        let accepted = tls.accept(clear).await;
+        self.record_handshake(accepted.as_ref().err());
+        self.stream = accepted?;
         self.command_deadline = Instant::now() + SMTP_COMMAND_TIMEOUT;
         Ok(())
+    }
+
+    /// Only port 25 falls back to clear text: a mail program would send its password.
+    fn record_handshake(&mut self, error: Option<&TlsError>) {
+        self.machine.hide_start_tls_from(Vec::new());
+        let (role, name) = (self.context.role, self.machine.hello_name());
+        let history = Some(&self.context.known_clients.tls).filter(|_| role == Role::Relay);
+        if let Some(error) = error {
+            let is_hidden = error.is_incompatible() && history.is_some_and(|it| it.lock().add_failure(self.peer, name));
+            log::tls_failed(role, self.peer, name, &error.to_string(), is_hidden);
+        } else if let Some(history) = history {
+            history.lock().add_success(self.peer, name);
+        }
     }
 
     /// Closes in order: what is still under way from the client is read for a moment, lest a reset destroys our last

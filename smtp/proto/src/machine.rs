@@ -269,6 +269,8 @@ pub struct Machine {
     /// How much of `pending` was used already.
     pending_used: usize,
     is_trusted: bool,
+    /// The EHLO names to which STARTTLS is not announced.
+    names_without_tls: Vec<String>,
 }
 
 const SYNCHRONISATION: Reply = Reply::new(
@@ -296,6 +298,7 @@ impl Machine {
             pending: Vec::new(),
             pending_used: 0,
             is_trusted: false,
+            names_without_tls: Vec::new(),
         }
     }
 
@@ -308,6 +311,19 @@ impl Machine {
         machine.session.esmtp = true;
         machine.session.identity = Some(identity);
         machine
+    }
+
+    /// Leaves STARTTLS out of the reply to an EHLO with one of these names. The command still works.
+    pub fn hide_start_tls_from(&mut self, names: Vec<String>) {
+        self.names_without_tls = names;
+    }
+
+    /// Whether [`Self::hide_start_tls_from`] applies to the client's name.
+    #[must_use]
+    pub fn hides_start_tls(&self) -> bool {
+        self.names_without_tls
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(self.hello_name()))
     }
 
     /// Lets this client submit mail without AUTH (RFC 6409 4.3: it is in a protected subnetwork).

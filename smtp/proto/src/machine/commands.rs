@@ -84,7 +84,7 @@ impl Machine {
             "ENHANCEDSTATUSCODES".into(),
             "DSN".into(),
         ];
-        if self.config.tls == Tls::Available {
+        if self.config.tls == Tls::Available && !self.hides_start_tls() {
             lines.push("STARTTLS".into());
         }
         // RFC 8689 2: offered inside TLS only.
